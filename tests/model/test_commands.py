@@ -67,12 +67,13 @@ GOLDEN: list[tuple[Command, str]] = [
     (AddToken(token="t", secret_hash=b"\x01\x02"), "9302a174c4020102"),
     (
         Join(token="t", secret_hash=b"\x01\x02", node=B, address="10.0.0.2", port=7000, fingerprint="f1",
-             role=RequestedRole.WITNESS),
-        "9803a174c4020102a162a831302e302e302e32cd1b58a26631a77769746e657373",
+             role=RequestedRole.WITNESS, level=2),
+        "9903a174c4020102a162a831302e302e302e32cd1b58a26631a77769746e65737302",
     ),
     (
-        SetNode(node=A, state=NodeState.ONLINE, boot="b1", has_watchdog=True, since=7, lease_usec=9_000_000),
-        "9704a161a66f6e6c696e65a26231c307ce00895440",
+        SetNode(node=A, state=NodeState.ONLINE, boot="b1", has_watchdog=True, since=7, lease_usec=9_000_000,
+                level=2),
+        "9804a161a66f6e6c696e65a26231c307ce0089544002",
     ),
     (DrainNode(node=A, is_drained=True), "9305a161c3"),
     (RemoveNode(node=A), "9206a161"),
@@ -259,11 +260,12 @@ def test_a_spec_with_all_about_placement() -> None:
 
 
 @pytest.mark.parametrize(("command", "data"), GOLDEN, ids=lambda value: type(value).__name__)
-def test_an_unknown_last_field_of_a_newer_release_is_ignored(command: Command, data: str) -> None:
+def test_an_unknown_last_field_of_a_newer_release_is_malformed(command: Command, data: str) -> None:
     raw = bytearray.fromhex(data)
     assert raw[0] == 0x90 | len(fields(command)) + 1
     raw[0] += 1
-    assert decode_command(bytes(raw) + b"\xc0") == command
+    with pytest.raises(MalformedError, match=f"{type(command).__name__}: unknown field"):
+        decode_command(bytes(raw) + b"\xc0")
 
 
 def test_a_part_of_a_command_is_none() -> None:

@@ -248,14 +248,18 @@ def test_preferences_that_knew_no_comparison_are_read() -> None:
     assert decode_state(data.replace(now, before)) == state
 
 
-def test_what_a_later_version_adds_is_ignored() -> None:
-    state = founded()
+@pytest.mark.parametrize("path", [(0,), (0, 2), (0, 3, 0), (1,), (1, 0, 0, 1)], ids=str)
+def test_a_field_that_a_later_version_adds_is_malformed(path: tuple[int, ...]) -> None:
+    """The paths lead to the head, the facts, a node, a row and a spec."""
     reader = msgpack.Unpacker(use_list=True, strict_map_key=False)
-    reader.feed(encode_state(state))
-    (version, count, facts, members, alarms), *rows = reader
-    later = [version, count, [*facts, "new"], [[*node, "new"] for node in members], alarms, "new"]
-    data = b"".join(map(msgpack.packb, (later, *([*row, "new"] for row in rows))))
-    assert decode_state(data) == state
+    reader.feed(encode_state(founded()))
+    record = values = list(reader)
+    assert decode_state(b"".join(map(msgpack.packb, values))) == founded()
+    for place in path:
+        record = record[place]
+    record.append("new")
+    with pytest.raises(MalformedError):
+        decode_state(b"".join(map(msgpack.packb, values)))
 
 
 @pytest.mark.parametrize("data", [

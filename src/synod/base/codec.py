@@ -11,7 +11,9 @@ one dataclass to a union changes its bytes: declare such a field as a union from
 
 Versions. A new field must come last and have a default, and fields must never be reordered. The decoder
 gives a missing trailing field its default and ignores an unknown trailing field, so that consecutive
-versions can decode each other's messages.
+versions can decode each other's messages. A *strict* codec refuses an unknown field instead, for values that
+all readers must understand alike. A new field of such a value has LEVEL in its metadata, and is not written
+while it has its default, so that older versions can read every value that does not use the field.
 
 The nesting depth is bounded, because the codec rejects a type that contains itself.
 """
@@ -20,6 +22,7 @@ import dataclasses
 import types as python_types
 from collections.abc import Callable, Iterable, Mapping
 from enum import Enum
+from itertools import takewhile
 from operator import attrgetter
 from typing import Final, NewType, NoReturn, Union, get_args, get_origin, get_type_hints
 
@@ -31,6 +34,11 @@ BYTES_MAX: Final = 16 << 20
 ITEMS_MAX: Final = 1 << 16
 """The default limit on the items of an array. The unpacker allocates every slot that a header declares."""
 
+LEVEL: Final = "level"
+"""The key in a field's metadata for the feature level that introduced the field, if that is above 1."""
+
+_SHORT_BYTES_MAX: Final = 512
+"""Up to this size, the lengths that nested headers can claim add up to less than a megabyte."""
 _TAG_MAX: Final = (1 << 16) - 1
 _PRIMITIVES: Final = (bool, int, str, bytes)
 
@@ -59,7 +67,12 @@ class Codec:
     """Encodes and decodes a fixed set of message types."""
 
     def __init__(
-        self, types: Mapping[int, type], *, max_bytes: int = BYTES_MAX, max_items: int = ITEMS_MAX
+        self,
+        types: Mapping[int, type],
+        *,
+        max_bytes: int = BYTES_MAX,
+        max_items: int = ITEMS_MAX,
+        is_strict: bool = False,
     ) -> None:
         """Compile a codec. ``types`` maps each tag (0 to 65535) to a frozen dataclass.
 
@@ -67,7 +80,7 @@ class Codec:
         """
         self._max_bytes = max_bytes
         self._max_items = max_items
-        shape = _Compiler(types, max_items).tagged(types.values(), "message")
+        shape = _Compiler(types, max_items, is_strict=is_strict).tagged(types.values(), "message")
         self._encoders = shape.encode
         self._decode_tagged = shape.decode[list]
         # The packer is reused, because a new packer allocates a buffer of a megabyte.
@@ -97,6 +110,8 @@ class Codec:
         """Decode a value. Any invalid input raises MalformedError, and never another exception."""
         if len(data) > self._max_bytes:
             raise MalformedError(f"{len(data)} bytes, the limit is {self._max_bytes}")
+        if len(data) > _SHORT_BYTES_MAX:
+            require_complete(data)
         try:
             tree = msgpack.unpackb(
                 data, raw=False, max_array_len=min(len(data), self._max_items), max_map_len=0, max_ext_len=0
@@ -108,10 +123,53 @@ class Codec:
         return self._decode_tagged(tree)
 
 
+def require_complete(data: bytes) -> None:
+    """Raise MalformedError unless the data consists of whole MessagePack values. Builds none of them.
+
+    The unpacker allocates the slots that a header declares, and its limits apply to each header alone. In
+    whole values every slot is backed by at least one byte, so all of them are bounded by the input's size.
+    """
+    reader = msgpack.Unpacker(max_buffer_size=max(len(data), 1))
+    reader.feed(data)
+    end = 0
+    try:
+        while end < len(data):
+            reader.skip()
+            end = reader.tell()
+    except (ValueError, msgpack.UnpackException):
+        raise MalformedError(f"not MessagePack: the value at byte {end} is invalid or incomplete") from None
+
+
+def values_getter(cls: type, names: Iterable[str]) -> Callable[[object], tuple[object, ...]]:
+    """Return a function that lists these fields of a dataclass, less trailing LEVEL fields with defaults."""
+    by_name = {field.name: field for field in dataclasses.fields(cls)}
+    fields = [by_name[name] for name in names]
+    get_all: Callable[[object], tuple[object, ...]] = (
+        attrgetter(*(field.name for field in fields))
+        if len(fields) > 1  # attrgetter() does not return a tuple for one name, and fails without a name
+        else lambda value: tuple([getattr(value, field.name) for field in fields])
+    )
+    defaults = [
+        field.default if field.default_factory is dataclasses.MISSING else field.default_factory()
+        for field in takewhile(lambda field: LEVEL in field.metadata, reversed(fields))
+    ]
+
+    def get_used(value: object) -> tuple[object, ...]:
+        values = get_all(value)
+        for default in defaults:
+            if values[-1] != default:
+                break
+            values = values[:-1]
+        return values
+
+    return get_used if defaults else get_all
+
+
 class _Compiler:
     """Compiles type hints into shapes. It exists only while a codec is being built."""
 
-    def __init__(self, types: Mapping[int, type], max_items: int) -> None:
+    def __init__(self, types: Mapping[int, type], max_items: int, *, is_strict: bool) -> None:
+        self._is_strict = is_strict
         self._tags: dict[type, int] = {}
         for tag, cls in types.items():
             if not 0 <= tag <= _TAG_MAX or cls in self._tags:
@@ -199,7 +257,8 @@ class _Compiler:
             if not all(field.init for field in fields):
                 raise TypeError(f"{cls.__name__} has a field that its constructor does not take")
             shapes = [self.shape(hints[field.name], f"{cls.__name__}.{field.name}") for field in fields]
-            self._fields[cls] = _writer(cls, fields, shapes), _reader(cls, fields, shapes)
+            read = _reader(cls, fields, shapes, is_strict=self._is_strict)
+            self._fields[cls] = _writer(cls, fields, shapes), read
             self._open.pop()
         return self._fields[cls]
 
@@ -304,25 +363,25 @@ def _plain_types(converters: Iterable[Mapping[type, _Convert]]) -> tuple[type, .
 
 
 def _writer(cls: type, fields: tuple[dataclasses.Field[object], ...], shapes: list[_Shape]) -> _Convert:
-    names = [field.name for field in fields]
+    get = values_getter(cls, [field.name for field in fields])
     converters = [_by_type(shape.encode) for shape in shapes]
     plain = _plain_types(shape.encode for shape in shapes)
-    # attrgetter() does not return a tuple for one name, and fails without a name.
-    get: Callable[[object], tuple[object, ...]] | None = attrgetter(*names) if len(names) > 1 else None
 
     def write(value: object) -> object:
-        values = get(value) if get is not None else tuple([getattr(value, name) for name in names])
+        values = get(value)
         if tuple(map(type, values)) == plain:
             return list(values)
         try:
-            return [convert(item) for convert, item in zip(converters, values, strict=True)]
+            return [convert(item) for convert, item in zip(converters, values, strict=False)]
         except MalformedError as error:
             raise TypeError(f"{cls.__name__}: {error}") from None
 
     return write
 
 
-def _reader(cls: type, fields: tuple[dataclasses.Field[object], ...], shapes: list[_Shape]) -> _Convert:
+def _reader(
+    cls: type, fields: tuple[dataclasses.Field[object], ...], shapes: list[_Shape], *, is_strict: bool
+) -> _Convert:
     plan = [(field.name, _by_type(shape.decode)) for field, shape in zip(fields, shapes, strict=True)]
     names, plain = [name for name, _ in plan], _plain_types(shape.decode for shape in shapes)
     missing = dataclasses.MISSING
@@ -333,6 +392,8 @@ def _reader(cls: type, fields: tuple[dataclasses.Field[object], ...], shapes: li
         assert isinstance(value, list)
         if len(value) < required:
             raise MalformedError(f"{cls.__name__}: {len(value)} of {required} fields")
+        if is_strict and len(value) > len(plan):
+            raise MalformedError(f"{cls.__name__}: unknown field {len(plan) + 1}")
         try:
             if tuple(map(type, value)) == plain:
                 return cls(**dict(zip(names, value, strict=True)))

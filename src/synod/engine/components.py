@@ -74,7 +74,9 @@ class Components:
         saved_states: dict[UnitName, SavedState],
         lease: LeaseTiming,
     ) -> None:
-        self.proposals: Final = Proposals(view.me, f"{view.boot}/{view.agent}", log.propose)
+        self.proposals: Final = Proposals(
+            view.me, f"{view.boot}/{view.agent}", log.propose, view.level_obstacle
+        )
         self.suspicions: Final = Suspicions(view)
         self.prefetch: Final = Prefetch(view)
         self.peers: Final = Peers(view, self.suspicions)

@@ -57,6 +57,7 @@ from synod.model.commands import (
     SetDesired,
     decode_command,
 )
+from synod.model.replicas.levels import SUPPORTED_LEVEL
 from synod.model.saved_state import SavedState
 from synod.model.snapshot import decode_state, encode_state
 from synod.model.state import ClusterState
@@ -83,6 +84,7 @@ class Node:
         saved_states: Mapping[UnitName, SavedState] | None = None,
         lease: LeaseTiming | None = None,
         growth_bytes_min: int = GROWTH_BYTES_MIN,
+        level: int = SUPPORTED_LEVEL,
     ) -> None:
         """Create a node. ``log_core`` must not have handled any event yet.
 
@@ -93,7 +95,8 @@ class Node:
         grant files, with their epochs), ``up_files`` (the providers that were up), ``stops`` (the units for
         which it had requested a stop job) and ``saved_states`` (see context/saved_state.py).
 
-        The log is not compacted before it has grown by ``growth_bytes_min`` bytes.
+        The log is not compacted before it has grown by ``growth_bytes_min`` bytes. ``level`` is the feature
+        level that the agent supports.
         """
         self.view = NodeView(
             me=name,
@@ -102,6 +105,7 @@ class Node:
             is_booting=is_booting,
             has_log=log_core.is_founded,
             stops=stops,
+            level=level,
         )
         self.log_core: Final = log_core
         self.trouble = ""

@@ -198,7 +198,7 @@ class RequestRouter:
             command = Join(
                 token=request.token, secret_hash=request.secret_hash, node=request.node,
                 address=request.address, port=request.port, fingerprint=request.fingerprint,
-                role=request.role,
+                role=request.role, level=request.level,
             )  # fmt: skip
             self._commit(client, command)
 

@@ -2,7 +2,7 @@
 """The commands that the ordered log replicates, one frozen dataclass each, and their encoding as bytes.
 
 Tags and field order are the format on disk and on the wire: add new fields last, with a default, and never
-reuse a tag.
+reuse a tag. Every command also has a feature level, in replicas/levels.py.
 """
 
 from dataclasses import dataclass
@@ -88,6 +88,8 @@ class Join:
     port: int
     fingerprint: str
     role: RequestedRole
+    level: int = 1
+    """The feature level that the node's agent supports."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -110,6 +112,8 @@ class SetNode:
     """
     lease_usec: int = 0
     """The length of the lease that the node requests (LeaseSec=); see ``NodeRow.lease_usec``."""
+    level: int | None = None
+    """The feature level that a registering agent supports. None leaves the value unchanged."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -483,6 +487,7 @@ COMMANDS: Final = Codec(
         68: Observation,
     },
     max_bytes=COMMAND_BYTES_MAX,
+    is_strict=True,
 )
 
 

@@ -324,6 +324,8 @@ class NodeRow:
     """
     fence_timeout_usec: int = FENCE_TIMEOUT_USEC
     """The longest TimeoutSec= of this node's fence devices."""
+    level: int = 1
+    """The feature level that the node's agent supported when it last registered, or joined."""
 
     @property
     def devices(self) -> ReportDevices:
@@ -339,12 +341,14 @@ class NodeRow:
         self.fence_timeout_usec = command.timeout_usec
 
     def apply_set_node(self, command: SetNode) -> None:
-        """Record the incarnation, the watchdog setting and the lease that the node reports."""
+        """Record the incarnation, the watchdog setting, the lease and the level that the node reports."""
         if command.boot != self.boot:
             self.boot, self.has_watchdog, self.lease_usec = command.boot, True, LEASE_USEC
         if command.has_watchdog is not None:
             self.has_watchdog = command.has_watchdog
         self.lease_usec = max(self.lease_usec, command.lease_usec)
+        if command.level is not None:
+            self.level = command.level
 
     @property
     def may_be_granted(self) -> bool:

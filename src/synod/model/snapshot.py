@@ -2,7 +2,8 @@
 """Encodes the replicated state as bytes, for snapshots.
 
 The format is MessagePack of the fields of every row, in their order. As with commands, new fields go last
-and have a default, and fields that a later version has added are ignored.
+and have a default, a field of a later feature level is not written while it has its default, and an unknown
+field is an error. So versions that have applied the same entries write the same bytes.
 
 The codec of commands is not used, because it inspects each value. It would take a quarter of a second for
 5,000 units, and a snapshot is made between two heartbeats.
@@ -13,12 +14,11 @@ so that a later command has the same effect on a state and on its decoded copy.
 
 from collections.abc import Callable, Mapping
 from dataclasses import fields
-from operator import attrgetter
 from typing import Any, Final, TypeVar
 
 import msgpack
 
-from synod.base.codec import MalformedError
+from synod.base.codec import MalformedError, require_complete, values_getter
 from synod.base.ids import UnitName
 from synod.model.attributes import Condition, Operator, Preference
 from synod.model.commands import (
@@ -45,7 +45,7 @@ FORMAT: Final = 1
 
 _FACTS: Final = (
     "cluster", "cluster_id", "applied", "revision", "removal", "tokens", "successor", "tickets", "is_paused",
-    "properties",
+    "properties", "level",
 )  # fmt: skip
 """The fields of the state other than its rows, nodes and alarms."""
 
@@ -70,8 +70,9 @@ _FIELDS: Final[dict[type, tuple[str, ...]]] = {
     )
 }
 _VALUES: Final[dict[type, Callable[[object], tuple[object, ...]]]] = {
-    record: attrgetter(*names) for record, names in _FIELDS.items()
+    record: values_getter(record, names) for record, names in _FIELDS.items()
 }
+_FACT_VALUES: Final = values_getter(ClusterState, _FACTS)
 _Record = TypeVar("_Record")
 
 
@@ -103,7 +104,7 @@ class SnapshotEncoder:
     def encode(self, state: ClusterState) -> bytes:
         """Encode the state, using the cached rows."""
         self.prepare(state, len(state.rows))
-        facts = tuple(getattr(state, name) for name in _FACTS)
+        facts = _FACT_VALUES(state)
         head = _pack((FORMAT, len(state.rows), facts, tuple(state.nodes.values()), state.alarms))
         return b"".join((head, *(self._rows[unit] for unit in state.rows)))
 
@@ -114,7 +115,8 @@ def decode_state(data: bytes, known: SpecIndex | None = None) -> ClusterState:
     ``known`` has the specs of the state that is being replaced, which are reused. Building specs is half of
     the work, and the node is blocked meanwhile.
     """
-    reader = msgpack.Unpacker(use_list=False, strict_map_key=False, max_buffer_size=0)
+    require_complete(data)
+    reader = msgpack.Unpacker(use_list=False, strict_map_key=False, max_buffer_size=max(len(data), 1))
     reader.feed(data)
     try:
         version, count, *head = reader.unpack()
@@ -151,8 +153,8 @@ def _row_out(row: Row, specs: SpecIndex) -> tuple[object, ...]:
 
 
 def _state(head: Any, rows: Any, known: Mapping[str, UnitSpec]) -> ClusterState:
-    facts, nodes, alarms, *_ = head
-    named = dict(zip(_FACTS, facts, strict=False))
+    facts, nodes, alarms = head
+    named = _named(_FACTS, facts)
     named["tickets"] = {name: _make(Ticket, ticket) for name, ticket in named.get("tickets", {}).items()}
     state = ClusterState(**named)
     state.nodes = {node.name: node for node in map(_node_in, nodes)}
@@ -166,9 +168,16 @@ def _state(head: Any, rows: Any, known: Mapping[str, UnitSpec]) -> ClusterState:
     return state
 
 
+def _named(names: tuple[str, ...], values: Any) -> dict[str, Any]:
+    """Map the names of a record's fields to their values. The last values may be missing."""
+    if len(values) > len(names):
+        raise MalformedError(f"unknown field after '{names[-1]}'")
+    return dict(zip(names, values, strict=False))
+
+
 def _make(record: type[_Record], values: Any, **others: object) -> _Record:
-    """Build a record. Missing fields get their defaults, and unknown fields are ignored."""
-    return record(**{**dict(zip(_FIELDS[record], values, strict=False)), **others})
+    """Build a record. Missing fields get their defaults."""
+    return record(**{**_named(_FIELDS[record], values), **others})
 
 
 def _node_in(values: Any) -> NodeRow:
@@ -177,7 +186,7 @@ def _node_in(values: Any) -> NodeRow:
 
 
 def _spec_in(values: Any) -> UnitSpec:
-    named = dict(zip(_FIELDS[UnitSpec], values, strict=False))
+    named = _named(_FIELDS[UnitSpec], values)
     named["where"] = _conditions_in(named["where"])
     named["shares"] = tuple(
         _make(Share, share, where=_conditions_in(share[2])) for share in named.get("shares", ())
@@ -198,7 +207,7 @@ def _conditions_in(values: Any) -> tuple[Condition, ...]:
 
 
 def _row_in(values: Any, specs: list[tuple[str, UnitSpec]]) -> Row:
-    named = dict(zip(_FIELDS[Row], values, strict=False))
+    named = _named(_FIELDS[Row], values)
     adopted, desired, failure = named["spec"], named["desired"], named["failure"]
     named["spec"] = specs[adopted][1] if adopted is not None else None
     named["reports"] = {node: specs[place][0] for node, place in named["reports"].items()}

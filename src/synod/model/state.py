@@ -101,6 +101,8 @@ class ClusterState:
     """The index of the last removal of a member. That member may have kept any key that is older."""
     successor: str = ""
     """The backend of the log that has replaced this log. Once it is set, every command is refused."""
+    level: int = 1
+    """The highest feature level that all members have supported at once (see replicas/levels.py)."""
     alarms: list[tuple[int, Alarm]] = field(default_factory=list)
     specs: SpecIndex = field(default_factory=SpecIndex)
     edges: Edges = field(default_factory=Edges)
@@ -111,6 +113,9 @@ class ClusterState:
         self.applied = index
         if not change.refusal and not isinstance(command, Observe | Alarm | AddToken | NoOp):
             self.revision = index
+        if change.nodes:
+            levels = (row.level for row in self.nodes.values() if row.state is not NodeState.LEFT)
+            self.level = max(self.level, min(levels, default=1))
         return change
 
     def _dispatch(self, command: Command, index: int) -> Change:  # noqa: C901 (a table of one line per command)
@@ -119,6 +124,11 @@ class ClusterState:
                 SetNode() | DrainNode() | SetAttribute() | RemoveNode() | ReportDevices() | ReportSpecs()
             ) if command.node not in self.nodes:
                 return Change(refusal=f"'{command.node}' is not a node of this cluster")
+            case Join() | SetNode() if command.level is not None and command.level < self.level:
+                return Change(
+                    refusal=f"'{command.node}' supports feature level {command.level}, but the cluster has "
+                    f"level {self.level}; upgrade Synod on {command.node}"
+                )
             case SetDesired():
                 return self._set_desired(command, index)
             case Plan():
@@ -212,7 +222,7 @@ class ClusterState:
         del self.tokens[command.token]
         self.nodes[command.node] = NodeRow(
             name=command.node, address=command.address, port=command.port,
-            fingerprint=command.fingerprint, role=command.role,
+            fingerprint=command.fingerprint, role=command.role, level=command.level,
         )  # fmt: skip
         return Change(nodes=(command.node,))
 

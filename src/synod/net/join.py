@@ -75,6 +75,8 @@ class JoinRequest:
     version: int = 1
     log: str = "embedded"
     """The log backend that the node's settings specify."""
+    level: int = 1
+    """The feature level that the node's agent supports."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

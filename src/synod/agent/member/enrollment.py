@@ -14,6 +14,7 @@ from synod.base.ids import NodeName, is_node_name
 from synod.engine.protocol.requests import Admit
 from synod.log.protocol.two_node import PAIR
 from synod.model.commands import RequestedRole
+from synod.model.replicas.levels import SUPPORTED_LEVEL
 from synod.net.authority import (
     Authority,
     cluster_of,
@@ -83,6 +84,7 @@ async def ask_in(
     request = JoinRequest(
         token_id=token.id, secret=token.secret, node=node, request_pem=create_request(node, key),
         address=address, port=own_port, role="" if role == "automatic" else role, log=log,
+        level=SUPPORTED_LEVEL,
     )  # fmt: skip
     reply = await join(host, port, JoinParameters(token=token, request=request, key_pem=key))
     return _keep(files, node, reply, key, own_port, log)
@@ -156,7 +158,7 @@ class JoinAuthorizer:
         admit = Admit(
             token=request.token_id, secret_hash=hash_secret(request.secret), node=request.node,
             address=request.address, port=request.port, fingerprint=fingerprint(certificate),
-            role=_ROLES[request.role],
+            role=_ROLES[request.role], level=request.level,
         )  # fmt: skip
         await self._admit.admit(admit)
         may_vote = admit.role in (RequestedRole.AUTOMATIC, RequestedRole.VOTER)

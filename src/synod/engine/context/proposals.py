@@ -4,6 +4,9 @@
 Every proposal carries a request id that the log applies at most once, so it is safe to retry after a lost
 reply or a leader change. A proposal is *settled* when its entry is applied, when it times out, or when it is
 withdrawn. In the last two cases the outcome is unknown: the command may still be committed.
+
+A command above the cluster's feature level is not sent. It is refused when its first retry is due, so that a
+component which proposes it again does not loop.
 """
 
 from collections.abc import Callable
@@ -32,6 +35,7 @@ The outcome is unknown if the proposal timed out or was withdrawn, or if a snaps
 
 @dataclass(slots=True)
 class _Pending:
+    command: Command
     payload: bytes
     settled: Settled
     deadline: Usec
@@ -41,7 +45,14 @@ class _Pending:
 class Proposals:
     """This node's proposals that are not settled yet."""
 
-    def __init__(self, client: NodeName, boot: str, propose: Callable[[ReqId, bytes], None]) -> None:
+    def __init__(
+        self,
+        client: NodeName,
+        boot: str,
+        propose: Callable[[ReqId, bytes], None],
+        level_obstacle: Callable[[Command], str],
+    ) -> None:
+        self._level_obstacle = level_obstacle
         self._client = client
         self._boot = boot
         self._propose = propose
@@ -79,9 +90,10 @@ class Proposals:
             self._desired[command.unit] = (self._sequence, command.desired)
         payload = encode_command(command)
         self._pending[self._sequence] = _Pending(
-            payload, settled, Usec(self._now + timeout_usec), Usec(self._now + RETRY_USEC)
+            command, payload, settled, Usec(self._now + timeout_usec), Usec(self._now + RETRY_USEC)
         )
-        self._send(self._sequence, payload)
+        if not self._level_obstacle(command):
+            self._send(self._sequence, payload)
         return self._sequence
 
     def withdraw(self, number: int) -> None:
@@ -101,7 +113,12 @@ class Proposals:
             if proposal.deadline <= self._now:
                 del self._pending[sequence]
                 proposal.settled(None)
-            elif proposal.retry_at <= self._now:
+            elif proposal.retry_at > self._now:
+                continue
+            elif obstacle := self._level_obstacle(proposal.command):
+                del self._pending[sequence]
+                proposal.settled(Change(refusal=f"the request {obstacle}"))
+            else:
                 proposal.retry_at = Usec(self._now + RETRY_USEC)
                 self._send(sequence, proposal.payload)
 

@@ -17,6 +17,7 @@ from synod.engine.context.job_tracker import JobTracker
 from synod.engine.context.lease_state import LeaseState
 from synod.engine.context.outbox import Outbox
 from synod.model.commands import NodeState, RequestedRole
+from synod.model.replicas.levels import SUPPORTED_LEVEL, level_of, upgrade_hint
 from synod.model.rows import Grant, Row
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
@@ -41,12 +42,15 @@ class NodeView:
         is_booting: bool,
         has_log: bool = True,
         stops: tuple[UnitName, ...] = (),
+        level: int = SUPPORTED_LEVEL,
     ) -> None:
         """``agent`` increases with every agent start; ``stops`` are an earlier agent's stop marks."""
         self.me: Final = me
         self.boot = boot
         """This node's incarnation. A node that was fenced returns as a new incarnation."""
         self.agent: Final = agent
+        self.level: Final = level
+        """The feature level that this agent supports."""
         self.outbox: Final = Outbox(me)
         self.jobs: Final = JobTracker(self.outbox, stops, lambda: self.now, self.observed)
 
@@ -270,6 +274,10 @@ class NodeView:
         Always true without a log, because there is no cluster state to wait for.
         """
         return not self.has_log or (self.is_current and self.are_units_read)
+
+    def level_obstacle(self, value: object) -> str:
+        """Return why a command or an annotation may not enter the log before an upgrade, or ""."""
+        return "" if self.state.level >= self.level else upgrade_hint(self.state, level_of(value))
 
     # Peers
 

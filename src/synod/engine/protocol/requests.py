@@ -95,6 +95,8 @@ class Admit:
     port: int
     fingerprint: str
     role: RequestedRole
+    level: int = 1
+    """The feature level that the node's agent supports."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -138,6 +138,7 @@ class Reporter:
             # The announcement is valid only for this agent, which may die before it is committed.
             since=row.since if has_watchdog is not None else None,
             lease_usec=self._lease,
+            level=view.level,
         )
         self._proposals.put(command, settled, timeout_usec=REGISTRATION_TIMEOUT_USEC)
 
@@ -163,6 +164,8 @@ class Reporter:
         }
         index = view.state.specs
         changed = [unit for unit, spec in view.specs.items() if not index.is_same(known.get(unit, ""), spec)]
+        # An annotation with a key that some member does not know waits for that member's upgrade.
+        changed = [unit for unit in changed if not view.level_obstacle(view.specs[unit])]
         gone = [unit for unit in known if unit not in view.specs]
         for unit in (*changed, *(unit for unit in view.specs if unit not in self._observed)):
             if view.me in view.row(unit).observed:
