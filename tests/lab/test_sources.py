@@ -49,3 +49,10 @@ def test_one_line_entries_become_stanzas() -> None:
 def test_a_machine_without_debian_sources_uses_debians_own_address() -> None:
     text = derive([], "noble", "trixie")
     assert "URIs: http://deb.debian.org/debian\nSuites: trixie trixie-updates" in text
+
+
+def test_unstable_has_no_suites_for_updates_or_security() -> None:
+    assert derive(parse(DEB822, is_deb822=True), "bookworm", "sid") == (
+        "Types: deb\nURIs: http://mirror.example/debian\nSuites: sid\nComponents: main\n"
+        "Signed-By: \n key line one\n key line two\n")
+    assert "Suites: sid\n" in derive([], "noble", "sid")

@@ -22,12 +22,16 @@ _JOIN = 'set -eu; while [ "$1" != -- ]; do echo $$ >"$1"; shift; done; shift; '
 
 # Joins the control group, mounts the disk, and executes systemd-nspawn. A killed systemd-nspawn leaves its
 # runtime files behind, so the tmpfs confines them to the mount namespace.
+# On a host with the hybrid layout of cgroups(7), systemd-nspawn is shown only the unified hierarchy: Debian
+# uses that layout, and systemd 258 and later boot with no other. It is a bind mount, because a new mount of
+# cgroup2 would change the options of the host's hierarchy.
 _BOOT = """disk=$1 layers=$2
 shift 2
 """ + _JOIN + """
 mount -t overlay overlay -o "lowerdir=$layers,upperdir=$disk/upper,workdir=$disk/work" "$disk/root"
 mkdir -p /run/systemd/nspawn
 mount -t tmpfs tmpfs /run/systemd/nspawn
+if [ -e /sys/fs/cgroup/unified/cgroup.procs ]; then mount --bind /sys/fs/cgroup/unified /sys/fs/cgroup; fi
 exec "$@"
 """
 

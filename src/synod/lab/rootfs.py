@@ -90,7 +90,9 @@ def in_overlay(layers: Sequence[str], node: Path, argv: Sequence[str], *, what: 
 def _base(release: str, packages: Sequence[str]) -> Path:
     found = sources.load(release)
     include = ",".join(dict.fromkeys((*_SYSTEM, *_DEPENDENCIES, *sorted(packages))))
-    recipe = "\0".join((release, include, found.text, *_MASKED, *_DISABLED))
+    # Debian unstable is used to test the newest systemd, so its cached base expires every week.
+    week = (time.strftime("%G-W%V"),) if release == sources.UNSTABLE else ()
+    recipe = "\0".join((release, include, found.text, *_MASKED, *_DISABLED, *week))
     place = CACHE / f"{release}-{_digest(recipe.encode())}"
     with _maker_of(place) as draft:
         if draft is not None:

@@ -12,11 +12,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-RELEASES: Final = ("bookworm", "trixie")
+UNSTABLE: Final = "sid"
+"""Debian unstable, which has the newest systemd. It has no suites for updates or security."""
+RELEASES: Final = ("bookworm", "trixie", UNSTABLE)
 
 _DEFAULT = """Types: deb
 URIs: http://deb.debian.org/debian
-Suites: {release} {release}-updates
+Suites: {suites}
 Components: main
 Signed-By: /usr/share/keyrings/debian-archive-keyring.gpg
 """
@@ -78,10 +80,15 @@ def derive(stanzas: list[dict[str, str]], host: str, release: str) -> str:
         suites = fields.get("Suites", "").split()
         is_debian = "debian" in fields.get("URIs", "") and "main" in fields.get("Components", "").split()
         if is_debian and suites and all(suite.split("-")[0] == host for suite in suites):
-            renamed = " ".join(suite.replace(host, release, 1) for suite in suites)
+            renamed = _existing([suite.replace(host, release, 1) for suite in suites])
             wanted = {**fields, "Types": "deb", "Suites": renamed, "Components": "main"}
-            kept.append("".join(f"{name}: {value}\n" for name, value in wanted.items()))
-    return "\n".join(kept) or _DEFAULT.format(release=release)
+            if renamed:
+                kept.append("".join(f"{name}: {value}\n" for name, value in wanted.items()))
+    return "\n".join(kept) or _DEFAULT.format(suites=_existing([release, f"{release}-updates"]))
+
+
+def _existing(suites: list[str]) -> str:
+    return " ".join(suite for suite in suites if not suite.startswith(f"{UNSTABLE}-"))
 
 
 def _from_line(entry: re.Match[str]) -> dict[str, str]:

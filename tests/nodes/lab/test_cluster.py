@@ -209,8 +209,8 @@ def test_mistakes_are_named(lab: Lab) -> None:
         Lab.attach("absent")
     with pytest.raises(UsageError, match="invalid lab name 'No-Name'"):
         Lab("No-Name")
-    with pytest.raises(UsageError, match="unknown Debian release 'sid'"):
-        Lab("absent").up(release="sid")
+    with pytest.raises(UsageError, match="unknown Debian release 'woody'"):
+        Lab("absent").up(release="woody")
     with pytest.raises(UsageError, match=r"'/nowhere\.deb' is not a file; try: make deb"):
         Lab("absent").up(deb=Path("/nowhere.deb"))
     assert leftovers("absent") == []
