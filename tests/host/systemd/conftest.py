@@ -114,9 +114,9 @@ class FakeSystemd:
 
     async def connect(self) -> None:
         self.connection = Connection(self.address, needs_unix_fds=False)
+        await self.connection.connect()
         # The libraries end a connection whose socket is full, at about 200 small messages in one burst.
         self.connection._sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 1 << 22)
-        await self.connection.connect()
         self.connection.add_message_handler(self.handle)
         await self.connection.request_name(NAME)
 

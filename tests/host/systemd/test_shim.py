@@ -24,6 +24,7 @@ def test_only_the_shim_imports_a_library():
 def test_variants_are_stripped_however_deep():
     body = [Variant("v", Variant("a{sv}", {"a": Variant("as", ["b"])})), {"c": [Variant("u", 1)]}, b"raw"]
     assert plain(body) == [{"a": ["b"]}, {"c": [1]}, b"raw"]
+    assert plain([("a", Variant("u", 1))]) == [["a", 1]]
 
 
 async def test_a_connection_can_be_closed_in_any_state(daemon):
@@ -50,4 +51,4 @@ async def test_a_write_that_fails_unwatched_is_no_traceback_in_the_journal(daemo
 
 async def test_an_absent_bus_is_an_os_error(tmp_path):
     with pytest.raises(FileNotFoundError):
-        Connection(f"unix:path={tmp_path}/none", needs_unix_fds=False)
+        await Connection(f"unix:path={tmp_path}/none", needs_unix_fds=False).connect()

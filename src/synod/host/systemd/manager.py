@@ -192,7 +192,7 @@ class Manager:
         await self._call("Reload", "", timeout_usec=RELOAD_TIMEOUT_USEC)
 
     async def soft_reboots(self) -> int:
-        """Return how often user space was restarted since the kernel booted; 0 before systemd 254."""
+        """Return how often user space was restarted since the kernel booted; 0 before systemd 256."""
         try:
             return int(await self._property(PATH, MANAGER, "SoftRebootsCount"))
         except CallError:

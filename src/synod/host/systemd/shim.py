@@ -54,13 +54,15 @@ class Connection(MessageBus):
     """
 
     def __init__(self, address: str | None, *, needs_unix_fds: bool) -> None:
-        """Open the socket of ``address``, by default the system bus; raises OSError."""
+        """Prepare a connection to ``address``, by default the system bus.
+
+        If the bus is absent, OSError is raised either here or, with dbus-fast 5 and later, by connect().
+        """
         library: Any = super()  # Any, because the library's releases differ in their type annotations
         try:
             library.__init__(bus_address=address, bus_type=BusType.SYSTEM, negotiate_unix_fd=needs_unix_fds)
         except OSError:
-            self._stream.close()
-            self._sock.close()
+            self._close_socket()
             raise
         self.ended: asyncio.Future[None] = self._disconnect_future
         """Done when the connection has ended, also by close()."""
@@ -68,9 +70,16 @@ class Connection(MessageBus):
 
     def send(self, msg: Message) -> Any:
         """Send a message; return a future that completes when the write has succeeded or failed."""
-        library: Any = super()
-        written = library.send(msg)
+        msg.serial = msg.serial or self.next_serial()
+        written = self._loop.create_future()
         written.add_done_callback(_observe)
+        if self.ended.done():
+            written.set_exception(ConnectionResetError("the connection to the bus has ended"))
+            return written
+        # Not the library's send(): when a write fails, dbus-fast 5 sets the error on the future, closes the
+        # socket, and then raises OSError for the closed descriptor instead of returning the future.
+        with contextlib.suppress(OSError):
+            self._writer.schedule_write(msg, written)
         return written
 
     async def _auth_readline(self) -> str:
@@ -84,15 +93,21 @@ class Connection(MessageBus):
 
     def close(self) -> None:
         """Close the socket now, in whatever state it is; the libraries leave that to garbage collection."""
-        with contextlib.suppress(ValueError):  # already closed, by disconnect()
+        # dbus-fast 5 has no socket before connect() or after a failed connect(). If the library has closed the
+        # socket, the descriptor's number may already belong to another socket.
+        if self._sock is not None and self._sock.fileno() >= 0:
             self._loop.remove_reader(self._fd)
             self._loop.remove_writer(self._fd)
-        with contextlib.suppress(OSError):
-            self._sock.shutdown(socket.SHUT_RDWR)
-        with contextlib.suppress(OSError):
-            self._stream.close()
-        self._sock.close()
+            with contextlib.suppress(OSError):
+                self._sock.shutdown(socket.SHUT_RDWR)
+        self._close_socket()
         self.ended.cancel()
+
+    def _close_socket(self) -> None:
+        if self._sock is not None:
+            with contextlib.suppress(OSError):
+                self._stream.close()
+            self._sock.close()
 
 
 def _observe(future: asyncio.Future[None]) -> None:
@@ -102,10 +117,10 @@ def _observe(future: asyncio.Future[None]) -> None:
 
 
 def plain(value: Any) -> Any:
-    """Strip every Variant from a message body, however deep."""
+    """Strip every Variant from a message body, however deep. A struct becomes a list."""
     if isinstance(value, Variant):
         return plain(value.value)
-    if isinstance(value, list):
+    if isinstance(value, list | tuple):  # dbus-fast 5 delivers a struct as a tuple
         return [plain(item) for item in value]
     if isinstance(value, dict):
         return {key: plain(item) for key, item in value.items()}
