@@ -25,6 +25,7 @@ from synod.cli.verbs import cluster, unit
 
 PROGRAM: Final = "synodctl"
 INTERRUPTED: Final = 128 + signal.SIGINT
+_OUTPUT_FAILED: Final = "cannot write to standard output; is the disk full?"
 
 LATER: Final[Mapping[str, tuple[str, str]]] = {
     "why": (
@@ -131,7 +132,7 @@ def main() -> NoReturn:
         _never_fail_to_print(stream)
     status = run(sys.argv[1:])
     if not finish():
-        print_error("cannot write to standard output; is the disk full?")
+        print_error(_OUTPUT_FAILED)
         status = status or ExitStatus.FAILURE
     sys.exit(status)
 
@@ -141,7 +142,9 @@ def run(arguments: Sequence[str]) -> int:
     try:
         result: object = synodctl.main(list(arguments), prog_name=PROGRAM, standalone_mode=False)
     except click.UsageError as error:
-        print_error(f"{_one_line(error.format_message())}; try: {_help_of(error)}")
+        line = _one_line(error.format_message())
+        # A question is click's own suggestion ("Did you mean ...?"), which says what to try.
+        print_error(line if line.endswith("?") else f"{line}; try: {_help_of(error)}")
         return ExitStatus.USAGE
     except click.ClickException as error:
         print_error(_one_line(error.format_message()))
@@ -156,6 +159,9 @@ def run(arguments: Sequence[str]) -> int:
         return error.exit_status
     except OSError as error:  # not handled by the agent client or by the code that read a file
         reason = error.strerror or str(error)
+        # Python 3.14 keeps the data of a failed write in the buffer, so main() would report it again.
+        if not finish() and not error.filename:
+            reason = _OUTPUT_FAILED
         print_error(f"{error.filename}: {reason}" if error.filename else reason)
         return ExitStatus.FAILURE
     return result if isinstance(result, int) else ExitStatus.SUCCESS
