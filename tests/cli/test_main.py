@@ -161,7 +161,8 @@ def test_other_usage_errors_are_one_line_too(root: Path, synodctl: Synodctl, wor
     """Their wording is click's, and differs between its releases."""
     ran = synodctl(*words)
     assert (ran.status, ran.err.count("\n")) == (2, 1)
-    assert ran.err.endswith(f"; try: synodctl {words[0]} --help\n")
+    assert ran.err.endswith((f"; try: synodctl {words[0]} --help\n", "--json?\n", "'--json'?\n"))
+    assert "?;" not in ran.err
 
 
 def test_the_text_of_a_success_is_talk(agent: ScriptedAgent, synodctl: Synodctl) -> None:

@@ -93,8 +93,8 @@ class Connection(MessageBus):
 
     def close(self) -> None:
         """Close the socket now, in whatever state it is; the libraries leave that to garbage collection."""
-        # dbus-fast 5 has no socket before connect() or after a failed connect(). If the library has closed the
-        # socket, the descriptor's number may already belong to another socket.
+        # dbus-fast 5 has no socket before connect() or after a failed connect(). If the library has closed
+        # the socket, the descriptor's number may already belong to another socket.
         if self._sock is not None and self._sock.fileno() >= 0:
             self._loop.remove_reader(self._fd)
             self._loop.remove_writer(self._fd)
