@@ -61,6 +61,12 @@ check-bookworm: containers setup deb ## shard: the tests on the shared lab of De
 check-own-labs: containers setup deb ## shard: the test modules that boot their own lab
 	@$(TIER) own-labs
 
+# Not part of check-full, because Debian unstable changes without a commit of ours.
+.PHONY: check-sid
+check-sid: containers setup deb ## the failover tests on Debian unstable, which has the newest systemd and libraries
+	@SYNOD_RELEASE=sid $(PYTEST) --durations=20 tests/nodes/fencing tests/nodes/jobs/test_start_stop.py \
+		tests/nodes/cluster/test_faults.py tests/nodes/cluster/test_without_agent.py
+
 # Fails with a one-line message if containers cannot boot.
 # For root, the programs that the probe runs are installed first.
 containers: $(if $(IS_ROOT),host)
@@ -112,9 +118,11 @@ FAULTS := 104
 # make faults KINDS=killed,killed-all LOAD=4 runs only these two kinds, with four busy loops as CPU load.
 KINDS :=
 LOAD := 0
+# make faults RELEASE=sid chooses the Debian release of the nodes: bookworm, trixie or sid.
+RELEASE := trixie
 faults: host deb ## inject FAULTS faults into real nodes, and check for duplicate instances and late failovers (15 minutes)
 	@PYTHONPATH=src:tools $(PYTHON) -B -m faults.cluster --runs $(FAULTS) --kinds "$(KINDS)" --load $(LOAD) \
-		--deb $(BUILD)/synod_*_all.deb --output $(BUILD)/faults
+		--release $(RELEASE) --deb $(BUILD)/synod_*_all.deb --output $(BUILD)/faults
 
 UNITS := 1000
 # make faults-crowd LOAD=4 LEASE=15 adds four busy loops and sets LeaseSec=15. Under that load, a

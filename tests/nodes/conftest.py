@@ -20,10 +20,12 @@ from tests.paths import ROOT
 
 SPARES = ("node4", "node5")
 """Machines with the package that are no members of the shared cluster."""
-RELEASES = ("bookworm", "trixie")
+ONLY_RELEASE: Final = os.environ.get("SYNOD_RELEASE")
+"""Replaces the release of the shared lab and of the fencing tests; ``make check-sid`` sets it."""
+RELEASES = (ONLY_RELEASE,) if ONLY_RELEASE else ("bookworm", "trixie")
 LABS: Final = "sys"
 
-ONE_RELEASE: Final = pytest.mark.parametrize("booted", ["trixie"], indirect=True)
+ONE_RELEASE: Final = pytest.mark.parametrize("booted", [RELEASES[-1]], indirect=True)
 """For what no release of systemd has a part in, to save time."""
 
 
@@ -57,7 +59,7 @@ def booted(request: pytest.FixtureRequest) -> Iterator[Cluster]:
     with Lab(f"{LABS}{release[0]}{os.getpid()}") as lab:
         lab.up(nodes=len(NODES) + len(SPARES), release=release, deb=deb())
         cluster = Cluster(lab)
-        if release == "trixie":
+        if release != "bookworm":
             cluster.use_dbus_broker("node2")
         join_all(cluster)
         yield cluster

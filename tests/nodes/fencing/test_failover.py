@@ -14,7 +14,7 @@ import pytest
 from harness.cluster import NODES, Cluster, join_all
 from harness.witness.stamps import Copy, copies, install, overlaps
 from synod.lab.cluster import Lab
-from tests.nodes.conftest import LABS, deb
+from tests.nodes.conftest import LABS, RELEASES, deb
 
 pytestmark = [pytest.mark.system, pytest.mark.smoke]
 
@@ -50,7 +50,7 @@ ExecStart=/usr/local/bin/copy web 0
 def booted() -> Iterator[Cluster]:
     """Three nodes that boot again when they reset themselves."""
     lab = Lab(f"{LABS}f{os.getpid()}")
-    lab.up(nodes=3, release="bookworm", deb=deb(), on_reset="boot")
+    lab.up(nodes=3, release=RELEASES[0], deb=deb(), on_reset="boot")
     try:
         cluster = Cluster(lab)
         join_all(cluster)

@@ -12,7 +12,7 @@ from harness.cluster import NODES, Cluster, join_all
 from harness.witness.stamps import copies, install, overlaps
 from synod.lab import fence
 from synod.lab.cluster import Lab
-from tests.nodes.conftest import LABS, deb
+from tests.nodes.conftest import LABS, RELEASES, deb
 from tests.nodes.fencing.test_failover import BOUND_SEC, DB, WEB, holder, newest, took_over
 
 pytestmark = [pytest.mark.system, pytest.mark.smoke]
@@ -27,7 +27,7 @@ FENCED_SEC = 4.0
 def booted() -> Iterator[Cluster]:
     """Three nodes that can fence each other."""
     lab = Lab(f"{LABS}d{os.getpid()}")
-    lab.up(nodes=3, release="bookworm", deb=deb(), on_reset="boot")
+    lab.up(nodes=3, release=RELEASES[0], deb=deb(), on_reset="boot")
     try:
         cluster = Cluster(lab)
         fence.install(lab, QUICK)

@@ -11,14 +11,14 @@ from harness.cluster import Cluster, set_lease
 from harness.witness.stamps import copies, install, overlaps
 from synod.lab import fence
 from synod.lab.cluster import Lab
-from tests.nodes.conftest import LABS, deb
+from tests.nodes.conftest import LABS, RELEASES, deb
 from tests.nodes.fencing.test_failover import STARTS_SEC, newest
 from tests.nodes.fencing.test_witness import PAIR, place
 
 pytestmark = pytest.mark.system
 
 
-@pytest.fixture(scope="module", params=["trixie"])
+@pytest.fixture(scope="module", params=[RELEASES[-1]])
 def booted(request: pytest.FixtureRequest) -> Iterator[Cluster]:
     """Two machines with one power switch, and a cluster of both."""
     with Lab(f"{LABS}q{os.getpid()}") as lab:

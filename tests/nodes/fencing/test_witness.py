@@ -10,7 +10,7 @@ import pytest
 from harness.cluster import Cluster, set_lease
 from harness.witness.stamps import copies, install, overlaps
 from synod.lab.cluster import Lab
-from tests.nodes.conftest import LABS, deb
+from tests.nodes.conftest import LABS, RELEASES, deb
 from tests.nodes.fencing.test_failover import DB, STARTS_SEC, WEB, newest
 
 pytestmark = pytest.mark.system
@@ -20,7 +20,7 @@ WITNESS = "node3"
 MEMBERS = (*PAIR, WITNESS)
 
 
-@pytest.fixture(scope="module", params=["trixie"])
+@pytest.fixture(scope="module", params=[RELEASES[-1]])
 def trio(request: pytest.FixtureRequest) -> Iterator[Cluster]:
     """Three machines; the first two are a cluster, and say what they lack."""
     with Lab(f"{LABS}p{os.getpid()}") as lab:

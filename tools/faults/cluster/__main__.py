@@ -135,9 +135,7 @@ def main() -> int:
 
 
 def _record(options: argparse.Namespace) -> int:
-    kinds = [
-        one for one in command.select(KINDS, options.kinds, "kind") if one.release in ("", options.release)
-    ]
+    kinds = [one for one in command.select(KINDS, options.kinds, "kind") if one.absent_in != options.release]
     begin, record = time.monotonic(), options.output / "runs.jsonl"
     record.unlink(missing_ok=True)
     with (

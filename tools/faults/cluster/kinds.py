@@ -53,8 +53,8 @@ class Kind:
     """
     stop_sec: int = 0
     """How long db takes to stop."""
-    release: str = ""
-    """The only release that has it."""
+    absent_in: str = ""
+    """A release that does not have it."""
 
     def fault(self, away_sec: float, bound_sec: float) -> str:
         """Say what ought not to be in how long app was away; empty if nothing."""
@@ -241,7 +241,7 @@ KINDS: Final = (
         inject=soft_reboot,
         then=Then.MOVES,
         is_planned=True,
-        release="trixie",
+        absent_in="bookworm",
     ),
     Kind(
         name="cold-start",
