@@ -10,6 +10,7 @@ from typing import Final, Protocol
 
 from synod.base.ids import Epoch, UnitName
 from synod.base.usec import Usec, sooner
+from synod.engine.cluster.authorization import Authorization
 from synod.engine.cluster.departure import Departure
 from synod.engine.cluster.leader import LeaderTasks
 from synod.engine.cluster.log_adapter import LogAdapter
@@ -74,12 +75,11 @@ class Components:
         saved_states: dict[UnitName, SavedState],
         lease: LeaseTiming,
     ) -> None:
-        self.proposals: Final = Proposals(
-            view.me, f"{view.boot}/{view.agent}", log.propose, view.level_obstacle
-        )
+        self.proposals: Final = Proposals(view, f"{view.boot}/{view.agent}", log.propose)
         self.suspicions: Final = Suspicions(view)
         self.prefetch: Final = Prefetch(view)
         self.peers: Final = Peers(view, self.suspicions)
+        self.authorization: Final = Authorization(view, log_core, self.peers, self.prefetch.start_command)
         self.readiness: Final = Readiness(view, up_files, gates)
         self.barriers: Final = StopBarriers(view, self.readiness, log_core)
         self.start_check: Final = StartCheck(view, self.readiness, self.barriers)
@@ -112,7 +112,7 @@ class Components:
         self.watchdog: Final = WatchdogControl(view, self.lease, self.exclusive)
         self.departure: Final = self._departure(view, log_core, log)
         self.stop_failures: Final = StopFailures(view, self.lease, self.proposals, lambda: log_core.voters)
-        self.fencing: Final = Fencing(view, self.proposals)
+        self.fencing: Final = Fencing(view, self.proposals, self.authorization)
         self.failure_detector: Final = FailureDetector(
             view, self.lease, self.suspicions, self.proposals, self.fencing, log.hand_over_to, log.offer_to,
             lambda: bool(log_core.voters),

@@ -45,6 +45,7 @@ from synod.engine.protocol.messages import LeaseReply
 from synod.engine.units.exclusive_state import RunState
 from synod.log.protocol import events as log_events
 from synod.log.protocol.effects import Committed, Install
+from synod.log.protocol.entries import ReqId
 from synod.log.protocol.events import Answered
 from synod.log.protocol.interface import LogCore
 from synod.model.commands import (
@@ -60,7 +61,7 @@ from synod.model.commands import (
 from synod.model.replicas.levels import SUPPORTED_LEVEL
 from synod.model.saved_state import SavedState
 from synod.model.snapshot import decode_state, encode_state
-from synod.model.state import ClusterState
+from synod.model.state import Change, ClusterState
 from synod.model.unit_state import LocalUnit, hold_of, subject_of
 
 ROUNDS_MAX: Final = 10_000
@@ -150,6 +151,11 @@ class Node:
         return self._components.suspicions
 
     @property
+    def refused_messages(self) -> int:
+        """The number of messages that this agent has refused because their senders lacked the right."""
+        return self._components.authorization.refusals.count
+
+    @property
     def state(self) -> ClusterState:
         """This node's copy of the replicated state."""
         return self.view.state
@@ -197,8 +203,8 @@ class Node:
                 self._tick()
             case events.Received(peer=peer, message=message):
                 self._peer_router.receive(peer, message)
-            case events.PeerConnected(peer=peer):
-                self._peer_router.connected(peer)
+            case events.PeerConnected(peer=peer, role=role):
+                self._peer_router.connected(peer, role)
             case events.PeerLost(peer=peer, is_silent=is_silent):
                 self._peer_router.lost(peer, is_silent=is_silent)
             case events.Persisted() | events.SnapshotPersisted() | events.PersistFailed() | Answered():
@@ -425,6 +431,10 @@ class Node:
         elif change.nodes:
             components.peers.reconcile()
 
+    def denied(self, req: ReqId, reason: str) -> None:
+        """Settle a proposal that the leader will never accept."""
+        self._components.proposals.settle(req, Change(refusal=reason))
+
     def installed(self, snapshot: Install) -> None:
         """Continue from the state of a snapshot, as a new agent would.
 
@@ -480,7 +490,8 @@ class Node:
         if leader is not None:
             components.proposals.retry_all()
 
-    def confirmed(self, token: int, *, is_leading: bool) -> None:
+    def confirmed(self, token: int, *, is_ready: bool) -> None:
         """Reply to the lease requests that waited for a majority to confirm this node as the leader."""
+        is_leading = is_ready and self.view.is_leading
         for nonce in self._components.lease.confirmed(token, is_leading=is_leading):
             self._peer_router.renewed(LeaseReply(nonce=nonce))

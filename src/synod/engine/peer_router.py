@@ -33,6 +33,7 @@ from synod.engine.protocol.messages import (
 )
 from synod.log.protocol import events
 from synod.log.protocol.messages import Message
+from synod.model.commands import RequestedRole
 
 
 class PeerRouter:
@@ -45,10 +46,10 @@ class PeerRouter:
         self._greeted: dict[tuple[NodeName, NodeName], None] = {}
         """The routes (NodeView.routes) on which this node has announced its units."""
 
-    def connected(self, peer: NodeName) -> None:
+    def connected(self, peer: NodeName, role: RequestedRole) -> None:
         """Handle a new stream to a peer."""
         self._forget_greetings(peer)
-        self._components.peers.connected(peer)
+        self._components.peers.connected(peer, role)
         self._components.failure_detector.connected(peer)
 
     def lost(self, peer: NodeName, *, is_silent: bool) -> None:
@@ -86,12 +87,17 @@ class PeerRouter:
         self._greeted.clear()
 
     def receive(self, peer: NodeName, message: Message | PeerMessage | Relay) -> None:
-        """Handle a message from a connected peer."""
+        """Handle a message from a connected peer, if that peer has the right to send it."""
+        checked = self._components.authorization.check(peer, message)
+        if checked is not None:
+            self._route(peer, checked)
+
+    def _route(self, peer: NodeName, message: Message | PeerMessage | Relay) -> None:
         match message:
             case Relay(source=source, target=target, message=inner):
                 if target == self._view.me:
                     self._receive_direct(source, inner, by=peer)
-                elif target in self._view.connected and source == peer:
+                elif target in self._view.connected and not self._view.is_satellite:
                     self._view.outbox.put(Send(peer=target, message=message))
             case _ if isinstance(message, Message):
                 self._log.post(events.Receive(peer=peer, message=message))
@@ -133,14 +139,15 @@ class PeerRouter:
             case LeaseRequest():
                 components.lease.receive_request(peer, message)
             case LeaseReply():
-                self.renewed(message)
+                if peer == components.lease.leader:
+                    self.renewed(message)
             case Reachability():
                 components.failure_detector.receive(peer, message)
                 self._update_detour(peer, message)
             case FenceOrder():
                 components.fencing.receive_request(peer, message)
             case FenceDone():
-                components.fencing.receive_result(message)
+                components.fencing.receive_result(peer, message)
             case _:
                 assert_never(message)
 

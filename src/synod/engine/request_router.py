@@ -134,7 +134,7 @@ class RequestRouter:
                         fingerprint=request.fingerprint,
                     ),
                 )
-            case ConfirmOff() if not self._is_quorate() and request.node == self._tiebreak.partner:
+            case ConfirmOff() if self._may_break_tie(request.node):
                 self._fencing.confirm_off(request.node)
                 self._confirming[client] = request
             case _:
@@ -143,6 +143,10 @@ class RequestRouter:
                     self._reply(client, ExitStatus.NOT_QUORATE, text)
                 else:
                     self._handle_quorate(client, request)
+
+    def _may_break_tie(self, node: NodeName) -> bool:
+        """Whether a confirm-off of ``node`` takes effect before its commit, by restoring the quorum."""
+        return not self._is_quorate() and node == self._tiebreak.partner and not self._view.is_witness
 
     def _handle_quorate(
         self,

@@ -2,7 +2,8 @@
 """The commands that the ordered log replicates, one frozen dataclass each, and their encoding as bytes.
 
 Tags and field order are the format on disk and on the wire: add new fields last, with a default, and never
-reuse a tag. Every command also has a feature level, in replicas/levels.py.
+reuse a tag. Every command also has a feature level, in replicas/levels.py, and needs a right, in
+engine/context/rights.py.
 """
 
 from dataclasses import dataclass
@@ -46,6 +47,11 @@ class RequestedRole(StrEnum):
     VOTER = "voter"
     SATELLITE = "satellite"
     WITNESS = "witness"
+
+    @property
+    def may_administer(self) -> bool:
+        """Whether a node with this role may administer the cluster, and so gets the authority's key."""
+        return self in (RequestedRole.AUTOMATIC, RequestedRole.VOTER)
 
 
 class StopReason(StrEnum):

@@ -137,6 +137,7 @@ class World:
         """Found a cluster on a node."""
         machine = self[name]
         machine.founders, machine.is_member = (machine.name,), True
+        self.network.roles[machine.name] = RequestedRole.AUTOMATIC
         machine.start_agent()
         found = InitRequest(
             cluster="test", cluster_id=f"id-{self.seed}", address=name, port=PORT, fingerprint=f"cert-{name}"
@@ -154,6 +155,7 @@ class World:
         )  # fmt: skip
         call = self.wait(self.synodctl(by, admit))
         if call.status == 0:
+            self.network.roles[machine.name] = role
             machine.is_member, machine.is_agent_wanted = True, True
             if machine.agent is None:
                 machine.start_agent()

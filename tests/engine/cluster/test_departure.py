@@ -30,7 +30,7 @@ class LeavingNode:
             self.view.state.nodes[name] = NodeRow(name=name, address="", port=0, fingerprint="", state=state)
         self.requests: list[ReqId] = []
         self.proposed: list[NodeState] = []
-        self.proposals = Proposals(A, "1", self._propose, lambda _: "")
+        self.proposals = Proposals(self.view, "1", self._propose)
         self.is_voter = self.may_run_any = True
         self.departure = Departure(
             self.view,

@@ -324,8 +324,7 @@ def test_a_hold_that_met_a_closed_gate_is_started_again_when_that_opens() -> Non
     node, db = node_of(world, "a"), u("db")
     view = node.view
     barriers = StopBarriers(view, node.readiness, node.log_core)
-    proposals = Proposals(view.me, "test", lambda *_: None, view.level_obstacle)
-    along = RestartDependencies(view, node.readiness, barriers, proposals)
+    along = RestartDependencies(view, node.readiness, barriers, Proposals(view, "test", lambda *_: None))
     exports = Publisher(view, node.readiness, barriers, along)
     view.set_observed(LocalUnit(unit=hold_of(db)))
     opened, starts = dict(view.open_gates), []

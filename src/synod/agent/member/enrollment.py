@@ -112,6 +112,7 @@ def _keep(
                 address=one.address,
                 port=one.port,
                 fingerprint=one.certificate_fingerprint,
+                role=_ROLES.get(one.role, RequestedRole.SATELLITE),
             )
             for one in reply.members
         ),
@@ -161,11 +162,10 @@ class JoinAuthorizer:
             role=_ROLES[request.role], level=request.level,
         )  # fmt: skip
         await self._admit.admit(admit)
-        may_vote = admit.role in (RequestedRole.AUTOMATIC, RequestedRole.VOTER)
         reply = JoinReply(
             certificate_pem=certificate, authority_pem=authority.certificate_pem,
-            authority_key_pem=authority.key_pem if may_vote else None, role=admit.role.value,
-            members=tuple(_wire(member) for member in self._admit.members()),
+            authority_key_pem=authority.key_pem if admit.role.may_administer else None,
+            role=admit.role.value, members=tuple(_wire(member) for member in self._admit.members()),
             log_moves=self._membership.moves,
         )  # fmt: skip
         self._admitted[key] = reply
@@ -174,7 +174,7 @@ class JoinAuthorizer:
 
 def _wire(member: Member) -> WireMember:
     return WireMember(
-        name=member.name, address=member.address, port=member.port, role="",
+        name=member.name, address=member.address, port=member.port, role=member.role.value,
         certificate_fingerprint=member.fingerprint,
     )  # fmt: skip
 

@@ -18,6 +18,7 @@ from synod.config.schema import EMBEDDED
 from synod.host.paths import Paths
 from synod.log.wal.frames import Identity
 from synod.log.wal.replay import REJOIN_HINT
+from synod.model.commands import RequestedRole
 from synod.net.files import read_file, remove_file, write_file
 
 _BYTES_MAX: Final = 1 << 20
@@ -25,12 +26,13 @@ _BYTES_MAX: Final = 1 << 20
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Member:
-    """A node's name, address and certificate fingerprint."""
+    """A node's name, address and certificate fingerprint, and the role with which it joined."""
 
     name: NodeName
     address: str
     port: int
     fingerprint: str
+    role: RequestedRole = RequestedRole.AUTOMATIC
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -76,7 +78,9 @@ class MembershipFiles:
             return None
         try:
             data = json.loads(read_file(self._facts, _BYTES_MAX))
-            members = tuple(Member(**member) for member in data.pop("members"))
+            members = tuple(
+                Member(**member | {"role": RequestedRole(member["role"])}) for member in data.pop("members")
+            )
             membership = Membership(members=members, **data)
         except (ValueError, TypeError, KeyError, AttributeError) as error:
             raise LostError(f"'{self._facts}' is damaged ({error}); {REJOIN_HINT}") from None
@@ -124,6 +128,7 @@ def _plain(member: Member) -> dict[str, str | int]:
         "address": member.address,
         "port": member.port,
         "fingerprint": member.fingerprint,
+        "role": member.role.value,
     }
 
 

@@ -222,7 +222,9 @@ class RunningMember:
     def members(self) -> tuple[Member, ...]:
         """List all members according to the log."""
         return tuple(
-            Member(name=row.name, address=row.address, port=row.port, fingerprint=row.fingerprint)
+            Member(
+                name=row.name, address=row.address, port=row.port, fingerprint=row.fingerprint, role=row.role
+            )
             for row in self.node.state.nodes.values()
         )
 

@@ -18,6 +18,7 @@ from synod.engine.protocol.effects import Connect
 from synod.engine.protocol.events import Event, PeerConnected, PeerLost, Received
 from synod.engine.protocol.messages import PeerMessage, Relay
 from synod.log.protocol.messages import Message
+from synod.model.commands import RequestedRole
 from synod.net.join import JoinService
 from synod.net.keys import TlsIdentity
 from synod.net.link import SILENCE
@@ -92,8 +93,9 @@ class Streams:
         if effect.peer in self._members and self._is_replaying():
             return
         self._members[effect.peer] = Member(
-            name=effect.peer, address=effect.address, port=effect.port, fingerprint=effect.fingerprint
-        )
+            name=effect.peer, address=effect.address, port=effect.port, fingerprint=effect.fingerprint,
+            role=effect.role,
+        )  # fmt: skip
         self._announce()
 
     def disconnect(self, peer: NodeName) -> None:
@@ -144,7 +146,8 @@ class Streams:
         """Report a new stream to gossip and to the engine."""
         if self.watch is not None:
             self.watch.stream_began(peer)
-        self._feed(PeerConnected(peer=peer))
+        member = self._members.get(peer)  # the loss of the previous stream may have dropped it
+        self._feed(PeerConnected(peer=peer, role=member.role if member else RequestedRole.SATELLITE))
 
     def on_message(self, peer: NodeName, kind: int, data: bytes) -> None:
         """Decode a frame and pass it on. Ignore frames that cannot be decoded, as the peer may be newer."""

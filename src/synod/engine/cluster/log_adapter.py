@@ -46,14 +46,17 @@ class Consumer(Protocol):
     def installed(self, snapshot: effects.Install) -> None:
         """Replace the replicated state with a snapshot."""
 
+    def denied(self, req: ReqId, reason: str) -> None:
+        """Handle the leader's final refusal of a proposal."""
+
     def log_failed(self, text: str) -> None:
         """Handle a permanent failure of the log on this node; ``text`` is the message for the journal."""
 
     def leader_changed(self, leader: NodeName | None, *, is_leading: bool, confirmed_at: Usec) -> None:
         """Record the leader. No earlier leader was confirmed by a majority after ``confirmed_at``."""
 
-    def confirmed(self, token: int, *, is_leading: bool) -> None:
-        """Handle the success or failure of a request to confirm the leadership."""
+    def confirmed(self, token: int, *, is_ready: bool) -> None:
+        """Handle the success or failure of a read barrier (LogAdapter.confirm())."""
 
 
 class LogAdapter:
@@ -191,10 +194,10 @@ class LogAdapter:
             case effects.RoleChanged(role=role, leader=leader, confirmed_at=confirmed_at):
                 is_leading = role is effects.Role.LEADER
                 consumer.leader_changed(leader, is_leading=is_leading, confirmed_at=confirmed_at)
-            case effects.ReadReady(token=token):
-                consumer.confirmed(token, is_leading=self._view.is_leading)
-            case effects.ReadFailed(token=token):
-                consumer.confirmed(token, is_leading=False)
+            case effects.ReadReady(token=token) | effects.ReadFailed(token=token):
+                consumer.confirmed(token, is_ready=isinstance(effect, effects.ReadReady))
+            case effects.ProposalRejected(req=req, reason=reason, is_final=True):
+                consumer.denied(req, reason)
             case effects.StorageFailed(reason=reason) if reason:
                 consumer.log_failed(f"This node can no longer use the log: {reason}")
             case _:

@@ -11,7 +11,7 @@ from synod.base.ids import NodeName
 from synod.engine.cluster.suspicion import Suspicions
 from synod.engine.context.view import NodeView
 from synod.engine.protocol.effects import Connect, Disconnect
-from synod.model.commands import NodeState
+from synod.model.commands import NodeState, RequestedRole
 
 
 class Peers:
@@ -20,15 +20,24 @@ class Peers:
     def __init__(self, view: NodeView, suspicions: Suspicions) -> None:
         self._view = view
         self._suspicions = suspicions
-        self._links: dict[NodeName, tuple[str, int, str]] = {}
+        self._links: dict[NodeName, Connect] = {}
+        self._roles: dict[NodeName, RequestedRole] = {}
         self._connected: dict[NodeName, None] = {}
         self._detours: dict[NodeName, dict[NodeName, None]] = {}
         view.share_peers(self._connected, self._detours)
 
-    def connected(self, peer: NodeName) -> None:
-        """Record a new stream to a peer."""
+    def connected(self, peer: NodeName, role: RequestedRole) -> None:
+        """Record a new stream to a peer that joined with ``role``."""
         self._remove_detours(peer)
-        self._connected[peer] = None
+        self._connected[peer], self._roles[peer] = None, role
+
+    def role(self, peer: NodeName) -> RequestedRole:
+        """Return the role of a peer's last stream, or the role with the fewest rights if it had none."""
+        return self._roles.get(peer, RequestedRole.SATELLITE)
+
+    def may_relay(self, peer: NodeName) -> bool:
+        """Whether a peer is believed when it names the source of a message. A satellite is not."""
+        return self.role(peer) is not RequestedRole.SATELLITE
 
     def disconnected(self, peer: NodeName) -> None:
         """Record that the stream to a peer has ended."""
@@ -37,7 +46,8 @@ class Peers:
 
     def add_detour(self, node: NodeName, relay: NodeName) -> None:
         """Record that a node without a stream to this node can be reached through a peer."""
-        self._detours.setdefault(node, {})[relay] = None
+        if self.may_relay(relay):
+            self._detours.setdefault(node, {})[relay] = None
 
     def remove_detour(self, node: NodeName, relay: NodeName) -> None:
         """Forget the route to a node through a peer, if there is such a route."""
@@ -67,7 +77,9 @@ class Peers:
         """
         view = self._view
         members = {
-            name: (node.address, node.port, node.fingerprint)
+            name: Connect(
+                peer=name, address=node.address, port=node.port, fingerprint=node.fingerprint, role=node.role
+            )
             for name, node in view.state.nodes.items()
             if name != view.me and (node.state is not NodeState.LEFT or name in view.connected)
         }
@@ -79,8 +91,7 @@ class Peers:
         for name, link in members.items():
             if self._links.get(name) != link and not (is_replay and name in self._links):
                 self._links[name] = link
-                address, port, fingerprint = link
-                view.outbox.put(Connect(peer=name, address=address, port=port, fingerprint=fingerprint))
+                view.outbox.put(link)
 
     def _drop(self, names: Iterable[NodeName]) -> None:
         for name in names:

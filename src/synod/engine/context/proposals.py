@@ -7,6 +7,9 @@ withdrawn. In the last two cases the outcome is unknown: the command may still b
 
 A command above the cluster's feature level is not sent. It is refused when its first retry is due, so that a
 component which proposes it again does not loop.
+
+A command for which this node lacks the right (rights.py) is settled as refused. A command that only the
+leader may propose is sent only while this node leads.
 """
 
 from collections.abc import Callable
@@ -16,9 +19,10 @@ from typing import Final
 from synod.base.ids import NodeName, UnitName
 from synod.base.messages import PRIORITY_ERROR, MessageId
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
+from synod.engine.context.rights import Right, denial, required
 from synod.engine.context.view import NO_UNIT, NodeView
 from synod.log.protocol.entries import ReqId
-from synod.model.commands import Alarm, Command, Desired, SetDesired, encode_command
+from synod.model.commands import Alarm, Command, Desired, RequestedRole, SetDesired, encode_command
 from synod.model.state import Change
 
 RETRY_USEC: Final = Usec(500 * USEC_PER_MSEC)
@@ -40,20 +44,16 @@ class _Pending:
     settled: Settled
     deadline: Usec
     retry_at: Usec
+    refusal: Change | None = None
+    """The outcome at the deadline, if this node lacks the right."""
 
 
 class Proposals:
     """This node's proposals that are not settled yet."""
 
-    def __init__(
-        self,
-        client: NodeName,
-        boot: str,
-        propose: Callable[[ReqId, bytes], None],
-        level_obstacle: Callable[[Command], str],
-    ) -> None:
-        self._level_obstacle = level_obstacle
-        self._client = client
+    def __init__(self, view: NodeView, boot: str, propose: Callable[[ReqId, bytes], None]) -> None:
+        self._view = view
+        self._client = view.me
         self._boot = boot
         self._propose = propose
         self._sequence = 0
@@ -88,12 +88,12 @@ class Proposals:
         self._sequence += 1
         if isinstance(command, SetDesired):
             self._desired[command.unit] = (self._sequence, command.desired)
-        payload = encode_command(command)
-        self._pending[self._sequence] = _Pending(
-            command, payload, settled, Usec(self._now + timeout_usec), Usec(self._now + RETRY_USEC)
-        )
-        if not self._level_obstacle(command):
-            self._send(self._sequence, payload)
+        proposal = self._pending[self._sequence] = _Pending(
+            command, encode_command(command), settled, Usec(self._now + timeout_usec),
+            Usec(self._now + RETRY_USEC),
+        )  # fmt: skip
+        if not self._view.level_obstacle(command):
+            self._send(self._sequence, proposal)
         return self._sequence
 
     def withdraw(self, number: int) -> None:
@@ -112,23 +112,31 @@ class Proposals:
         for sequence, proposal in list(self._pending.items()):
             if proposal.deadline <= self._now:
                 del self._pending[sequence]
-                proposal.settled(None)
+                proposal.settled(proposal.refusal)
             elif proposal.retry_at > self._now:
                 continue
-            elif obstacle := self._level_obstacle(proposal.command):
+            elif obstacle := self._view.level_obstacle(proposal.command):
                 del self._pending[sequence]
                 proposal.settled(Change(refusal=f"the request {obstacle}"))
             else:
                 proposal.retry_at = Usec(self._now + RETRY_USEC)
-                self._send(sequence, proposal.payload)
+                self._send(sequence, proposal)
 
     def retry_all(self) -> None:
         """Retry all proposals at the next tick, because there is a new leader."""
         for proposal in self._pending.values():
             proposal.retry_at = self._now
 
-    def _send(self, sequence: int, payload: bytes) -> None:
-        self._propose(ReqId(client=self._client, boot=self._boot, seq=sequence), payload)
+    def _send(self, sequence: int, proposal: _Pending) -> None:
+        view, right = self._view, required(proposal.command, self._client)
+        row = view.state.nodes.get(view.me)
+        role = row.role if row is not None else RequestedRole.AUTOMATIC  # the founder has no row yet
+        reason = denial(right, view.me, role, is_leader=view.is_leading)
+        if not reason:
+            self._propose(ReqId(client=self._client, boot=self._boot, seq=sequence), proposal.payload)
+        elif right is not Right.LEADER and view.is_registered:
+            # During a replay, the row may still be that of an earlier member with the same name.
+            proposal.refusal, proposal.deadline = Change(refusal=reason), self._now
 
 
 def alarm(

@@ -220,6 +220,12 @@ class NodeView:
         return row is not None and row.role is RequestedRole.WITNESS
 
     @property
+    def is_satellite(self) -> bool:
+        """Whether this node joined as a satellite, which never votes."""
+        row = self.state.nodes.get(self.me)
+        return row is not None and row.role is RequestedRole.SATELLITE
+
+    @property
     def is_current(self) -> bool:
         """Whether the replay is over and the log lists this incarnation as online or leaving.
 

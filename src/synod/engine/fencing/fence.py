@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Fence requests: the leader tries one fence device after another, and the node with the device runs it.
 
-A device's confirmation is proof, however late it arrives. A failure or a timeout proves nothing
-(docs/safety.md, 3.4). Each request names an incarnation, so that a machine that has rebooted since is not
-fenced.
+A device's confirmation is proof, however late it arrives, if it comes from the node that got the request. A
+failure or a timeout proves nothing (docs/safety.md, 3.4). Each request names an incarnation, so that a
+machine that has rebooted since is not fenced.
 """
 
 from dataclasses import dataclass, field
@@ -12,6 +12,7 @@ from typing import Final
 from synod.base.ids import NodeName
 from synod.base.messages import PRIORITY_ERROR, PRIORITY_NOTICE, MessageId
 from synod.base.usec import USEC_PER_SEC, Usec
+from synod.engine.cluster.authorization import Authorization
 from synod.engine.context.proposals import Proposals, alarm
 from synod.engine.context.view import NodeView
 from synod.engine.protocol.effects import Fence
@@ -55,10 +56,13 @@ class _Attempts:
 class Fencing:
     """Sends fence requests, executes the requests of other nodes, and proposes the proofs to the log."""
 
-    def __init__(self, view: NodeView, proposals: Proposals) -> None:
+    def __init__(self, view: NodeView, proposals: Proposals, authorization: Authorization) -> None:
         self._view = view
+        self._authorization = authorization
         self._proposals = proposals
         self._attempts: dict[NodeName, _Attempts] = {}
+        self._unanswered: dict[FenceOrder, NodeName] = {}
+        """The node that got each request which has no result yet, even if the request has timed out."""
         self._running: dict[int, tuple[NodeName, FenceOrder]] = {}
         self._proposed: dict[NodeName, None] = {}
         """The nodes for which a proof is proposed."""
@@ -111,6 +115,9 @@ class Fencing:
         attempts.until = Usec(self._view.now + request_timeout(self._view.state.nodes[fencer]))
         attempts.tried[fencer] = None
         order = FenceOrder(order=attempts.order, target=name, boot=row.boot)
+        self._unanswered = {
+            old: node for old, node in self._unanswered.items() if old.target != name or old.boot == row.boot
+        } | {order: fencer}
         if fencer == self._view.me:
             self.receive_request(fencer, order)
         else:
@@ -133,8 +140,13 @@ class Fencing:
         message = f"'{name}' cannot be fenced: {text}. {hint(name)}"
         alarm(self._view, self._proposals, MessageId.FENCING_FAILED, message, node=name)
 
-    def receive_result(self, message: FenceDone) -> None:
-        """Handle the result of a fence request."""
+    def receive_result(self, peer: NodeName, message: FenceDone) -> None:
+        """Handle the result of a fence request, unless that peer has no such request to answer."""
+        order = FenceOrder(order=message.order, target=message.target, boot=message.boot)
+        if self._unanswered.get(order) != peer:
+            self._authorization.report(peer, "FenceDone", "this agent has sent it no such request")
+            return
+        del self._unanswered[order]
         row = self._view.state.nodes.get(message.target)
         attempts = self._attempts.get(message.target)
         if message.is_confirmed and row is not None and row.boot == message.boot:
@@ -199,7 +211,7 @@ class Fencing:
             order=order.order, target=order.target, boot=order.boot, is_confirmed=is_confirmed, text=text
         )
         if peer == self._view.me:
-            self.receive_result(done)
+            self.receive_result(peer, done)
         else:
             self._view.outbox.send(peer, done)
 

@@ -15,6 +15,7 @@ from synod.base.usec import Usec
 from synod.engine.protocol.messages import PeerMessage, Relay
 from synod.log.protocol.effects import Ask, Persist
 from synod.log.protocol.messages import Message
+from synod.model.commands import RequestedRole
 from synod.model.saved_state import SavedState
 
 
@@ -34,6 +35,8 @@ class Connect:
     address: str
     port: int
     fingerprint: str
+    role: RequestedRole
+    """The role with which the member joined. The host repeats it in PeerConnected."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

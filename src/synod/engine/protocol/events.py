@@ -12,7 +12,7 @@ from synod.gossip.members import Status
 from synod.gossip.messages import Attributes
 from synod.log.protocol.events import Answered
 from synod.log.protocol.messages import Message
-from synod.model.commands import FENCE_TIMEOUT_USEC
+from synod.model.commands import FENCE_TIMEOUT_USEC, RequestedRole
 from synod.model.spec import UnitSpec
 from synod.model.unit_state import LocalUnit
 
@@ -38,6 +38,11 @@ class PeerConnected:
     """A stream to the peer is up; messages reach it from now on."""
 
     peer: NodeName
+    role: RequestedRole
+    """The role of the member whose certificate the peer has presented.
+
+    A state that lags behind the log may lack the peer, or list an earlier member with the same name.
+    """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -79,7 +79,7 @@ class Reporter:
         return self._view.is_current and self._view.are_units_read
 
     def set_devices(self, loaded: DevicesLoaded) -> None:
-        """Record the nodes for which this node has a fence device."""
+        """Record the nodes for which this node has a fence device. Those of a satellite are not used."""
         self._devices = ReportDevices(
             node=self._view.me, targets=loaded.targets, auxiliary=loaded.auxiliary,
             timeout_usec=loaded.timeout_usec,
@@ -109,7 +109,8 @@ class Reporter:
             if row.has_watchdog != has_watchdog and (view.may_announce_watchdog or not has_watchdog):
                 self._register(has_watchdog=has_watchdog)
             self._report_specs()
-            self._report_devices()
+            if not view.is_satellite:
+                self._report_devices()
             for unit in self._per_node.pending_claims:
                 self.unit_seen(unit)
             self._per_node.claims_reported()

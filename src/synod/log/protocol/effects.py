@@ -180,6 +180,9 @@ class ProposalRejected:
     If False, Committed may still follow, and a retry with the same ``req`` is safe.
     """
 
+    is_final: bool = False
+    """Whether every retry would be refused too."""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ChangeRejected:

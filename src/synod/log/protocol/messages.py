@@ -162,6 +162,8 @@ class ForwardRefused:
 
     req: ReqId
     reason: str
+    is_final: bool = False
+    """Whether every leader would refuse the proposal, so that a retry is useless."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

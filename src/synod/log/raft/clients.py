@@ -120,10 +120,11 @@ class Clients:
         self.settle()  # proposals that this step has committed are no longer pending
         if peer == state.leader and message.term == state.term and message.req in self._pending:
             del self._pending[message.req]
-            self._reject(message.req, message.reason, definite=True)
+            self._reject(message.req, message.reason, definite=True, is_final=message.is_final)
 
-    def _reject(self, req: ReqId, reason: str, *, definite: bool) -> None:
-        self._state.effects.append(ProposalRejected(req=req, reason=reason, definite=definite))
+    def _reject(self, req: ReqId, reason: str, *, definite: bool, is_final: bool = False) -> None:
+        rejected = ProposalRejected(req=req, reason=reason, definite=definite, is_final=is_final)
+        self._state.effects.append(rejected)
 
     # Reads
 

@@ -197,7 +197,7 @@ class Agent:
     def connected(self, peer: NodeName) -> None:
         """Notify the node and gossip of a new stream."""
         self._gossip(gossip.StreamHeard(peer=peer))
-        self.step(events.PeerConnected(peer=peer))
+        self.step(events.PeerConnected(peer=peer, role=self._network.roles[peer]))
 
     def lost(self, peer: NodeName, *, is_silent: bool) -> None:
         """Notify the node and gossip that a stream has ended."""

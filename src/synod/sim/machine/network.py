@@ -18,6 +18,7 @@ from typing import Final, Protocol
 
 from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_MSEC
+from synod.model.commands import RequestedRole
 from synod.sim.core.clock import Clock, Rng
 
 SLOWEST: Final = 4
@@ -108,6 +109,8 @@ class Network:
         self._mute: dict[NodeName, None] = {}
         self._unplugged: dict[NodeName, None] = {}
         """Machines whose kernel knows that there is no carrier."""
+        self.roles: dict[NodeName, RequestedRole] = {}
+        """The role that belongs to each node's certificate."""
         self.datagrams = Datagrams(clock, rng.fork("datagrams"), self.is_cut)
         self.delay_usec = 1 * USEC_PER_MSEC
         """Longest time of one message; the shortest is a tenth of it."""

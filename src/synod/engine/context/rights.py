@@ -1,0 +1,99 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The right that a node needs to propose each command (docs/safety.md, 7.5; synod-security(7)).
+
+A node's rights follow from the role with which it joined. That role never changes, so a denial is final, and
+all nodes agree on it however far they lag behind the log. The proposer checks its own commands
+(proposals.py), and the leader checks those that it receives (cluster/authorization.py).
+"""
+
+from enum import Enum, auto
+from typing import assert_never
+
+from synod.base.ids import NodeName
+from synod.model import commands
+from synod.model.commands import Command, NodeState, Proof, RequestedRole
+
+
+class Right(Enum):
+    """The nodes that may propose a command."""
+
+    MEMBER = auto()
+    """Every member."""
+    VOTER = auto()
+    """Every member that may become a voter: all but the satellites."""
+    ADMINISTRATOR = auto()
+    """Every member that joined neither as a satellite nor as a witness."""
+    LEADER = auto()
+    """The current leader, whatever its role. Such a command is never forwarded."""
+    NOBODY = auto()
+    """The command speaks for a node other than its sender."""
+
+
+def required(command: Command, sender: NodeName) -> Right:  # noqa: C901 (a table, one case per kind)
+    """Return the right that ``sender`` needs to propose a command. mypy checks that no command is missing.
+
+    The grants in a SetDesired need no right, because the leader replaces them with its own.
+    """
+    match command:
+        case commands.NoOp():
+            return Right.MEMBER
+        case commands.Plan() | commands.ForgetFailures() | commands.GiveUpWaiting():
+            return Right.LEADER
+        case commands.SetNode(boot="", state=NodeState.LOST):
+            return Right.LEADER
+        case commands.SetDesired(only_if_unneeded=True):
+            return Right.LEADER
+        case commands.Fenced():
+            right = Right.ADMINISTRATOR if command.proof is Proof.OPERATOR else Right.LEADER
+            return right if command.by == sender else Right.NOBODY
+        case (
+            commands.SetNode()
+            | commands.SetDesired()
+            | commands.ReportSpecs()
+            | commands.Observe()
+            | commands.Release()
+            | commands.StartLock()
+            | commands.UnitExited()
+        ):
+            return Right.MEMBER if command.node == sender else Right.NOBODY
+        case commands.ReportDevices():
+            # The node that has a device is believed when it confirms that the target is off.
+            return Right.VOTER if command.node == sender else Right.NOBODY
+        case commands.Alarm():
+            # One of two voters reports that it cannot fence the other, and may not lead at that time.
+            return Right.MEMBER if command.node == sender else Right.VOTER
+        case commands.DrainNode() | commands.SetAttribute():
+            return Right.MEMBER if command.node == sender else Right.ADMINISTRATOR
+        case (
+            commands.InitCluster()
+            | commands.AddToken()
+            | commands.Join()
+            | commands.RemoveNode()
+            | commands.AdoptSpec()
+            | commands.MoveUnit()
+            | commands.SetTicket()
+            | commands.Pause()
+            | commands.SetProperty()
+            | commands.CloseLog()
+        ):
+            return Right.ADMINISTRATOR
+        case _:
+            assert_never(command)
+
+
+def denial(right: Right, sender: NodeName, role: RequestedRole, *, is_leader: bool = False) -> str:
+    """Return why a node that joined with ``role`` lacks a right, as one line; "" if it has the right."""
+    match right:
+        case Right.VOTER if role is RequestedRole.SATELLITE:
+            return f"'{sender}' joined as a satellite, and takes no part in elections or in fencing"
+        case Right.ADMINISTRATOR if not role.may_administer:
+            return (
+                f"'{sender}' joined as a {role} and may not administer the cluster; nothing was changed; "
+                "use a node that is neither a satellite nor a witness"
+            )
+        case Right.LEADER if not is_leader:
+            return f"'{sender}' is not the leader"
+        case Right.NOBODY:
+            return f"'{sender}' may not speak for another node"
+        case _:
+            return ""
