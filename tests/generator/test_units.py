@@ -8,11 +8,9 @@ import subprocess
 
 import pytest
 
-from synod.base.usec import parse_span
 from synod.config.ini import parse
 from synod.config.load import LoadedUnit, parse_unit
 from synod.config.specifiers import Host
-from synod.engine.fencing.lease import LeaseTiming
 from tests.paths import ROOT
 
 UNITS = ROOT / "units"
@@ -76,7 +74,7 @@ def test_the_agent_does_not_pull_in_what_pulls_it_in():
     wanted = {
         n for key in ("Wants", "Requires", "BindsTo", "Upholds") for n, _, _ in unit.names("Unit", key, HOST)
     }
-    assert not {name for name in wanted if name.startswith("synod")}
+    assert {name for name in wanted if name.startswith("synod")} == {"synod-watchdog.service"}
 
 
 @pytest.mark.parametrize("name", ["synod-await@.service", "synod-gate@.service"])
@@ -133,24 +131,18 @@ def test_grants_survive_a_stop_of_the_agent():
 
 def test_the_watchdog_needs_nobody():
     unit = load("synod-watchdog.service")
-    assert unit.value("Unit", "FailureAction") == "reboot-immediate"
+    assert unit.value("Service", "Restart") == "always"
     assert unit.value("Unit", "DefaultDependencies") == "no"
     assert not [header for header in unit.fragment.headers if header.name == "Install"]
-    for key in ("After", "Requires", "Wants", "Conflicts", "PartOf"):
+    for key in ("Requires", "Wants", "Conflicts", "PartOf", "FailureAction"):
         assert unit.last("Unit", key) is None
 
 
-def test_the_watchdog_ends_before_the_lease():
-    """Even if it is never pinged, because it was armed before the lease was requested."""
-    timing = LeaseTiming()
-    watchdog = parse_span(load("synod-watchdog.service").value("Service", "WatchdogSec"))
-    assert watchdog + timing.spare <= timing.lease
-
-
-def test_only_the_watchdog_means_that_the_lease_ran_out():
-    unit = load("synod-watchdog.service")
-    assert unit.value("Service", "Restart") == "always"
-    assert {"SIGKILL", "SIGTERM"} <= set(unit.value("Service", "SuccessExitStatus").split())
+def test_only_the_watchdog_may_reset_the_machine():
+    agent = set(load("synod.service").value("Service", "CapabilityBoundingSet").split())
+    assert agent
+    assert not agent & {"CAP_SYS_ADMIN", "CAP_SYS_BOOT", "CAP_NET_ADMIN"}
+    assert "CAP_SYS_BOOT" in load("synod-watchdog.service").value("Service", "CapabilityBoundingSet")
 
 
 @pytest.fixture

@@ -10,7 +10,6 @@ from typing import Final
 
 import pytest
 
-from synod.engine.fencing.watchdog import WATCHDOG
 from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.model.spec import UnitSpec
 from synod.sim.core.clock import Rng
@@ -77,7 +76,7 @@ def run_actions(seed: int, *, kills_agents: bool) -> Iterator[object]:
                 machine.kill_agent()
             world.run(1500 * MSEC)
         runs = {unit: sum(machine.services.runs(u(unit)) for machine in machines) for unit in NAMES}
-        nodes = [(machine.boots, machine.services.show(WATCHDOG).active) for machine in machines]
+        nodes = [(machine.boots, machine.watchdog.is_armed) for machine in machines]
         yield status, {unit: where(world, unit) for unit in NAMES}, runs, nodes
 
 

@@ -12,7 +12,7 @@ from functools import partial
 import pytest
 
 from synod.base.ids import Epoch, NodeName
-from synod.engine.protocol.effects import Effect, PingWatchdog, Send
+from synod.engine.protocol.effects import Effect, Send, SetWatchdog
 from synod.engine.protocol.events import Event
 from synod.engine.protocol.requests import Drain, MoveTo, StartUnits, StopUnits
 from synod.engine.units.exclusive_state import restore_runs
@@ -107,7 +107,7 @@ def kill_after(world: World, last: int, patch: pytest.MonkeyPatch, nodes: str) -
 
     def counted(machine: Machine, event: Event) -> tuple[Effect, ...]:
         effects = step(machine, event)
-        if machine.name in nodes and not all(isinstance(effect, Send | PingWatchdog) for effect in effects):
+        if machine.name in nodes and not all(isinstance(effect, Send | SetWatchdog) for effect in effects):
             taken.append(event)
             if len(taken) == last:
                 world.clock.after(0, machine.kill_agent)

@@ -135,7 +135,7 @@ def test_a_start_does_not_wait_for_the_leases_of_others() -> None:
     world.step = step  # type: ignore[method-assign]
     systemctl(world, "b", "start", "db")
     world.run(SEC)
-    assert asked.count(False) == 1, "the renewal that arming the watchdog needs"
+    assert set(asked) == {True}, "arming the watchdog needs no renewal"
 
 
 @pytest.mark.parametrize("own", [NodeState.ONLINE, NodeState.LOST])

@@ -197,6 +197,11 @@ class Cluster:
         """Return the members on which a unit is active."""
         return [node for node in self.on() if self.systemctl(node, "is-active", "-q", unit) == 0]
 
+    def armed(self) -> list[str]:
+        """Return the members whose watchdog is armed."""
+        argv = ("grep", "-qs", "[1-9]", "/run/synod/watchdog-deadline")
+        return [node for node in self.on() if self.run(node, *argv).returncode == 0]
+
     def property(self, node: str, unit: str, name: str) -> str:
         """Return a property of a unit, as ``systemctl show`` prints it."""
         return self.ok(node, "systemctl", "show", "-p", name, "--value", unit)

@@ -7,7 +7,7 @@ After the agent was killed, imports take most of the time until it can renew the
 import gc
 from typing import Final
 
-from synod.agent.priority import share_nice_value
+from synod.agent.priority import lock_memory, share_nice_value
 
 IMPORTS_NICE: Final = -8
 """The nice value during imports, which gives six times the CPU share of a normal service.
@@ -25,6 +25,7 @@ def start() -> None:
     gc.freeze()
     gc.enable()
     share_nice_value()
+    lock_memory()
     main()
 
 

@@ -15,7 +15,7 @@ from synod.agent.api.handlers import Handlers
 from synod.agent.local.clock import boot_id
 from synod.agent.local.control_socket import Client, ControlServer, Json
 from synod.agent.local.jobs import JobRunner
-from synod.agent.local.unit_monitor import Reloads, UnitMonitor, host_name
+from synod.agent.local.unit_monitor import UnitMonitor, host_name
 from synod.agent.member.degraded import DegradedMode
 from synod.agent.member.enrollment import (
     FOUNDER_NOTE,
@@ -49,6 +49,7 @@ from synod.host.notify import Notifier
 from synod.host.paths import Paths
 from synod.host.runtime_files import GateFiles
 from synod.host.systemd.bus import Bus
+from synod.host.watchdog import WatchdogFiles
 from synod.log.wal.replay import REJOIN_HINT
 from synod.model.unit_state import DRAIN
 from synod.net.authority import fingerprint
@@ -83,6 +84,7 @@ class Daemon:
         self._generated = Generated(paths)
         self.files = MembershipFiles(paths)
         self._gate_files = GateFiles(paths)
+        self._watchdog = WatchdogFiles(paths)
         self._bus = Bus()
         self._unit_monitor = UnitMonitor(
             self._bus,
@@ -91,7 +93,6 @@ class Daemon:
             journal,
             self.feed,
             settings.of_units,
-            Reloads(journal, lambda: self.member.node.lease.reset_age if self.member is not None else None),
         )
         self.member: RunningMember | None = None
         self.degraded_mode: DegradedMode | None = None
@@ -161,8 +162,8 @@ class Daemon:
         message_id = MessageId.MEMORY_LOST if isinstance(error, LostError) else MessageId.STORAGE_FAILED
         self._journal.send(reason, priority=Priority.ERR, message_id=message_id, SYNOD_REASON=reason)
         self._notifier.ready(f"in degraded mode: {reason}")
-        manager = self._unit_monitor.manager
-        degraded_mode = DegradedMode(reason, self._gate_files, manager, self._unit_monitor.jobs)
+        manager, jobs = self._unit_monitor.manager, self._unit_monitor.jobs
+        degraded_mode = DegradedMode(reason, self._gate_files, self._watchdog, manager, jobs)
         self._unit_monitor.reread()
         return degraded_mode
 
@@ -205,6 +206,7 @@ class Daemon:
             boot=boot_id(soft_reboots),
             is_booting=is_booting,
             gate_files=self._gate_files,
+            watchdog=self._watchdog,
             unit_monitor=self._unit_monitor,
             journal=self._journal,
             clients=self._answers,
@@ -385,6 +387,7 @@ class Daemon:
             await asyncio.sleep(FLUSH_SEC)
             asked = list(self.clients.values())
             await self._undo()
+            self._watchdog.set_deadline(None)
             self._gate_files.remove_lease()
             for unit in self._gate_files.grants():
                 self._gate_files.remove_grant(unit)

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Makes Nice= of synod.service effective where CPUWeight= is not.
+"""Keeps the agent responsive on a machine that is short of CPU time or of memory.
 
 Without the cpu controller, as in most containers, the kernel shares processors evenly among sessions, and a
 nice value only ranks the threads within a session. Each service is a session, so the agent would get the
@@ -7,11 +7,27 @@ same share as each of hundreds of waiters. Source: sched(7), "The autogroup feat
 """
 
 import contextlib
+import ctypes
 import os
+import resource
 from pathlib import Path
 from typing import Final
 
 AUTOGROUP: Final = Path("/proc/self/autogroup")
+MCL_CURRENT_FUTURE_ONFAULT: Final = (0x7, 0xE000)
+"""The flags of mlockall(2). The second value is that of PowerPC, SPARC and Alpha, which reject the first."""
+
+
+def lock_memory() -> None:
+    """Keep every page that the agent has used in memory, because waiting for a disk could cost the lease.
+
+    Does nothing without CAP_IPC_LOCK. MemoryMin= is no alternative: it needs a setting in system.slice too.
+    """
+    # With a limit of 0, only CAP_IPC_LOCK permits the call. Under another limit, allocations could fail.
+    resource.setrlimit(resource.RLIMIT_MEMLOCK, (0, resource.getrlimit(resource.RLIMIT_MEMLOCK)[1]))
+    for flags in MCL_CURRENT_FUTURE_ONFAULT:
+        if ctypes.CDLL(None).mlockall(flags) == 0:
+            return
 
 
 def share_nice_value(lowest: int = -20) -> None:

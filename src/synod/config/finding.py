@@ -120,10 +120,6 @@ CODES: Final[dict[str, tuple[Severity, str]]] = {
         Severity.WARNING,
         "An exclusive unit on a virtual machine: no lease covers a pause; the node needs a fence device.",
     ),
-    "too-many-providers": (
-        Severity.WARNING,
-        "A unit pulls in hundreds of units: systemd may be busy for so long that the node is reset.",
-    ),
     "binds-to-without-after": (Severity.WARNING, "BindsTo= has no matching After=."),
     "requires-without-after": (Severity.INFO, "Requires= or Requisite= has no matching After=."),
     "local-requires": (

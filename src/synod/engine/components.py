@@ -74,6 +74,7 @@ class Components:
         up_files: tuple[UnitName, ...],
         saved_states: dict[UnitName, SavedState],
         lease: LeaseTiming,
+        watchdog_deadline: Usec | None,
     ) -> None:
         self.proposals: Final = Proposals(view, f"{view.boot}/{view.agent}", log.propose)
         self.suspicions: Final = Suspicions(view)
@@ -109,7 +110,7 @@ class Components:
         self.remote_jobs: Final = RemoteJobs(view, self.readiness)
         self.reporter: Final = Reporter(view, self.proposals, self.per_node, lease.asked)
         self.lease: Final = Lease(view, lease, log.confirm)
-        self.watchdog: Final = WatchdogControl(view, self.lease, self.exclusive)
+        self.watchdog: Final = WatchdogControl(view, self.lease, self.exclusive, watchdog_deadline)
         self.departure: Final = self._departure(view, log_core, log)
         self.stop_failures: Final = StopFailures(view, self.lease, self.proposals, lambda: log_core.voters)
         self.fencing: Final = Fencing(view, self.proposals, self.authorization)

@@ -83,6 +83,7 @@ class Node:
         up_files: tuple[UnitName, ...],
         stops: tuple[UnitName, ...] = (),
         saved_states: Mapping[UnitName, SavedState] | None = None,
+        watchdog_deadline: Usec | None = None,
         lease: LeaseTiming | None = None,
         growth_bytes_min: int = GROWTH_BYTES_MIN,
         level: int = SUPPORTED_LEVEL,
@@ -92,9 +93,10 @@ class Node:
         ``boot`` identifies the node's *incarnation*, which lasts until the node reboots or returns after it
         was fenced. ``agent`` identifies this agent process, and increases with every start of the agent.
 
-        Four arguments hold the files that an earlier agent of this boot left in /run/synod: ``gates`` (the
+        Five arguments hold the files that an earlier agent of this boot left in /run/synod: ``gates`` (the
         grant files, with their epochs), ``up_files`` (the providers that were up), ``stops`` (the units for
-        which it had requested a stop job) and ``saved_states`` (see context/saved_state.py).
+        which it had requested a stop job), ``saved_states`` (see context/saved_state.py) and
+        ``watchdog_deadline`` (None if the watchdog is disarmed).
 
         The log is not compacted before it has grown by ``growth_bytes_min`` bytes. ``level`` is the feature
         level that the agent supports.
@@ -121,6 +123,7 @@ class Node:
             up_files=up_files,
             saved_states=dict(saved_states or {}),
             lease=lease or LeaseTiming(),
+            watchdog_deadline=watchdog_deadline,
         )
         self._peer_router = PeerRouter(self.view, self._components, self._log)
         self._components_deadline: Usec | None = Usec(0)
@@ -281,6 +284,7 @@ class Node:
     def _handle_local(
         self,
         event: events.DevicesLoaded
+        | events.WatchdogChecked
         | events.Forged
         | events.FenceReported
         | events.BootOver
@@ -292,6 +296,8 @@ class Node:
         match event:
             case events.DevicesLoaded():
                 components.reporter.set_devices(event)
+            case events.WatchdogChecked():
+                components.watchdog.checked(event)
             case events.Forged(text=text):
                 components.rogues.forged(text)
             case events.FenceReported(order=order, is_confirmed=is_confirmed, text=text):

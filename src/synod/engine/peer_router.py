@@ -161,5 +161,4 @@ class PeerRouter:
 
     def renewed(self, reply: LeaseReply) -> None:
         """Handle the leader's reply to this node's lease request."""
-        if self._components.lease.receive_reply(reply):
-            self._components.watchdog.renewed()
+        self._components.lease.receive_reply(reply)

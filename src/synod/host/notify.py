@@ -1,14 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Messages to the service manager: about this process, and keep-alive messages for another process.
+"""Messages to the service manager about this process.
 
 ``Notifier`` sends through pystemd. Without ``NOTIFY_SOCKET`` it does nothing, so that a daemon run by hand
 behaves the same. The caller decides when the watchdog is pinged.
 
-``send_watchdog`` and ``pass_barrier`` write to the socket themselves, because pystemd wraps neither
-sd_pid_notify(3) nor sd_notify_barrier(3). PID 1 reads its notification socket before anything else, so it
-answers there while hundreds of jobs delay every call on the bus.
-
-Source: sd_notify(3), sd_watchdog_enabled(3), unix(7).
+Source: sd_notify(3), sd_watchdog_enabled(3).
 """
 
 import asyncio
@@ -16,9 +12,6 @@ import errno
 import logging
 import os
 import signal
-import socket
-import struct
-from pathlib import Path
 from typing import Final
 
 from pystemd import daemon
@@ -96,43 +89,3 @@ def _try_notify(*lines: str) -> int:
 
 def _status(text: str) -> tuple[str, ...]:
     return (f"STATUS={' '.join(text.splitlines())}",) if text else ()
-
-
-def send_watchdog(path: Path, pid: int, span: Usec) -> bool:
-    """Set a process's watchdog to expire ``span`` after PID 1 reads this; return whether it was sent.
-
-    Sending on behalf of another process needs CAP_SYS_ADMIN. A span of zero or less is not sent, because 0
-    would disable the watchdog.
-    """
-    credentials = struct.pack("iII", pid, os.getuid(), os.getgid())
-    text = b"WATCHDOG_USEC=%d\nWATCHDOG=1" % span
-    return span > 0 and _send(path, text, socket.SCM_CREDENTIALS, credentials)
-
-
-async def pass_barrier(path: Path) -> bool:
-    """Wait until PID 1 has read all earlier notifications; return False if the barrier cannot be sent.
-
-    PID 1 confirms by closing a pipe. The caller must apply a timeout.
-    """
-    loop, closed = asyncio.get_running_loop(), asyncio.Event()
-    try:
-        ours, theirs = os.pipe()
-    except OSError:
-        return False
-    was_sent = _send(path, b"BARRIER=1", socket.SCM_RIGHTS, struct.pack("i", theirs))
-    os.close(theirs)
-    try:
-        loop.add_reader(ours, closed.set)
-        return was_sent and await closed.wait()
-    finally:
-        loop.remove_reader(ours)
-        os.close(ours)
-
-
-def _send(path: Path, text: bytes, kind: int, ancillary: bytes) -> bool:
-    try:
-        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK) as sender:
-            sender.sendmsg([text], [(socket.SOL_SOCKET, kind, ancillary)], 0, os.fspath(path))
-    except OSError:  # usually the queue is full
-        return False
-    return True

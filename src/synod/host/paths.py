@@ -59,6 +59,16 @@ class Paths:
         return self.runtime / "lease"
 
     @property
+    def watchdog_deadline(self) -> Path:
+        """The time at which the watchdog resets this machine."""
+        return self.runtime / "watchdog-deadline"
+
+    @property
+    def watchdog_heartbeat(self) -> Path:
+        """The time at which the watchdog's process last read the deadline."""
+        return self.runtime / "watchdog-heartbeat"
+
+    @property
     def incarnation(self) -> Path:
         """This node's incarnation, if the node was fenced since it booted."""
         return self.runtime / "incarnation"

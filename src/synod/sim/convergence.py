@@ -6,7 +6,6 @@ from typing import Final
 from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
 from synod.engine.dependencies.start_check import Outlook
-from synod.engine.fencing.watchdog import WATCHDOG
 from synod.engine.node import Node
 from synod.engine.protocol.requests import Drain, PauseAll
 from synod.model import adoption
@@ -114,7 +113,7 @@ def divergence(world: World) -> list[str]:
             return [f"the agent of {machine.name} is frozen"]
         if machine.agent.node.state.applied != node.state.applied or machine.services.is_busy():
             return [f"{machine.name} is busy"]
-        if is_active(machine, WATCHDOG) and not _needs_watchdog(machine.agent.node):
+        if machine.watchdog.is_armed and not _needs_watchdog(machine.agent.node):
             return [f"the watchdog of {machine.name} is armed needlessly"]
     reasons = (
         _divergence_of(world, node, unit) or _log_mismatch(world, row)

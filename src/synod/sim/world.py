@@ -284,6 +284,11 @@ class World:
         for checker in self._checkers:
             checker.opened(machine, unit)
 
+    def disarmed(self, machine: Machine) -> None:
+        """Run the checkers when a watchdog has been disarmed."""
+        for checker in self._checkers:
+            checker.disarmed(machine)
+
     def _switch_off(self, name: NodeName) -> None:
         machine = self.machines[name]
         machine.power_cut()

@@ -9,7 +9,6 @@ import pytest
 from synod.agent.local import jobs
 from synod.agent.local.jobs import JobRunner, local_unit
 from synod.base.ids import UnitName
-from synod.engine.fencing.watchdog import WATCHDOG
 from synod.engine.protocol.effects import RunJob
 from synod.engine.protocol.events import Event
 from synod.host.systemd.bus import NotConnectedError
@@ -119,10 +118,10 @@ async def test_a_glance_reads_a_unit_while_nobody_waits(monkeypatch: pytest.Monk
     loader.is_over.set()
 
 
-async def test_the_watchdog_and_mirrors_pass_other_starts() -> None:
+async def test_holds_and_mirrors_pass_other_starts() -> None:
     loader, events = Loader(), asyncio.Queue[Event]()
     runner = JobRunner(loader, events.put_nowait)  # type: ignore[arg-type]
-    units = (UnitName("web.service"), WATCHDOG, UnitName("synod-mirror@db.service.target"))
+    units = tuple(map(UnitName, ("web.service", "synod-hold@db.service.service", "synod-mirror@db.target")))
     for number, unit in enumerate(units):
         runner.run(RunJob(job=number, verb="start", unit=unit))
         await asyncio.wait_for(events.get(), 5)

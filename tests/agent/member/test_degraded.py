@@ -9,11 +9,12 @@ import pytest
 from synod.agent.local.jobs import JobRunner
 from synod.agent.member.degraded import DegradedMode
 from synod.base.ids import Epoch, UnitName
-from synod.engine.fencing.watchdog import WATCHDOG
+from synod.base.usec import Usec
 from synod.engine.protocol.events import SpecsLoaded
 from synod.host.paths import Paths
 from synod.host.runtime_files import GateFiles, Grant
 from synod.host.systemd.manager import Manager
+from synod.host.watchdog import WatchdogFiles
 from synod.model.spec import UnitSpec
 from synod.model.unit_state import LocalUnit
 
@@ -25,13 +26,16 @@ class Pid1(Manager, JobRunner):
     """Units that need two stops: the first leaves a process behind."""
 
     files: GateFiles
+    watchdog: WatchdogFiles
     units: dict[UnitName, LocalUnit]
     said: list[tuple[UnitName, bool]] = field(default_factory=list)
     """Units that were stopped, and whether their gates were open then."""
+    was_armed: list[bool] = field(default_factory=list)
 
     async def stop_unit(self, unit: UnitName, mode: str = "replace", *, urgent: bool = False) -> None:
         self.said.append((unit, unit in self.files.grants()))
-        has_rest = self.units[unit].active == "active" and unit != WATCHDOG
+        self.was_armed.append(self.watchdog.deadline is not None)
+        has_rest = self.units[unit].active == "active"
         self.units[unit] = replace(self.units[unit], active="inactive", is_populated=has_rest)
 
     async def read_retrying(self, unit: UnitName) -> LocalUnit:
@@ -49,27 +53,30 @@ def files(tmp_path: Path) -> GateFiles:
     return made
 
 
-def stand_by(files: GateFiles, *, watchdog: str) -> tuple[DegradedMode, Pid1]:
+def stand_by(files: GateFiles, root: Path, deadline: Usec | None) -> tuple[DegradedMode, Pid1]:
     units = {unit: LocalUnit(unit=unit, active="active") for unit in (DB, OLD, ALL)}
-    pid1 = Pid1(files, units | {WATCHDOG: LocalUnit(unit=WATCHDOG, active=watchdog)})
-    degraded_mode = DegradedMode("the log is gone", files, pid1, pid1)
+    watchdog = WatchdogFiles(Paths(root=root))
+    watchdog.set_deadline(deadline)
+    pid1 = Pid1(files, watchdog, units)
+    degraded_mode = DegradedMode("the log is gone", files, watchdog, pid1, pid1)
     specs = (UnitSpec(unit=DB), UnitSpec(unit=ALL, instances=None))  # OLD is not annotated any more
     degraded_mode.feed(SpecsLoaded(specs=specs, units=()))
     return degraded_mode, pid1
 
 
-async def test_exclusive_units_stop_before_the_watchdog_is_disarmed(files: GateFiles) -> None:
-    degraded_mode, pid1 = stand_by(files, watchdog="active")
+async def test_units_stop_before_the_watchdog_is_disarmed(files: GateFiles, tmp_path: Path) -> None:
+    degraded_mode, pid1 = stand_by(files, tmp_path, Usec(1))
     await degraded_mode.yield_lease()
-    assert sorted(pid1.said[:-1]) == [(DB, False), (DB, False), (OLD, False), (OLD, False)]
-    assert pid1.said[-1] == (WATCHDOG, False)
+    assert sorted(pid1.said) == [(DB, False), (DB, False), (OLD, False), (OLD, False)]
+    assert all(pid1.was_armed)
+    assert pid1.watchdog.deadline is None
     assert pid1.units[ALL].active == "active"
 
 
-async def test_without_a_watchdog_they_run_on_and_do_not_start_again(files: GateFiles) -> None:
-    degraded_mode, pid1 = stand_by(files, watchdog="inactive")
+async def test_without_a_watchdog_they_run_on_and_do_not_restart(files: GateFiles, tmp_path: Path) -> None:
+    degraded_mode, pid1 = stand_by(files, tmp_path, None)
     await degraded_mode.yield_lease()
     assert pid1.said == []
     assert not files.has_lease
     await degraded_mode.clear()
-    assert {unit for unit, _ in pid1.said} == {DB, OLD, WATCHDOG}
+    assert {unit for unit, _ in pid1.said} == {DB, OLD}

@@ -19,10 +19,6 @@ FROZEN_SEC = 10
 
 LEASE_SEC = 5
 """LeaseSec=, at whose end nothing of the node may run any more."""
-FEED = """import sys
-from synod.host.notify import send_watchdog
-assert send_watchdog("/run/systemd/notify", int(sys.argv[1]), 3_000_000)
-"""
 
 
 def inhibit(cluster: Cluster, mode: str, seconds: int) -> None:
@@ -110,16 +106,15 @@ def test_a_frozen_message_bus_costs_nobody_his_units(frozen: Cluster) -> None:
 
 
 def test_behind_a_frozen_message_bus_a_lost_lease_still_resets_the_node(frozen: Cluster) -> None:
-    time.sleep(2)  # it is pinged without the bus by now
     for other in ("node1", "node3"):
         frozen.lab.cut("node2", other)
     frozen.wait(lambda: not frozen.lab.is_on("node2"), "it is reset", timeout=LEASE_SEC + 1)
 
 
 def test_a_pid_1_that_seldom_looks_up_keeps_its_node(running: Cluster) -> None:
-    """As between long runs of jobs; most of these moments come long after a renewal of the lease."""
+    """As between long runs of jobs, or during a slow daemon-reload."""
     web, pid = running.invocation("node2", "web.service"), running.lab.pid("node2")
-    for seconds in (2.5, 2.7, 2.6, 2.8):
+    for seconds in (2.5, LEASE_SEC + 2):
         os.kill(pid, signal.SIGSTOP)
         time.sleep(seconds)
         assert running.lab.is_on("node2")
@@ -140,7 +135,7 @@ def patient(running: Cluster) -> Iterator[Cluster]:
         running.ok("node2", "systemctl", "restart", "synod.service")
         running.settle()
         running.ok("node2", "synodctl", "start", "--wait", "web.service")
-        time.sleep(2)  # the watchdog is rearmed and pinged
+        time.sleep(2)  # the watchdog is armed again
         yield running
     finally:
         if running.lab.is_on("node2"):
@@ -152,9 +147,6 @@ def test_a_longer_lease_outlasts_a_slow_reload_and_ends_all_the_same(patient: Cl
     patient.lab.write("node2", GENERATOR, f"#!/bin/sh\nsleep {LEASE_SEC + 2}\n")
     patient.ok("node2", "chmod", "755", GENERATOR)
     patient.ok("node2", "systemctl", "daemon-reload")
-    advice = "A reload of about 15s would reset this node"
-    patient.wait(lambda: advice in patient.journal("node2", "-u", "synod.service"), "the agent warns")
-    time.sleep(2)  # it is pinged again
     assert (patient.invocation("node2", "web.service"), patient.states()["node2"]) == (web, "online")
     began = time.monotonic()
     patient.kill_agent("node2", "-STOP")
@@ -163,15 +155,3 @@ def test_a_longer_lease_outlasts_a_slow_reload_and_ends_all_the_same(patient: Cl
     patient.wait(lambda: not patient.lab.is_on("node2"), "it is reset", timeout=3 * LEASE_SEC + 1)
     assert time.monotonic() - began > 2 * LEASE_SEC
     assert patient.states()["node2"] == "lost", "a takeover would have come too early"
-
-
-def test_a_short_feed_stays_short_when_pid_1_begins_anew(cluster: Cluster) -> None:
-    """Otherwise a late ping would restart the watchdog with its full timeout."""
-    watched = "[Service]\nExecStart=/bin/sleep infinity\nWatchdogSec=1h\nWatchdogSignal=SIGKILL\n"
-    unit, node = "watched.service", "node3"
-    with cluster.units({unit: watched}, (node,)):
-        cluster.ok(node, "systemctl", "start", unit)
-        cluster.ok(node, "/usr/bin/python3", "-c", FEED, cluster.property(node, unit, "MainPID"))
-        for verb in ("daemon-reload", "daemon-reexec"):
-            cluster.ok(node, "systemctl", verb)
-        cluster.wait(lambda: cluster.property(node, unit, "Result") == "watchdog", "it ends", timeout=10)

@@ -57,7 +57,7 @@ def pair(booted: Cluster) -> Iterator[Cluster]:
 
 
 def watchdogs(cluster: Cluster) -> list[str]:
-    return cluster.active("synod-watchdog.service")
+    return cluster.armed()
 
 
 def test_power_loss_is_proved_by_the_device(pair: Cluster) -> None:

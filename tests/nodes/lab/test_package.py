@@ -15,7 +15,7 @@ pytestmark = [pytest.mark.system, pytest.mark.skipif(os.geteuid() != 0, reason="
 PLACES = ("/usr/bin/synodctl", "/usr/lib/synod/synodd", "/usr/lib/synod/synod-ask",
           "/usr/lib/synod/synod-wait", "/usr/lib/systemd/system-generators/synod-generator",
           "/usr/lib/systemd/system/synod.service", "/usr/lib/systemd/catalog/synod.catalog",
-          "/usr/lib/tmpfiles.d/synod.conf", "/usr/share/dbus-1/system.d/org.synod1.conf",
+          "/usr/lib/tmpfiles.d/synod.conf", "/usr/lib/synod/synod-watchdog",
           "/usr/share/bash-completion/completions/synodctl")
 
 # What is tested is how the package treats the agent, not the agent.
@@ -90,13 +90,6 @@ def test_grants_of_the_life_before_are_void_after_a_boot(lab: Lab) -> None:
     assert shell(lab, script).stdout == "a.service\n--\n/run/synod/grant:\n\n/run/synod/up:\n"
 
 
-def test_only_root_may_own_the_name_on_the_bus(lab: Lab) -> None:
-    request = ("dbus-send --system --print-reply --dest=org.freedesktop.DBus / "
-               "org.freedesktop.DBus.RequestName string:org.synod1 uint32:4")
-    done = shell(lab, f"setpriv --reuid=nobody {request}", check=False)
-    assert (done.returncode, "AccessDenied" in done.stderr) == (1, True)
-
-
 def test_bash_completes_what_the_program_knows(lab: Lab) -> None:
     script = (". /usr/share/bash-completion/completions/synodctl; "
               "COMP_LINE='synodctl lab ki' COMP_POINT=15; _synodctl; echo ${COMPREPLY[@]}")
@@ -142,11 +135,9 @@ def test_removal_leaves_the_cluster_first(lab: Lab) -> None:
 
 
 def test_removal_is_refused_while_the_watchdog_is_armed(lab: Lab) -> None:
-    drop_in = "/run/systemd/system/synod-watchdog.service.d/long.conf"
-    lab.write("node1", drop_in, "[Service]\nWatchdogSec=1h\n")
-    shell(lab, "systemctl daemon-reload; systemctl start synod-watchdog.service")
+    shell(lab, "echo 999999999999999 1<>/run/synod/watchdog-deadline")
     done = shell(lab, "apt-get remove --yes synod", check=False)
-    shell(lab, "systemctl stop synod-watchdog.service")
+    shell(lab, "echo 000000000000000 1<>/run/synod/watchdog-deadline")
     assert done.returncode != 0
     assert "synod: not removed: the watchdog of this node is armed" in done.stderr + done.stdout
 

@@ -114,12 +114,12 @@ def test_a_lost_log_is_never_replaced_by_an_empty_one(seated: Cluster) -> None:
 
 def test_a_flipped_bit_while_the_watchdog_is_armed(seated: Cluster) -> None:
     """Nobody renews the lease any more: the unit has to stop before the machine is reset."""
-    seated.wait(lambda: seated.active("synod-watchdog.service") == ["node3"], "it is armed")
+    seated.wait(lambda: seated.armed() == ["node3"], "it is armed")
     cursor, boot = seated.cursor("node3"), booted_at(seated)
     seated.ok("node3", "python3", "-c", FLIP, f"{LOG}/wal")
     seated.kill_agent("node3")
     seated.wait(lambda: is_aside(seated), "node3 says what it lacks")
-    seated.wait(lambda: not seated.active("synod-watchdog.service"), "nothing is left to guard")
+    seated.wait(lambda: not seated.armed(), "nothing is left to guard")
     assert seated.active("seat.service") == []
     assert refusal(seated, cursor).startswith(f"'{LOG}/wal' is damaged at offset ")
     checked = seated.run("node3", "synodctl", "log", "check")

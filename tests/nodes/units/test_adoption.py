@@ -149,10 +149,8 @@ def test_a_cluster_that_is_founded_takes_over_what_runs(booted: Cluster) -> None
     try:
         booted.wait(lambda: held(booted, "node5", node="node5"), "it is granted where it runs")
         assert booted.invocation("node5", "old.service") == before
-        booted.wait(
-            lambda: booted.systemctl("node5", "is-active", "-q", "synod-watchdog.service") == 0,
-            "the watchdog is armed",
-        )
+        is_armed = ("grep", "-q", "[1-9]", "/run/synod/watchdog-deadline")
+        booted.wait(lambda: booted.run("node5", *is_armed).returncode == 0, "the watchdog is armed")
         booted.ok("node5", "systemctl", "restart", "old.service")
         assert booted.invocation("node5", "old.service") != before
     finally:

@@ -276,6 +276,6 @@ def test_a_per_node_unit_arms_no_watchdog_under_a_new_agent(cluster: Cluster) ->
     with cluster.units({"base.service": BASE, "one.service": f"[X-Synod]\nNodes=node2\n{SERVICE}"}):
         cluster.ok("node2", "systemctl", "start", "base.service", "one.service")
         cluster.ok("node2", "systemctl", "restart", "synod.service")
-        cluster.wait(lambda: "node2" in cluster.active("synod-watchdog.service"), "it is armed")
+        cluster.wait(lambda: "node2" in cluster.armed(), "it is armed")
         cluster.ok("node2", "systemctl", "stop", "one.service")
-        cluster.wait(lambda: "node2" not in cluster.active("synod-watchdog.service"), "it is disarmed")
+        cluster.wait(lambda: "node2" not in cluster.armed(), "it is disarmed")

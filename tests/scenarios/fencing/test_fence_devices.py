@@ -6,7 +6,6 @@ import pytest
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.base.usec import Usec
-from synod.engine.fencing.watchdog import WATCHDOG
 from synod.engine.protocol.events import DevicesLoaded
 from synod.engine.protocol.requests import ConfirmOff
 from synod.model.commands import NodeState
@@ -34,7 +33,7 @@ def test_with_a_device_units_run_on_without_a_quorum_and_move_when_it_confirms()
     with_devices(world, "b", "works", "a", "c")
     systemctl(world, "a", "start", "db")
     assert where(world, "db") == "b"
-    assert world["b"].services.show(WATCHDOG).active == "inactive"
+    assert not world["b"].watchdog.is_armed
     world.network.isolate(lambda name: name == "b", tuple(world.machines))
     world.run_until(lambda: where(world, "db") == "c", "db runs on c", 5 * SEC)
     assert state_of(world, "b") is NodeState.FENCED
@@ -103,7 +102,7 @@ def test_a_node_whose_last_device_is_gone_arms_its_watchdog_before_announcing_it
     world["c"].agent.step(DevicesLoaded(targets=()))
     world.run(2 * SEC)
     assert state(world).nodes[NodeName("b")].has_watchdog
-    assert world["b"].services.show(WATCHDOG).active == "active"
+    assert world["b"].watchdog.is_armed
     world["b"].power_cut()
     world.run_until(lambda: where(world, "db") == "c", "db runs on c", 8 * SEC)
 
@@ -138,7 +137,7 @@ def test_an_auxiliary_device_is_used_but_the_node_keeps_its_watchdog(behaviour: 
     report(world, "c", behaviour, DevicesLoaded(targets=(), auxiliary=(NodeName("b"),)))
     systemctl(world, "a", "start", "db")
     assert state(world).nodes[NodeName("b")].has_watchdog
-    assert world["b"].services.show(WATCHDOG).active == "active"
+    assert world["b"].watchdog.is_armed
     world.network.isolate(lambda name: name == "b", tuple(world.machines))
     world.run_until(lambda: where(world, "db") == "c", "db runs on c", 30 * SEC)
     (line,) = (text for machine in world.machines.values() for text in said(machine, MessageId.NODE_FENCED))

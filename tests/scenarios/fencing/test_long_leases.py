@@ -98,7 +98,7 @@ def test_it_does_not_count_before_the_log_has_it() -> None:
     cut_off(world)
     configure(world, 3 * LONG)
     assert lengths(world)[0] <= LONG
-    assert world["b"].watchdog_left < LONG - 4 * SEC + 100 * MSEC
+    assert world["b"].watchdog.left < LONG - 4 * SEC + 100 * MSEC
 
 
 def test_a_proof_computed_with_the_shorter_lease_is_refused() -> None:

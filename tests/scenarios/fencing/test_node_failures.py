@@ -5,7 +5,6 @@ import pytest
 
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
-from synod.engine.fencing.watchdog import WATCHDOG
 from synod.engine.protocol.events import DevicesLoaded
 from synod.model.commands import Desired, NodeState
 from synod.sim.world import World
@@ -400,7 +399,7 @@ def test_a_watchdog_announcement_does_not_outlive_its_agent() -> None:
     assert agent is not None
     world["a"].devices.clear()
     agent.step(DevicesLoaded(targets=()))
-    world.run_until(lambda: world["b"].services.show(WATCHDOG).active == "active", "b arms its watchdog")
+    world.run_until(lambda: world["b"].watchdog.is_armed, "b arms its watchdog")
     world["b"].stop_agent()  # the watchdog is announced while "unmanaged" is still uncommitted
     world.run(10 * SEC)
     assert state_of(world, "b") is NodeState.UNMANAGED
@@ -425,4 +424,4 @@ def test_an_agent_that_reads_an_old_log_leaves_the_watchdog_alone() -> None:
     assert agent is not None
     premise(agent.node.view.is_fenceable, "its log still names the device")
     world.run(SEC)
-    assert world["b"].services.show(WATCHDOG).active == "active"
+    assert world["b"].watchdog.is_armed

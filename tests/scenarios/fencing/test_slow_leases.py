@@ -34,7 +34,7 @@ def test_the_watchdog_never_outlasts_the_lease(delay: int) -> None:
         world.run(10 * MSEC)
         age = lease.age_at(world["b"].clock.now)
         assert age is not None
-        assert 0 < world["b"].watchdog_left <= lease.timing.lease - lease.timing.spare - age
+        assert 0 < world["b"].watchdog.left <= lease.timing.lease - lease.timing.spare - age
 
 
 @pytest.mark.parametrize("phase", range(0, 500, 100))

@@ -101,12 +101,12 @@ def without_a_watchdog() -> World:
 
 def test_a_unit_that_ends_before_the_watchdog_is_armed_causes_no_reset() -> None:
     world = without_a_watchdog()
-    behave(world, "synod-watchdog", "b", is_skipped=True)
+    world["b"].set_watchdog_running(is_running=False)
     behave(world, "db", "b", linger_usec=15 * SEC)
     synodctl(world, "a", Drain(node=NodeName("b"), is_drained=True))
     becomes(world, lambda: where(world, "db") == "c", "db runs elsewhere", 20 * SEC)
     assert "this node will be reset" in alarms(world)[-1]
-    behave(world, "synod-watchdog", "b", is_skipped=False)
+    world["b"].set_watchdog_running(is_running=True)
     world.run(20 * SEC)
     assert world["b"].boots == 1
 

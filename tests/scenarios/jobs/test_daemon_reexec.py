@@ -107,13 +107,3 @@ def test_nothing_is_asked_again_and_again_while_pid_1_is_away(name: str, what: s
     assert len(asked) < 12
     world.say = None
     becomes(world, lambda: where(world, name) == "", f"{name} is down")
-
-
-def test_the_watchdog_is_not_asked_for_again_and_again_either() -> None:
-    world = cluster(on("db", "a"))
-    start = world.systemctl("b", "start", u("db"))
-    asked = run_until_asked(world, "verb='start', unit='synod-watchdog.service'")
-    world["a"].reexecute(400 * MSEC)
-    world.run(350 * MSEC)
-    assert len(asked) == 1
-    assert world.wait(start).status == 0

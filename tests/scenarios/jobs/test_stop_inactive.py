@@ -5,7 +5,6 @@ import pytest
 
 from synod.base.messages import MessageId
 from synod.engine.cluster.departure import Departure
-from synod.engine.fencing.watchdog import WATCHDOG
 from synod.engine.jobs.stop_inactive import WAIT_USEC
 from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.model.spec import UnitSpec
@@ -107,7 +106,7 @@ def test_a_new_agent_does_not_take_the_target_for_a_unit_that_it_holds(instances
     world.run(3 * SEC)
     synodctl(world, "a", StopUnits(unit=u("web"), is_waiting=True))
     world.run(3 * SEC)
-    assert not world["c"].services.show(WATCHDOG).is_up
+    assert not world["c"].watchdog.is_armed
 
 
 @BOTH

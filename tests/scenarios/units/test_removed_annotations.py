@@ -3,7 +3,6 @@
 
 import pytest
 
-from synod.engine.fencing.watchdog import WATCHDOG
 from synod.engine.protocol.events import DevicesLoaded
 from synod.sim.machine.machine import Machine
 from synod.sim.world import World
@@ -31,7 +30,7 @@ def forget(world: World, node: str, name: str) -> None:
 
 
 def is_armed(world: World, node: str) -> bool:
-    return world[node].services.show(WATCHDOG).active == "active"
+    return world[node].watchdog.is_armed
 
 
 def report_devices(machine: Machine) -> None:
@@ -137,13 +136,13 @@ def test_no_watchdog_is_promised_for_it_before_the_watchdog_is_armed_for_the_lea
     assert not nodes[home.name].has_watchdog
     home.reload({u("db"): on("db", home.name, instances=None)})
     world.run(SEC)
+    home.set_watchdog_running(is_running=False)
     other.devices.clear()
     report_devices(other)
     world.run_until(lambda: is_armed(world, home.name), "the watchdog is armed")
-    world.network.cut_one_way(leader.name, home.name)  # proposals still arrive, but no lease is renewed
     world.run(300 * MSEC)
     assert not nodes[home.name].has_watchdog
-    world.network.heal_all()
+    home.set_watchdog_running(is_running=True)
     becomes(world, lambda: nodes[home.name].has_watchdog, "it is promised")
     assert where(world, "db") == home.name
 

@@ -200,9 +200,8 @@ def answers_leases_unconfirmed(patch: Patch) -> None:
 
 
 def counts_leases_from_the_answer(patch: Patch) -> None:
-    def receive(self: Lease, message: LeaseReply) -> bool:
+    def receive(self: Lease, message: LeaseReply) -> None:
         self._base = self._view.now
-        return True
 
     patch.setattr(Lease, "receive_reply", receive)
 
@@ -212,9 +211,10 @@ def arms_no_watchdog(patch: Patch) -> None:
     patch.setattr(WatchdogControl, "_covers_lease", True)
 
 
-def pings_a_watchdog_that_does_not_cover_the_lease(patch: Patch) -> None:
-    """A watchdog that has just been armed fires later than an older lease expires."""
-    patch.setattr(WatchdogControl, "_covers_lease", True)
+def counts_the_deadline_from_now(patch: Patch) -> None:
+    """The lease began when its request was sent, which is earlier."""
+    deadline = property(lambda self: self._view.now + self.timing.lease + self.timing.spare)
+    patch.setattr(Lease, "watchdog_deadline", deadline)
 
 
 def believes_devices_that_fail(patch: Patch) -> None:

@@ -42,7 +42,7 @@ class Ours(System):
         fence.install(self.cluster.lab)
         for node in NODES:
             self.cluster.ok(node, "systemctl", "restart", "synod.service")
-        self.cluster.wait(lambda: not self.cluster.active("synod-watchdog.service"), "no watchdog is armed")
+        self.cluster.wait(lambda: not self.cluster.armed(), "no watchdog is armed")
 
     def is_whole(self) -> bool:
         """Return whether every node sees all nodes online and voting, and all instances active."""

@@ -14,7 +14,6 @@ from synod.agent.local.clock import from_monotonic
 from synod.base.errors import IndefiniteError, SynodError
 from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
-from synod.engine.fencing.watchdog import WATCHDOG
 from synod.engine.protocol.effects import RefreshUnit, RunJob
 from synod.engine.protocol.events import Event, JobDone, UnitObserved, UnitRefreshed
 from synod.host.systemd.bus import NotConnectedError
@@ -34,7 +33,7 @@ PREPARED_SEC: Final = 60.0
 """How long a unit that waits for its providers is kept loaded."""
 PREPARED_MAX: Final = 100
 """The maximum number of units kept loaded. Each needs one of PID 1's 512 match rules at dbus-daemon."""
-_URGENT: Final = ("synod-mirror@", "synod-bound@", "synod-hold@", WATCHDOG)
+_URGENT: Final = ("synod-mirror@", "synod-bound@", "synod-hold@")
 
 
 def local_unit(state: UnitState) -> LocalUnit:

@@ -3,9 +3,6 @@
 
 Annotations are read from the files that PID 1 has loaded (FragmentPath and DropInPaths), not from whatever
 is on disk: an annotation is not in force before the generator has gated its unit.
-
-The monitor also warns when a daemon-reload takes almost long enough to reset this node (docs/safety.md,
-3.2). PID 1 processes no watchdog pings while it reloads, and a reload takes much longer on a busy machine.
 """
 
 import asyncio
@@ -22,11 +19,8 @@ from synod.agent.local.linter import lint
 from synod.base.errors import SynodError
 from synod.base.ids import UnitName
 from synod.base.messages import MessageId
-from synod.base.usec import USEC_PER_SEC, Usec, format_span
 from synod.config.load import host_below, parse_unit
-from synod.config.schema import LEASE_MAX
 from synod.config.specifiers import Host, split_name
-from synod.engine.fencing.watchdog import WATCHDOG
 from synod.engine.protocol.events import BootOver, Event, GateQueued, JobDropped, ShutdownBegun, SpecsLoaded
 from synod.host.generated import Generated
 from synod.host.journal import Journal, Priority
@@ -36,12 +30,9 @@ from synod.host.systemd.bus import Bus
 from synod.host.systemd.jobs import JobResult
 from synod.host.systemd.manager import Manager
 from synod.host.systemd.unitstate import UnitState
-from synod.log.runtime.clock import now
 from synod.model.spec import UnitSpec
 from synod.model.unit_state import LocalUnit, bound_of, hold_of, mirror_of, pending_of, subject_of
 
-MARGIN: Final = 3
-"""The number of daemon-reloads that must fit into a lease."""
 KNOW_SEC: Final = 3.0
 """How long a request for a new template instance waits for the annotation. Without it, the request fails."""
 TOGETHER: Final = 8
@@ -55,41 +46,6 @@ _ReadT = TypeVar("_ReadT")
 _logger = logging.getLogger(__name__)
 
 
-class Reloads:
-    """Measures daemon-reloads, and warns if they are too slow for the lease.
-
-    ``lease`` returns the length of this node's lease, or None if no watchdog depends on it.
-    """
-
-    def __init__(self, journal: Journal, lease: Callable[[], Usec | None]) -> None:
-        self._journal = journal
-        self._lease = lease
-        self._began: Usec | None = None
-        self._advised = 0
-        """The longest lease advised so far, in seconds. It avoids repeated warnings in a burst of reloads.
-        """
-
-    def note(self, now: Usec, *, is_reloading: bool) -> None:
-        """Handle the signal Reloading of org.freedesktop.systemd1(5)."""
-        began, self._began = self._began, now if is_reloading else None
-        lease = self._lease()
-        if is_reloading or began is None or lease is None or MARGIN * (now - began) <= lease:
-            return
-        seconds = -(-MARGIN * (now - began) // USEC_PER_SEC)
-        if seconds > self._advised:
-            self._advised = seconds
-            cure = f"set LeaseSec={seconds} or more in synod.conf(5)"
-            if seconds * USEC_PER_SEC > LEASE_MAX:
-                cure = "configure a fence device for this node, see synod.fence(5)"
-            text = (
-                f"A daemon-reload took {(now - began) / USEC_PER_SEC:.1f} s. A reload of about"
-                f" {format_span(lease)} would reset this node while it runs exclusive units; {cure}."
-            )
-            self._journal.send(
-                text, priority=Priority.WARNING, message_id=MessageId.SLOW_RELOAD, SYNOD_REASON=text
-            )
-
-
 class UnitMonitor:
     """Observes PID 1, and reports unit states and annotations to the engine."""
 
@@ -101,7 +57,6 @@ class UnitMonitor:
         journal: Journal,
         feed: Callable[[Event], None],
         defaults: Mapping[str, Any],
-        reloads: Reloads,
     ) -> None:
         self.manager = Manager(bus, self)
         self.activation_filter = ActivationFilter(Activation(bus), self.manager, journal)
@@ -110,7 +65,6 @@ class UnitMonitor:
         self._gate_files = gate_files
         self._journal = journal
         self._feed = feed
-        self._reloads = reloads
         self._defaults = defaults
         """The defaults from synod.conf(5) for keys that an annotation does not set."""
         self._watched: dict[UnitName, None] = {}
@@ -182,7 +136,6 @@ class UnitMonitor:
 
     def on_reloading(self, is_reloading: bool) -> None:
         """Read the annotations when a reload has ended."""
-        self._reloads.note(now(), is_reloading=is_reloading)
         if not is_reloading:
             self._reread.set()
 
@@ -207,9 +160,6 @@ class UnitMonitor:
         Each annotation costs PID 1 a few milliseconds, so call this only when an engine can use the result.
         """
         await self._reread.wait()
-        # A watchdog that the previous agent left armed cannot wait until a thousand annotations are read.
-        self._watched[WATCHDOG] = None
-        self.manager.watch(WATCHDOG)
         while True:
             self._reread.clear()
             try:
@@ -301,7 +251,7 @@ class UnitMonitor:
 
     def _watch(self, specs: list[UnitSpec]) -> None:
         self._is_about_to_watch = False
-        wanted: dict[UnitName, None] = {WATCHDOG: None}
+        wanted: dict[UnitName, None] = {}
         for spec in specs:
             wanted |= dict.fromkeys(
                 (

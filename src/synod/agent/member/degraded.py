@@ -20,10 +20,10 @@ from synod.agent.local.jobs import RECHECK_SEC, JobRunner
 from synod.base.errors import SynodError, TimedOutError
 from synod.base.exits import ExitStatus
 from synod.base.ids import UnitName
-from synod.engine.fencing.watchdog import WATCHDOG
 from synod.engine.protocol.events import Event, SpecsLoaded
 from synod.host.runtime_files import GateFiles
 from synod.host.systemd.manager import Manager
+from synod.host.watchdog import WatchdogFiles
 
 STOP_SEC: Final = 300.0
 """How long units may take to stop before ``leave`` gives up. A working member has the same limit."""
@@ -34,11 +34,14 @@ _logger = logging.getLogger(__name__)
 class DegradedMode:
     """Keeps this node's units safe until an administrator repairs the node or makes it leave."""
 
-    def __init__(self, reason: str, gate_files: GateFiles, manager: Manager, jobs: JobRunner) -> None:
+    def __init__(
+        self, reason: str, gate_files: GateFiles, watchdog: WatchdogFiles, manager: Manager, jobs: JobRunner
+    ) -> None:
         """Block all starts of exclusive units. Raises StorageError if that fails."""
         self.reason: Final = reason
         """A single line that describes the problem and its solution."""
         self._gate_files = gate_files
+        self._watchdog = watchdog
         self._manager = manager
         self._jobs = jobs
         self._exclusive: dict[UnitName, bool] = {}
@@ -61,7 +64,7 @@ class DegradedMode:
 
     async def yield_lease(self) -> None:
         """Stop the exclusive units if the watchdog is armed for them."""
-        if (await self._jobs.read_retrying(WATCHDOG)).active != "active":
+        if self._watchdog.deadline is None:
             return
         try:
             await self.clear()
@@ -79,7 +82,7 @@ class DegradedMode:
                     tasks.create_task(self._stop(unit))
         except TimeoutError:
             raise TimedOutError("this node's units did not stop in time; see: systemctl list-jobs") from None
-        await self._manager.stop_unit(WATCHDOG, urgent=True)
+        self._watchdog.set_deadline(None)
 
     async def _stop(self, unit: UnitName) -> None:
         """Close the gate, then stop the unit until it has no job and no process (docs/safety.md, 2.2)."""

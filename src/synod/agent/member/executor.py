@@ -7,7 +7,6 @@ from typing import Protocol, assert_never
 from synod.agent.local.activation import ActivationFilter
 from synod.agent.local.fencer import Fencer
 from synod.agent.local.jobs import JobRunner
-from synod.agent.local.watchdog import WatchdogPinger
 from synod.agent.member.log_backend import Log
 from synod.agent.member.streams import Streams
 from synod.base.ids import NodeName
@@ -15,6 +14,7 @@ from synod.base.usec import Usec
 from synod.engine.protocol import effects
 from synod.host.journal import Journal, Priority
 from synod.host.runtime_files import GateFiles, Grant
+from synod.host.watchdog import WatchdogFiles
 from synod.log.protocol.effects import Ask, Persist
 
 
@@ -46,7 +46,7 @@ class Executor:
         journal: Journal,
         clients: Clients,
         activation_filter: ActivationFilter,
-        watchdog: WatchdogPinger,
+        watchdog: WatchdogFiles,
         fencer: Fencer,
         left: Callable[[], None],
         log_closed: Callable[[effects.LogClosed], None],
@@ -96,8 +96,8 @@ class Executor:
                 self._left()
             case effects.LogClosed():
                 self._log_closed(effect)
-            case effects.PingWatchdog(until=until):
-                self._watchdog.ping(until)
+            case effects.SetWatchdog(until=until):
+                self._watchdog.set_deadline(until)
             case effects.Fence(order=order, target=target):
                 self._fencer.fence(order, target)
             case _:

@@ -11,7 +11,7 @@ from typing import Final
 from synod.agent.local.clock import CoalescedTimer
 from synod.agent.local.fencer import Fencer
 from synod.agent.local.unit_monitor import UnitMonitor
-from synod.agent.local.watchdog import WatchdogFallback, WatchdogPinger
+from synod.agent.local.watchdog import WatchdogMonitor
 from synod.agent.member.enrollment import JoinAuthorizer
 from synod.agent.member.executor import Clients, Executor
 from synod.agent.member.gossip import GossipKeyring, GossipService, facts_of_host
@@ -30,6 +30,7 @@ from synod.engine.protocol.events import ClientGone, Event, Forged, RequestRecei
 from synod.engine.protocol.requests import Admit, Request
 from synod.host.journal import Journal
 from synod.host.runtime_files import GateFiles
+from synod.host.watchdog import WatchdogFiles
 from synod.log.protocol.effects import Role
 from synod.log.runtime.clock import now
 from synod.log.runtime.host import Host
@@ -57,6 +58,7 @@ class RunningMember:
         boot: str,
         is_booting: bool,
         gate_files: GateFiles,
+        watchdog: WatchdogFiles,
         unit_monitor: UnitMonitor,
         journal: Journal,
         clients: Clients,
@@ -66,7 +68,7 @@ class RunningMember:
     ) -> None:
         """Build the components. ``log`` must deliver its events to feed()."""
         self.membership = membership
-        self._files, self._gate_files = files, gate_files
+        self._files, self._gate_files, self._watchdog = files, gate_files, watchdog
         self._clients, self._unit_monitor = clients, unit_monitor
         self._count, self._rows_seen = 0, 0
         self._asked: dict[int, asyncio.Future[tuple[int, str]]] = {}
@@ -102,7 +104,7 @@ class RunningMember:
             journal=journal,
             clients=self,
             activation_filter=unit_monitor.activation_filter,
-            watchdog=WatchdogPinger(unit_monitor.manager, WatchdogFallback()),
+            watchdog=watchdog,
             fencer=self._fencer,
             left=left,
             log_closed=migration.closed,
@@ -128,6 +130,7 @@ class RunningMember:
             up_files=gate_files.up_units(),
             stops=gate_files.stops(),
             saved_states=gate_files.saved_states(),
+            watchdog_deadline=self._watchdog.deadline,
         )
 
     def start(self, address: str = "") -> None:
@@ -244,9 +247,13 @@ class RunningMember:
         }
 
     async def _keep_files(self) -> None:
-        """Undo other processes' changes to the gate files. A unit that started through them is rogue."""
-        trouble = ""
+        """Undo other processes' changes to the gate files. A unit that started through them is rogue.
+
+        Also check that the watchdog's process runs.
+        """
+        trouble, watchdog = "", WatchdogMonitor(self._watchdog, self.feed)
         while True:
+            watchdog.check(now())
             await self._files_timer.take()
             try:
                 for text in self._gate_files.repair():

@@ -20,9 +20,6 @@ _NEEDS: Final = {
     "Requires": "requires-without-after", "Requisite": "requires-without-after",
     "BindsTo": "binds-to-without-after",
 }  # fmt: skip
-_MIRRORED: Final = ("Requires", "RequiresAny", "Wants", "BindsTo", "Upholds")
-PROVIDERS_MAX: Final = 300
-"""Starting this many awaits blocks PID 1 of a small machine for 2 s, half the watchdog's timeout."""
 
 
 def edges(view: View, unit: LoadedUnit, annotation: Annotation) -> Iterator[Finding]:
@@ -38,15 +35,6 @@ def edges(view: View, unit: LoadedUnit, annotation: Annotation) -> Iterator[Find
         if key in _NEEDS and name not in ordered:
             message = f"{key}={name} has no matching After="
             yield at_mention(mention, unit, _NEEDS[key], message, f"add After={name}")
-
-
-def width(unit: LoadedUnit, annotation: Annotation) -> Iterator[Finding]:
-    """Report a unit with more providers than PID 1 can load and wait for between two watchdog pings."""
-    named = list({one.value: one for one in annotation.mentions if one.key in _MIRRORED}.values())
-    if len(named) > PROVIDERS_MAX:
-        message = f"pulling in {len(named)} units can keep systemd busy for so long that the node is reset"
-        hint = f"start them in groups of {PROVIDERS_MAX} at most"
-        yield at_mention(named[PROVIDERS_MAX], unit, "too-many-providers", message, hint)
 
 
 def _target(view: View, unit: LoadedUnit, mention: Mention) -> Iterator[Finding]:

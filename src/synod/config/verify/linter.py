@@ -18,7 +18,7 @@ from synod.config.keys import UNIT_KEYS
 from synod.config.load import LoadedUnit, load_unit, parse_unit
 from synod.config.settings import load_host
 from synod.config.specifiers import Host, split_name
-from synod.config.verify.dependencies import circles, edges, width
+from synod.config.verify.dependencies import circles, edges
 from synod.config.verify.files import (
     gate_removed,
     ignored_files,
@@ -148,7 +148,6 @@ def _check(view: View, unit: LoadedUnit) -> Iterator[Finding]:
             hint = view.similar(unit.name)
             yield at_annotation(annotation, "no-fragment", message, hint=hint)
         yield from edges(view, unit, annotation)
-        yield from width(unit, annotation)
         yield from placement(view, unit, annotation)
         yield from settings(view, unit, annotation)
         yield from gate_removed(unit)

@@ -78,6 +78,7 @@ class NodeView:
         self.is_registered = self.is_announcing_watchdog = False
         self.lease_state = LeaseState.NONE
         self.may_announce_watchdog = True
+        self.is_watchdog_running: bool | None = None
         self.is_self_fencing = self.is_shutting_down = self.is_leaving = False
         self.connected: Mapping[NodeName, None] = {}
         self.detours: Mapping[NodeName, Mapping[NodeName, None]] = {}
@@ -138,6 +139,10 @@ class NodeView:
     def set_lease_state(self, state: LeaseState) -> None:
         """Record whether the lease lets exclusive units start, or requires them to stop."""
         self.lease_state = state
+
+    def set_watchdog_running(self, *, is_running: bool) -> None:
+        """Record whether the watchdog's process runs. The field is None until the host has checked that."""
+        self.is_watchdog_running = is_running
 
     def set_may_announce_watchdog(self, *, is_safe: bool) -> None:
         """Record whether the watchdog covers the lease, or no exclusive unit runs here.

@@ -85,7 +85,7 @@ class LeaseTiming:
     renew: Usec = RENEW_USEC
     """The interval between two requests. The shortest lease reaches the stop age after four intervals."""
     spare: Usec = SPARE_USEC
-    """How long before the lease's expiry the watchdog is set to fire: PID 1 may read a ping late."""
+    """How long before the lease's expiry the watchdog is set to fire: its process may be scheduled late."""
     stop_at_min: Usec = STOP_AGE_USEC
     """The stop age of the shortest lease."""
     drift_percent: int = 1
@@ -181,12 +181,6 @@ class Lease:
         return self._requested if self._requested.lease <= row.lease_usec else self.usual.of(row)
 
     @property
-    def reset_age(self) -> Usec | None:
-        """The length of this node's lease if the log records that the node has a watchdog, else None."""
-        row = self._view.state.nodes.get(self._view.me)
-        return self.timing.lease if row is not None and row.has_watchdog else None
-
-    @property
     def deadline(self) -> Usec | None:
         """When the next request is sent or the lease reaches the stop age, whichever is first."""
         since = self._base if self._base is not None else self._begun_at
@@ -223,10 +217,6 @@ class Lease:
     def watchdog_deadline(self) -> Usec:
         """When the watchdog must fire unless the lease is renewed again. A late reply does not move it."""
         return Usec((self._base if self._base is not None else 0) + self.timing.lease - self.timing.spare)
-
-    def counts_from(self, since: Usec) -> bool:
-        """Whether the last confirmed request was sent at the time ``since`` or later."""
-        return self._base is not None and self._base >= since
 
     # The holder's side
 
@@ -282,17 +272,16 @@ class Lease:
                 self.leader, LeaseRequest(nonce=self._nonce, can_wait=not self._is_urgent)
             )
 
-    def receive_reply(self, message: LeaseReply) -> bool:
-        """Handle the leader's reply; return whether it renewed the lease."""
+    def receive_reply(self, message: LeaseReply) -> None:
+        """Handle the leader's reply, which renews the lease unless a later request has done so."""
         sent = self._sent.pop(message.nonce, None)
         if sent is None or self.is_abandoned:
-            return False
+            return
         if self._base is not None and sent <= self._base:
-            return False
+            return
         self._base = sent
         if message.again_usec > 0:
             self._renew_at = sooner(self._renew_at, Usec(self._view.now + message.again_usec))
-        return True
 
     # The leader's side
 

@@ -198,10 +198,10 @@ class Report:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class PingWatchdog:
-    """Postpone the watchdog reset of this machine to ``until``, because the lease was renewed."""
+class SetWatchdog:
+    """Make the watchdog reset this machine at ``until``; None disarms it. Later effects rely on this."""
 
-    until: Usec
+    until: Usec | None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -263,7 +263,7 @@ Effect = (
     | ShowStatus
     | Extend
     | Report
-    | PingWatchdog
+    | SetWatchdog
     | WriteIncarnation
     | Fence
     | Left

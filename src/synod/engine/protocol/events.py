@@ -194,6 +194,13 @@ class DevicesLoaded:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class WatchdogChecked:
+    """Whether the watchdog's process runs, sent soon after startup and after every change."""
+
+    is_running: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class FenceReported:
     """A Fence effect ended. Only ``is_confirmed`` proves that the node is off."""
 
@@ -254,6 +261,7 @@ Event = (
     | ClientGone
     | GateQueued
     | JobDropped
+    | WatchdogChecked
 )
 
 

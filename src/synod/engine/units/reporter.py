@@ -105,7 +105,7 @@ class Reporter:
         elif view.are_units_read and view.is_current:
             # A node with a fence device needs no watchdog, and its units keep running without a quorum.
             # Announce the watchdog only while it is armed or no unit needs it; withdraw it at any time.
-            has_watchdog = not view.is_fenceable
+            has_watchdog = not view.is_fenceable and view.is_watchdog_running is not False
             if row.has_watchdog != has_watchdog and (view.may_announce_watchdog or not has_watchdog):
                 self._register(has_watchdog=has_watchdog)
             self._report_specs()

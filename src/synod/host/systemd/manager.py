@@ -22,7 +22,6 @@ from synod.host.systemd.jobs import JobResult, Jobs
 from synod.host.systemd.list_units import Rows
 from synod.host.systemd.names import JOB, MANAGER, MATCHES, NAME, PATH, UNIT
 from synod.host.systemd.observer import Observer
-from synod.host.systemd.rate_limit import RateLimit
 from synod.host.systemd.shim import plain
 from synod.host.systemd.unitstate import ListedUnit, UnitState, brief_state, job_of, listed_unit, unit_state
 from synod.host.systemd.unitstate import unit_path as path_of
@@ -50,7 +49,6 @@ class Manager:
         self._bus = bus
         self._observer = observer
         self._jobs = Jobs()
-        self._pace = RateLimit(self.ping)
         self._rows = Rows(lambda units: self._call("ListUnitsByNames", "as", units))
         self._watches = Watches(self._watched_state, observer.on_unit_changed)
         self._proper: set[UnitName] = set()
@@ -96,7 +94,6 @@ class Manager:
 
     async def _run_job(self, member: str, unit: UnitName, mode: str, *, urgent: bool) -> JobResult:
         async def enqueue() -> str:
-            await self._pace.admit()
             return str((await self._call(member, "ss", unit, mode)).body[0])
 
         async def aside() -> str:
@@ -118,10 +115,6 @@ class Manager:
         """Return all properties of a unit in one snapshot (0.5 ms), Variants stripped."""
         stripped: Mapping[str, Any] = plain(await self._properties(path_of(unit)))
         return stripped
-
-    async def main_pid(self, service: UnitName) -> int:
-        """Return the main process of a service; 0 when there is none."""
-        return int(await self._property(path_of(service), f"{NAME}.Service", "MainPID"))
 
     async def active_exit(self, unit: UnitName) -> int:
         """Return when a unit last ceased to be active, in microseconds of CLOCK_MONOTONIC; 0 for never."""

@@ -71,6 +71,9 @@ class Checker:
     def opened(self, machine: Machine, unit: UnitName) -> None:
         """Called when the agent has written a unit's grant file."""
 
+    def disarmed(self, machine: Machine) -> None:
+        """Called when the agent has disarmed the watchdog."""
+
 
 class CopiesChecker(Checker):
     """I1: an exclusive unit never has live processes on more nodes than Instances= allows."""

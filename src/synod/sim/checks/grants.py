@@ -10,7 +10,6 @@ newer request.
 """
 
 from synod.base.ids import NodeName, UnitName
-from synod.engine.fencing.watchdog import WATCHDOG
 from synod.engine.protocol.effects import Effect
 from synod.log.protocol.entries import ReqId
 from synod.model.commands import (
@@ -116,9 +115,9 @@ class GrantChecker(Checker):
         if self._is_exclusive(machine, unit):
             self._check_watchdog(machine, f"the gate of {unit} opens")
 
-    def moved(self, machine: Machine, unit: UnitName, old: str, new: str) -> None:
+    def disarmed(self, machine: Machine) -> None:
         """Check that the watchdog was not disarmed while it is needed."""
-        if unit == WATCHDOG and old == "active" and self._needs_watchdog(machine):
+        if self._needs_watchdog(machine):
             self._check_watchdog(machine, "it is disarmed")
 
     # Instances and grants
@@ -211,12 +210,12 @@ class GrantChecker(Checker):
         row = self.state.nodes.get(machine.name)
         if row is None or not row.has_watchdog or row.boot != machine.boot or machine.is_forged:
             return
-        if machine.services.show(WATCHDOG).active != "active":
+        if not machine.watchdog.is_armed:
             raise ViolationError(f"I2 watchdog: not armed on {machine.name} when {occasion}")
         lease = machine.agent.node.lease if machine.agent is not None else None
         age = lease.age_at(machine.clock.now) if lease is not None else None
         if lease is not None and age is not None:
-            left = machine.watchdog_left
+            left = machine.watchdog.left
             if left > max(0, lease.usual.of(row).lease - age):  # 0: expired, and the reset has begun
                 raise ViolationError(
                     f"I2 watchdog: {left} us are left on {machine.name} after {age} us of the lease, "

@@ -34,6 +34,7 @@ from synod.sim.machine.network import Network
 from synod.sim.machine.pid1 import ServiceManager
 from synod.sim.machine.pid1_state import Waiter
 from synod.sim.machine.unit_files import GRANT, LEASE, STOP, UP, UnitFiles, put_saved_state
+from synod.sim.machine.watchdog import Watchdog
 
 FENCE_USEC: Final = 1500 * USEC_PER_MSEC
 """The longest time that a fence device takes."""
@@ -62,6 +63,7 @@ class Machine(Protocol):
     name: NodeName
     disk: Disk
     services: ServiceManager
+    watchdog: Watchdog
     files: UnitFiles
     run: dict[str, int]
     news_usec: int
@@ -97,8 +99,8 @@ class Machine(Protocol):
     def opened(self, unit: UnitName) -> None:
         """Note that a grant file was written."""
 
-    def ping_watchdog(self, until: int) -> None:
-        """Postpone the watchdog's reset to ``until``."""
+    def set_watchdog(self, until: Usec | None) -> None:
+        """Write the watchdog's deadline."""
 
 
 class Agent:
@@ -116,7 +118,6 @@ class Agent:
         self._clients: dict[int, Replied] = {}
         self._waiters: dict[int, Waiter] = {}
         self._client = 0
-        self._fed_until = 0
         self.bus = Bus(machine, clock, rng, self._later, self.step, lambda: self.node.tracked_units)
         self._unread: dict[Waiter, Exited] = {}
         """Waiters whose request cannot be built before PID 1 answers calls again."""
@@ -138,6 +139,7 @@ class Agent:
         """Start the agent: listen on the network, start the log and gossip, and read the units."""
         self._network.attach(self.machine.name, self)
         self.step(events.DevicesLoaded(targets=tuple(self.machine.devices)))
+        self.step(events.WatchdogChecked(is_running=self.machine.watchdog.is_running))
         self.step(events.Tick())
         self._gossip(gossip.Tick())
         span = self.machine.files.reading_usec
@@ -282,7 +284,6 @@ class Agent:
 
     def reconnected(self) -> None:
         """Handle the return of PID 1: read all units again, and accept the deferred requests."""
-        self._do(self._ping_watchdog)
         self._do(self.bus.connected)
         unread, self._unread = self._unread, {}
         for waiter, exited in unread.items():
@@ -321,9 +322,8 @@ class Agent:
                 machine.left()
             case effects.LogClosed():
                 machine.log_closed(effect)
-            case effects.PingWatchdog(until=until):
-                self._fed_until = until
-                self._later(self._rng.below(3 * USEC_PER_MSEC), self._ping_watchdog)
+            case effects.SetWatchdog(until=until):
+                machine.set_watchdog(until)
             case effects.Fence(order=order, target=target):
                 self._fence(order, target)
             case effects.WriteIncarnation(boot=boot):
@@ -348,10 +348,6 @@ class Agent:
 
         if behaviour != "hangs":
             self._clock.after(self._rng.between(50 * USEC_PER_MSEC, FENCE_USEC), report)
-
-    def _ping_watchdog(self) -> None:
-        if self._clock.now < self._fed_until and not self.machine.is_reexecuting:
-            self.machine.ping_watchdog(self._fed_until)
 
     def _put_file(
         self, effect: _FileEffect

@@ -13,7 +13,6 @@ from typing import Final, Protocol
 
 from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
-from synod.engine.fencing.watchdog import WATCHDOG
 from synod.engine.protocol import effects, events
 from synod.model.spec import UnitSpec
 from synod.model.unit_state import (
@@ -92,12 +91,11 @@ class Bus:
     # Unit updates
 
     def begin(self, span: int) -> None:
-        """Do the initial read within ``span``: the watchdog unit, the annotations, and their units."""
+        """Do the initial read within ``span``: the annotations, and then their units."""
         self._is_reading = span > 0
         if not self._is_reading:
             self.load_specs()
             return
-        self._watch({WATCHDOG: None})
         self._later(span // 2, lambda: self._watch(self._wanted()))
         self._later(span, self._end_reading)
 
@@ -179,7 +177,7 @@ class Bus:
             self.hear(events.JobDropped(unit=unit, is_late=result == "timeout"))
 
     def _wanted(self) -> dict[UnitName, None]:
-        wanted: dict[UnitName, None] = {WATCHDOG: None}
+        wanted: dict[UnitName, None] = {}
         for unit, spec in self._host.specs.items():
             wanted |= dict.fromkeys((unit, hold_of(unit), pending_of(unit), mirror_of(unit), bound_of(unit)))
             for provider in spec.mirrored:

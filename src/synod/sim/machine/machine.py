@@ -9,7 +9,6 @@ from synod.base.messages import MessageId
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.engine.cluster.log_adapter import GROWTH_BYTES_MIN
 from synod.engine.fencing.lease import LeaseTiming
-from synod.engine.fencing.watchdog import WATCHDOG
 from synod.engine.node import Node
 from synod.engine.protocol import effects, events
 from synod.log.protocol.effects import Ask
@@ -63,6 +62,9 @@ class Watch(Protocol):
     def opened(self, machine: "Machine", unit: UnitName) -> None:
         """Check the invariants when a gate has been opened."""
 
+    def disarmed(self, machine: "Machine") -> None:
+        """Check the invariants when the watchdog has been disarmed."""
+
 
 class Machine:
     """The hardware and operating system of a node."""
@@ -111,7 +113,7 @@ class Machine:
         """Powers off the target of a working fence device."""
         self.ask_service: Callable[[Ask], None] = lambda _: None
         self.log_closed: Callable[[effects.LogClosed], None] = lambda _: None
-        self._watchdog = self._new_watchdog()
+        self.watchdog = self._new_watchdog()
         self.services = self._new_services()
 
     def drift(self, clock: Clock, ppm: int) -> None:
@@ -139,7 +141,7 @@ class Machine:
         self.boots += 1
         self._agents = 0
         self.run.clear()
-        self.services, self._watchdog = self._new_services(), self._new_watchdog()
+        self.services, self.watchdog = self._new_services(), self._new_watchdog()
         self.is_agent_wanted, self.is_going_down, self.is_reexecuting = True, False, False
         services, delay = self.services, self.rng.between(20, 300) * USEC_PER_MSEC
         self.start_agent_later(delay)
@@ -234,6 +236,7 @@ class Machine:
             up_files=units_below(self.run, UP),
             stops=units_below(self.run, STOP),
             saved_states=saved_states_of(self.run),
+            watchdog_deadline=self.watchdog.deadline,
             lease=LeaseTiming(asked=Usec(self.leases[(self.boots + self._agents) % len(self.leases)])),
             growth_bytes_min=self.growth_bytes_min,
         )
@@ -357,11 +360,7 @@ class Machine:
             self.agent.bus.job_removed(unit, result)
 
     def moved(self, unit: UnitName, old: str, new: str) -> None:
-        """Forward a change of ActiveState to the checkers, and arm or disarm the watchdog."""
-        if unit == WATCHDOG and new == "active":
-            self._watchdog.arm()
-        elif unit == WATCHDOG:
-            self._watchdog.disarm()
+        """Forward a change of ActiveState to the checkers."""
         self._watch.moved(self, unit, old, new)
 
     def populated(self, unit: UnitName, *, is_populated: bool) -> None:
@@ -370,14 +369,17 @@ class Machine:
 
     # The watchdog
 
-    @property
-    def watchdog_left(self) -> int:
-        """Time until the watchdog expires unless it is pinged."""
-        return self._watchdog.left
+    def set_watchdog(self, until: Usec | None) -> None:
+        """Write the watchdog's deadline, under the observation of the checkers."""
+        self.watchdog.set_deadline(until)
+        if until is None:
+            self._watch.disarmed(self)
 
-    def ping_watchdog(self, until: int) -> None:
-        """Handle a keep-alive message, which sets the watchdog's deadline to ``until``."""
-        self._watchdog.ping(until)
+    def set_watchdog_running(self, *, is_running: bool) -> None:
+        """Freeze the watchdog's process, or let it continue. The agent notices that immediately."""
+        self.watchdog.set_running(is_running=is_running)
+        if self.agent is not None:
+            self.agent.step(events.WatchdogChecked(is_running=is_running))
 
     def reset(self) -> None:
         """Reset the machine, as the watchdog or reboot --force --force does. It boots a second later."""

@@ -10,7 +10,6 @@ from typing import Final
 
 from synod.base.ids import Epoch, NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
-from synod.engine.fencing.watchdog import WATCHDOG
 from synod.model.saved_state import SavedState, format_saved_state, parse_saved_state
 from synod.model.spec import UnitSpec
 from synod.model.unit_state import DRAIN, bound_of, gate_of, hold_of, mirror_of
@@ -137,8 +136,6 @@ def of_synod(unit: UnitName) -> UnitFile | None:
             )
         case "synod-pending":
             return UnitFile(unit=unit, part_of=(subject,), outlives_shutdown=True)
-        case _ if unit == WATCHDOG:
-            return UnitFile(unit=unit, outlives_shutdown=True)
         case _ if unit == DRAIN:
             return UnitFile(unit=unit, asks_at_stop="leave", timeout_usec=120 * USEC_PER_SEC)
     return None

@@ -1,0 +1,53 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The two files that the agent shares with libexec/synod-watchdog, which documents them.
+
+tmpfiles.d allocates both at boot, and they are overwritten in place, so they work while /run is full.
+"""
+
+import os
+from pathlib import Path
+from typing import Final
+
+from synod.base.errors import StorageError
+from synod.base.usec import Usec
+from synod.host.paths import Paths
+
+WIDTH: Final = 20
+"""The number of digits. It is fixed, so that a write replaces the whole previous value."""
+
+
+class WatchdogFiles:
+    """The watchdog's deadline and its heartbeat, in microseconds of CLOCK_BOOTTIME."""
+
+    def __init__(self, paths: Paths) -> None:
+        self._deadline = paths.watchdog_deadline
+        self._heartbeat = paths.watchdog_heartbeat
+
+    @property
+    def deadline(self) -> Usec | None:
+        """When the watchdog resets the machine; None if it is disarmed."""
+        return _read(self._deadline)
+
+    @property
+    def heartbeat(self) -> Usec | None:
+        """When the watchdog's process last read the deadline; None if it was stopped or has never run."""
+        return _read(self._heartbeat)
+
+    def set_deadline(self, until: Usec | None) -> None:
+        """Arm the watchdog or move its deadline; None disarms it. Raises StorageError."""
+        try:
+            descriptor = os.open(self._deadline, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW, 0o644)
+            try:
+                os.write(descriptor, b"%0*d\n" % (WIDTH, until or 0))
+            finally:
+                os.close(descriptor)
+        except OSError as error:
+            raise StorageError(f"cannot write '{self._deadline}': {error.strerror}") from error
+
+
+def _read(path: Path) -> Usec | None:
+    try:
+        text = path.read_bytes()[:WIDTH].strip()
+    except OSError:
+        return None
+    return (Usec(int(text)) or None) if text.isdigit() else None

@@ -1,0 +1,126 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The watchdog's loop, in a process of its own. Only tests/nodes runs main(), which resets the machine."""
+
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+
+from synod.base.usec import USEC_PER_SEC, Usec
+from synod.host.paths import Paths
+from synod.host.watchdog import WatchdogFiles
+from synod.log.runtime.clock import now
+from tests.paths import ROOT
+
+PROGRAM = ROOT / "libexec/synod-watchdog"
+LOOP = "import runpy, sys; print(runpy.run_path(sys.argv[1])['watch'](sys.argv[2]))"
+TIMEOUT_SEC = 30
+
+
+class Host:
+    """The files of a machine, and the process that watches them."""
+
+    def __init__(self, root: Path) -> None:
+        self.paths = Paths(root=root)
+        self.paths.runtime.mkdir(parents=True)
+        self.files = WatchdogFiles(self.paths)
+        self.children: list[subprocess.Popen[str]] = []
+
+    def start(self) -> subprocess.Popen[str]:
+        argv = (sys.executable, "-ISc", LOOP, str(PROGRAM), str(self.paths.runtime))
+        child = subprocess.Popen(argv, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+        self.children.append(child)
+        return child
+
+    def arm(self, seconds: float) -> Usec:
+        until = Usec(now() + int(seconds * USEC_PER_SEC))
+        self.files.set_deadline(until)
+        return until
+
+    def await_heartbeat(self, after: int) -> None:
+        wait(lambda: (self.files.heartbeat or 0) > after)
+
+
+def wait(condition: Callable[[], bool]) -> None:
+    until = time.monotonic() + TIMEOUT_SEC
+    while not condition():
+        assert time.monotonic() < until
+        time.sleep(0.02)
+
+
+def has_fired(child: subprocess.Popen[str]) -> bool:
+    return {"True\n": True, "False\n": False}[child.communicate(timeout=TIMEOUT_SEC)[0]]
+
+
+@pytest.fixture
+def host(tmp_path: Path) -> Iterator[Host]:
+    made = Host(tmp_path)
+    yield made
+    for child in made.children:
+        with child:
+            child.kill()
+
+
+def test_it_fires_at_the_deadline_and_not_before(host: Host) -> None:
+    child = host.start()
+    host.await_heartbeat(0)
+    until = host.arm(0.6)
+    assert has_fired(child)
+    assert now() >= until
+
+
+@pytest.mark.parametrize("later", [None, Usec(10**15)])
+def test_a_deadline_that_was_removed_or_moved_does_not_fire(host: Host, later: Usec | None) -> None:
+    child = host.start()
+    host.await_heartbeat(0)
+    until = host.arm(1.5)
+    host.await_heartbeat(now())
+    host.files.set_deadline(later)
+    host.await_heartbeat(until)
+    child.terminate()
+    assert not has_fired(child)
+    assert host.files.heartbeat is None
+
+
+def test_it_fires_after_sigstop(host: Host) -> None:
+    child = host.start()
+    host.await_heartbeat(0)
+    child.send_signal(signal.SIGSTOP)
+    host.arm(0.3)
+    assert has_fired(child)
+
+
+def test_it_fires_although_the_file_was_removed(host: Host) -> None:
+    child = host.start()
+    host.await_heartbeat(0)
+    host.arm(1.5)
+    host.await_heartbeat(now())
+    host.paths.watchdog_deadline.unlink()
+    assert has_fired(child)
+
+
+@pytest.mark.parametrize(("end", "age_sec"), [(signal.SIGKILL, 0), (signal.SIGKILL, 9), (signal.SIGTERM, 0)])
+def test_the_next_process_fires_for_a_deadline_that_passed_in_between(
+    host: Host, end: signal.Signals, age_sec: int
+) -> None:
+    child = host.start()
+    host.await_heartbeat(0)
+    child.send_signal(end)
+    child.wait(TIMEOUT_SEC)
+    host.arm(-age_sec)
+    assert has_fired(host.start())
+
+
+def test_a_deadline_that_passed_long_ago_during_a_stop_is_ignored(host: Host) -> None:
+    host.arm(-9)
+    child = host.start()
+    assert child.stderr is not None
+    assert "Ignoring a deadline" in child.stderr.readline()
+    host.files.set_deadline(None)
+    host.await_heartbeat(0)
+    host.arm(0.3)
+    assert has_fired(child)
