@@ -46,6 +46,8 @@ CHANGES = {
     ("resume",): ("resume", {}),
     ("leave",): ("leave", {}),
     ("token",): ("token", {}),
+    ("token", "--role=witness", "--ttl=2s"): ("token", {"role": "witness", "ttl_usec": 2_000_000}),
+    ("revoke-token", "t7kqy2ab.secret.authority"): ("revoke-token", {"id": "t7kqy2ab"}),
     ("init", "--name", "demo"): ("init", {"cluster": "demo", "address": None, "port": None}),
     ("init", "--name=demo", "--address=[fd00::1]:99"): (
         "init", {"cluster": "demo", "address": "fd00::1", "port": 99}),
@@ -58,6 +60,7 @@ IMAGE = b64encode(encode_state(ClusterState())).decode()
 QUERIES = {
     ("list-units",): ("list-units", {}, []),
     ("list-nodes",): ("list-nodes", {}, []),
+    ("list-tokens",): ("list-tokens", {}, []),
     ("list-tickets",): ("list-tickets", {}, []),
     ("status",): ("status", {}, {"member": True, "quorate": True, "nodes": [], "units": [], "alarms": []}),
     ("show", "db"): ("show", {"unit": "db.service"}, {}),

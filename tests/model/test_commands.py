@@ -41,6 +41,7 @@ from synod.model.commands import (
     ReportSpecs,
     RequestedRole,
     Revocation,
+    RevokeToken,
     SetAttribute,
     SetDesired,
     SetNode,
@@ -64,11 +65,16 @@ GOLDEN: list[tuple[Command, str]] = [
         InitCluster(cluster="c", cluster_id="0a", node=A, address="10.0.0.1", port=7000, fingerprint="f0"),
         "9701a163a23061a161a831302e302e302e31cd1b58a26630",
     ),
-    (AddToken(token="t", secret_hash=b"\x01\x02"), "9302a174c4020102"),
+    (
+        AddToken(token="t", secret_hash=b"\x01\x02", node=A, role=RequestedRole.WITNESS, at_usec=1,
+                 expires_usec=2),
+        "9702a174c4020102a161a77769746e6573730102",
+    ),
+    (RevokeToken(token="t"), "9232a174"),
     (
         Join(token="t", secret_hash=b"\x01\x02", node=B, address="10.0.0.2", port=7000, fingerprint="f1",
-             role=RequestedRole.WITNESS, level=2),
-        "9903a174c4020102a162a831302e302e302e32cd1b58a26631a77769746e65737302",
+             role=RequestedRole.WITNESS, level=2, at_usec=3),
+        "9a03a174c4020102a162a831302e302e302e32cd1b58a26631a77769746e6573730203",
     ),
     (
         SetNode(node=A, state=NodeState.ONLINE, boot="b1", has_watchdog=True, since=7, lease_usec=9_000_000,

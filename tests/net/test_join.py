@@ -47,6 +47,10 @@ class TokenStore:
         self.tokens: dict[str, bytes] = {}
         self.asked: list[JoinRequest] = []
         self.members: dict[str, str] = {}
+        self.refusals: list[tuple[str, str]] = []
+
+    def refused(self, address: str, reason: str) -> None:
+        self.refusals.append((address, reason))
 
     def new_token(self) -> Token:
         token = new_token(fingerprint(self.authority.certificate_pem))
@@ -84,7 +88,7 @@ class Member1(Node):
 
 def start_member(cluster: Cluster, tokens: TokenStore, service: JoinService | None = None) -> Node:
     settings = StreamSettings(join_usec=Usec(600_000))
-    service = service or JoinService(tokens.authority.certificate_pem, tokens.authorize)
+    service = service or JoinService(tokens.authority.certificate_pem, tokens.authorize, tokens.refused)
     return cluster.start(Member1(service, tokens, settings))
 
 
@@ -132,6 +136,7 @@ async def test_a_used_token_is_refused_in_the_clusters_words(cluster: Cluster) -
     error = await failure(member, join_parameters(token, "c"))
     assert str(error) == "the token is not valid; it may have been used already"
     assert error.exit_status is ExitStatus.REFUSED
+    assert tokens.refusals == [(LOOPBACK, str(error))]
 
 
 async def test_a_wrong_secret_is_refused(cluster: Cluster) -> None:
@@ -152,7 +157,7 @@ async def test_the_exit_status_travels_with_the_words(cluster: Cluster) -> None:
         raise NotQuorateError(f"no quorum, so '{request.node}' cannot join now; try again later")
 
     tokens = TokenStore()
-    member = start_member(cluster, tokens, JoinService(AUTHORITY.certificate_pem, no_quorum))
+    member = start_member(cluster, tokens, JoinService(AUTHORITY.certificate_pem, no_quorum, tokens.refused))
     error = await failure(member, join_parameters(tokens.new_token()))
     assert isinstance(error, NotQuorateError)
     assert str(error) == "no quorum, so 'b' cannot join now; try again later"
@@ -281,7 +286,7 @@ async def test_no_answer_after_the_secret_was_told_is_an_unknown_outcome(cluster
         await asyncio.Event().wait()
         raise AssertionError
 
-    member = start_member(cluster, tokens, JoinService(AUTHORITY.certificate_pem, think))
+    member = start_member(cluster, tokens, JoinService(AUTHORITY.certificate_pem, think, tokens.refused))
     error = await failure(member, join_parameters(tokens.new_token()))
     assert isinstance(error, IndefiniteError)
     assert str(error).endswith("may have added this node; repeat the command")

@@ -24,6 +24,7 @@ from synod.agent.member.enrollment import (
     found,
     note_of_join,
     own_address,
+    wall_clock_usec,
 )
 from synod.agent.member.log_backend import PLACES, contradiction, open_log
 from synod.agent.member.log_migration import Migration
@@ -51,10 +52,11 @@ from synod.host.runtime_files import GateFiles
 from synod.host.systemd.bus import Bus
 from synod.host.watchdog import WatchdogFiles
 from synod.log.wal.replay import REJOIN_HINT
+from synod.model.commands import RequestedRole
 from synod.model.unit_state import DRAIN
 from synod.net.authority import fingerprint
 from synod.net.keys import load_identity
-from synod.net.tokens import hash_secret, new_token, parse_token
+from synod.net.tokens import LIFETIME_USEC, hash_secret, new_token, parse_token
 
 PORT_DEFAULT: Final = 8470
 """The default port, which the printed join command omits."""
@@ -258,7 +260,7 @@ class Daemon:
                     f"this node is a member of cluster '{self.member.membership.cluster}'; "
                     "leave it first with: synodctl leave"
                 )
-            token = await self.token()
+            token = await self.token(RequestedRole.AUTOMATIC, LIFETIME_USEC)
             assert self.member is not None
             where = _endpoint(self.member.membership)
             return {
@@ -312,7 +314,7 @@ class Daemon:
                 raise
             await self._unit_monitor.manager.daemon_reload()
             has_log = await self.require_member().catch_up(CATCH_UP_SEC)
-            note = note_of_join(membership, role) if has_log else UNHEARD_NOTE
+            note = note_of_join(membership) if has_log else UNHEARD_NOTE
             return {"cluster": membership.cluster, "already": False, "note": note}
 
     def _check_same_cluster(self, token: str) -> None:
@@ -324,11 +326,16 @@ class Daemon:
                 "for another cluster; leave first with: synodctl leave"
             )
 
-    async def token(self) -> str:
-        """Create a one-time join token."""
+    async def token(self, role: RequestedRole, lifetime_usec: int) -> str:
+        """Create a one-time join token for a role, or for any role if that is AUTOMATIC."""
         member = self.require_member()
         token = new_token(fingerprint(load_identity(self.files.keys).authority_pem))
-        status, text = await member.ask(KeepToken(token=token.id, secret_hash=hash_secret(token.secret)))
+        now = wall_clock_usec()
+        request = KeepToken(
+            token=token.id, secret_hash=hash_secret(token.secret), role=role, at_usec=now,
+            expires_usec=now + lifetime_usec,
+        )  # fmt: skip
+        status, text = await member.ask(request)
         if status:
             raise as_error(status, text)
         return token.text

@@ -49,6 +49,11 @@ LATER: Final[Mapping[str, tuple[str, str]]] = {
         "Set a property of the whole cluster, such as Strategy=balanced.",
     ),
     "list-tickets": ("synod.cli.verbs.ticket:list_tickets", "List the tickets, and which units need them."),
+    "list-tokens": (
+        "synod.cli.verbs.tokens:list_tokens",
+        "List the tokens with which a node can still join.",
+    ),
+    "revoke-token": ("synod.cli.verbs.tokens:revoke_token", "Make a token invalid before it is used."),
     "verify": ("synod.cli.verbs.verify:verify", "Check the annotations in unit files, without the agent."),
     "cat-config": (
         "synod.cli.verbs.settings:cat_config",
@@ -67,7 +72,8 @@ GROUPS: Final = (
     ("Inspection", ("status", "list-nodes", "list-units", "list-tickets", "show", "why", "bounds")),
     ("Units", ("start", "stop", "restart", "move", "adopt")),
     ("Nodes", ("drain", "undrain", "set-attribute", "get-attribute", "confirm-off", "remove")),
-    ("Cluster", ("init", "token", "join", "leave", "ticket", "pause", "resume", "set-property", "log")),
+    ("Membership", ("init", "token", "list-tokens", "revoke-token", "join", "leave")),
+    ("Cluster", ("ticket", "pause", "resume", "set-property", "log")),
     ("Files and testing", ("plan", "apply", "verify", "cat-config", "import", "lab")),
 )
 """The sections of --help, in order. Every verb is in exactly one section."""

@@ -120,7 +120,7 @@ class Components:
         )  # fmt: skip
         self.tiebreak: Final = TieBreak(view, log_core, self.failure_detector, self.fencing, log.peer_off)
         self.leader_tasks: Final = LeaderTasks(view, self.proposals, log.change_members)
-        self.request_router: Final = self._request_router(view, log_core)
+        self.request_router: Final = self._request_router(view, log_core, log)
         self.ticking: Final[tuple[Ticking, ...]] = (
             self.proposals, self.barriers, self.mirrors, self.rechecks, self.start_requests,
             self.stop_requests, self.remote_jobs, self.departure, self.reporter, self.stop_failures,
@@ -149,12 +149,12 @@ class Components:
             may_watchdog_fire=lambda: self.watchdog.may_fire,
         )
 
-    def _request_router(self, view: NodeView, log_core: LogCore) -> RequestRouter:
+    def _request_router(self, view: NodeView, log_core: LogCore, log: LogAdapter) -> RequestRouter:
         return RequestRouter(
             view, self.proposals, self.start_check, self.start_requests, self.stop_requests,
             self.remote_jobs, self.departure,
             self.fencing, self.tiebreak, lambda: log_core.quorate,
-            lambda name: name in log_core.voters or name in log_core.learners,
+            lambda name: name in log_core.voters or name in log_core.learners, log.confirm,
         )  # fmt: skip
 
     @property

@@ -497,7 +497,10 @@ class Node:
             components.proposals.retry_all()
 
     def confirmed(self, token: int, *, is_ready: bool) -> None:
-        """Reply to the lease requests that waited for a majority to confirm this node as the leader."""
+        """Answer what waited for a read barrier: a join if the token is negative, else lease requests."""
+        if token < 0:
+            self._components.request_router.admission.barrier_ended(token, is_ready=is_ready)
+            return
         is_leading = is_ready and self.view.is_leading
         for nonce in self._components.lease.confirmed(token, is_leading=is_leading):
             self._peer_router.renewed(LeaseReply(nonce=nonce))

@@ -12,6 +12,7 @@ from typing import Final, assert_never
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
+from synod.engine.cluster.admission import Admission
 from synod.engine.cluster.departure import Departure
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
@@ -29,6 +30,7 @@ from synod.engine.protocol.requests import (
     AwaitRequest,
     ConfirmOff,
     Drain,
+    DropToken,
     GateRequest,
     HoldRequest,
     InitRequest,
@@ -56,12 +58,12 @@ from synod.model.commands import (
     DrainNode,
     Fenced,
     InitCluster,
-    Join,
     MoveUnit,
     NodeState,
     Pause,
     Proof,
     RemoveNode,
+    RevokeToken,
     SetAttribute,
     SetProperty,
     SetTicket,
@@ -89,6 +91,7 @@ class RequestRouter:
         tiebreak: TieBreak,
         is_quorate: Callable[[], bool],
         is_following: Callable[[NodeName], bool],
+        read: Callable[[int], None],
     ) -> None:
         self._view = view
         self._proposals = proposals
@@ -100,12 +103,9 @@ class RequestRouter:
         self._fencing = fencing
         self._tiebreak = tiebreak
         self._is_quorate = is_quorate
-        self._is_following = is_following
-        """Whether the log's own membership lists a node, as it still does shortly after a removal."""
+        self.admission: Final = Admission(view, read, self._commit, is_following)
         self._confirming: dict[int, ConfirmOff] = {}
         """confirm-off requests for the other of two voters. They wait for the resulting quorum."""
-        self._admitting: dict[int, tuple[Admit, Usec]] = {}
-        """Join requests that wait for their node name to become available, each with its deadline."""
 
     def handle(self, client: int, request: Request) -> None:
         """Handle one request. The client gets exactly one Reply, in this step or in a later step."""
@@ -152,6 +152,7 @@ class RequestRouter:
         self,
         client: int,
         request: KeepToken
+        | DropToken
         | Admit
         | StartUnits
         | StopUnits
@@ -169,10 +170,15 @@ class RequestRouter:
     ) -> None:
         match request:
             case KeepToken():
-                self._commit(client, AddToken(token=request.token, secret_hash=request.secret_hash))
+                token = AddToken(
+                    token=request.token, secret_hash=request.secret_hash, node=self._view.me,
+                    role=request.role, at_usec=request.at_usec, expires_usec=request.expires_usec,
+                )  # fmt: skip
+                self._commit(client, token)
+            case DropToken():
+                self._commit(client, RevokeToken(token=request.token))
             case Admit():
-                self._admitting[client] = (request, Usec(self._view.now + TIMEOUT_USEC))
-                self._admit()
+                self.admission.handle(client, request)
             case Drain():
                 self._commit(client, DrainNode(node=request.node, is_drained=request.is_drained))
             case Remove():
@@ -183,28 +189,6 @@ class RequestRouter:
                 self._commit(client, _command_for(request))
             case _:
                 self._handle_unit(client, request)
-
-    def _admit(self) -> None:
-        """Admit the joining nodes whose names are available.
-
-        The name of a removed node is unavailable until the log's membership has dropped it too. Otherwise
-        the leader would mistake the new node's empty disk for the disk of the removed voter.
-        """
-        for client, (request, until) in list(self._admitting.items()):
-            is_available = request.node in self._view.state.nodes or not self._is_following(request.node)
-            if not is_available and self._view.now < until:
-                continue
-            del self._admitting[client]
-            if not is_available:
-                text = f"the removal of the earlier node '{request.node}' is not complete; try again shortly"
-                self._reply(client, ExitStatus.REFUSED, text)
-                continue
-            command = Join(
-                token=request.token, secret_hash=request.secret_hash, node=request.node,
-                address=request.address, port=request.port, fingerprint=request.fingerprint,
-                role=request.role, level=request.level,
-            )  # fmt: skip
-            self._commit(client, command)
 
     def _handle_unit(
         self, client: int, request: StartUnits | StopUnits | RestartUnits | MoveTo | Adopt
@@ -279,7 +263,7 @@ class RequestRouter:
     def reconcile(self) -> None:
         """Continue the requests that wait for a quorum, the loss of a node, a node name or a remote job."""
         self._remote_jobs.reconcile()
-        self._admit()
+        self.admission.reconcile()
         for client, request in list(self._confirming.items()):
             row = self._view.state.nodes.get(request.node)
             is_connected = request.node in self._view.connected

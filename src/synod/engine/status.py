@@ -38,6 +38,7 @@ def _node(node: Node, row: NodeRow) -> Json:
         "address": row.address,
         "port": row.port,
         "role": _role(node, row),
+        "joined_as": row.role.value,
         "state": _node_state(node, row),
         "leader": node.log_core.leader == row.name,
         "attributes": dict(sorted(row.attributes.items())),
@@ -120,6 +121,20 @@ def list_tickets(node: Node) -> list[Json]:
 def _ticket(name: str, ticket: Ticket, units: list[Json]) -> Json:
     state = ("standby" if ticket.is_standby else "granted") if ticket.is_granted else "revoked"
     return {"ticket": name, "state": state, "since": ticket.since_usec or None, "units": units}
+
+
+def list_tokens(node: Node, now_usec: int) -> list[Json]:
+    """Describe the join tokens that are valid at a time in microseconds since 1970, oldest first."""
+    return [
+        {
+            "id": token.token,
+            "role": "any" if token.role is RequestedRole.AUTOMATIC else token.role.value,
+            "expires": token.expires_usec,
+            "node": token.node,
+        }
+        for token in node.state.tokens.values()
+        if token.expires_usec >= now_usec
+    ]
 
 
 def show(node: Node, unit: UnitName) -> dict[str, Json] | None:

@@ -77,10 +77,28 @@ class InitCluster:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AddToken:
-    """A one-time join token; only the hash of its secret is kept."""
+    """A one-time join token; only the hash of its secret is kept. The state keeps this command as it is.
+
+    The log has no clock. So the times are microseconds since 1970 on the clock of the proposer, and an
+    expired token is dropped when the next token is added.
+    """
 
     token: str
     secret_hash: bytes
+    node: str = ""
+    """The node that made the token. The token ends when that node leaves or is removed."""
+    role: RequestedRole = RequestedRole.AUTOMATIC
+    """The role of the node that uses the token. AUTOMATIC lets that node choose."""
+    at_usec: int = 0
+    expires_usec: int = 0
+    """The last time at which the token is valid."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RevokeToken:
+    """Ends a join token that has not been used."""
+
+    token: str
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -96,6 +114,8 @@ class Join:
     role: RequestedRole
     level: int = 1
     """The feature level that the node's agent supports."""
+    at_usec: int = 0
+    """The time of the request in microseconds since 1970, on the clock of the member that admits it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -430,6 +450,7 @@ class NoOp:
 Command = (
     InitCluster
     | AddToken
+    | RevokeToken
     | Join
     | SetNode
     | DrainNode
@@ -485,6 +506,7 @@ COMMANDS: Final = Codec(
         27: SetProperty,
         28: GiveUpWaiting,
         29: NoOp,
+        50: RevokeToken,
         # Parts of the above.
         64: SpecReport,
         65: UnitSpec,

@@ -22,6 +22,7 @@ from synod.base.codec import MalformedError, require_complete, values_getter
 from synod.base.ids import UnitName
 from synod.model.attributes import Condition, Operator, Preference
 from synod.model.commands import (
+    AddToken,
     Alarm,
     Command,
     Desired,
@@ -52,6 +53,7 @@ _FACTS: Final = (
 _FIELDS: Final[dict[type, tuple[str, ...]]] = {
     record: tuple(field.name for field in fields(record))
     for record in (
+        AddToken,
         Alarm,
         Affinity,
         Condition,
@@ -156,6 +158,7 @@ def _state(head: Any, rows: Any, known: Mapping[str, UnitSpec]) -> ClusterState:
     facts, nodes, alarms = head
     named = _named(_FACTS, facts)
     named["tickets"] = {name: _make(Ticket, ticket) for name, ticket in named.get("tickets", {}).items()}
+    named["tokens"] = {name: _token_in(token) for name, token in named.get("tokens", {}).items()}
     state = ClusterState(**named)
     state.nodes = {node.name: node for node in map(_node_in, nodes)}
     state.alarms = [(index, _make(Alarm, alarm)) for index, alarm in alarms]
@@ -178,6 +181,10 @@ def _named(names: tuple[str, ...], values: Any) -> dict[str, Any]:
 def _make(record: type[_Record], values: Any, **others: object) -> _Record:
     """Build a record. Missing fields get their defaults."""
     return record(**{**_named(_FIELDS[record], values), **others})
+
+
+def _token_in(values: Any) -> AddToken:
+    return _make(AddToken, values, role=RequestedRole(_named(_FIELDS[AddToken], values)["role"]))
 
 
 def _node_in(values: Any) -> NodeRow:

@@ -41,6 +41,8 @@ from synod.model.commands import (
     RemoveNode,
     ReportDevices,
     ReportSpecs,
+    RequestedRole,
+    RevokeToken,
     SetAttribute,
     SetDesired,
     SetNode,
@@ -92,7 +94,7 @@ class ClusterState:
     """Index of the last entry that a plan could depend on."""
     rows: dict[UnitName, Row] = field(default_factory=dict)
     nodes: dict[NodeName, NodeRow] = field(default_factory=dict)
-    tokens: dict[str, bytes] = field(default_factory=dict)
+    tokens: dict[str, AddToken] = field(default_factory=dict)
     tickets: dict[str, Ticket] = field(default_factory=dict)
     is_paused: bool = False
     properties: dict[str, str] = field(default_factory=dict)
@@ -111,7 +113,7 @@ class ClusterState:
         """Apply the entry at ``index``. A refused command changes nothing but ``applied``."""
         change = Change(refusal=_MOVING) if self.successor else self._dispatch(command, index)
         self.applied = index
-        if not change.refusal and not isinstance(command, Observe | Alarm | AddToken | NoOp):
+        if not change.refusal and not isinstance(command, Observe | Alarm | AddToken | RevokeToken | NoOp):
             self.revision = index
         if change.nodes:
             levels = (row.level for row in self.nodes.values() if row.state is not NodeState.LEFT)
@@ -151,9 +153,8 @@ class ClusterState:
                 return self._join(command)
             case RemoveNode():
                 return self._remove(command, index)
-            case AddToken():
-                self.tokens[command.token] = command.secret_hash
-                return Change()
+            case AddToken() | RevokeToken():
+                return self._change_tokens(command)
             case Alarm():
                 self.alarms = [*self.alarms[-(ALARMS_MAX - 1) :], (index, command)]
                 return Change(units=(command.unit,))
@@ -210,19 +211,45 @@ class ClusterState:
         )
         return Change(nodes=(command.node,))
 
-    def _join(self, command: Join) -> Change:
-        expected = self.tokens.get(command.token)
-        if expected is None or not compare_digest(expected, command.secret_hash):
-            return Change(refusal="the token is unknown or already used; create one with: synodctl token")
+    def _change_tokens(self, command: AddToken | RevokeToken) -> Change:
+        if isinstance(command, RevokeToken):
+            is_known = self.tokens.pop(command.token, None) is not None
+            unknown = f"there is no unused token '{command.token}'; see: synodctl list-tokens"
+            return Change(refusal="" if is_known else unknown)
+        self.tokens = {name: one for name, one in self.tokens.items() if one.expires_usec >= command.at_usec}
+        self.tokens[command.token] = command
+        return Change()
+
+    def _end_tokens_of(self, node: NodeName) -> None:
+        self.tokens = {name: token for name, token in self.tokens.items() if token.node != node}
+
+    def join_refusal(self, command: Join) -> str:
+        """Return why a node cannot join with its token, or "". A wrong secret reveals nothing else."""
+        token = self.tokens.get(command.token)
+        if token is None or not compare_digest(token.secret_hash, command.secret_hash):
+            return (
+                "the token is unknown or already used, was revoked, or has expired; "
+                "create one with: synodctl token"
+            )
+        if command.at_usec > token.expires_usec:
+            return "the token has expired; create one with: synodctl token"
+        if RequestedRole.AUTOMATIC not in (token.role, command.role) and token.role is not command.role:
+            return f"the token is for a {token.role}, not for a {command.role}; omit --role"
         if command.node in self.nodes:
-            return Change(
-                refusal=f"the name '{command.node}' is taken by another node of the cluster; "
+            return (
+                f"the name '{command.node}' is taken by another node of the cluster; "
                 f"give this machine another host name, or free the name with: synodctl remove {command.node}"
             )
-        del self.tokens[command.token]
+        return ""
+
+    def _join(self, command: Join) -> Change:
+        if refusal := self.join_refusal(command):
+            return Change(refusal=refusal)
+        token = self.tokens.pop(command.token)
+        role = command.role if token.role is RequestedRole.AUTOMATIC else token.role
         self.nodes[command.node] = NodeRow(
             name=command.node, address=command.address, port=command.port,
-            fingerprint=command.fingerprint, role=command.role, level=command.level,
+            fingerprint=command.fingerprint, role=role, level=command.level,
         )  # fmt: skip
         return Change(nodes=(command.node,))
 
@@ -244,6 +271,7 @@ class ClusterState:
             units += node_changed(self.rows.values(), row.name, is_back=command.state is NodeState.ONLINE)
         row.state, row.since = command.state, index
         if row.state is NodeState.LEFT:
+            self._end_tokens_of(row.name)
             units += give_up_waiting(self.rows.values(), row.name)
             for unit_row in self.rows.values():
                 unit_row.found.pop(command.node, None)  # it is an ordinary unit there again
@@ -273,6 +301,7 @@ class ClusterState:
             )
         del self.nodes[command.node]
         self.removal = index
+        self._end_tokens_of(command.node)
         units = void(self.rows, command.node, self.specs)
         units += give_up_waiting(self.rows.values(), command.node)
         for unit, unit_row in self.rows.items():

@@ -16,7 +16,7 @@ A node that loses the connection after step 3 cannot know whether the token is s
 with the same key. ``authorize`` must give the same reply to the same request with the same key.
 
 Limit: a removed node still has its certificate and could act as a man in the middle, because a joining node
-cannot consult the log. Tokens are therefore short-lived, and are spent by their first use.
+cannot consult the log. Tokens therefore expire, and are spent by their first use.
 """
 
 import asyncio
@@ -97,7 +97,7 @@ class JoinReply:
     certificate_pem: bytes
     authority_pem: bytes
     authority_key_pem: bytes | None = field(repr=False)
-    """The authority's private key. Only a node that becomes a voter gets it."""
+    """The authority's private key. A satellite or a witness does not get it."""
     role: str
     members: tuple[Member, ...]
     log_moves: int = 0
@@ -141,7 +141,11 @@ _REASONS: Final[dict[int, type[SynodError]]] = {
 class JoinService:
     """The member's side of the protocol. Pass ``serve`` to the stream server."""
 
-    def __init__(self, authority_pem: bytes, authorize: Authorize) -> None:
+    def __init__(
+        self, authority_pem: bytes, authorize: Authorize, refused: Callable[[str, str], None]
+    ) -> None:
+        """``refused`` is called with the address and the reason for each request that is refused."""
+        self._refused = refused
         self._greeting = _frame(MEMBER_CODEC, Greeting(authority_pem=authority_pem))
         self._authorize = authorize
 
@@ -156,6 +160,7 @@ class JoinService:
             try:
                 answer = await self._answer(NODE_CODEC.decode(payload), caller)
             except SynodError as error:
+                self._refused(caller, str(error))
                 answer = JoinRefusal(text=str(error), exit_status=error.exit_status)
             writer.write(_frame(MEMBER_CODEC, answer))
             await writer.drain()

@@ -1,13 +1,13 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A node's TLS files: its key and certificate, the authority's certificate, and a voter's authority key.
+"""A node's TLS files: its key and certificate, the authority's certificate, and on some nodes its key.
 
 This module defines the file names in the caller's directory (/var/lib/synod/tls/). ``node.pem`` contains
 both the key and the certificate, and is written last. So it exists only if the other files do, and a renewal
 cannot leave a key with a certificate that does not match.
 
-Every voter has the authority's key; otherwise the loss of one node would prevent all joins. The key is sent
-in the join reply, inside the authenticated channel, and only to nodes that become voters. Voters could forge
-grants anyway, so the key adds little to the trust that they need.
+Every node that is neither a satellite nor a witness has the authority's key, even while it does not vote: it
+can become a voter at any time, and the loss of one node must not prevent all joins. The key is sent in the
+join reply, inside the authenticated channel. Such a node administers the cluster anyway (synod-security(7)).
 """
 
 import re

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Join tokens: a single word of the form ``id.secret.fingerprint``, which is valid once.
+"""Join tokens: a single word of the form ``id.secret.fingerprint``, which is valid once, until it expires.
 
 This module defines the format. The log records which tokens are valid, and stores only the id and the hash
 of the secret. The fingerprint lets the joining node authenticate the cluster before it reveals the secret
@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from synod.base.errors import UsageError
+from synod.base.usec import USEC_PER_SEC, Usec
 
 FINGERPRINT_DIGITS: Final = 32
 """The number of hexadecimal digits of the authority's SHA-256 in a token: 128 bits.
@@ -29,7 +30,14 @@ ID_BYTES: Final = 5
 SECRET_BYTES: Final = 16
 """128 random bits cannot be guessed, so a plain hash is enough to protect the stored secret."""
 
-_TOKEN = re.compile(r"([a-z2-7]{8})\.([a-z2-7]{26})\.([0-9a-f]{32})")
+LIFETIME_USEC: Final = Usec(3600 * USEC_PER_SEC)
+"""The default lifetime: enough to copy a token by hand, and over before a shell's history is read."""
+LIFETIME_USEC_MAX: Final = Usec(28 * 86400 * USEC_PER_SEC)
+"""The longest lifetime, so that a forgotten token ends by itself."""
+
+_ID = re.compile(r"[a-z2-7]{8}")
+_SECRET = re.compile(r"[a-z2-7]{26}")
+_TOKEN = re.compile(rf"({_ID.pattern})\.({_SECRET.pattern})\.([0-9a-f]{{32}})")
 _LENGTH_MAX: Final = 200
 
 
@@ -72,6 +80,16 @@ def parse_token(text: str) -> Token:
     if match is None:
         raise UsageError("invalid join token; run 'synodctl token' on a member and copy the whole line")
     return Token(id=match[1], secret=match[2], fingerprint=match[3])
+
+
+def is_token_id(text: str) -> bool:
+    """Return whether the text has the form of a token's first part."""
+    return _ID.fullmatch(text) is not None
+
+
+def is_token_secret(text: str) -> bool:
+    """Return whether the text has the form of a token's second part."""
+    return _SECRET.fullmatch(text) is not None
 
 
 def hash_secret(secret: str) -> bytes:

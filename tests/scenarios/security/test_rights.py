@@ -104,6 +104,7 @@ def speaking_for_c(world: World, sender: NodeName) -> list[commands.Command]:
         commands.SetDesired(unit=DB, desired=Desired.STOPPED, node=sender, only_if_unneeded=True),
         commands.ReportSpecs(node=C, reports=(), is_complete=True),
         commands.ReportDevices(node=C, targets=(A,)),
+        commands.AddToken(token="t", secret_hash=b"s", node=C),
         commands.Observe(node=C, observations=()),
         commands.StartLock(unit=DB, node=C, epoch=epoch, is_over=True),
         commands.UnitExited(unit=DB, node=C, epoch=epoch, has_failed=True),
@@ -143,7 +144,8 @@ def test_the_leader_keeps_a_satellite_from_administering() -> None:
     world = formed()
     last = node_of(world, "a").log_core.last_index
     forbidden = [
-        commands.AddToken(token="t", secret_hash=b"s"),
+        commands.AddToken(token="t", secret_hash=b"s", node=S),
+        commands.RevokeToken(token="t"),
         commands.Join(
             token="t", secret_hash=b"s", node=W, address="w", port=1, fingerprint="f",
             role=RequestedRole.VOTER,

@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Dispatches the requests of local clients to the engine, the daemon, or a view of the state."""
 
-import time
 from base64 import b64encode
 from collections.abc import Mapping
 from dataclasses import asdict, replace
@@ -12,19 +11,21 @@ from synod.agent.api.gate_first import GateFirst
 from synod.agent.local.control_socket import Client, Json
 from synod.agent.local.jobs import JobRunner
 from synod.agent.member.degraded import DegradedMode
+from synod.agent.member.enrollment import wall_clock_usec
 from synod.agent.member.runtime import RunningMember
 from synod.base.errors import NoSuchObjectError, NotConfiguredError, NotQuorateError, SynodError, UsageError
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName, UnitName, is_node_name, is_ticket_name, is_unit_name
-from synod.base.usec import USEC_PER_SEC, Usec
+from synod.base.usec import Usec, format_span
 from synod.engine import status as views
 from synod.engine.protocol import requests
 from synod.engine.protocol.events import ClientGone, RequestReceived
 from synod.model.attributes import check_property
-from synod.model.commands import TicketVerb
+from synod.model.commands import RequestedRole, TicketVerb
 from synod.model.snapshot import encode_state
 from synod.model.state import ClusterState
 from synod.model.unit_state import hold_of, mirror_of
+from synod.net.tokens import LIFETIME_USEC, LIFETIME_USEC_MAX, is_token_id
 
 Params = Mapping[str, Json]
 WAITER_VERBS: Final = ("place", "want", "release", "reload", "drain", "unmanaged")
@@ -61,7 +62,7 @@ class Agent(Protocol):
     async def join(self, host: str, port: int | None, token: str, role: str, address: str | None) -> Json:
         """Join an existing cluster."""
 
-    async def token(self) -> str:
+    async def token(self, role: RequestedRole, lifetime_usec: int) -> str:
         """Create a one-time join token."""
 
     async def know(self, unit: UnitName) -> None:
@@ -205,14 +206,17 @@ class Handlers:
                 )
                 client.answer(0, data=data)
             case "token":
-                client.answer(0, data={"token": await self._agent.token()})
+                client.answer(0, data={"token": await self._agent.token(*_token_limits(params))})
             case "status" if self._agent.member is None:
                 client.answer(
                     NotConfiguredError.exit_status,
                     "this node is not a member of a cluster",
                     {"member": False, "version": __version__},
                 )
-            case "status" | "list-nodes" | "list-units" | "list-tickets" | "show" | "why" | "bounds":
+            case (
+                "status" | "list-nodes" | "list-units" | "list-tickets" | "list-tokens" | "show" | "why"
+                | "bounds"
+            ):  # fmt: skip
                 await self._view(client, self._agent.require_member(), method, params)
             case "state" | "daemon-reload" | "times":
                 client.answer(0, data=await self._serve_plan(self._agent.require_member(), method, params))
@@ -255,6 +259,7 @@ class Handlers:
                 more: dict[str, Json] = {
                     "version": __version__,
                     "gossip": member.gossip,
+                    "refused": member.refused,
                     "log": member.membership.log,
                     "log_moves": member.membership.moves,
                 }
@@ -265,6 +270,8 @@ class Handlers:
                 client.answer(0, data=views.list_units(node))
             case "list-tickets":
                 client.answer(0, data=views.list_tickets(node))
+            case "list-tokens":
+                client.answer(0, data=views.list_tokens(node, wall_clock_usec()))
             case "bounds":
                 client.answer(0, data=views.list_bounds(node))
             case _:
@@ -305,8 +312,10 @@ def _request(method: str, params: Params) -> requests.Request:  # noqa: C901 (a 
         case "set-property":
             return _property(_text(params, "name"), _optional(params, "value") or "")
         case "ticket":
-            now_usec = int(time.time() * USEC_PER_SEC)
+            now_usec = wall_clock_usec()
             return requests.TicketRequest(ticket=_ticket(params), verb=_verb(params), at_usec=now_usec)
+        case "revoke-token":
+            return requests.DropToken(token=_token_id(params))
         case "leave":
             return requests.Leave(is_forced=params.get("force") is True)
         case "remove":
@@ -360,6 +369,22 @@ def _property(name: str, value: str) -> requests.PropertyRequest:
     except ValueError as error:
         raise UsageError(str(error)) from None
     return requests.PropertyRequest(name=name, value=value)
+
+
+def _token_limits(params: Params) -> tuple[RequestedRole, int]:
+    role, lifetime = _optional(params, "role") or "automatic", params.get("ttl_usec", LIFETIME_USEC)
+    if role not in tuple(RequestedRole):
+        raise UsageError(f"'{role}' is not a role; use voter, satellite or witness")
+    if not isinstance(lifetime, int) or not 0 < lifetime <= LIFETIME_USEC_MAX:
+        raise UsageError(f"a token needs a lifetime above 0 and up to {format_span(LIFETIME_USEC_MAX)}")
+    return RequestedRole(role), lifetime
+
+
+def _token_id(params: Params) -> str:
+    text = _text(params, "id")
+    if not is_token_id(text):
+        raise UsageError(f"'{text:.80}' is not the ID of a token; see: synodctl list-tokens")
+    return text
 
 
 def _ticket(params: Params) -> str:

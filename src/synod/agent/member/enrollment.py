@@ -5,12 +5,17 @@ This module also chooses the address that peers use for this machine, and has th
 join warn the administrator about the cluster's current limits.
 """
 
+import asyncio
 import socket
+import time
+from dataclasses import replace
 from typing import Final, Protocol
 
 from synod.agent.member.membership import Member, Membership, MembershipFiles
-from synod.base.errors import RefusedError, UsageError
+from synod.base.errors import RefusedError, SynodError, UsageError
 from synod.base.ids import NodeName, is_node_name
+from synod.base.usec import USEC_PER_SEC
+from synod.config.schema import EMBEDDED, ETCD
 from synod.engine.protocol.requests import Admit
 from synod.log.protocol.two_node import PAIR
 from synod.model.commands import RequestedRole
@@ -28,9 +33,17 @@ from synod.net.join import JoinParameters, JoinReply, JoinRequest, join
 from synod.net.join import Member as WireMember
 from synod.net.keychain import found_keys
 from synod.net.keys import TlsIdentity, load_authority, save_authority_key, save_identity
-from synod.net.tokens import hash_secret, parse_token
+from synod.net.tokens import hash_secret, is_token_id, is_token_secret, parse_token
 
 CLUSTER_NAME_LENGTH_MAX: Final = 40
+ADDRESS_LENGTH_MAX: Final = 254
+"""The length of the longest host name (RFC 1035, 2.3.4)."""
+PENALTY_SEC: Final = 1.0
+"""The delay before a request without a valid token is refused.
+
+The request keeps its place among the server's unauthenticated connections meanwhile, which limits the rate
+of such requests, and never locks out a valid token from the same address.
+"""
 _ROLES: Final = {"": RequestedRole.AUTOMATIC, "automatic": RequestedRole.AUTOMATIC,
                  "voter": RequestedRole.VOTER,
                  "satellite": RequestedRole.SATELLITE, "witness": RequestedRole.WITNESS}  # fmt: skip
@@ -125,28 +138,46 @@ class Admitter(Protocol):
     """The part of the running member that JoinAuthorizer uses."""
 
     async def admit(self, request: Admit) -> None:
-        """Commit the admission of a node. Raises SynodError with the reason if that fails."""
+        """Check or commit the admission of a node. Raises SynodError with the reason if that fails."""
 
     def members(self) -> tuple[Member, ...]:
         """List all members, including the new member."""
 
 
 class JoinAuthorizer:
-    """Admits joining nodes: issues the certificate, and consumes the token through the log."""
+    """Admits joining nodes: checks the token, issues the certificate, and spends the token in the log."""
 
     def __init__(self, files: MembershipFiles, membership: Membership, admit: Admitter) -> None:
         self._files = files
         self._membership = membership
         self._admit = admit
-        self._admitted: dict[tuple[str, NodeName, bytes], JoinReply] = {}
+        self._admitted: dict[NodeName, tuple[JoinRequest, JoinReply]] = {}
+        """The last successful request of each node, with the hash of its secret, and the reply."""
 
     async def authorize(self, request: JoinRequest) -> JoinReply:
-        """Reply to a join request. A retry gets the same reply, as the first may have been lost."""
-        key = (request.token_id, request.node, request.request_pem)
-        if key in self._admitted:
-            return self._admitted[key]
-        if request.role not in _ROLES:
-            raise UsageError(f"'{request.role}' is not a role; use voter, satellite or witness")
+        """Reply to a join request. A retry gets the same reply, as the first may have been lost.
+
+        Without a valid token, nothing is signed and nothing is written to the log.
+        """
+        try:
+            admit = _checked(request)
+            hashed = replace(request, secret=admit.secret_hash.hex())
+            earlier, reply = self._admitted.get(request.node, (None, None))
+            if reply is not None and earlier == hashed and self._member(reply.certificate_pem):
+                return reply
+            await self._admit.admit(replace(admit, is_trial=True))
+        except SynodError:
+            await asyncio.sleep(PENALTY_SEC)
+            raise
+        reply = await self._issue(request, admit)
+        self._admitted[request.node] = (hashed, reply)
+        return reply
+
+    def _member(self, certificate: bytes) -> Member | None:
+        wanted = fingerprint(certificate)
+        return next((member for member in self._admit.members() if member.fingerprint == wanted), None)
+
+    async def _issue(self, request: JoinRequest, admit: Admit) -> JoinReply:
         if request.log != self._membership.log:
             raise RefusedError(
                 f"the cluster '{self._membership.cluster}' has Log={self._membership.log}, "
@@ -154,22 +185,48 @@ class JoinAuthorizer:
             )
         authority = load_authority(self._files.keys)
         if authority is None:
-            raise RefusedError("this node cannot issue certificates; use the address of a voter to join")
+            raise RefusedError(
+                "this node cannot issue certificates; join through a node that is neither a satellite nor "
+                "a witness"
+            )
         certificate = issue(authority, request.node, request.request_pem, (request.address,))
-        admit = Admit(
-            token=request.token_id, secret_hash=hash_secret(request.secret), node=request.node,
-            address=request.address, port=request.port, fingerprint=fingerprint(certificate),
-            role=_ROLES[request.role], level=request.level,
-        )  # fmt: skip
-        await self._admit.admit(admit)
-        reply = JoinReply(
+        await self._admit.admit(replace(admit, fingerprint=fingerprint(certificate)))
+        member = self._member(certificate)
+        if member is None:
+            raise RefusedError(f"'{request.node}' was removed while it joined; try again with a new token")
+        return JoinReply(
             certificate_pem=certificate, authority_pem=authority.certificate_pem,
-            authority_key_pem=authority.key_pem if admit.role.may_administer else None,
-            role=admit.role.value, members=tuple(_wire(member) for member in self._admit.members()),
+            authority_key_pem=authority.key_pem if member.role.may_administer else None,
+            role=member.role.value, members=tuple(map(_wire, self._admit.members())),
             log_moves=self._membership.moves,
         )  # fmt: skip
-        self._admitted[key] = reply
-        return reply
+
+
+def _checked(request: JoinRequest) -> Admit:
+    """Return the request for the engine, without a fingerprint. Raises UsageError for a malformed field.
+
+    JoinService has checked the name and the port. issue() checks the signing request and the address.
+    """
+    if not is_token_id(request.token_id) or not is_token_secret(request.secret):
+        raise UsageError("invalid join token; run 'synodctl token' on a member and copy the whole line")
+    if request.role not in _ROLES:
+        raise UsageError(f"'{request.role:.80}' is not a role; use voter, satellite or witness")
+    if request.log not in (EMBEDDED, ETCD):
+        raise UsageError(f"'{request.log:.80}' is not a value of Log=; use {EMBEDDED} or {ETCD}")
+    if len(request.address) > ADDRESS_LENGTH_MAX:
+        raise UsageError(f"'{request.address:.80}' is too long for an address")
+    if request.level < 1:
+        raise UsageError(f"{request.level} is not a feature level")
+    return Admit(
+        token=request.token_id, secret_hash=hash_secret(request.secret), node=request.node,
+        address=request.address, port=request.port, fingerprint="", role=_ROLES[request.role],
+        level=request.level, at_usec=wall_clock_usec(),
+    )  # fmt: skip
+
+
+def wall_clock_usec() -> int:
+    """Return the time against which tokens expire, in microseconds since 1970."""
+    return int(time.time() * USEC_PER_SEC)
 
 
 def _wire(member: Member) -> WireMember:
@@ -179,11 +236,12 @@ def _wire(member: Member) -> WireMember:
     )  # fmt: skip
 
 
-def note_of_join(membership: Membership, role: str) -> str:
+def note_of_join(membership: Membership) -> str:
     """Return the note for a node that has just joined. Only a cluster of two nodes has a note."""
     if len(membership.members) != PAIR:
         return ""
-    return WITNESS_NOTE if role == RequestedRole.WITNESS else PAIR_NOTE
+    has_witness = any(member.role is RequestedRole.WITNESS for member in membership.members)
+    return WITNESS_NOTE if has_witness else PAIR_NOTE
 
 
 def own_address(towards: str | None) -> str:

@@ -19,10 +19,11 @@ from synod.agent.member.link_monitor import LinkMonitor
 from synod.agent.member.log_backend import Log
 from synod.agent.member.log_migration import Migration
 from synod.agent.member.membership import Member, Membership, MembershipFiles
-from synod.agent.member.streams import Streams
+from synod.agent.member.streams import Streams, log_refusal
 from synod.base.errors import IndefiniteError, NotQuorateError, RefusedError, StorageError, SynodError
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
+from synod.base.refusals import Refusals
 from synod.base.usec import Usec
 from synod.engine.node import Node
 from synod.engine.protocol.effects import Effect
@@ -70,7 +71,7 @@ class RunningMember:
         self.membership = membership
         self._files, self._gate_files, self._watchdog = files, gate_files, watchdog
         self._clients, self._unit_monitor = clients, unit_monitor
-        self._count, self._rows_seen = 0, 0
+        self._count, self._rows_seen, self._refused_joins = 0, 0, Refusals()
         self._asked: dict[int, asyncio.Future[tuple[int, str]]] = {}
         self._registered = asyncio.Event()
         self._files_timer, self._members_timer = CoalescedTimer(GUARD_SEC), CoalescedTimer(REFRESH_SEC)
@@ -78,7 +79,7 @@ class RunningMember:
         boot = gate_files.incarnation(boot)
         self._log, self._migration = log, migration
         self.node = node = self._make_node(boot, gate_files, is_booting=is_booting)
-        join = JoinService(identity.authority_pem, JoinAuthorizer(files, membership, self).authorize)
+        join = self._join_service(identity.authority_pem)
         others = tuple(member for member in membership.members if member.name != membership.node)
         self._streams = Streams(identity, others, join, self.feed, lambda: not node.view.is_registered)
         keychain = Keychain(files.keys, membership.cluster_id)
@@ -214,10 +215,26 @@ class RunningMember:
         """The gossip diagnostics for ``synodctl status``."""
         return self._gossip_service.figures
 
+    @property
+    def refused(self) -> dict[str, int]:
+        """The numbers of refusals since this agent started, for ``synodctl status``."""
+        return {
+            "connections": self._streams.refusals.count,
+            "joins": self._refused_joins.count,
+            "messages": self.node.refused_messages + self._streams.undecodable.count,
+        }
+
     # Admission of nodes
 
+    def _join_service(self, authority_pem: bytes) -> JoinService:
+        def refused(address: str, reason: str) -> None:
+            log_refusal(self._refused_joins, address, f"Refused a join from {address}: {reason}")
+
+        authorizer = JoinAuthorizer(self._files, self.membership, self)
+        return JoinService(authority_pem, authorizer.authorize, refused)
+
     async def admit(self, request: Admit) -> None:
-        """Commit the admission of a node. Raises SynodError with the reason if that fails."""
+        """Check or commit the admission of a node. Raises SynodError with the reason if that fails."""
         status, text = await self.ask(request)
         if status:
             raise as_error(status, text)

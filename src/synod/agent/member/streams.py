@@ -7,17 +7,19 @@ may connect.
 
 import logging
 from collections.abc import Callable, Iterable, Mapping
-from typing import Protocol
+from typing import Final, Protocol
 
 from synod.agent.member.membership import Member
 from synod.base.codec import MalformedError
 from synod.base.ids import NodeName
+from synod.base.refusals import Refusals
 from synod.base.usec import USEC_PER_MSEC
 from synod.engine.protocol.codec import decode_message, encode_message
 from synod.engine.protocol.effects import Connect
 from synod.engine.protocol.events import Event, PeerConnected, PeerLost, Received
 from synod.engine.protocol.messages import PeerMessage, Relay
 from synod.log.protocol.messages import Message
+from synod.log.runtime.clock import now
 from synod.model.commands import RequestedRole
 from synod.net.join import JoinService
 from synod.net.keys import TlsIdentity
@@ -29,10 +31,14 @@ MESSAGE_KIND = 1
 """Frame kind of all messages between agents."""
 KEYS_KIND = 2
 """Frame kind of gossip keys. They are secret, and never pass through a state machine."""
-REFUSALS_LOGGED_MAX = 20
-"""The maximum number of refused connections that are logged, because any host can cause such a line."""
 
 _logger = logging.getLogger(__name__)
+
+
+def log_refusal(refusals: Refusals, source: str, text: str) -> None:
+    """Count a refusal, and log it within the limits, because any host can cause such a line."""
+    if line := refusals.note(source, text, now()):
+        _logger.warning("%s", line)
 
 
 class Watch(Protocol):
@@ -61,7 +67,8 @@ class Streams:
         self._feed = feed
         self._is_replaying = is_replaying
         self._members = {member.name: member for member in members}
-        self._refusals = 0
+        self.refusals: Final = Refusals()
+        self.undecodable: Final = Refusals()
         self._encoded: tuple[Message | PeerMessage | Relay | None, bytes] = None, b""
         self.watch: Watch | None = None
         self._pool = StreamPool(
@@ -158,7 +165,7 @@ class Streams:
         try:
             message = decode_message(data)
         except MalformedError as error:
-            _logger.warning("Cannot decode a message from '%s', ignoring: %s", peer, error)
+            log_refusal(self.undecodable, peer, f"Cannot decode a message from '{peer}', ignoring: {error}")
             return
         self._feed(Received(peer=peer, message=message))
 
@@ -173,7 +180,5 @@ class Streams:
             self.watch.stream_ended(peer)
 
     def on_refused(self, address: str, reason: str) -> None:
-        """Log the first REFUSALS_LOGGED_MAX refused connections."""
-        self._refusals += 1
-        if self._refusals <= REFUSALS_LOGGED_MAX:
-            _logger.warning("Refused a connection from %s: %s", address, reason)
+        """Count and log a refused connection."""
+        log_refusal(self.refusals, address, f"Refused a connection from {address}: {reason}")

@@ -2,6 +2,7 @@
 """Verbs for the cluster and its nodes. Each sends a request to the agent and prints the reply."""
 
 from collections.abc import Mapping
+from typing import BinaryIO
 
 import click
 
@@ -13,12 +14,14 @@ from synod.base.errors import (
     UsageError,
 )
 from synod.cli.common.client import AgentError
-from synod.cli.common.names import Address, Node
+from synod.cli.common.names import Address, Node, Span
 from synod.cli.common.options import Session, data_options, json_option, pass_session, request_options
 from synod.cli.common.output import Output
 from synod.cli.verbs.unit import Rows, an_object, local_fallback, objects, print_units
 
 ROLES = ("automatic", "voter", "satellite", "witness")
+TOKEN_LINE_BYTES_MAX = 256
+"""Longer than any token, so that a wrong file is not read to its end."""
 NODE_COLUMNS = ("NODE", "ADDRESS", "ROLE", "STATE", "LEADER")
 
 _address_option = click.option(
@@ -44,17 +47,22 @@ def init(session: Session, cluster: str, address: tuple[str, int | None] | None)
                         else f"Created the cluster '{cluster}' with this node as its first member.")
     if data.get("note"):
         session.output.note(str(data["note"]))
-    session.output.note("To add another node, run this command on it (the token can be used once):")
+    session.output.note("To add another node, run this command on it (the token is valid once, for 1 h):")
     session.output.line(str(data.get("join", "")))
 
 
 @click.command()
+@click.option("--role", type=click.Choice(ROLES[1:]), default=None,
+              help="The role of the node that joins. By default that node chooses.")
+@click.option("--ttl", type=Span(), metavar="SPAN", default=None,
+              help="How long the token is valid. One hour by default.")
 @json_option
 @request_options
 @pass_session
-def token(session: Session) -> None:
+def token(session: Session, role: str | None, ttl: int | None) -> None:
     """Print a new single-use token with which a node can join."""
-    data = an_object(session.change("token", {}).data)
+    limits = {name: value for name, value in (("role", role), ("ttl_usec", ttl)) if value is not None}
+    data = an_object(session.change("token", limits).data)
     if session.output.is_json:
         session.output.data(data)
     else:
@@ -63,15 +71,23 @@ def token(session: Session) -> None:
 
 @click.command()
 @click.argument("member", type=Address(), metavar="ADDR")
-@click.option("--token", "join_token", required=True, metavar="TOKEN", help="Token from 'synodctl token'.")
+@click.option("--token", "join_token", metavar="TOKEN", help="Token from 'synodctl token'.")
+@click.option("--token-file", type=click.File("rb"), metavar="FILE",
+              help="Read the token from FILE, or from standard input if FILE is -, to hide it from ps.")
 @click.option("--role", type=click.Choice(ROLES), default="automatic", show_default=True,
               help="Whether this node votes; a witness votes and runs no units.")
 @_address_option
 @request_options
 @pass_session
-def join(session: Session, member: tuple[str, int | None], join_token: str, role: str,
-         address: tuple[str, int | None] | None) -> None:
+def join(session: Session, member: tuple[str, int | None], join_token: str | None,
+         token_file: BinaryIO | None, role: str, address: tuple[str, int | None] | None) -> None:
     """Join the cluster that has a member at ADDR."""
+    if (join_token is None) == (token_file is None):
+        raise UsageError("give either --token or --token-file; 'synodctl token' on a member prints a token")
+    if token_file is not None:
+        join_token = token_file.readline(TOKEN_LINE_BYTES_MAX).decode(errors="replace").strip()
+        if not join_token:
+            raise UsageError(f"the first line of '{token_file.name}' is empty, and must be the token")
     host, port = member
     own_address, own_port = address or (None, None)
     if own_port is not None:
@@ -237,6 +253,7 @@ def _print_local_status(output: Output, rows: Rows) -> None:
 
 def _print_status(output: Output, data: Mapping[str, object]) -> None:
     pause = "paused: no automatic starts, stops, moves or recovery; end the pause with: synodctl resume"
+    refused = [f"{kind} {count}" for kind, count in an_object(data.get("refused", {})).items() if count]
     output.fields((
         ("Cluster", f"{data.get('cluster')} ({data.get('cluster_id')})"),
         *([("State", pause)] if data.get("paused") is True else []),
@@ -247,6 +264,7 @@ def _print_status(output: Output, data: Mapping[str, object]) -> None:
         *an_object(data.get("properties", {})).items(),
         ("Log", f"{data.get('log')}, term {data.get('term')}, applied up to {data.get('applied_index')}"),
         ("Version", data.get("version")),
+        *([("Refused", ", ".join(refused))] if refused else []),
     ))
     output.line("")
     _print_nodes(output, data.get("nodes"))

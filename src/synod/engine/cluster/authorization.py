@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Checks that a peer may send a message, before any component sees it (docs/safety.md, 7.5).
+"""Checks that a peer may send a message, before any component sees it (docs/safety.md, 7.6).
 
 The stream authenticates the peer, and supplies the role with which that peer joined. Raft's messages are
 judged by that role and not by the current list of voters: a node that lags behind the log must follow a

@@ -102,7 +102,7 @@ class LogAdapter:
         return self._view.me in electors and len(others) == 1 and self._may_lead(others[0])
 
     def confirm(self, token: int) -> None:
-        """Start a round in which a majority confirms this leader. Consumer.confirmed() gets the result."""
+        """Start a read barrier, in which a majority confirms the leader; see Consumer.confirmed()."""
         self.post(events.ReadIndexRequest(token=token))
 
     def lag(self, peer: NodeName) -> int:

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The right that a node needs to propose each command (docs/safety.md, 7.5; synod-security(7)).
+"""The right that a node needs to propose each command (docs/safety.md, 7.6; synod-security(7)).
 
 A node's rights follow from the role with which it joined. That role never changes, so a denial is final, and
 all nodes agree on it however far they lag behind the log. The proposer checks its own commands
@@ -62,11 +62,13 @@ def required(command: Command, sender: NodeName) -> Right:  # noqa: C901 (a tabl
         case commands.Alarm():
             # One of two voters reports that it cannot fence the other, and may not lead at that time.
             return Right.MEMBER if command.node == sender else Right.VOTER
+        case commands.AddToken():
+            return Right.ADMINISTRATOR if command.node == sender else Right.NOBODY
         case commands.DrainNode() | commands.SetAttribute():
             return Right.MEMBER if command.node == sender else Right.ADMINISTRATOR
         case (
             commands.InitCluster()
-            | commands.AddToken()
+            | commands.RevokeToken()
             | commands.Join()
             | commands.RemoveNode()
             | commands.AdoptSpec()

@@ -78,10 +78,23 @@ class InitRequest:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class KeepToken:
-    """``synodctl token``: record a join token in the log, with the hash of its secret."""
+    """``synodctl token``: record a join token in the log, with the hash of its secret.
+
+    ``AddToken`` describes the fields.
+    """
 
     token: str
     secret_hash: bytes
+    role: RequestedRole = RequestedRole.AUTOMATIC
+    at_usec: int = 0
+    expires_usec: int = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DropToken:
+    """``synodctl revoke-token ID``."""
+
+    token: str
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -97,6 +110,10 @@ class Admit:
     role: RequestedRole
     level: int = 1
     """The feature level that the node's agent supports."""
+    at_usec: int = 0
+    """The time of the request in microseconds since 1970."""
+    is_trial: bool = False
+    """Only reply whether the token admits the node. The certificate is issued after that."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -223,6 +240,7 @@ Request = (
     | Unmanage
     | InitRequest
     | KeepToken
+    | DropToken
     | Admit
     | StartUnits
     | StopUnits

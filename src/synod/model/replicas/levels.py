@@ -40,6 +40,7 @@ COMMAND_LEVELS: Final[dict[type, int]] = {
     commands.RemoveNode: 1,
     commands.ReportDevices: 1,
     commands.ReportSpecs: 1,
+    commands.RevokeToken: 1,
     commands.SetAttribute: 1,
     commands.SetDesired: 1,
     commands.SetNode: 1,

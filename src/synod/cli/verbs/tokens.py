@@ -1,0 +1,40 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Verbs that list and revoke the join tokens which have not been used yet."""
+
+import click
+
+from synod.base.usec import USEC_PER_SEC
+from synod.cli.common.options import Session, data_options, pass_session, request_options
+from synod.cli.common.output import NOTHING
+from synod.cli.verbs.unit import objects
+from synod.log.wal.times import show
+
+COLUMNS = ("ID", "ROLE", "EXPIRES", "CREATED-ON")
+
+
+@click.command("list-tokens")
+@request_options
+@data_options
+@pass_session
+def list_tokens(session: Session) -> None:
+    """List the tokens with which a node can still join."""
+    data = session.query("list-tokens")
+    if session.output.is_json:
+        session.output.data(data)
+        return
+    session.output.table(COLUMNS, [
+        (row.get("id"), row.get("role"), _time(row.get("expires")), row.get("node")) for row in objects(data)
+    ], "token")
+
+
+@click.command("revoke-token")
+@click.argument("token", metavar="ID")
+@request_options
+@pass_session
+def revoke_token(session: Session, token: str) -> None:
+    """Make a token invalid before it is used."""
+    session.change("revoke-token", {"id": token.strip().lower().partition(".")[0]})
+
+
+def _time(value: object) -> str:
+    return show(value / USEC_PER_SEC) if isinstance(value, int) else NOTHING

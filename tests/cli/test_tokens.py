@@ -1,0 +1,54 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""A token can be given without the command line, and refusals show in the status."""
+
+import io
+from pathlib import Path
+
+import pytest
+
+from synod.base.exits import ExitStatus
+from tests.cli.scripted_agent import ScriptedAgent, Synodctl, final
+
+
+def test_a_token_is_read_from_a_file(agent: ScriptedAgent, synodctl: Synodctl, tmp_path: Path) -> None:
+    (tmp_path / "token").write_text("T\nignored\n")
+    agent.answers(final(data={}))
+    assert synodctl("join", "node1", "--token-file", str(tmp_path / "token")).status == 0
+    assert agent.heard[0]["params"]["token"] == "T"
+
+
+def test_a_token_is_read_from_standard_input(
+    agent: ScriptedAgent, synodctl: Synodctl, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(b"T\n")))
+    agent.answers(final(data={}))
+    assert synodctl("join", "node1", "--token-file=-").status == 0
+    assert agent.heard[0]["params"]["token"] == "T"
+
+
+@pytest.mark.parametrize(
+    ("words", "text"),
+    [
+        ((), "give either --token or --token-file"),
+        (("--token", "T", "--token-file", "/dev/null"), "give either --token or --token-file"),
+        (("--token-file", "/dev/null"), "the first line of '/dev/null' is empty"),
+        (("--token-file", "/nonexistent"), "'/nonexistent': No such file or directory"),
+    ],
+)
+def test_a_join_needs_one_token(
+    agent: ScriptedAgent, synodctl: Synodctl, words: tuple[str, ...], text: str
+) -> None:
+    ran = synodctl("join", "node1", *words)
+    assert (ran.status, ran.err.count("\n"), agent.heard) == (ExitStatus.USAGE, 1, [])
+    assert text in ran.err
+
+
+def test_tokens_are_listed(agent: ScriptedAgent, synodctl: Synodctl) -> None:
+    agent.answers(final(data=[{"id": "t7kqy2ab", "role": "any", "expires": 86400 * 10**6, "node": "node1"}]))
+    assert synodctl("list-tokens", "--no-legend").out == "t7kqy2ab any 1970-01-02 00:00:00 UTC node1\n"
+
+
+def test_the_status_counts_refusals(agent: ScriptedAgent, synodctl: Synodctl) -> None:
+    refused = {"connections": 0, "joins": 3, "messages": 1}
+    agent.answers(final(data={"member": True, "quorate": True, "nodes": [], "refused": refused}))
+    assert "Refused: joins 3, messages 1\n" in synodctl("status").out

@@ -1,0 +1,67 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""A join request reaches the log only with a valid token."""
+
+from dataclasses import replace
+
+import pytest
+
+from synod.base.exits import ExitStatus
+from synod.base.ids import NodeName
+from synod.engine import status
+from synod.engine.protocol.requests import Admit, DropToken, KeepToken
+from synod.model.commands import RequestedRole
+from synod.sim.world import World
+from tests.scenarios.helpers import MSEC, SEC, cluster, node_of, state, synodctl
+
+TOKEN = KeepToken(token="t", secret_hash=b"secret", role=RequestedRole.SATELLITE, at_usec=1, expires_usec=9)
+ADMIT = Admit(
+    token="t", secret_hash=b"secret", node=NodeName("d"), address="d", port=1, fingerprint="f",
+    role=RequestedRole.AUTOMATIC, at_usec=5,
+)  # fmt: skip
+
+
+@pytest.fixture
+def world() -> World:
+    made = cluster()
+    made.run(3 * SEC)
+    return made
+
+
+@pytest.mark.parametrize("node", "ab")
+def test_a_request_that_would_be_refused_writes_nothing(world: World, node: str) -> None:
+    assert synodctl(world, "a", TOKEN).status == 0
+    last = node_of(world, "a").log_core.last_index
+    for request in (
+        replace(ADMIT, token="other"),
+        replace(ADMIT, secret_hash=b"guess"),
+        replace(ADMIT, at_usec=10),
+        replace(ADMIT, role=RequestedRole.VOTER),
+        replace(ADMIT, node=NodeName("c")),
+    ):
+        assert synodctl(world, node, request).status == ExitStatus.REFUSED, request
+    assert synodctl(world, node, replace(ADMIT, is_trial=True)).status == 0
+    assert node_of(world, "a").log_core.last_index == last
+    assert synodctl(world, node, ADMIT).status == 0
+    assert state(world).nodes[ADMIT.node].role is RequestedRole.SATELLITE
+
+
+def test_a_member_that_lacks_a_new_token_waits_for_it(world: World) -> None:
+    world["b"].freeze_agent(200 * MSEC)
+    early = world.synodctl("b", replace(ADMIT, is_trial=True))  # b reads it before the token's entry
+    assert synodctl(world, "a", TOKEN).status == 0
+    assert "t" not in node_of(world, "b").state.tokens
+    assert world.wait(early).status == 0
+
+
+def test_a_token_that_cannot_be_checked_is_not_called_invalid(world: World) -> None:
+    world["a"].freeze_agent(5 * SEC)
+    assert synodctl(world, "b", ADMIT).status == ExitStatus.NOT_QUORATE
+
+
+def test_tokens_are_listed_until_they_expire_or_are_revoked(world: World) -> None:
+    assert synodctl(world, "b", TOKEN).status == 0
+    node = node_of(world, "b")
+    assert status.list_tokens(node, 9) == [{"id": "t", "role": "satellite", "expires": 9, "node": "b"}]
+    assert status.list_tokens(node, 10) == []
+    assert synodctl(world, "b", DropToken(token="t")).status == 0
+    assert status.list_tokens(node, 9) == []
