@@ -19,6 +19,7 @@ def test_these_names_are_what_units_and_the_generator_use():
         "lease": "/run/synod/lease",
         "incarnation": "/run/synod/incarnation",
         "booted": "/run/synod/booted",
+        "starts": "/run/synod/starts",
         "last_generated": "/run/synod/generated",
         "agent_socket": "/run/synod/agent.sock",
         "state": "/var/lib/synod",

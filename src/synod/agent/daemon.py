@@ -6,6 +6,7 @@ boot must never wait for the cluster.
 """
 
 import asyncio
+import contextlib
 import logging
 import os
 import sys
@@ -15,6 +16,9 @@ from synod.agent.api.handlers import Handlers
 from synod.agent.local.clock import boot_id
 from synod.agent.local.control_socket import Client, ControlServer, Json
 from synod.agent.local.jobs import JobRunner
+from synod.agent.local.port import Port
+from synod.agent.local.reserves import Reserves
+from synod.agent.local.startup import Startup
 from synod.agent.local.unit_monitor import UnitMonitor, host_name
 from synod.agent.member.degraded import DegradedMode
 from synod.agent.member.enrollment import (
@@ -34,15 +38,14 @@ from synod.base.errors import (
     LostError,
     NotConfiguredError,
     RefusedError,
-    StorageError,
     SynodError,
     UsageError,
 )
 from synod.base.ids import NodeName, UnitName, is_node_name
 from synod.base.messages import MessageId
 from synod.base.usec import USEC_PER_SEC
-from synod.config.schema import Settings
-from synod.engine.protocol.events import BootOver, Event
+from synod.config.schema import EMBEDDED
+from synod.engine.protocol.events import BootOver, Event, PersistFailed
 from synod.engine.protocol.requests import InitRequest, KeepToken
 from synod.host.generated import Generated
 from synod.host.journal import Journal, Priority
@@ -63,10 +66,11 @@ PORT_DEFAULT: Final = 8470
 CATCH_UP_SEC: Final = 10.0
 """How long a join waits for the log, which the next command will need. Enough for several elections."""
 RETRY_SEC: Final = 1.0
-"""The interval between retries while PID 1 does not answer."""
-
-STORAGE_SEC: Final = 10.0
-"""How long the agent stays up after a storage error, so that an administrator can query it."""
+"""The interval between retries while PID 1 does not answer, or the agent cannot work."""
+WORKING_SEC: Final = 10.0
+"""An agent that has run for this long is in no crash loop, even without a quorum."""
+LOOK_SEC: Final = 0.1
+"""The interval between checks whether a new agent has renewed the lease."""
 
 FLUSH_SEC: Final = 0.3
 """The delay between leaving and deleting the membership, to send the reply and the last acknowledgements."""
@@ -79,8 +83,11 @@ _logger = logging.getLogger(__name__)
 class Daemon:
     """The agent's process: its control socket, its connection to PID 1, and its membership, if any."""
 
-    def __init__(self, paths: Paths, settings: Settings, journal: Journal, notifier: Notifier) -> None:
-        self._settings = settings
+    def __init__(self, paths: Paths, startup: Startup, journal: Journal, notifier: Notifier) -> None:
+        self._startup = startup
+        self._settings = settings = startup.settings
+        self._port = Port()
+        self._reserves = Reserves(paths, journal)
         self._journal = journal
         self._notifier = notifier
         self._generated = Generated(paths)
@@ -106,6 +113,7 @@ class Daemon:
         self._has_left = asyncio.Event()
         self._moved: asyncio.Queue[Membership] = asyncio.Queue()
         self._has_begun = asyncio.Event()
+        self._has_write_failed = asyncio.Event()
 
     @property
     def clients(self) -> dict[int, Client]:
@@ -119,8 +127,6 @@ class Daemon:
 
     async def run(self) -> None:
         """Serve until cancelled."""
-        self._gate_files.prepare()
-        await self.control.start()
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._bus.run(), name="bus")
             tasks.create_task(self._unit_monitor.manager.run(), name="manager")
@@ -128,51 +134,81 @@ class Daemon:
             tasks.create_task(self._keep_leaving(), name="leaving")
             tasks.create_task(self._keep_up_with_log(), name="log")
             tasks.create_task(self._keep_staying(), name="staying")
-            try:
-                await self._begin()
-            except StorageError as error:
-                # The member may already be voting, so it must end with this agent.
-                if self.member is not None:
-                    raise
-                self.degraded_mode = self._stand_by(error)
-                tasks.create_task(self.degraded_mode.yield_lease(), name="degraded mode")
-                if not isinstance(error, LostError):
-                    tasks.create_task(_end_later(error), name="end")
-            self._has_begun.set()
+            tasks.create_task(self._keep_writing(), name="writing")
+            tasks.create_task(self._keep_trying(), name="start")
+            await self.begun()
             tasks.create_task(self._unit_monitor.keep_read(), name="annotations")
+            tasks.create_task(self._reserves.keep_filled(), name="reserves")
+
+    async def _keep_trying(self) -> None:
+        """Begin to work. While that fails, stay in degraded mode and retry (docs/safety.md, 4.8)."""
+        while True:
+            try:
+                async with self._enrolling:
+                    await self._begin()
+                break
+            except SynodError as error:
+                await self._degrade(error)
+            await asyncio.sleep(RETRY_SEC)
+        if self.degraded_mode is not None:
+            self._journal.send("Leaving degraded mode.", priority=Priority.NOTICE)
+        self.degraded_mode = None
+        self._has_begun.set()
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(WORKING_SEC):
+                while self.member is not None and not self.member.is_working:  # noqa: ASYNC110 (no signal)
+                    await asyncio.sleep(LOOK_SEC)
+        self._startup.worked()
 
     async def _begin(self) -> None:
         """Resume the saved membership, if there is one.
 
-        Raises LostError if the log or the keys are missing or damaged, and StorageError for other disk
-        errors.
+        Raises LostError if the log or the keys are missing or damaged, and another SynodError for a cause
+        that may pass.
         """
+        if self.member is not None:
+            return  # the node has left and joined again since the last attempt
+        if not self.control.is_started:
+            self._gate_files.prepare()
+            await self.control.start()
+        if not self._startup.check():
+            await self._stop()
+            self._reexecute()
         membership = self.files.load()
-        self._notifier.ready("not a member of a cluster" if membership is None else "reading the log")
         if membership is None:
+            self._notifier.ready("not a member of a cluster")
             return
-        if text := contradiction(self._settings, membership):
-            _logger.warning("%s", text)
+        if self.degraded_mode is None:
+            self._notifier.ready("reading the log")
+        self._reserves.require_runtime()
         try:
             await self._start(membership)
         except NotConfiguredError:
             raise LostError(f"the keys in '{self.files.keys}' are missing; {REJOIN_HINT}") from None
+        if text := contradiction(self._settings, membership):
+            _logger.warning("%s", text)
 
-    def _stand_by(self, error: StorageError) -> DegradedMode:
-        """Enter degraded mode, and report the reason."""
+    async def _degrade(self, error: SynodError) -> None:
+        """Report a new reason for degraded mode. On entering that mode, stop what depends on the lease."""
         reason = str(error)
-        message_id = MessageId.MEMORY_LOST if isinstance(error, LostError) else MessageId.STORAGE_FAILED
-        self._journal.send(reason, priority=Priority.ERR, message_id=message_id, SYNOD_REASON=reason)
-        self._notifier.ready(f"in degraded mode: {reason}")
-        manager, jobs = self._unit_monitor.manager, self._unit_monitor.jobs
-        degraded_mode = DegradedMode(reason, self._gate_files, self._watchdog, manager, jobs)
+        if self.degraded_mode is None or self.degraded_mode.reason != reason:
+            message_id = MessageId.MEMORY_LOST if isinstance(error, LostError) else MessageId.DEGRADED
+            self._journal.send(reason, priority=Priority.ERR, message_id=message_id, SYNOD_REASON=reason)
+            self._notifier.ready(f"in degraded mode: {reason}")
+        if isinstance(error, LostError):
+            self._port.release()
+        if self.degraded_mode is not None:
+            self.degraded_mode.reason = reason
+            return
+        manager = self._unit_monitor.manager
+        self.degraded_mode = DegradedMode(reason, self._gate_files, self._watchdog, manager, self.jobs)
         self._unit_monitor.reread()
-        return degraded_mode
+        self._has_begun.set()
+        await self.degraded_mode.yield_lease()
 
-    @property
-    def has_begun(self) -> bool:
-        """Whether the agent's start-up has completed."""
-        return self._has_begun.is_set()
+    def warnings(self) -> list[str]:
+        """Return the problems of this machine that will keep the agent from working."""
+        return [*self._reserves.shortages(), *filter(None, [self._startup.warning()])]
 
     async def begun(self) -> None:
         """Wait until it is known whether this machine is a member. No request is answered before that."""
@@ -189,9 +225,8 @@ class Daemon:
     async def stop(self) -> None:
         """Stop listening and close the log and the connections. Units are not affected."""
         self._notifier.stopping()
-        await self.control.stop()
-        if self.member is not None:
-            await self.member.stop()
+        self._startup.stopped()
+        await self._stop()
 
     def feed(self, event: Event) -> None:
         """Pass an event to the running member, or to degraded mode. Without either, drop it."""
@@ -201,25 +236,38 @@ class Daemon:
 
     async def _start(self, membership: Membership, *, is_new: bool = False) -> None:
         soft_reboots, is_booting = await self._look_around()
-        settings, files = self._settings, self.files
-        self.member = RunningMember(
-            membership=membership,
-            files=files,
-            boot=boot_id(soft_reboots),
-            is_booting=is_booting,
-            gate_files=self._gate_files,
-            watchdog=self._watchdog,
-            unit_monitor=self._unit_monitor,
-            journal=self._journal,
-            clients=self._answers,
-            left=self._has_left.set,
-            log=open_log(settings, files, membership, self.feed, is_new=is_new),
-            migration=Migration(settings, files, membership, self._moved.put_nowait),
-        )
-        self.member.start()
-        self._notifier.status(f"node '{membership.node}' of cluster '{membership.cluster}'")
         if not is_booting:
             self._gate_files.mark_booted()
+        settings, files = self._settings, self.files
+
+        def feed_from_log(event: Event) -> None:
+            if isinstance(event, PersistFailed) and membership.log == EMBEDDED:
+                self._has_write_failed.set()
+            self.feed(event)
+
+        async with contextlib.AsyncExitStack() as undo:
+            log = open_log(settings, files, membership, feed_from_log, is_new=is_new)
+            undo.push_async_callback(log.close)
+            sockets = [undo.enter_context(one) for one in self._port.open(membership.port)]
+            self.member = RunningMember(
+                membership=membership,
+                files=files,
+                boot=boot_id(soft_reboots),
+                is_booting=is_booting,
+                gate_files=self._gate_files,
+                watchdog=self._watchdog,
+                unit_monitor=self._unit_monitor,
+                journal=self._journal,
+                clients=self._answers,
+                left=self._has_left.set,
+                log=log,
+                migration=Migration(settings, files, membership, self._moved.put_nowait),
+            )
+            undo.pop_all()
+        self.member.start(*sockets)
+        self._reserves.keep_for(has_log=membership.log == EMBEDDED)
+        self._notifier.status(f"node '{membership.node}' of cluster '{membership.cluster}'")
+        if not is_booting:
             self.feed(BootOver())
         self._unit_monitor.reread()
 
@@ -357,6 +405,9 @@ class Daemon:
         member, self.member, self.degraded_mode = self.member, None, None
         if member is not None:
             await member.stop()
+        self._port.release()
+        self._reserves.forget()
+        self._has_write_failed.clear()
         self.files.forget()
 
     async def _keep_up_with_log(self) -> None:
@@ -366,7 +417,7 @@ class Daemon:
         await asyncio.sleep(REPLY_SEC)
         await self._stop()
         self.files.save(membership)
-        _reexecute()
+        self._reexecute()
 
     async def _keep_staying(self) -> None:
         """Wait until a shutdown is canceled, then re-execute the agent, so that it registers again."""
@@ -379,7 +430,26 @@ class Daemon:
         except SynodError as error:
             _logger.warning("Cannot start %s, so the next shutdown may not be orderly: %s", DRAIN, error)
         await self._stop()
-        _reexecute()
+        self._reexecute()
+
+    async def _keep_writing(self) -> None:
+        """Wait until a write to the log has failed. Begin anew from the disk as soon as it works again.
+
+        Meanwhile the engine keeps its streams, so that no device fences this node, and stops the units that
+        depend on the lease. A new agent would interrupt those stops, so wait until the watchdog is disarmed.
+        """
+        while await self._has_write_failed.wait():
+            await asyncio.sleep(RETRY_SEC)
+            if self._watchdog.deadline is None and await self._reserves.can_write_log():
+                break
+        _logger.info("The disk accepts writes again, reading the log anew.")
+        await self._stop()
+        self._reexecute()
+
+    def _reexecute(self) -> NoReturn:
+        self._startup.worked()
+        self._port.keep_across_exec()
+        os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])  # noqa: S606 (no shell is wanted)
 
     async def _stop(self) -> None:
         await self.control.stop()
@@ -393,7 +463,8 @@ class Daemon:
             self._has_left.clear()
             await asyncio.sleep(FLUSH_SEC)
             asked = list(self.clients.values())
-            await self._undo()
+            async with self._enrolling:
+                await self._undo()
             self._watchdog.set_deadline(None)
             self._gate_files.remove_lease()
             for unit in self._gate_files.grants():
@@ -409,16 +480,6 @@ class Daemon:
                 _logger.warning("The daemon-reload failed; units stay gated until you repeat it: %s", error)
             for client in asked:
                 self._answers.dismiss(client)
-
-
-def _reexecute() -> NoReturn:
-    os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])  # noqa: S606 (no shell is wanted)
-
-
-async def _end_later(error: StorageError) -> None:
-    """Exit after a delay, so that PID 1 restarts the agent. The disk may have free space by then."""
-    await asyncio.sleep(STORAGE_SEC)
-    raise error
 
 
 def _own_name() -> NodeName:

@@ -3,17 +3,23 @@
 
 import asyncio
 import logging
+import os
 import signal
 import sys
+import traceback
+from functools import partial
+from typing import Any, NoReturn
 
 from synod import __version__
 from synod.agent.daemon import Daemon
-from synod.base.errors import StorageError, SynodError
+from synod.agent.local.startup import Startup
+from synod.base.errors import ConfigError, SynodError
 from synod.base.exits import ExitStatus
-from synod.config.settings import load_settings
+from synod.base.messages import MessageId
 from synod.host.journal import Journal, JournalHandler, Priority
 from synod.host.notify import Notifier
 from synod.host.paths import Paths
+from synod.tasks import reported
 
 _SIGNALS = (signal.SIGTERM, signal.SIGINT)
 _SWITCH_SEC = 0.0005
@@ -31,40 +37,54 @@ def main() -> None:
     logging.basicConfig(level=logging.DEBUG, format="%(message)s", handlers=handlers, force=True)
     # asyncio warns about each frame written to a stream that just broke.
     logging.getLogger("asyncio").setLevel(logging.ERROR)
-    daemon: Daemon | None = None
     try:
-        loaded = load_settings(paths.root)
-        for warning in loaded.warnings:
-            journal.send(warning, priority=Priority.WARNING)
-        journal.level = Priority[loaded.settings.log_level.upper()]
-        daemon = Daemon(paths, loaded.settings, journal, Notifier())
-        asyncio.run(_run(daemon))
-    except* SynodError as group:
-        errors = _leaves(group)
-        for error in errors:
-            journal.send(str(error), priority=Priority.ERR)
-        # An error during start-up is permanent (RestartPreventExitStatus=6), unless it is a storage error
-        # such as a full disk. A later error may be temporary.
-        may_pass = (daemon is not None and daemon.has_begun) or all(
-            isinstance(error, StorageError) for error in errors
-        )
-        sys.exit(ExitStatus.FAILURE if may_pass else ExitStatus.NOT_CONFIGURED)
+        startup = Startup(paths)
+    except ConfigError as error:
+        journal.send(str(error), priority=Priority.ERR)
+        sys.exit(ExitStatus.NOT_CONFIGURED)
+    journal.level = Priority[startup.settings.log_level.upper()]
+    asyncio.run(_run(paths, startup, journal))
 
 
-async def _run(daemon: Daemon) -> None:
-    serving = asyncio.ensure_future(daemon.run())
+async def _run(paths: Paths, startup: Startup, journal: Journal) -> None:
     loop = asyncio.get_running_loop()
-    for number in _SIGNALS:
-        loop.add_signal_handler(number, serving.cancel)
-    loop.add_signal_handler(signal.SIGHUP, daemon.reload)
+    loop.set_exception_handler(partial(handle_error, startup, journal))
+    with reported():
+        daemon = Daemon(paths, startup, journal, Notifier())
+        serving = asyncio.ensure_future(daemon.run())
+        for number in _SIGNALS:
+            loop.add_signal_handler(number, serving.cancel)
+        loop.add_signal_handler(signal.SIGHUP, daemon.reload)
+        try:
+            await serving
+        except asyncio.CancelledError:
+            await daemon.stop()
+
+
+def handle_error(
+    startup: Startup, journal: Journal, _: asyncio.AbstractEventLoop, context: dict[str, Any]
+) -> None:
+    """End the agent after an error that nothing has handled (docs/safety.md, 4.7).
+
+    asyncio also reports two kinds of I/O errors that lose nothing: the result of a future whose waiter was
+    cancelled, and a failed accept(2), which it retries.
+    """
+    error = context.get("exception")
+    is_harmless = "future" in context or "socket" in context
+    if error is None or (is_harmless and isinstance(error, OSError | EOFError | SynodError)):
+        journal.send(f"{context['message']}, ignoring: {error!r}", priority=Priority.DEBUG)
+    else:
+        _end(startup, journal, error)
+
+
+def _end(startup: Startup, journal: Journal, error: BaseException) -> NoReturn:
+    """Exit at once, as if killed. Any cleanup would run on a state that is known to be wrong."""
     try:
-        await serving
-    except asyncio.CancelledError:
-        await daemon.stop()
-
-
-def _leaves(group: BaseExceptionGroup[SynodError]) -> list[SynodError]:
-    found: list[SynodError] = []
-    for error in group.exceptions:
-        found += _leaves(error) if isinstance(error, BaseExceptionGroup) else [error]
-    return found
+        while isinstance(error, BaseExceptionGroup):
+            error = error.exceptions[0]
+        text = str(error) if isinstance(error, SynodError) else f"internal error: {error!r}"
+        startup.failed(text)
+        details = "" if isinstance(error, SynodError) else "\n" + "".join(traceback.format_exception(error))
+        journal.send(f"Exiting: {text}{details}", priority=Priority.ERR, message_id=MessageId.AGENT_FAILED)
+    finally:
+        os._exit(ExitStatus.FAILURE)

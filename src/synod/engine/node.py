@@ -241,10 +241,7 @@ class Node:
             case events.SnapshotPersisted(index=index):
                 self._log.post(log_events.SnapshotPersisted(index=index))
             case events.PersistFailed(seq=seq, reason=reason):
-                text = (
-                    f"a write failed ({reason}), so this node has stopped voting; repair the disk and "
-                    "restart synod.service"
-                )
+                text = f"a write failed ({reason}), so this node has stopped voting until the disk works"
                 self._log.post(log_events.PersistFailed(seq=seq, reason=text))
             case Answered():
                 self._log.post(event)

@@ -197,8 +197,8 @@ def why(node: Node, unit: UnitName) -> dict[str, Json] | None:
     return {"unit": unit, "text": f"{_reason(node, row)}{pause}", "nodes": scores}
 
 
-def status(node: Node, trouble: str = "") -> dict[str, Json]:
-    """Describe the cluster as this node sees it. ``trouble`` is an additional warning from the host."""
+def status(node: Node, *troubles: str) -> dict[str, Json]:
+    """Describe the cluster as this node sees it. ``troubles`` are additional warnings from the host."""
     alarms: list[Json] = [
         {"index": index, "node": alarm.node, "unit": alarm.unit, "text": alarm.text}
         for index, alarm in node.state.alarms
@@ -219,7 +219,7 @@ def status(node: Node, trouble: str = "") -> dict[str, Json]:
         "nodes": list_nodes(node),
         "units": list_units(node),
         "alarms": alarms,
-        "warnings": [*filter(None, [trouble]), *_warnings(node)],
+        "warnings": [*filter(None, troubles), *_warnings(node)],
         "applied_index": node.state.applied,
     }
 

@@ -79,6 +79,11 @@ class Paths:
         return self.runtime / "booted"
 
     @property
+    def starts(self) -> Path:
+        """How the earlier agents of this boot have started and ended."""
+        return self.runtime / "starts"
+
+    @property
     def last_generated(self) -> Path:
         """The last good drop-ins of the generator, outside the unit search path."""
         return self.runtime / "generated"

@@ -21,6 +21,7 @@ from typing import Final
 from synod.base.errors import StorageError
 from synod.base.ids import Epoch, UnitName, is_unit_name
 from synod.host.paths import Paths
+from synod.log.wal import reserve
 from synod.model.saved_state import SavedState, format_saved_state, parse_saved_state
 
 GRANT_BYTES_MAX: Final = 4096
@@ -149,7 +150,7 @@ class GateFiles:
     def write_incarnation(self, text: str) -> None:
         """Record, until the next boot, the new incarnation that this node began after it was fenced."""
         _check_incarnation(text)
-        _replace(self._paths.incarnation, f"{text}\n")
+        self._replace(self._paths.incarnation, f"{text}\n")
 
     def incarnation(self, boot: str) -> str:
         """Return the incarnation recorded for this boot, or ``boot`` if there is none."""
@@ -176,7 +177,7 @@ class GateFiles:
             lines = (_text(path) or "").splitlines(keepends=True)
             left = [line for line in lines if not line.startswith(_SOURCE)]
             if left != lines:
-                _replace(path, "".join(left))
+                self._replace(path, "".join(left))
         self._known = {path: _Written(_text(Path(path)) or "", mark) for path, mark in self._present()}
 
     def repair(self) -> tuple[str, ...]:
@@ -224,9 +225,13 @@ class GateFiles:
             yield str(paths.lease), _mark(paths.lease.lstat())
 
     def _write(self, path: Path, text: str) -> None:
-        _replace(path, text)
+        self._replace(path, text)
         with _refused("read", path):
             self._known[str(path)] = _Written(text, _mark(path.lstat()))
+
+    def _replace(self, path: Path, text: str) -> None:
+        with _refused("write", path):
+            reserve.write_with(self._paths.runtime, lambda: _replace(path, text))
 
     def _remove(self, path: Path) -> bool:
         self._known.pop(str(path), None)
@@ -234,7 +239,8 @@ class GateFiles:
 
     def mark_booted(self) -> None:
         """Record that the boot transaction has finished, so that a restarted agent knows it too."""
-        _replace(self._paths.booted, "")
+        if not self.is_booted:
+            self._replace(self._paths.booted, "")
 
     @property
     def is_booted(self) -> bool:
@@ -257,17 +263,14 @@ def _check_incarnation(text: str) -> None:
 def _replace(path: Path, text: str) -> None:
     """Write by rename: readers see old contents or new, and a symbolic link in the way is replaced."""
     new = f"{path.parent}/{_NEW}"
-    with _refused("write", path):
-        descriptor = os.open(
-            new, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW | os.O_CLOEXEC, 0o644
-        )
-        try:
-            data = text.encode()
-            while data:
-                data = data[os.write(descriptor, data) :]
-        finally:
-            os.close(descriptor)
-        os.replace(new, path)  # noqa: PTH105 (Path and a file object cost more than the four system calls)
+    descriptor = os.open(new, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW | os.O_CLOEXEC, 0o644)
+    try:
+        data = text.encode()
+        while data:
+            data = data[os.write(descriptor, data) :]
+    finally:
+        os.close(descriptor)
+    os.replace(new, path)  # noqa: PTH105 (Path and a file object cost more than the four system calls)
 
 
 def _unlink(path: Path) -> bool:

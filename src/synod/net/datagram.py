@@ -13,9 +13,9 @@ from collections.abc import Callable, Mapping
 from ipaddress import ip_address
 from typing import Final
 
-from synod.base.errors import SynodError
 from synod.base.ids import NodeName
 from synod.net.sealed import PACKET_BYTES_MAX, Opened, Opener, Rejection, Sealer
+from synod.net.sockets import bind_datagrams
 from synod.net.streams import PeerAddress
 
 READS_MAX: Final = 64
@@ -49,20 +49,10 @@ class DatagramEndpoint:
         assert self._socket is not None
         return int(self._socket.getsockname()[1])
 
-    def start(self, address: str, port: int) -> None:
-        """Bind the socket; "" means all addresses. Raise SynodError on failure."""
-        is_dual = address in ("", "::") and socket.has_dualstack_ipv6()
-        family = socket.AF_INET6 if is_dual or ":" in address else socket.AF_INET
-        endpoint = socket.socket(family, socket.SOCK_DGRAM)
-        try:
-            endpoint.setblocking(False)
-            if family == socket.AF_INET6:
-                endpoint.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, not is_dual)
-            endpoint.bind(("" if is_dual else address, port))
-        except OSError as error:
-            endpoint.close()
-            raise SynodError(f"cannot use UDP on '{address}' port {port}: {error.strerror}") from None
-        self._socket = endpoint
+    def start(self, address: str, port: int, bound: socket.socket | None = None) -> None:
+        """Receive, on ``bound`` if it is given; "" means all addresses. Raise SynodError on failure."""
+        self._socket = endpoint = bound or bind_datagrams(address, port)
+        endpoint.setblocking(False)
         self._resolve()
         asyncio.get_running_loop().add_reader(endpoint, self._read, READS_MAX)
 

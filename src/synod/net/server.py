@@ -15,15 +15,15 @@ import socket
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Final, Protocol, cast
 
-from synod.base.errors import PeerError, SynodError
+from synod.base.errors import PeerError
 from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_SEC
 from synod.net.keys import TlsIdentity
 from synod.net.settings import StreamSettings
-from synod.net.sockets import explain, plain_address, tune
+from synod.net.sockets import explain, listen, plain_address, tune
 from synod.net.tls import ALPN_JOIN, ALPN_PEER, peer_of, server_context
+from synod.tasks import spawn
 
-_BACKLOG: Final = 256
 _PAUSE_SEC: Final = 0.1
 """How long to stop accepting when the process has no file descriptor left."""
 _SHUTDOWN_SEC: Final = 1.0
@@ -124,16 +124,9 @@ class StreamServer:
         self._context = server_context(identity)
         self._authority_pem = identity.authority_pem
 
-    def start(self, address: str, port: int) -> None:
-        """Listen; "" means all addresses. Raise SynodError on failure."""
-        is_dual = address in ("", "::") and socket.has_dualstack_ipv6()
-        family = socket.AF_INET6 if is_dual or ":" in address else socket.AF_INET
-        try:
-            self._socket = socket.create_server(
-                ("" if is_dual else address, port), family=family, backlog=_BACKLOG, dualstack_ipv6=is_dual
-            )
-        except OSError as error:
-            raise SynodError(f"cannot listen on '{address}' port {port}: {error.strerror}") from None
+    def start(self, address: str, port: int, bound: socket.socket | None = None) -> None:
+        """Listen, on ``bound`` if it is given; "" means all addresses. Raise SynodError on failure."""
+        self._socket = bound or listen(address, port)
         self._socket.setblocking(False)
         self._resume()
 
@@ -171,7 +164,7 @@ class StreamServer:
             self._acceptor.refused(address, "too many unauthenticated connections")
             return
         connection.setblocking(False)
-        task = loop.create_task(self._welcome(connection, address))
+        task = spawn(self._welcome(connection, address))
         self._welcoming.add(task)
         task.add_done_callback(self._welcoming.discard)
 
@@ -205,6 +198,8 @@ class StreamServer:
             self._acceptor.refused(address, "joining took too long")
         except OSError as error:
             self._acceptor.refused(address, f"joining failed: {explain(error)}")
+        except Exception as error:  # noqa: BLE001 (a stranger's request must not end the agent)
+            self._acceptor.refused(address, f"joining failed with an internal error: {error!r}")
 
     def take(self, transport: asyncio.Transport) -> "Joining | None":
         """Pass on a connection after its handshake. Raise PeerError to refuse it."""

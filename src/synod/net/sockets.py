@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Connects and configures TCP sockets for streams, and describes their errors."""
+"""Opens and configures sockets, and describes their errors."""
 
 import asyncio
 import os
@@ -8,10 +8,43 @@ import ssl
 import struct
 from typing import Final
 
+from synod.base.errors import SynodError
 from synod.base.usec import USEC_PER_MSEC, Usec
 
+_BACKLOG: Final = 256
 _INFORMATION: Final = struct.Struct("=24x I 28x I")
 """Two fields of struct tcp_info (linux/tcp.h): tcpi_unacked in segments, and tcpi_last_ack_recv in ms."""
+
+
+def listen(address: str, port: int) -> socket.socket:
+    """Return a listening TCP socket; "" means all addresses. Raise SynodError on failure."""
+    host, family, is_dual = _local(address)
+    try:
+        return socket.create_server((host, port), family=family, backlog=_BACKLOG, dualstack_ipv6=is_dual)
+    except OSError as error:
+        reason = os.strerror(error.errno or 0)  # create_server() adds the address to strerror
+        raise SynodError(f"cannot listen on '{address}' port {port}: {reason}") from None
+
+
+def bind_datagrams(address: str, port: int) -> socket.socket:
+    """Return a bound UDP socket; "" means all addresses. Raise SynodError on failure."""
+    host, family, is_dual = _local(address)
+    endpoint = socket.socket(family, socket.SOCK_DGRAM)
+    try:
+        if family == socket.AF_INET6:
+            endpoint.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, not is_dual)
+        endpoint.bind((host, port))
+    except OSError as error:
+        endpoint.close()
+        raise SynodError(f"cannot use UDP on '{address}' port {port}: {error.strerror}") from None
+    return endpoint
+
+
+def _local(address: str) -> tuple[str, socket.AddressFamily, bool]:
+    """Return the host to bind, its family, and whether the socket serves both IPv4 and IPv6."""
+    is_dual = address in ("", "::") and socket.has_dualstack_ipv6()
+    family = socket.AF_INET6 if is_dual or ":" in address else socket.AF_INET
+    return "" if is_dual else address, family, is_dual
 
 
 async def connect(host: str, port: int, user_timeout: Usec) -> socket.socket:

@@ -24,6 +24,7 @@ import asyncio
 import contextlib
 import math
 import secrets
+import socket
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Protocol, cast
@@ -37,6 +38,7 @@ from synod.net.server import JoinHandler, StreamServer
 from synod.net.settings import StreamSettings
 from synod.net.sockets import connect, explain
 from synod.net.tls import ALPN_PEER, SERVER_NAME, client_context, peer_of
+from synod.tasks import spawn
 
 IsAllowed = Callable[[NodeName, str], bool]
 """Whether the replicated state lists this node with a certificate of this fingerprint."""
@@ -97,9 +99,9 @@ class StreamPool:
         self._may_check_at = math.inf
         """From this time on, an incoming message runs the next check early, which saves a wakeup."""
 
-    def start(self, address: str, port: int) -> None:
-        """Listen and start the heartbeats. Port 0 selects a free port. Raise SynodError on failure."""
-        self.server.start(address, port)
+    def start(self, address: str, port: int, bound: socket.socket | None = None) -> None:
+        """Listen as StreamServer.start() does, and start the heartbeats. Port 0 selects a free port."""
+        self.server.start(address, port, bound)
         self._check()
 
     async def stop(self) -> None:
@@ -318,7 +320,7 @@ class _Dialer:
         self._knocked = asyncio.Event()
         self._closed = asyncio.Event()
         self._was_confirmed = False
-        self._task = asyncio.get_running_loop().create_task(self._run())
+        self._task = spawn(self._run())
 
     def call_now(self) -> None:
         """Skip the backoff, because the peer has knocked. The peer's own backoff limits the rate."""

@@ -229,13 +229,14 @@ def stopped_agent(cluster: Cluster, node: str) -> Iterator[None]:
 def test_a_full_disk_ends_a_vote_and_nothing_else(running: Cluster) -> None:
     before = running.invocation("node1", "db.service"), running.invocation("node2", "web.service")
     with stopped_agent(running, "node3"):
-        running.ok("node3", "sh", "-c", f"mkdir /root/log && cp -a {LOG}/. /root/log")
+        running.ok("node3", "sh", "-c", f"cp -a {LOG} /root/log && rm /root/log/reserve")
         running.ok("node3", "mount", "-t", "tmpfs", "-o", "size=4m,mode=700", "tmpfs", LOG)
         running.ok("node3", "cp", "-a", "/root/log/.", LOG)
     try:
         running.settle()
         cursor = running.cursor("node3")
-        running.run("node3", "dd", "if=/dev/zero", f"of={LOG}/fill", "bs=4k")
+        running.run("node3", "sh", "-c", f"rm {LOG}/reserve; cat /dev/zero >{LOG}/fill")
+        assert f"'{LOG}' has only 0 KiB left" in running.ok("node3", "synodctl", "status")
         running.ok("node1", "systemctl", "stop", "db.service")
         running.ok("node1", "systemctl", "start", "web.service")
         assert running.active("web.service") == ["node2"]
@@ -247,7 +248,7 @@ def test_a_full_disk_ends_a_vote_and_nothing_else(running: Cluster) -> None:
         running.ok("node2", "systemctl", "restart", "web.service")
         assert running.since("node3", cursor).count(complaint) == 1
         running.ok("node3", "rm", f"{LOG}/fill")
-        running.ok("node3", "systemctl", "restart", "synod.service")
+        running.wait(lambda: "reading the log anew" in running.since("node3", cursor), "node3 recovers")
         running.settle()
         # Now its vote counts: the third one is needed for nothing.
         running.lab.cut("node1", "node2")

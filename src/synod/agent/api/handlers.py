@@ -40,7 +40,7 @@ class Agent(Protocol):
 
     @property
     def degraded_mode(self) -> DegradedMode | None:
-        """The degraded mode, if the member's log or keys cannot be used."""
+        """The degraded mode, if the agent cannot work."""
 
     @property
     def clients(self) -> dict[int, Client]:
@@ -52,6 +52,9 @@ class Agent(Protocol):
 
     async def begun(self) -> None:
         """Wait until it is known whether this machine is a member."""
+
+    def warnings(self) -> list[str]:
+        """Return the problems of this machine that will keep the agent from working."""
 
     def require_member(self) -> RunningMember:
         """Return the running member. Raises NotConfiguredError if this machine is not a member."""
@@ -255,7 +258,7 @@ class Handlers:
         node = member.node
         match method:
             case "status":
-                trouble = await self._agent.jobs.trouble()
+                troubles = await self._agent.jobs.trouble(), *self._agent.warnings()
                 more: dict[str, Json] = {
                     "version": __version__,
                     "gossip": member.gossip,
@@ -263,7 +266,7 @@ class Handlers:
                     "log": member.membership.log,
                     "log_moves": member.membership.moves,
                 }
-                client.answer(views.exit_of_health(node), data=views.status(node, trouble) | more)
+                client.answer(views.exit_of_health(node), data=views.status(node, *troubles) | more)
             case "list-nodes":
                 client.answer(0, data=views.list_nodes(node))
             case "list-units":

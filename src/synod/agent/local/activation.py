@@ -7,7 +7,6 @@ triggering unit and logs a hint. Timers are not stopped, because they may start 
 caller on the message bus would wait for the name until its own timeout, so it gets an error immediately.
 """
 
-import asyncio
 import logging
 from typing import Final
 
@@ -18,6 +17,7 @@ from synod.engine.protocol.effects import RefuseActivation
 from synod.host.journal import Journal, Priority
 from synod.host.systemd.activation import Activation
 from synod.host.systemd.manager import Manager
+from synod.tasks import spawn
 
 _logger: Final = logging.getLogger(__name__)
 
@@ -29,13 +29,10 @@ class ActivationFilter:
         self._activation = activation
         self._manager = manager
         self._journal = journal
-        self._tasks: set[asyncio.Task[None]] = set()
 
     def reject(self, effect: RefuseActivation) -> None:
         """Reject the activation in a background task."""
-        task = asyncio.get_running_loop().create_task(self._refuse(effect))
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
+        spawn(self._refuse(effect))
 
     async def _refuse(self, effect: RefuseActivation) -> None:
         unit = effect.unit

@@ -11,6 +11,7 @@ The agent creates the socket, unless a socket unit passes it: see synodd(8) and 
 import asyncio
 import contextlib
 import json
+import logging
 import os
 import socket
 import stat
@@ -21,7 +22,10 @@ from typing import Final
 from pystemd.daemon import LISTEN_FDS_START, listen_fds
 
 from synod.base.errors import ConfigError
+from synod.base.exits import ExitStatus
 from synod.base.usec import Usec
+from synod.log.wal.files import reporting
+from synod.tasks import reported
 
 LINE_BYTES_MAX: Final = 64 << 10
 """The maximum length of a request, which is a command with a few unit names."""
@@ -38,6 +42,8 @@ The waiter forwards each line to PID 1, which signals all its subscribers. Most 
 """
 
 Json = None | bool | int | str | Sequence["Json"] | Mapping[str, "Json"]
+
+_logger: Final = logging.getLogger(__name__)
 
 
 class Client:
@@ -154,10 +160,16 @@ class ControlServer:
         self.clients: dict[int, Client] = {}
         self._server: asyncio.Server | None = None
 
+    @property
+    def is_started(self) -> bool:
+        """Whether start() has succeeded."""
+        return self._server is not None
+
     async def start(self) -> None:
         """Listen on the passed socket, or on a new socket that replaces the file of a killed agent.
 
-        Raises ConfigError when the service manager passed anything but the agent's socket.
+        Raises ConfigError when the service manager passed anything but the agent's socket, and
+        StorageError if the socket cannot be created.
         """
         if (passed := _passed_socket(self._path)) is not None:
             # Not start_unix_server(): since Python 3.13 its close() removes the file, which PID 1 owns.
@@ -165,14 +177,14 @@ class ControlServer:
                 self._serve, sock=passed, limit=LINE_BYTES_MAX, backlog=BACKLOG
             )
             return
-        self._path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
         new = self._path.with_suffix(".new")
-        new.unlink(missing_ok=True)
-        self._server = await asyncio.start_unix_server(
-            self._serve, new, limit=LINE_BYTES_MAX, backlog=BACKLOG
-        )
-        new.chmod(0o600)
-        new.replace(self._path)
+        with reporting(f"creating '{self._path}'"):
+            self._path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
+            new.unlink(missing_ok=True)
+            server = await asyncio.start_unix_server(self._serve, new, limit=LINE_BYTES_MAX, backlog=BACKLOG)
+            new.chmod(0o600)
+            new.replace(self._path)
+        self._server = server
 
     async def stop(self) -> None:
         """Stop listening. Waiters that have no reply yet will repeat their requests to the next agent."""
@@ -187,9 +199,8 @@ class ControlServer:
         client = Client(self._count, writer)
         self.clients[client.number] = client
         try:
-            await self._converse(client, reader)
-        except (ConnectionError, TimeoutError, ValueError, asyncio.IncompleteReadError):
-            pass  # a client that disconnects or sends a malformed line gets no reply
+            with reported():
+                await self._converse(client, reader)
         finally:
             del self.clients[client.number]
             if not client.is_answered:
@@ -198,21 +209,29 @@ class ControlServer:
                 writer.close()
 
     async def _converse(self, client: Client, reader: asyncio.StreamReader) -> None:
-        async with asyncio.timeout(FIRST_LINE_SEC):
-            line = await reader.readuntil(b"\n")
-        text = line.decode("utf-8", "strict").strip()
-        if text.startswith("{"):
+        try:
+            async with asyncio.timeout(FIRST_LINE_SEC):
+                text = (await reader.readuntil(b"\n")).decode("utf-8", "strict").strip()
+            request = json.loads(text) if text.startswith("{") else None
+        except (OSError, ValueError, RecursionError, EOFError, asyncio.LimitOverrunError):
+            return  # a client that disconnects or sends a malformed line gets no reply
+        if request is not None:
             client.is_waiter = False
-            await self._ask_method(client, text)
+            await self._ask_method(client, request)
         else:
             verb, _, unit = text.partition(" ")
             await self._waiter(client, verb, unit.strip())
-        await reader.read()  # returns when the client disconnects, or after the final reply
+        with contextlib.suppress(OSError):
+            await reader.read()  # returns when the client disconnects, or after the final reply
 
-    async def _ask_method(self, client: Client, text: str) -> None:
-        request = json.loads(text)
+    async def _ask_method(self, client: Client, request: Mapping[str, Json]) -> None:
         method, params = request.get("method"), request.get("params", {})
         if not isinstance(method, str) or not isinstance(params, dict):
-            client.answer(2, "malformed request")
+            client.answer(ExitStatus.USAGE, "malformed request")
             return
-        await self._method(client, method, params)
+        try:
+            await self._method(client, method, params)
+        except Exception:  # an error of the engine has already ended the agent
+            _logger.exception("The request '%s' failed with an internal error.", method)
+            text = "internal error in the agent, the outcome is unknown; see: journalctl -u synod.service"
+            client.answer(ExitStatus.OUTCOME_UNKNOWN, text)

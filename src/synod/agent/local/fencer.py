@@ -21,6 +21,7 @@ from synod.engine.protocol.events import DevicesLoaded, Event, FenceReported
 from synod.host.fence.agent import Confirmed
 from synod.host.fence.registry import FenceRegistry
 from synod.host.journal import Journal, Priority
+from synod.tasks import spawn
 
 CHECK_SEC: Final = 300.0
 """The interval between status queries to a working device. Passwords and cables rarely change."""
@@ -57,7 +58,7 @@ class Fencer:
         online = [name for name in covered if members[name]]
         for name in online:
             if name not in self._checks and self._due.get(name, now) <= now:
-                self._checks[name] = asyncio.get_running_loop().create_task(self._check(name))
+                self._checks[name] = spawn(self._check(name))
         if any(name not in self._verdicts for name in online):
             return  # wait for the first results
         targets = tuple(name for name in covered if not self._verdicts.get(name))
@@ -85,7 +86,7 @@ class Fencer:
         """Cancel the status queries, which might hang, and switch a node off. FenceReported follows."""
         for check in self._checks.values():
             check.cancel()
-        task = asyncio.get_running_loop().create_task(self._fence(order, target))
+        task = spawn(self._fence(order, target))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 

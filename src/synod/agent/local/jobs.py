@@ -7,7 +7,7 @@ result is ``unknown``. Both come with the unit's current state, and neither is r
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable
 from typing import Final
 
 from synod.agent.local.clock import from_monotonic
@@ -24,6 +24,7 @@ from synod.host.systemd.manager import Manager
 from synod.host.systemd.unitstate import UnitState
 from synod.model.unit_state import DOWN_STATES, LocalUnit, subject_of, unclear
 from synod.planner.whatif.downtime import Times
+from synod.tasks import spawn
 
 RECHECK_SEC: Final = 0.05
 """The polling interval for the cgroup of a unit that is down but still has processes. No signal exists."""
@@ -65,22 +66,21 @@ class JobRunner:
     def __init__(self, manager: Manager, feed: Callable[[Event], None]) -> None:
         self._manager = manager
         self._feed = feed
-        self._tasks: set[asyncio.Task[object]] = set()
         self._lingering: dict[UnitName, None] = {}
         self._prepared: dict[UnitName, asyncio.Event] = {}
         """The units that are kept loaded, each with an event that is set after the unit's next job."""
 
     def run(self, effect: RunJob) -> None:
         """Start a job; JobDone follows."""
-        self._spawn(self._run(effect))
+        spawn(self._run(effect))
 
     def refresh(self, effect: RefreshUnit) -> None:
         """Start a fresh read of a unit. UnitRefreshed follows, however long PID 1 is unreachable."""
-        self._spawn(self._look(effect))
+        spawn(self._look(effect))
 
     def glance(self, unit: UnitName) -> None:
         """Read a watched unit in the background, so that a deferred update is delivered now."""
-        self._spawn(self.read(unit))
+        spawn(self.read(unit))
 
     def prepare(self, unit: UnitName) -> None:
         """Keep a unit loaded until it has been started, but for at most PREPARED_SEC.
@@ -90,7 +90,7 @@ class JobRunner:
         """
         if unit not in self._prepared and len(self._prepared) < PREPARED_MAX:
             self._prepared[unit] = asyncio.Event()
-            self._spawn(self._prepare(unit, self._prepared[unit]))
+            spawn(self._prepare(unit, self._prepared[unit]))
 
     async def _prepare(self, unit: UnitName, started: asyncio.Event) -> None:
         with contextlib.suppress(SynodError):  # the start then only takes longer
@@ -104,11 +104,6 @@ class JobRunner:
 
     async def _look(self, effect: RefreshUnit) -> None:
         self._feed(UnitRefreshed(refresh_id=effect.refresh_id, unit=await self.read_retrying(effect.unit)))
-
-    def _spawn(self, work: Coroutine[object, object, object]) -> None:
-        task = asyncio.get_running_loop().create_task(work)
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
 
     async def _run(self, effect: RunJob) -> None:
         result, text = await self._outcome(effect)
@@ -201,7 +196,7 @@ class JobRunner:
         """If a unit is down but still has processes, poll it until they have exited."""
         if unit.is_populated and unit.unit not in self._lingering:
             self._lingering[unit.unit] = None
-            self._spawn(self._linger(unit.unit))
+            spawn(self._linger(unit.unit))
 
     async def _linger(self, unit: UnitName) -> None:
         await asyncio.sleep(RECHECK_SEC)

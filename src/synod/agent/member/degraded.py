@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Degraded mode: the agent of a member whose log or keys are missing, damaged, or another node's.
+"""Degraded mode: an agent that cannot work, but keeps its machine from being reset (docs/safety.md, 4.8).
 
-The node may have forgotten a vote or an acknowledged entry, so it opens no log and no stream. To the other
-nodes it looks like a node whose agent is not running.
+The causes are a log or keys that cannot be used, an invalid synod.conf, a port that is in use, a full /run,
+and a crash loop. The agent opens no log and no stream. To the other nodes it looks like a node whose agent
+is not running. The daemon keeps trying to leave this mode.
 
 Invariant 1: no exclusive unit starts on this node, not even by Restart=.
 Invariant 2: if the watchdog is armed, exclusive units are stopped in order before it resets the machine,
@@ -32,13 +33,13 @@ _logger = logging.getLogger(__name__)
 
 
 class DegradedMode:
-    """Keeps this node's units safe until an administrator repairs the node or makes it leave."""
+    """Keeps this node's units safe until the agent can work, or the node leaves."""
 
     def __init__(
         self, reason: str, gate_files: GateFiles, watchdog: WatchdogFiles, manager: Manager, jobs: JobRunner
     ) -> None:
         """Block all starts of exclusive units. Raises StorageError if that fails."""
-        self.reason: Final = reason
+        self.reason = reason
         """A single line that describes the problem and its solution."""
         self._gate_files = gate_files
         self._watchdog = watchdog

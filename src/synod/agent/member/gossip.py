@@ -18,6 +18,7 @@ import asyncio
 import logging
 import os
 import platform
+import socket
 from collections import Counter, deque
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final
@@ -25,6 +26,7 @@ from typing import Final
 from synod import __version__
 from synod.agent.local.clock import wall_clock
 from synod.base.codec import MalformedError
+from synod.base.errors import StorageError
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.base.usec import USEC_PER_SEC, Usec
@@ -68,6 +70,7 @@ class GossipKeyring:
         self._offer = offer
         self._since: float | None = None
         """The loop time since which the current key ring is in use; None until first needed."""
+        self._unsaved: dict[NodeName, bytes] = {}
 
     def stream_began(self, peer: NodeName) -> None:
         """Send the key ring to a peer that has just authenticated, because its ring may be older.
@@ -84,8 +87,16 @@ class GossipKeyring:
         except MalformedError as error:
             _logger.warning("Cannot decode the gossip keys from '%s', ignoring: %s", peer, error)
             return
+        except StorageError:
+            self._unsaved[peer] = data
+            return
         if is_news:
             self._use()
+
+    def save_offers(self) -> None:
+        """Use the key rings that could not be written when they arrived. Call this periodically."""
+        for peer in list(self._unsaved):
+            self.offered(peer, self._unsaved.pop(peer))
 
     def renew(self, peers: Iterable[NodeName], removal: int) -> None:
         """Replace the key if it is older than the last removal, because the removed member has it."""
@@ -142,9 +153,9 @@ class GossipService:
         self.malformed = 0
         """The number of packets from members that this version could not decode."""
 
-    def start(self, address: str, port: int) -> None:
-        """Start listening; "" means all addresses. Raises SynodError if the port is in use."""
-        self._endpoint.start(address, port)
+    def start(self, address: str, port: int, bound: socket.socket | None = None) -> None:
+        """Start listening, as DatagramEndpoint.start() does."""
+        self._endpoint.start(address, port, bound)
         self._is_running = True
         self._feed(PeerFacts(peer=self._node, facts=tuple(self._facts.items())))
         for name, value in self._facts.items():

@@ -4,6 +4,7 @@
 import asyncio
 import contextlib
 import logging
+import socket
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Final
@@ -39,6 +40,7 @@ from synod.model.commands import NodeState
 from synod.net.join import JoinService
 from synod.net.keychain import Keychain
 from synod.net.keys import load_identity
+from synod.tasks import spawn
 
 GUARD_SEC: Final = 0.5
 """The interval between checks of the gate files. A start in between is detected as a rogue instance."""
@@ -134,13 +136,12 @@ class RunningMember:
             watchdog_deadline=self._watchdog.deadline,
         )
 
-    def start(self, address: str = "") -> None:
-        """Start listening, and start the background tasks. Raises SynodError if the port is in use."""
-        self._gossip_service.start(address, self.membership.port)
-        self._streams.start(address, self.membership.port)
-        loop = asyncio.get_running_loop()
+    def start(self, streams: socket.socket, datagrams: socket.socket) -> None:
+        """Serve the bound sockets, and start the background tasks."""
+        self._gossip_service.start("", self.membership.port, datagrams)
+        self._streams.start("", self.membership.port, streams)
         work = (self._keep_members(), self._keep_files(), self._migration.run(), self._own_link.run())
-        self._tasks = [loop.create_task(one) for one in work]
+        self._tasks = [spawn(one) for one in work]
 
     async def stop(self) -> None:
         """Stop, after finishing the queued writes and sending the queued messages."""
@@ -162,6 +163,11 @@ class RunningMember:
         if len(rows) != self._rows_seen:  # rows are never removed
             self._rows_seen = len(rows)
             self._unit_monitor.mention(rows)
+
+    @property
+    def is_working(self) -> bool:
+        """Whether this agent has read its units and renewed the lease."""
+        return self.node.view.are_units_read and self.node.lease.is_fresh
 
     async def catch_up(self, seconds: float) -> bool:
         """Wait up to ``seconds`` until this node has applied its own registration; return whether it has."""
@@ -285,7 +291,7 @@ class RunningMember:
 
         Also keep watching the units that this node is responsible for, even if their annotations are gone.
         """
-        saved, seen = self.membership, (0, 0)
+        saved, seen, trouble = self.membership, (0, 0), ""
         while True:
             await self._members_timer.take()
             if seen != (news := (self.node.state.applied, self.node.readiness.sequence)):
@@ -297,12 +303,18 @@ class RunningMember:
             if not self.node.view.is_registered:
                 continue
             self._streams.keep_pace(has_devices=any(row.fences for row in self.node.state.nodes.values()))
-            if self.node.log_core.role is Role.LEADER:
-                self._keep_keys()
-            if members != saved.members:
-                self._streams.keep_only([member.name for member in members])
-                saved = replace(saved, members=members)
-                self._files.save(saved)
+            try:
+                if members != saved.members:
+                    self._streams.keep_only([member.name for member in members])
+                    self._files.save(replace(saved, members=members))
+                    saved = replace(saved, members=members)
+                self._keys.save_offers()
+                if self.node.log_core.role is Role.LEADER:
+                    self._keep_keys()
+            except StorageError as error:
+                if str(error) != trouble:
+                    _logger.warning("Cannot save the members or their keys, retrying: %s", error)
+                trouble = str(error)
 
 
 def as_error(status: int, text: str) -> SynodError:

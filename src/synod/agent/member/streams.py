@@ -6,6 +6,7 @@ may connect.
 """
 
 import logging
+import socket
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final, Protocol
 
@@ -80,9 +81,9 @@ class Streams:
         """The other members, as far as known."""
         return tuple(self._members.values())
 
-    def start(self, address: str, port: int) -> None:
-        """Listen, and connect to the members. Raises SynodError if the port is in use."""
-        self._pool.start(address, port)
+    def start(self, address: str, port: int, bound: socket.socket | None = None) -> None:
+        """Listen, and connect to the members. Without ``bound``, raises SynodError if the port is in use."""
+        self._pool.start(address, port, bound)
         self._announce()
 
     async def stop(self) -> None:

@@ -30,6 +30,7 @@ from synod.base.errors import (
 )
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec, format_span
 from synod.host.systemd.shim import AuthError, Connection, InvalidAddressError, Message, MessageType
+from synod.tasks import reported
 
 CALLS_IN_FLIGHT_MAX: Final = 32
 """Calls sent and not answered; dbus-daemon allows 128 per connection, and 32 already keep PID 1 busy."""
@@ -239,8 +240,9 @@ class Bus:
                 member=message.member or "",
                 body=message.body,
             )
-            for listener in self._listeners:
-                listener.received(signal)
+            with reported():  # the libraries only log a handler's error
+                for listener in self._listeners:
+                    listener.received(signal)
         elif message.message_type is not MessageType.METHOD_CALL:
             future = self._pending.pop(message.reply_serial, None)
             if future is not None and not future.done():

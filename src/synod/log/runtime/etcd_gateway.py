@@ -24,7 +24,7 @@ import logging
 import re
 import socket
 import ssl
-from collections.abc import Callable, Coroutine, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from http import HTTPStatus
 from typing import Any, Final, NamedTuple, TypeVar
 
@@ -34,6 +34,7 @@ from synod.log.protocol.events import Answered, Outcome
 from synod.log.runtime.http import HttpConnection, Response
 from synod.net.settings import USER_TIMEOUT_USEC
 from synod.net.sockets import connect, explain
+from synod.tasks import spawn
 
 ANSWER_BYTES_MAX: Final = 64 << 20
 """The largest response that is read: several times a full page of the largest entries."""
@@ -105,14 +106,13 @@ class Gateway:
     def ask(self, effect: Ask) -> None:
         """Send a request. Answered follows in any case."""
         if effect.path != WATCH:
-            self._spawn(self._ask(effect))
+            self._track(spawn(self._ask(effect)))
             return
         if self._watching is not None:
             self._watching.cancel()
-        self._watching = self._spawn(self._watch(effect))
+        self._watching = self._track(spawn(self._watch(effect)))
 
-    def _spawn(self, work: Coroutine[None, None, _ResultT]) -> asyncio.Task[_ResultT]:
-        task = asyncio.get_running_loop().create_task(work)
+    def _track(self, task: asyncio.Task[_ResultT]) -> asyncio.Task[_ResultT]:
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         return task
@@ -224,7 +224,7 @@ class Gateway:
 
     async def _connect_shielded(self) -> HttpConnection:
         """Connect. If the caller is cancelled, keep the connection for the next request."""
-        task = self._spawn(self._connect())
+        task = self._track(asyncio.ensure_future(self._connect()))
         try:
             return await asyncio.shield(task)
         except asyncio.CancelledError:
@@ -260,7 +260,7 @@ class Gateway:
             while untried or waiting:
                 if untried:
                     endpoint = untried.pop(0)
-                    waiting[self._spawn(_dial(endpoint))] = endpoint
+                    waiting[self._track(asyncio.ensure_future(_dial(endpoint)))] = endpoint
                 timeout_usec = NEXT_MEMBER_USEC / USEC_PER_SEC if untried else None
                 done, _ = await asyncio.wait(
                     waiting, timeout=timeout_usec, return_when=asyncio.FIRST_COMPLETED

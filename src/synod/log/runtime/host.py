@@ -13,6 +13,7 @@ from typing import Final, Generic, TypeVar
 from synod.base.machine import Machine
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.log.runtime.clock import now
+from synod.tasks import report
 
 TICK_SEC_MIN: Final = 0.001
 """The shortest timer, so that an expired deadline is handled in a later iteration of the loop."""
@@ -37,7 +38,11 @@ class Host(Generic[EventT, EffectT]):
         self._is_closed = False
 
     def feed(self, event: EventT) -> None:
-        """Pass an event to the machine, after any events that are already queued."""
+        """Pass an event to the machine, after any events that are already queued.
+
+        If a step or an effect fails, the machine counts on effects that were not executed. It then gets no
+        further event, and the error goes to the loop's exception handler as well as to the caller.
+        """
         if self._is_closed:
             return
         self._events.append(event)
@@ -48,6 +53,10 @@ class Host(Generic[EventT, EffectT]):
             while self._events and not self._is_closed:
                 for effect in self._machine.step(self._events.popleft(), now()):
                     self._perform(effect)
+        except Exception as error:
+            self.close()
+            report(error)
+            raise
         finally:
             self._is_stepping = False
         self._arm()

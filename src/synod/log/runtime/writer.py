@@ -23,6 +23,7 @@ from synod.log.protocol.snapshot import Snapshot
 from synod.log.wal import snapshots, times
 from synod.log.wal.frames import Identity
 from synod.log.wal.wal import FILE, Wal, create
+from synod.tasks import spawn
 
 
 def create_log(directory: Path, identity: Identity) -> None:
@@ -109,7 +110,7 @@ class LogWriter:
     def _save_later(self, writes: list[Persist]) -> None:
         self._snapshots += writes
         if self._snapshots and self._saving is None:
-            self._saving = self._loop.create_task(self._save())
+            self._saving = spawn(self._save())
 
     async def _save(self) -> None:
         """Write the queued snapshots in turn. The writes that precede each are already durable."""

@@ -5,10 +5,12 @@ import errno
 import os
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Final
 
 from synod.base.errors import StorageError
+from synod.log.wal import reserve
 
 _MODE: Final = 0o600  # payloads may contain information that other users should not read
 
@@ -24,11 +26,12 @@ def create(path: Path, parts: Iterable[bytes]) -> int:
     An existing file of that name is left over from an interrupted write, and is replaced.
     """
     path.unlink(missing_ok=True)
-    descriptor = os.open(path, os.O_RDWR | os.O_APPEND | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, _MODE)
+    flags = os.O_RDWR | os.O_APPEND | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC
+    descriptor = reserve.write_with(path.parent, partial(os.open, path, flags, _MODE))
     try:
         os.fchmod(descriptor, _MODE)
         for part in parts:
-            write_all(descriptor, part)
+            write_all(descriptor, part, path.parent)
         os.fsync(descriptor)
     except OSError:
         os.close(descriptor)
@@ -42,11 +45,11 @@ def put_in_place(path: Path) -> None:
     sync_directory(path.parent)
 
 
-def write_all(descriptor: int, data: bytes) -> None:
-    """Write all of ``data``, continuing after short writes."""
+def write_all(descriptor: int, data: bytes, directory: Path) -> None:
+    """Write all of ``data``, continuing after short writes. A full disk uses the directory's reserve."""
     view = memoryview(data)
     while view:
-        view = view[os.write(descriptor, view):]
+        view = view[reserve.write_with(directory, partial(os.write, descriptor, view)):]
 
 
 def sync_directory(path: Path) -> None:
@@ -61,8 +64,8 @@ def sync_directory(path: Path) -> None:
 def advice(error: OSError) -> str:
     """Return the hint for the administrator after a failed write."""
     if error.errno in (errno.ENOSPC, errno.EDQUOT, errno.EFBIG):
-        return "free some space, then restart synod.service"
-    return "check the disk, then restart synod.service"
+        return "free some space"
+    return "check the disk"
 
 
 @contextmanager

@@ -87,6 +87,8 @@ class Wal:
         try:
             with files.reporting(f"reading '{path}'"):
                 _lock(path, descriptor)
+                # After a failed sync the page cache may hold data that never reached the disk.
+                os.posix_fadvise(descriptor, 0, 0, os.POSIX_FADV_DONTNEED)
                 with open(descriptor, "rb", closefd=False) as stream:
                     replay = read_log(path, stream)
                 require_owner(path, replay.identity, identity)
@@ -138,7 +140,7 @@ class Wal:
                 self._stored.write(write)
         for group in _groups([encode_writes(write) for write in writes]):
             with self._stopping_at_failure():
-                files.write_all(self._descriptor, encode_frame(self._frames + 1, group))
+                files.write_all(self._descriptor, encode_frame(self._frames + 1, group), self._path.parent)
                 os.fdatasync(self._descriptor)
             self._frames += 1
 

@@ -1,0 +1,171 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The agent's own errors cost no machine, and the node recovers by itself (docs/safety.md, 4.7 to 4.9)."""
+
+from collections.abc import Iterator
+
+import pytest
+
+from harness.cluster import Cluster
+from synod.agent.daemon import PORT_DEFAULT
+from synod.base.exits import ExitStatus
+from tests.nodes.conftest import ONE_RELEASE
+
+pytestmark = pytest.mark.system
+
+NODE = "node2"
+WEB = "web.service"
+SETTINGS = "/run/synod/synod.conf.d/wrong.conf"
+
+TAKE_PORT = f"""
+import signal, socket, time
+print("trying", flush=True)
+while True:
+    try:
+        held = socket.socket(type=socket.SOCK_DGRAM)
+        held.bind(("", {PORT_DEFAULT}))
+    except OSError:
+        try:
+            held = socket.create_server(("", {PORT_DEFAULT}))
+        except OSError:
+            time.sleep(0.01)
+            continue
+    print("taken", flush=True)
+    signal.pause()
+"""
+FAILING_AGENT = """
+import os
+from synod.agent.priority import share_nice_value
+share_nice_value()
+from synod.agent import main
+from synod.base.errors import SynodError
+from synod.engine.node import Node
+
+def step(self, *arguments, step=Node.step):
+    if os.path.exists("/run/defect"):
+        raise SynodError("a defect")  # any other class would leave a traceback, which fails the session
+    return step(self, *arguments)
+
+Node.step = step
+main.main()
+"""
+
+
+@pytest.fixture
+def armed(running: Cluster) -> Iterator[Cluster]:
+    """The cluster with web on node2, whose watchdog is armed. That machine must not be reset."""
+    running.wait(lambda: NODE in running.armed(), "the watchdog is armed")
+    pid = running.lab.pid(NODE)
+    boot = running.ok(NODE, "systemctl", "show", "-p", "UserspaceTimestamp")
+    yield running
+    assert running.lab.pid(NODE) == pid
+    assert running.ok(NODE, "systemctl", "show", "-p", "UserspaceTimestamp") == boot
+
+
+def trouble(cluster: Cluster) -> str:
+    return str(cluster.status(NODE).get("trouble", ""))
+
+
+def warnings(cluster: Cluster) -> str:
+    return " ".join(cluster.status(NODE).get("warnings", ()))
+
+
+def crash(cluster: Cluster) -> None:
+    """Kill the agent, and wait until the next agent works."""
+    old = cluster.agent(NODE)
+    cluster.kill_agent(NODE)
+    cluster.wait(lambda: cluster.agent(NODE) not in (0, old), "another agent")
+    cluster.settle()
+
+
+def recovers(cluster: Cluster) -> None:
+    cluster.settle()
+    cluster.wait(lambda: cluster.active(WEB) == [NODE], "web runs again")
+
+
+def test_no_user_gets_the_port_at_a_crash_and_a_busy_port_is_waited_for(armed: Cluster) -> None:
+    def said() -> list[str]:
+        return armed.journal(NODE, "-u", "taker.service").splitlines()
+
+    before = armed.invocation(NODE, WEB)
+    armed.ok(NODE, "systemd-run", "--collect", "--unit=taker", "--uid=nobody", "python3", "-c", TAKE_PORT)
+    try:
+        armed.wait(lambda: "trying" in said(), "the user is ready")
+        crash(armed)
+        assert "taken" not in said()
+        armed.ok(NODE, "systemctl", "stop", "synod.service")
+        armed.wait(lambda: "taken" in said(), "a stop frees the port")
+        armed.ok(NODE, "systemctl", "start", "synod.service")
+        armed.wait(lambda: f"port {PORT_DEFAULT}: Address already in use" in trouble(armed), "the reason")
+    finally:
+        armed.ok(NODE, "systemctl", "stop", "taker.service")
+    recovers(armed)
+    assert armed.invocation(NODE, WEB) == before
+
+
+@ONE_RELEASE
+def test_an_invalid_synod_conf_stops_no_unit(armed: Cluster) -> None:
+    before = armed.invocation(NODE, WEB)
+    armed.lab.write(NODE, SETTINGS, "[Cluster]\nLeaseSec=soon\n")
+    try:
+        crash(armed)
+        assert f"{SETTINGS}:2: " in warnings(armed)
+        assert armed.systemctl(NODE, "restart", "synod.service") != 0
+        armed.wait(lambda: trouble(armed).startswith(f"{SETTINGS}:2: "), "degraded mode")
+        assert armed.run(NODE, "synodctl", "status").returncode == ExitStatus.NOT_CONFIGURED
+    finally:
+        armed.ok(NODE, "rm", SETTINGS)
+    recovers(armed)
+    assert armed.invocation(NODE, WEB) == before
+
+
+def test_a_restart_does_not_wait_for_a_slow_service(armed: Cluster) -> None:
+    before = armed.invocation(NODE, WEB)
+    slow = "[Service]\nType=oneshot\nExecStart=/bin/sleep infinity\n"
+    with armed.units({"firewalld.service": slow}, [NODE]):
+        armed.ok(NODE, "systemctl", "start", "--no-block", "firewalld.service")
+        crash(armed)
+        assert armed.property(NODE, "firewalld.service", "ActiveState") == "activating"
+    assert armed.invocation(NODE, WEB) == before
+
+
+@ONE_RELEASE
+def test_a_full_run_uses_the_reserve_and_then_costs_only_units(armed: Cluster) -> None:
+    armed.stop(WEB)
+    # A file system of its own, because PID 1 and journald need /run as well.
+    small = "cp -a /run/synod /run/copy; mount -t tmpfs -o size=8m,mode=755 tmpfs /run/synod; "
+    restore = "cp -a /run/copy/. /run/synod; rm -r /run/copy; systemctl start synod.service"
+    armed.ok(NODE, "sh", "-ec", f"systemctl stop synod.service; {small}{restore}")
+    fill = "cat /dev/zero >>/run/synod/fill"
+    try:
+        armed.settle()
+        armed.run(NODE, "sh", "-c", fill)
+        assert "'/run/synod' has only 0 KiB left" in warnings(armed)
+        armed.ok("node3", "systemctl", "start", WEB)
+        assert armed.active(WEB) == [NODE]
+        armed.stop(WEB)
+        armed.run(NODE, "sh", "-c", f"rm /run/synod/reserve; {fill}")
+        armed.ok("node3", "synodctl", "start", WEB)
+        armed.wait(lambda: "No space left on device" in trouble(armed), "degraded mode")
+        armed.wait(lambda: NODE not in armed.armed(), "the watchdog is disarmed")
+        armed.ok(NODE, "rm", "/run/synod/fill")
+        recovers(armed)
+        armed.stop(WEB)
+    finally:
+        back = "rm -f /run/synod/fill; cp -a /run/synod /run/copy; umount /run/synod; rm -r /run/synod/*; "
+        armed.ok(NODE, "sh", "-ec", f"systemctl stop synod.service; {back}{restore}")
+
+
+@ONE_RELEASE
+def test_an_agent_in_a_crash_loop_stops_its_units_and_tries_again(armed: Cluster) -> None:
+    armed.lab.write(NODE, "/run/failing.py", FAILING_AGENT)
+    service = "[Service]\nExecStart=\nExecStart=/usr/bin/python3 /run/failing.py\n"
+    with armed.drop_in(NODE, "synod.service", service):
+        crash(armed)
+        try:
+            armed.ok(NODE, "touch", "/run/defect")
+            armed.wait(lambda: "keeps failing" in trouble(armed), "degraded mode")
+            armed.wait(lambda: NODE not in armed.armed(), "it is disarmed")
+            assert armed.active(WEB) == []
+        finally:
+            armed.ok(NODE, "rm", "/run/defect")
+        recovers(armed)
