@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Forged grants, wrong clocks and addresses in use: no unit runs twice, and the problem is reported.
+"""Forged grants and messages, wrong clocks, addresses in use: no unit runs twice, and it is reported.
 
 Containers share the host's clock, so a step of the wall clock is simulated. A library that is preloaded into
 the agent adds an offset to CLOCK_REALTIME only.
@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from harness.cluster import NODES, Cluster
+from synod.base.exits import ExitStatus
 from tests.nodes.conftest import ONE_RELEASE
 
 pytestmark = pytest.mark.system
@@ -104,6 +105,103 @@ def test_the_files_of_another_node_are_no_rights(seat: Cluster, is_running: bool
     assert seat.systemctl("node2", "start", "seat.service") == 0  # which finds it on node1
     assert seat.active("seat.service") == ["node1"]
     assert seat.invocation("node1", "seat.service") == before
+
+
+# Members with limited rights, and strangers
+
+
+@pytest.fixture
+def satellite(seat: Cluster) -> Iterator[Cluster]:
+    """node4 is a satellite, because its token was for that role."""
+    token = seat.ok("node1", "synodctl", "token", "--role", "satellite")
+    seat.ok("node4", "synodctl", "join", "node2", "--token-file", "-", stdin=f"{token}\n")
+    try:
+        yield seat
+    finally:
+        seat.wait(lambda: seat.run("node4", "synodctl", "leave").returncode == 0, "node4 has left")
+        seat.wait(lambda: seat.run("node1", "synodctl", "remove", "node4").returncode == 0, "it is removed")
+
+
+def refusal(cluster: Cluster, node: str, *argv: str) -> str:
+    """Run synodctl, which must refuse with a single line, and return that line."""
+    done = cluster.run(node, "synodctl", *argv)
+    assert (done.returncode, done.stdout, done.stderr.count("\n")) == (ExitStatus.REFUSED, "", 1), done
+    return done.stderr
+
+
+@ONE_RELEASE
+def test_a_satellite_runs_units_and_does_not_administer(satellite: Cluster) -> None:
+    assert {row["name"]: row["joined_as"] for row in satellite.status()["nodes"]}["node4"] == "satellite"
+    assert satellite.run("node4", "test", "-e", "/var/lib/synod/tls/authority.key").returncode == 1
+    for argv in ("token", "pause", "set-attribute node1 site x", "drain node1", "remove node1"):
+        assert "may not administer the cluster" in refusal(satellite, "node4", *argv.split())
+    assert not satellite.status()["paused"]
+    token = satellite.ok("node1", "synodctl", "token")
+    assert "cannot issue certificates" in refusal(satellite, "node5", "join", "node4", "--token", token)
+    satellite.ok("node1", "synodctl", "revoke-token", token)
+    unit = "[X-Synod]\nNodes=node4\nRequires=seat.service\n[Service]\nExecStart=/bin/sleep infinity\n"
+    with satellite.units({"edge.service": unit}, ["node4"]):
+        satellite.ok("node4", "systemctl", "start", "edge.service")
+        satellite.ok("node4", "systemctl", "is-active", "edge.service")
+
+
+FORGER = """
+from synod.engine.protocol.messages import FenceDone
+from synod.log.protocol.entries import ReqId
+from synod.log.protocol.messages import AppendAccepted, Forward, VoteRequest
+from synod.model.commands import Fenced, Pause, Proof, encode_command
+
+def _send(self, leader, message, honest=Streams.send):
+    honest(self, leader, message)
+    if isinstance(message, AppendAccepted):
+        Streams.send = honest
+        term, proof = message.term, Fenced(node="node1", boot=BOOT, proof=Proof.DEVICE, by="node4")
+        honest(self, leader, FenceDone(order=1, target="node1", boot=BOOT, is_confirmed=True, text="off"))
+        for seq, command in enumerate((proof, Pause(is_paused=True)), 1):
+            req = ReqId(client="node4", boot="test", seq=seq)
+            honest(self, leader, Forward(term=term, req=req, payload=encode_command(command)))
+        honest(self, leader, VoteRequest(term=term + 1, last_index=0, last_term=0, transfer=True))
+
+Streams.send = _send
+"""
+"""Appended to the module of the streams, it makes the agent send four messages that it may not send."""
+
+
+@ONE_RELEASE
+def test_a_modified_satellite_proves_nothing(satellite: Cluster) -> None:
+    leader, before = satellite.leader(), satellite.invocation("node1", "seat.service")
+    first, cursor = satellite.status(leader), satellite.cursor(leader)
+    find = "import synod.agent.member.streams as module; print(module.__file__)"
+    module = satellite.path("node4", satellite.ok("node4", "/usr/bin/python3", "-B", "-c", find))
+    original = module.read_text()
+    module.write_text(f"{original}\nBOOT = {incarnation(satellite, 'node1')!r}\n{FORGER}")
+    try:
+        satellite.ok("node4", "systemctl", "restart", "synod.service")
+        count = first["refused"]["messages"] + 4
+        satellite.wait(lambda: satellite.status(leader)["refused"]["messages"] == count, "all are refused")
+    finally:
+        module.write_text(original)
+    last = satellite.status(leader)
+    assert (last["paused"], last["term"], satellite.states()["node1"]) == (False, first["term"], "online")
+    assert satellite.invocation("node1", "seat.service") == before
+    assert "Refused Fenced from 'node4': 'node4' is not the leader." in satellite.since(leader, cursor)
+
+
+@ONE_RELEASE
+def test_a_join_without_a_valid_token_writes_nothing(cluster: Cluster) -> None:
+    brief, revoked = (cluster.ok("node1", "synodctl", "token", "--ttl", ttl) for ttl in ("1s", "1d"))
+    name, _, authority = revoked.split(".")
+    assert f"{name} any " in " ".join(cluster.ok("node1", "synodctl", "list-tokens").split())
+    cluster.ok("node2", "synodctl", "revoke-token", name)
+    cluster.wait(lambda: brief[:8] not in cluster.ok("node2", "synodctl", "list-tokens"), "it has expired")
+    first, cursor = cluster.status("node2"), cluster.cursor("node2")
+    for token in (brief, revoked, f"aaaaaaaa.{'a' * 26}.{authority}"):
+        assert "has expired" in refusal(cluster, "node4", "join", "node2", "--token", token)
+    last = cluster.status("node2")
+    assert last["applied_index"] == first["applied_index"]
+    assert last["refused"]["joins"] == first["refused"]["joins"] + 3
+    assert "Refused: " in cluster.ok("node2", "synodctl", "status")
+    assert "Refused a join from 10.77.0.4: the token has expired" in cluster.since("node2", cursor)
 
 
 # Clocks
