@@ -26,6 +26,7 @@ from synod.net.authority import (
     issue,
     load_certificate,
     matches_key,
+    renew,
     renewal_due,
     verify_peer,
 )
@@ -129,6 +130,17 @@ def test_renewal_is_due_in_the_last_third() -> None:
     assert renewal_due(CERTIFICATE, NOW + datetime.timedelta(days=NODE_DAYS * 2 // 3))
 
 
+@pytest.mark.parametrize("days", [-9, NODE_DAYS + 1, AUTHORITY_DAYS + 1])
+def test_a_renewed_certificate_differs_only_in_its_dates_and_outlasts_the_authority(days: int) -> None:
+    at = NOW + datetime.timedelta(days=days)
+    renewed = renew(OURS, CERTIFICATE, at)
+    assert renewal_due(CERTIFICATE, at)
+    assert not renewal_due(renewed, at)
+    assert verify_peer(renewed, OURS.certificate_pem, at=at) == "node1"
+    assert fingerprint(renewed) == fingerprint(CERTIFICATE)
+    assert list(load_certificate(renewed).extensions) == list(load_certificate(CERTIFICATE).extensions)
+
+
 def test_openssl_agrees_on_the_chain_and_the_fingerprint(tmp_path: Path) -> None:
     (tmp_path / "ca.pem").write_bytes(OURS.certificate_pem)
     (tmp_path / "node.pem").write_bytes(CERTIFICATE)
@@ -137,9 +149,10 @@ def test_openssl_agrees_on_the_chain_and_the_fingerprint(tmp_path: Path) -> None
                    str(int(NOW.timestamp())), "node.pem"]  # fmt: skip
         done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=20, check=False)
         assert done.stdout == "node.pem: OK\n", done.stderr
-    command = ["openssl", "x509", "-in", "ca.pem", "-noout", "-fingerprint", "-sha256"]
+    command = ["sh", "-c", "openssl x509 -in ca.pem -noout -pubkey | openssl pkey -pubin -outform DER "
+               "| openssl dgst -sha256"]  # fmt: skip
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=20, check=True)
-    printed = done.stdout.strip().rpartition("=")[2].replace(":", "").lower()
+    printed = done.stdout.split()[-1]
     assert printed == fingerprint(OURS.certificate_pem)
 
 

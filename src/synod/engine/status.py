@@ -41,6 +41,7 @@ def _node(node: Node, row: NodeRow) -> Json:
         "joined_as": row.role.value,
         "state": _node_state(node, row),
         "leader": node.log_core.leader == row.name,
+        "feature_level": row.level,
         "attributes": dict(sorted(row.attributes.items())),
         "suspected_by": [str(name) for name in node.suspicions.accusers(row.name)],
         **{name: node.suspicions.fact(row.name, name) for name in (VERSION, OS, KERNEL)},
@@ -219,7 +220,8 @@ def status(node: Node, *troubles: str) -> dict[str, Json]:
         "nodes": list_nodes(node),
         "units": list_units(node),
         "alarms": alarms,
-        "warnings": [*filter(None, troubles), *_warnings(node)],
+        "warnings": [*filter(None, troubles), *_warnings(node), *_version_warnings(node)],
+        "feature_level": node.state.level,
         "applied_index": node.state.applied,
     }
 
@@ -251,6 +253,24 @@ def _warnings(node: Node) -> list[Json]:
         )
         text = f"{' and '.join(running)} are not a failover pair: {text}; {hint}"
     return [text]
+
+
+def _version_warnings(node: Node) -> list[Json]:
+    """Describe an upgrade that is in progress, and this node's annotations that wait for its end."""
+    builds: dict[str, list[str]] = {}
+    rows = [row for _, row in sorted(node.state.nodes.items()) if row.state is not NodeState.LEFT]
+    versions = {row.name: node.suspicions.fact(row.name, VERSION) for row in rows}
+    if len({row.level for row in rows}) <= 1 and len(set(filter(None, versions.values()))) <= 1:
+        return []
+    for row in rows:
+        build = f"{versions[row.name] or 'an unknown version'} (level {row.level})"
+        builds.setdefault(build, []).append(row.name)
+    listed = "; ".join(f"{build} on {', '.join(names)}" for build, names in builds.items())
+    obstacles = ((unit, node.view.level_obstacle(spec)) for unit, spec in node.view.specs.items())
+    return [
+        f"the nodes run different versions of Synod, at feature level {node.state.level}: {listed}",
+        *(f"the annotation of '{unit}' {obstacle}" for unit, obstacle in obstacles if obstacle),
+    ]
 
 
 def _tie(node: Node) -> str:

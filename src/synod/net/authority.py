@@ -2,11 +2,12 @@
 """The cluster's certificate authority, which binds node names to keys.
 
 This module defines the certificates, and checks whether a certificate proves a node's name. Membership is in
-the replicated state, which lists nodes with the fingerprints of their certificates (docs/safety.md, 4.6) and
-is consulted at every handshake. Streams therefore ignore a certificate's dates: a removed node is refused
+the replicated state, which lists nodes with the fingerprints of their keys (docs/safety.md, 4.6) and is
+consulted at every handshake. Streams therefore ignore a certificate's dates: a removed node is refused
 immediately anyway, and a clock that jumps, or a machine without a clock, must not cost the cluster its
-quorum. Dates are checked when a node joins, and ``renewal_due`` returns whether a certificate should be
-renewed.
+quorum. A joining node cannot consult that list, and checks the dates of the member's certificate, which
+agent/member/certificate.py keeps current. The authority's own dates are never checked: the token identifies
+its key, and a trust anchor needs no more than a name and a key (RFC 5280, section 6.1.1).
 
 The certificates follow RFC 5280, with P-256 and SHA-256, which every OpenSSL and every policy since 2012
 accepts.
@@ -14,6 +15,7 @@ accepts.
 
 import contextlib
 import datetime
+import hashlib
 import ipaddress
 import re
 import secrets
@@ -31,7 +33,7 @@ from synod.base.errors import PeerError, RefusedError, SynodError, UsageError
 from synod.base.ids import NodeName, is_node_name
 
 AUTHORITY_DAYS: Final = 20 * 365
-"""The authority is valid for longer than the machines last, because replacing it involves every node."""
+"""Only for other programs that read the certificate; Synod ignores the authority's dates."""
 
 NODE_DAYS: Final = 3 * 365
 
@@ -117,9 +119,28 @@ def issue(
     P-256 key, or if an address is neither an IP address nor a host name.
     """
     key = _requested_key(request_pem, node)
+    return _sign(authority, node, key, [x509.DNSName(node), *map(_general_name, addresses)], now)
+
+
+def renew(authority: Authority, certificate: bytes, now: datetime.datetime) -> bytes:
+    """Return a certificate, in PEM, with the same names and key as a node's old one, and new dates.
+
+    The caller must have verified the old certificate.
+    """
+    old = load_certificate(certificate)
+    names = list(_extension(old, x509.SubjectAlternativeName) or ())
+    return _sign(authority, NodeName(_common_name(old)), _public_key(old), names, now)
+
+
+def _sign(
+    authority: Authority,
+    node: NodeName,
+    key: ec.EllipticCurvePublicKey,
+    names: Sequence[x509.GeneralName],
+    now: datetime.datetime | None,
+) -> bytes:
     issuer = load_certificate(authority.certificate_pem)
     builder = _builder(_name(node), issuer.subject, key, NODE_DAYS, now)
-    names: list[x509.GeneralName] = [x509.DNSName(node), *map(_general_name, addresses)]
     for extension, critical in (
         (x509.BasicConstraints(ca=False, path_length=None), True),
         (_key_usage(is_authority=False), True),
@@ -146,8 +167,15 @@ def single_pem(certificate: bytes) -> bytes:
 
 
 def fingerprint(certificate: bytes) -> str:
-    """Return the SHA-256 of a certificate (PEM or DER), 64 hexadecimal digits, as openssl prints it."""
-    return load_certificate(certificate).fingerprint(hashes.SHA256()).hex()
+    """Return the SHA-256 of the key in a certificate (PEM or DER), as 64 hexadecimal digits.
+
+    The hash covers the SubjectPublicKeyInfo (RFC 7469, section 2.4), so a renewal does not change it. Raises
+    PeerError if the certificate is invalid.
+    """
+    with _reading(PeerError("the certificate is damaged")):
+        key = load_certificate(certificate).public_key()
+    info = key.public_bytes(serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo)
+    return hashlib.sha256(info).hexdigest()
 
 
 def cluster_of(authority_certificate: bytes) -> Cluster:
@@ -169,8 +197,8 @@ def verify_peer(
     """Verify a node's certificate, and return the node's name.
 
     Raises PeerError unless this authority issued it, to a node, for use as both client and server. If
-    ``expected`` is given, the name must match. If ``at`` is given, both certificates must be valid at that
-    time.
+    ``expected`` is given, the name must match. If ``at`` is given, the node's certificate must be valid at
+    that time.
     """
     with _reading(PeerError("the certificate is damaged")):
         leaf, issuer = load_certificate(certificate), load_certificate(authority_certificate)
@@ -182,16 +210,19 @@ def verify_peer(
     if expected is not None and name != expected:
         raise PeerError(f"the certificate is for '{name}', expected '{expected}'")
     if at is not None:
-        for one in (issuer, leaf):
-            _check_dates(one, at)
+        _check_dates(leaf, at)
     return NodeName(name)
 
 
 def renewal_due(certificate: bytes, now: datetime.datetime) -> bool:
-    """Return whether less than a third of a certificate's validity period is left."""
-    loaded = load_certificate(certificate)
-    begin, end = _dates(loaded)
-    return now.astimezone(datetime.UTC) > end - (end - begin) / 3
+    """Return whether less than a third of a certificate's validity period is left, or it has not begun."""
+    begin, end = validity(certificate)
+    return not begin <= now <= end - (end - begin) / 3
+
+
+def validity(certificate: bytes) -> tuple[datetime.datetime, datetime.datetime]:
+    """Return the first and the last moment at which a certificate is valid, in UTC."""
+    return _dates(load_certificate(certificate))
 
 
 def matches_key(certificate: bytes, key_pem: bytes) -> bool:

@@ -16,7 +16,7 @@ from synod.agent.member.runtime import RunningMember
 from synod.base.errors import NoSuchObjectError, NotConfiguredError, NotQuorateError, SynodError, UsageError
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName, UnitName, is_node_name, is_ticket_name, is_unit_name
-from synod.base.usec import Usec, format_span
+from synod.base.usec import USEC_PER_SEC, Usec, format_span
 from synod.engine import status as views
 from synod.engine.protocol import requests
 from synod.engine.protocol.events import ClientGone, RequestReceived
@@ -261,12 +261,14 @@ class Handlers:
                 troubles = await self._agent.jobs.trouble(), *self._agent.warnings()
                 more: dict[str, Json] = {
                     "version": __version__,
+                    "certificate_expires": int(member.certificate.expiry.timestamp()) * USEC_PER_SEC,
                     "gossip": member.gossip,
                     "refused": member.refused,
                     "log": member.membership.log,
                     "log_moves": member.membership.moves,
                 }
-                client.answer(views.exit_of_health(node), data=views.status(node, *troubles) | more)
+                report = views.status(node, *troubles, member.certificate.warning)
+                client.answer(views.exit_of_health(node), data=report | more)
             case "list-nodes":
                 client.answer(0, data=views.list_nodes(node))
             case "list-units":

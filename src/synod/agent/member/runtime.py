@@ -13,6 +13,7 @@ from synod.agent.local.clock import CoalescedTimer
 from synod.agent.local.fencer import Fencer
 from synod.agent.local.unit_monitor import UnitMonitor
 from synod.agent.local.watchdog import WatchdogMonitor
+from synod.agent.member.certificate import CertificateRenewal
 from synod.agent.member.enrollment import JoinAuthorizer
 from synod.agent.member.executor import Clients, Executor
 from synod.agent.member.gossip import GossipKeyring, GossipService, facts_of_host
@@ -84,6 +85,7 @@ class RunningMember:
         join = self._join_service(identity.authority_pem)
         others = tuple(member for member in membership.members if member.name != membership.node)
         self._streams = Streams(identity, others, join, self.feed, lambda: not node.view.is_registered)
+        self.certificate = CertificateRenewal(files.keys, identity, self._streams, self._issuers)
         keychain = Keychain(files.keys, membership.cluster_id)
         self._keys = GossipKeyring(membership.node, keychain, self._streams.offer_keys)
         self._gossip_service = GossipService(
@@ -141,7 +143,7 @@ class RunningMember:
         self._gossip_service.start("", self.membership.port, datagrams)
         self._streams.start("", self.membership.port, streams)
         work = (self._keep_members(), self._keep_files(), self._migration.run(), self._own_link.run())
-        self._tasks = [spawn(one) for one in work]
+        self._tasks = [spawn(one) for one in (*work, self.certificate.run())]
 
     async def stop(self) -> None:
         """Stop, after finishing the queued writes and sending the queued messages."""
@@ -259,6 +261,11 @@ class RunningMember:
         names = tuple(self.node.state.nodes)
         self._keys.renew(names, self.node.state.removal)
         self._keys.retire(names)
+
+    def _issuers(self) -> list[NodeName]:
+        """List the connected members whose role may come with the authority's key."""
+        rows = (row for name, row in self.node.state.nodes.items() if name in self.node.view.connected)
+        return [row.name for row in rows if row.role.may_administer]
 
     def _others(self) -> dict[NodeName, bool]:
         """Map each other member to whether it is online and connected to this node."""

@@ -32,6 +32,10 @@ MESSAGE_KIND = 1
 """Frame kind of all messages between agents."""
 KEYS_KIND = 2
 """Frame kind of gossip keys. They are secret, and never pass through a state machine."""
+RENEWAL_KIND = 16
+"""Frame kind of a node's certificate, which the receiver is asked to renew."""
+CERTIFICATE_KIND = 17
+"""Frame kind of the renewed certificate."""
 
 _logger = logging.getLogger(__name__)
 
@@ -72,8 +76,9 @@ class Streams:
         self.undecodable: Final = Refusals()
         self._encoded: tuple[Message | PeerMessage | Relay | None, bytes] = None, b""
         self.watch: Watch | None = None
+        self._receivers: dict[int, Callable[[NodeName, bytes], None]] = {}
         self._pool = StreamPool(
-            identity, self, self._is_allowed, serve_join=join.serve if join is not None else None
+            identity, self, self.is_allowed, serve_join=join.serve if join is not None else None
         )
 
     @property
@@ -130,6 +135,18 @@ class Streams:
         """Send gossip keys to a peer, or drop them if there is no stream."""
         self._pool.send(peer, KEYS_KIND, data)
 
+    def send_frame(self, peer: NodeName, kind: int, data: bytes) -> None:
+        """Send a frame that bypasses the engine, or drop it if there is no stream."""
+        self._pool.send(peer, kind, data)
+
+    def receive_frames(self, kind: int, receiver: Callable[[NodeName, bytes], None]) -> None:
+        """Pass all later frames of a kind to ``receiver``, together with their sender."""
+        self._receivers[kind] = receiver
+
+    def replace_identity(self, identity: TlsIdentity) -> None:
+        """Use a renewed certificate for new streams. Existing streams continue."""
+        self._pool.replace_identity(identity)
+
     def heard(self, peer: NodeName) -> float | None:
         """Return the loop time of the last activity on a peer's stream; None without a stream."""
         return self._pool.heard(peer)
@@ -144,7 +161,8 @@ class Streams:
         if self.watch is not None:
             self.watch.members_are(peers)
 
-    def _is_allowed(self, name: NodeName, fingerprint: str) -> bool:
+    def is_allowed(self, name: NodeName, fingerprint: str) -> bool:
+        """Return whether a member has this name, and the key with this fingerprint."""
         member = self._members.get(name)
         return member is not None and member.fingerprint == fingerprint
 
@@ -161,6 +179,8 @@ class Streams:
         """Decode a frame and pass it on. Ignore frames that cannot be decoded, as the peer may be newer."""
         if kind == KEYS_KIND and self.watch is not None:
             self.watch.keys_offered(peer, data)
+        if kind in self._receivers:
+            self._receivers[kind](peer, data)
         if kind != MESSAGE_KIND:
             return
         try:

@@ -2,6 +2,7 @@
 """Verbs for the cluster and its nodes. Each sends a request to the agent and prints the reply."""
 
 from collections.abc import Mapping
+from datetime import UTC, datetime
 from typing import BinaryIO
 
 import click
@@ -13,6 +14,7 @@ from synod.base.errors import (
     RefusedError,
     UsageError,
 )
+from synod.base.usec import USEC_PER_SEC
 from synod.cli.common.client import AgentError
 from synod.cli.common.names import Address, Node, Span
 from synod.cli.common.options import Session, data_options, json_option, pass_session, request_options
@@ -265,6 +267,7 @@ def _print_status(output: Output, data: Mapping[str, object]) -> None:
         ("Log", f"{data.get('log')}, term {data.get('term')}, applied up to {data.get('applied_index')}"),
         ("Version", data.get("version")),
         *([("Refused", ", ".join(refused))] if refused else []),
+        *_certificate_field(data.get("certificate_expires")),
     ))
     output.line("")
     _print_nodes(output, data.get("nodes"))
@@ -282,6 +285,12 @@ def _print_status(output: Output, data: Mapping[str, object]) -> None:
         columns = ("index", "node", "unit", "text")
         output.table([name.upper() for name in columns], [[row.get(c) for c in columns] for row in alarms],
                      "alarm")
+
+
+def _certificate_field(expiry_usec: object) -> list[tuple[str, str]]:
+    if not isinstance(expiry_usec, int):
+        return []
+    return [("Certificate", f"valid until {datetime.fromtimestamp(expiry_usec / USEC_PER_SEC, UTC):%F}")]
 
 
 def _print_nodes(output: Output, data: object) -> None:
