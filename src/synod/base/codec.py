@@ -110,8 +110,7 @@ class Codec:
         """Decode a value. Any invalid input raises MalformedError, and never another exception."""
         if len(data) > self._max_bytes:
             raise MalformedError(f"{len(data)} bytes, the limit is {self._max_bytes}")
-        if len(data) > _SHORT_BYTES_MAX:
-            require_complete(data)
+        require_complete(data)
         try:
             tree = msgpack.unpackb(
                 data, raw=False, max_array_len=min(len(data), self._max_items), max_map_len=0, max_ext_len=0
@@ -124,12 +123,14 @@ class Codec:
 
 
 def require_complete(data: bytes) -> None:
-    """Raise MalformedError unless the data consists of whole MessagePack values. Builds none of them.
+    """Raise MalformedError unless the data is short, or consists of whole MessagePack values.
 
     The unpacker allocates the slots that a header declares, and its limits apply to each header alone. In
     whole values every slot is backed by at least one byte, so all of them are bounded by the input's size.
     """
-    reader = msgpack.Unpacker(max_buffer_size=max(len(data), 1))
+    if len(data) <= _SHORT_BYTES_MAX:
+        return
+    reader = msgpack.Unpacker(max_buffer_size=len(data))
     reader.feed(data)
     end = 0
     try:

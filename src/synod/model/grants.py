@@ -14,7 +14,7 @@ Invariant 3: instances of the same unit do not wait for each other, because a me
     service does not become ready without a second member.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
 from dataclasses import replace
 
 from synod.base.ids import NodeName, UnitName
@@ -37,23 +37,29 @@ from synod.model.transaction import Transaction
 from synod.model.unit_state import DOWN_STATES, UP_STATES
 
 
-def carry_out(rows: Mapping[UnitName, Row], plan: Plan, index: int) -> tuple[UnitName, ...]:
+def carry_out(
+    rows: Mapping[UnitName, Row], nodes: Container[NodeName], plan: Plan, index: int
+) -> tuple[UnitName, ...]:
     """Apply a plan: revoke grants and add new grants. Return the affected units."""
     units: dict[UnitName, None] = {}
     for revoke in plan.revokes:
-        row = rows[revoke.unit]
-        grant = row.grants.get(revoke.instance)
+        grants = rows[revoke.unit].grants if revoke.unit in rows else {}
+        grant = grants.get(revoke.instance)
         if grant is not None and grant.epoch == revoke.epoch:
-            row.grants[revoke.instance] = replace(grant, is_revoked=True)
+            grants[revoke.instance] = replace(grant, is_revoked=True)
             units[revoke.unit] = None
-    return tuple(units | dict.fromkeys(give(rows, plan.grants, index)))
+    return tuple(units | dict.fromkeys(give(rows, nodes, plan.grants, index)))
 
 
-def give(rows: Mapping[UnitName, Row], orders: Iterable[NewGrant], index: int) -> tuple[UnitName, ...]:
-    """Add new grants, and return the affected units."""
+def give(
+    rows: Mapping[UnitName, Row], nodes: Container[NodeName], orders: Iterable[NewGrant], index: int
+) -> tuple[UnitName, ...]:
+    """Add new grants, and return the affected units. A grant that does not fit the state is void."""
     units: dict[UnitName, None] = {}
     for order in orders:
-        row = rows[order.unit]
+        row = rows.get(order.unit)
+        if row is None or order.node not in nodes or row.grant_on(order.node) is not None:
+            continue
         is_void = order.in_place and order.node not in row.found  # the instance has stopped since
         if order.instance not in row.grants and not is_void:
             row.grant(order, index)

@@ -58,19 +58,28 @@ def ask_again(
     providers run again: the others would take the capacity that the unit is moving to, and free it again,
     endlessly. Per-node providers have already run on the new node.
     """
-    found = list[UnitName]()
-    spec = row.spec if row.is_wanted and not row.grants else None
-    needed = spec.requires if spec is not None else ()
-    if spec is not None and is_moved:
-        needed = tuple(name for name in needed if name in spec.colocate_with)
-    for name in needed:
+    found = dict[UnitName, None]()
+    stack = [(name, is_moved) for name in reversed(_required(row, is_moved=is_moved))]
+    while stack:  # not recursive, because a chain of providers may be longer than Python's stack
+        name, is_for_move = stack.pop()
         other = rows.get(name)
-        if other is not None and other.is_done and not (is_moved and other.oneshot_results):
+        if other is None or name in found:
+            continue
+        if other.is_done and not (is_for_move and other.oneshot_results):
             other.failure, other.revision = None, index
             if other.oneshot_results:
                 other.forget_ends()
-            found += (name, *ask_again(rows, other, index))
-    return found
+            found[name] = None
+            stack += [(provider, False) for provider in reversed(_required(other, is_moved=False))]
+    return list(found)
+
+
+def _required(row: Row, *, is_moved: bool) -> list[UnitName]:
+    """List the Requires= of a wanted unit without grants; after a move, only the colocated ones."""
+    spec = row.spec
+    if spec is None or not row.is_wanted or row.grants:
+        return []
+    return [name for name in spec.requires if not is_moved or name in spec.colocate_with]
 
 
 def forget(row: Row | None, command: ForgetFailures) -> str:

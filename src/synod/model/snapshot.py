@@ -9,7 +9,7 @@ The codec of commands is not used, because it inspects each value. It would take
 5,000 units, and a snapshot is made between two heartbeats.
 
 Edges are not written, nor are specs that are neither reported nor adopted. All collections keep their order,
-so that a later command has the same effect on a state and on its decoded copy.
+and edges are sorted, so that a later command has the same effect on a state and on its decoded copy.
 """
 
 from collections.abc import Callable, Mapping

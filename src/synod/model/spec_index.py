@@ -60,10 +60,13 @@ class SpecIndex:
 
 @dataclass(slots=True)
 class Edges:
-    """The dependencies of the adopted specs, indexed by unit, in order of adoption.
+    """The dependencies of the adopted specs, indexed by unit.
 
     Each index maps a unit (the key) to the related units. The inner value counts how often an edge is
     declared: After= in one unit and Before= in the other declare the same edge twice.
+
+    The related units are sorted by name. Their order affects what an entry does, and a snapshot does not
+    record the order of adoption.
     """
 
     needed_by: dict[UnitName, dict[UnitName, int]] = field(default_factory=dict)
@@ -113,9 +116,16 @@ class Edges:
                 if not index[key]:
                     del index[key]
         if new is not None:
+            unsorted: dict[int, dict[UnitName, int]] = {}
             for index, key, value in self._entries(new):
                 named = index.setdefault(key, {})
+                if value not in named and value < next(reversed(named), value):
+                    unsorted[id(named)] = named
                 named[value] = named.get(value, 0) + 1
+            for named in unsorted.values():
+                items = sorted(named.items())
+                named.clear()
+                named.update(items)
 
     def _entries(
         self, spec: UnitSpec

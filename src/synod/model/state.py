@@ -2,6 +2,7 @@
 """The replicated state, which is the same on all nodes that have applied the same log entries.
 
 Invariant 1: apply() depends only on the state, the command and its index, so a replay reproduces the state.
+    It refuses a command that does not fit the state, and raises no exception for any well-typed command.
 Invariant 2: only a plan makes a grant. It ends by the holder's proof of a stop, by proof that the holder's
     incarnation has ended, by a new incarnation, or by the holder's removal (docs/safety.md, 2.1 to 2.3).
     Grants are also dropped when the unit becomes a per-node unit.
@@ -111,7 +112,8 @@ class ClusterState:
 
     def apply(self, command: Command, index: int) -> Change:
         """Apply the entry at ``index``. A refused command changes nothing but ``applied``."""
-        change = Change(refusal=_MOVING) if self.successor else self._dispatch(command, index)
+        refusal = _MOVING if self.successor else self._misfit(command)
+        change = Change(refusal=refusal) if refusal else self._dispatch(command, index)
         self.applied = index
         if not change.refusal and not isinstance(command, Observe | Alarm | AddToken | RevokeToken | NoOp):
             self.revision = index
@@ -120,17 +122,26 @@ class ClusterState:
             self.level = max(self.level, min(levels, default=1))
         return change
 
-    def _dispatch(self, command: Command, index: int) -> Change:  # noqa: C901 (a table of one line per command)
+    def _misfit(self, command: Command) -> str:
+        """Return why a command names something that the state lacks, or contradicts itself; else ""."""
         match command:
             case (
                 SetNode() | DrainNode() | SetAttribute() | RemoveNode() | ReportDevices() | ReportSpecs()
-            ) if command.node not in self.nodes:
-                return Change(refusal=f"'{command.node}' is not a node of this cluster")
+                | Observe()
+            ) if command.node not in self.nodes:  # fmt: skip
+                return f"'{command.node}' is not a node of this cluster"
             case Join() | SetNode() if command.level is not None and command.level < self.level:
-                return Change(
-                    refusal=f"'{command.node}' supports feature level {command.level}, but the cluster has "
-                    f"level {self.level}; upgrade Synod on {command.node}"
+                return (
+                    f"'{command.node}' supports feature level {command.level}, but the cluster has level "
+                    f"{self.level}; upgrade Synod on {command.node}"
                 )
+            case ReportSpecs() if any(one.spec and one.spec.unit != one.unit for one in command.reports):
+                return "a report contains the annotation of another unit"
+            case _:
+                return ""
+
+    def _dispatch(self, command: Command, index: int) -> Change:  # noqa: C901 (a table of one line per command)
+        match command:
             case SetDesired():
                 return self._set_desired(command, index)
             case Plan():
@@ -397,7 +408,8 @@ class ClusterState:
         elif refusal := transaction.start(command.unit, is_patient=command.only_if_absent):
             return Change(refusal=refusal)
         transaction.settle()
-        granted = give(self.rows, command.grants if command.applied == self.applied else (), index)
+        grants = command.grants if command.applied == self.applied else ()
+        granted = give(self.rows, self.nodes, grants, index)
         return Change(units=tuple(dict.fromkeys((*transaction.touched, *granted))))
 
     def _transaction(self, index: int) -> Transaction:
@@ -422,7 +434,7 @@ class ClusterState:
     def _plan(self, command: Plan, index: int) -> Change:
         if command.revision != self.revision:
             return Change(refusal=f"the plan is for revision {command.revision}, not {self.revision}")
-        return Change(units=carry_out(self.rows, command, index))
+        return Change(units=carry_out(self.rows, self.nodes, command, index))
 
     def _release(self, command: Release, index: int) -> Change:
         row = self.rows.get(command.unit)

@@ -11,6 +11,8 @@ from typing import Final
 
 import msgpack
 
+from synod.base.codec import require_complete
+
 _MARK: Final = b"\xc1"
 
 
@@ -27,6 +29,7 @@ def unpack(payload: bytes) -> tuple[bytes, ...]:
     if not payload.startswith(_MARK):
         return (payload,)
     try:
+        require_complete(payload[1:])
         content = msgpack.unpackb(memoryview(payload)[1:], use_list=False)
     except (ValueError, msgpack.UnpackException):
         return (payload,)

@@ -21,6 +21,7 @@ from typing import Final
 
 import msgpack
 
+from synod.base.codec import require_complete
 from synod.base.ids import Index, NodeName, Term, is_node_name
 from synod.log.protocol.effects import Persist
 from synod.log.protocol.entries import Entry, HardState, ReqId
@@ -236,6 +237,7 @@ def _checksum(number: int, kind: int, body: bytes) -> int:
 
 def _unpack(data: bytes) -> object:
     try:
+        require_complete(data)
         content: object = msgpack.unpackb(data, use_list=False, raw=False, strict_map_key=True)
     except (ValueError, msgpack.exceptions.UnpackException) as error:
         raise FormatError(f"it contains data that cannot be decoded: {error}") from error
