@@ -87,6 +87,21 @@ soak-scenarios: setup ## run the engine's scenarios with SALTS different timings
 		'SYNOD_SALT=SALT $(PYTEST) --tb=short tests/scenarios >$(BUILD)/salt-SALT.log 2>&1; status=$$?; \
 		sed -n "/^FAILED\|^ERROR/s/^/salt SALT: /p; \$$s/^/salt SALT: /p" $(BUILD)/salt-SALT.log; [ $$status = 0 ]'
 
+# make fuzz SECONDS=60 TARGETS=state,apply fuzzes only these two of the targets in tools/fuzz/targets.py.
+# INPUT=build/fuzz/crash-... repeats a saved input, and needs the same TARGETS.
+SECONDS := 300
+TARGETS :=
+INPUT :=
+.PHONY: fuzz
+fuzz: $(BUILD)/fuzz/.ready ## feed the decoders and apply() from a coverage-guided fuzzer for SECONDS (5 minutes)
+	@PYTHONPATH=src:tools $(BUILD)/fuzz/venv/bin/python -B -m fuzz --seconds $(SECONDS) --targets "$(TARGETS)" \
+		--input "$(INPUT)" --output $(BUILD)/fuzz
+
+$(BUILD)/fuzz/.ready: tools/fuzz/requirements.txt | host
+	$(PYTHON) -m venv --system-site-packages $(BUILD)/fuzz/venv
+	$(BUILD)/fuzz/venv/bin/pip install -q --disable-pip-version-check -r tools/fuzz/requirements.txt
+	touch $@
+
 deb: host ## build the package build/synod_*_all.deb, if a source file has changed
 	@tools/host-setup $(NODE_PACKAGES)
 	@packaging/build-deb $(BUILD)
