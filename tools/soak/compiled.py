@@ -26,6 +26,7 @@ INTERPRETED: Final = ("synod.log.wal", "synod.sim.core.violation")
 IMPLEMENTATIONS: Final = {
     "engine.components.Ticking": [
         "engine.cluster.departure.Departure",
+        "engine.cluster.replica.Replica",
         "engine.context.proposals.Proposals",
         "engine.dependencies.mirrors.Mirrors",
         "engine.dependencies.recheck.Rechecks",

@@ -101,5 +101,13 @@ class LostError(StorageError):
     """This node's persistent data is missing, is damaged or belongs to another node. A retry cannot help."""
 
 
+class ReplicaError(SynodError):
+    """This node cannot follow the log beyond some entry. Another version of Synod may be able to."""
+
+
+class DivergedError(ReplicaError):
+    """This node's copy of the replicated state differs from that of the majority."""
+
+
 class PeerError(SynodError):
     """A peer violated the protocol. The code that handles the connection catches this error."""

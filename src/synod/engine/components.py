@@ -15,6 +15,7 @@ from synod.engine.cluster.departure import Departure
 from synod.engine.cluster.leader import LeaderTasks
 from synod.engine.cluster.log_adapter import LogAdapter
 from synod.engine.cluster.peers import Peers
+from synod.engine.cluster.replica import Replica
 from synod.engine.cluster.suspicion import Suspicions
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.saved_state import SavedStates
@@ -78,6 +79,7 @@ class Components:
     ) -> None:
         self.proposals: Final = Proposals(view, f"{view.boot}/{view.agent}", log.propose)
         self.suspicions: Final = Suspicions(view)
+        self.replica: Final = Replica(view, lambda: log_core.leader)
         self.prefetch: Final = Prefetch(view)
         self.peers: Final = Peers(view, self.suspicions)
         self.authorization: Final = Authorization(view, log_core, self.peers, self.prefetch.start_command)
@@ -124,7 +126,7 @@ class Components:
         self.ticking: Final[tuple[Ticking, ...]] = (
             self.proposals, self.barriers, self.mirrors, self.rechecks, self.start_requests,
             self.stop_requests, self.remote_jobs, self.departure, self.reporter, self.stop_failures,
-            self.lease, self.pending_starts,
+            self.lease, self.pending_starts, self.replica,
         )  # fmt: skip
 
     def _controllers(

@@ -32,6 +32,7 @@ from synod.base.ids import Epoch, Index, NodeName, Term, UnitName
 from synod.base.messages import PRIORITY_ERROR, MessageId
 from synod.base.usec import Usec, sooner
 from synod.engine.cluster.log_adapter import GROWTH_BYTES_MIN, Compaction, LogAdapter
+from synod.engine.cluster.replica import Replica, read_entry, read_snapshot
 from synod.engine.cluster.suspicion import Suspicions
 from synod.engine.components import Components
 from synod.engine.context.view import NodeView
@@ -56,11 +57,10 @@ from synod.model.commands import (
     Plan,
     Release,
     SetDesired,
-    decode_command,
 )
 from synod.model.replicas.levels import SUPPORTED_LEVEL
 from synod.model.saved_state import SavedState
-from synod.model.snapshot import decode_state, encode_state
+from synod.model.snapshot import encode_state
 from synod.model.state import Change, ClusterState
 from synod.model.unit_state import LocalUnit, hold_of, subject_of
 
@@ -159,6 +159,11 @@ class Node:
         return self._components.authorization.refusals.count
 
     @property
+    def replica(self) -> Replica:
+        """The comparison of this node's state with that of its peers."""
+        return self._components.replica
+
+    @property
     def state(self) -> ClusterState:
         """This node's copy of the replicated state."""
         return self.view.state
@@ -184,7 +189,8 @@ class Node:
     def step(self, event: events.Event, now: Usec) -> tuple[Effect, ...]:
         """Handle one event, and return the effects in the order in which they must be executed.
 
-        ``now`` is the time on CLOCK_BOOTTIME, and must never decrease.
+        ``now`` is the time on CLOCK_BOOTTIME, and must never decrease. After any exception, including the
+        ReplicaError of cluster/replica.py, the node must not be used again.
         """
         self.view.set_time(now)
         self._components.proposals.set_time(now)
@@ -407,8 +413,9 @@ class Node:
             return
         self.view.set_has_log()
         was_replay = not self.view.is_registered
-        command = decode_command(entry.payload)
+        command = read_entry(entry)
         change = self.state.apply(command, entry.index)
+        components.replica.state_changed()
         self._compaction.applied(command, change)
         # The reporter compares this node with the log again, except after the frequent entries that every
         # start and stop produces.
@@ -446,12 +453,13 @@ class Node:
         """
         view, components = self.view, self._components
         view.outbox.enqueue(view.state.rows)
-        view.set_state(decode_state(snapshot.state, known=view.state.specs))
+        view.set_state(read_snapshot(snapshot, view.state))
         view.outbox.enqueue(view.state.rows)
         view.set_has_log()
         if not (view.is_shutting_down or view.is_leaving):
             components.reporter.register_again()
         self.log_core.avoids_leading = view.is_witness
+        components.replica.state_changed()
         self._compaction.installed(snapshot)
         components.reporter.compare_again()
         for unit in view.state.rows:

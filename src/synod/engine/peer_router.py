@@ -30,6 +30,7 @@ from synod.engine.protocol.messages import (
     RemoteJob,
     RemoteJobDone,
     Safety,
+    StateChecksum,
 )
 from synod.log.protocol import events
 from synod.log.protocol.messages import Message
@@ -51,6 +52,7 @@ class PeerRouter:
         self._forget_greetings(peer)
         self._components.peers.connected(peer, role)
         self._components.failure_detector.connected(peer)
+        self._components.replica.connected(peer)
 
     def lost(self, peer: NodeName, *, is_silent: bool) -> None:
         """Handle the end of the stream to a peer. ``is_silent`` is true after a heartbeat timeout."""
@@ -103,6 +105,8 @@ class PeerRouter:
                 self._log.post(events.Receive(peer=peer, message=message))
             case PrefetchHint():
                 self._components.prefetch.receive(message)
+            case StateChecksum():
+                self._components.replica.receive(peer, message)
             case _:
                 self._receive_direct(peer, message, by=peer)
 

@@ -256,18 +256,19 @@ def _warnings(node: Node) -> list[Json]:
 
 
 def _version_warnings(node: Node) -> list[Json]:
-    """Describe an upgrade that is in progress, and this node's annotations that wait for its end."""
+    """Describe states that differ, an upgrade in progress, and the annotations that wait for its end."""
     builds: dict[str, list[str]] = {}
     rows = [row for _, row in sorted(node.state.nodes.items()) if row.state is not NodeState.LEFT]
     versions = {row.name: node.suspicions.fact(row.name, VERSION) for row in rows}
     if len({row.level for row in rows}) <= 1 and len(set(filter(None, versions.values()))) <= 1:
-        return []
+        return [*node.replica.warnings]
     for row in rows:
         build = f"{versions[row.name] or 'an unknown version'} (level {row.level})"
         builds.setdefault(build, []).append(row.name)
     listed = "; ".join(f"{build} on {', '.join(names)}" for build, names in builds.items())
     obstacles = ((unit, node.view.level_obstacle(spec)) for unit, spec in node.view.specs.items())
     return [
+        *node.replica.warnings,
         f"the nodes run different versions of Synod, at feature level {node.state.level}: {listed}",
         *(f"the annotation of '{unit}' {obstacle}" for unit, obstacle in obstacles if obstacle),
     ]

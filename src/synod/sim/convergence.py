@@ -13,6 +13,7 @@ from synod.model.commands import Desired
 from synod.model.grants import has_start_lock
 from synod.model.placement import Share
 from synod.model.rows import Row
+from synod.model.snapshot import encode_state
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.model.transaction import Transaction, stopping_cause
@@ -91,10 +92,15 @@ def converge(world: World, *, rest_usec: int) -> None:
 
 
 def agree(world: World) -> None:
-    """Require that every node's state equals a replay of all committed entries (I5)."""
+    """Require that every node's state equals a replay of all committed entries (I5).
+
+    The encoded states must be equal too, which also compares the order of all tables.
+    """
     state = world.log.replay()
+    encoded = encode_state(state)
     for machine in world.machines.values():
-        if machine.agent is not None and machine.agent.node.state != state:
+        own = machine.agent.node.state if machine.agent is not None else state
+        if own != state or encode_state(own) != encoded:
             raise ViolationError(f"I5 replay: the state of {machine.name} differs from the replayed log")
 
 

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Final
 
+from synod.base.errors import ReplicaError
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_SEC
 from synod.engine.node import Node
@@ -26,7 +27,7 @@ from synod.sim.checks.rate import RateChecker
 from synod.sim.checks.serialize import SerializeChecker
 from synod.sim.core.clock import Clock, Rng
 from synod.sim.core.trace import Trace
-from synod.sim.core.violation import StuckError
+from synod.sim.core.violation import StuckError, ViolationError
 from synod.sim.machine.machine import Machine, MakeNode
 from synod.sim.machine.network import Network
 
@@ -256,7 +257,10 @@ class World:
             self._trace.add(self.clock.now, machine.name, type(event))
         else:
             self._note("{} <- {}", machine.name, event)
-        asked = machine.agent.node.step(event, machine.clock.now)
+        try:
+            asked = machine.agent.node.step(event, machine.clock.now)
+        except ReplicaError as error:
+            raise ViolationError(f"I5 replica: on {machine.name}: {error}") from None
         for effect in asked:
             if isinstance(effect, effects.WriteSavedState):
                 # Omit the contents: only a new agent's use of the saved state is behaviour, not its format.

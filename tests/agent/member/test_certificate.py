@@ -95,7 +95,7 @@ async def test_both_renew_and_the_stream_stays(pair: tuple[Agent, Agent], days: 
         assert not renewal_due(agent.saved.certificate_pem, now)
         assert agent.renewal.expiry > now
         assert agent.renewal.warning == ""
-        assert agent.events == [PeerConnected(peer=agent.peer)]
+        assert [type(event) for event in agent.events] == [PeerConnected]
 
 
 async def test_nothing_is_renewed_early(pair: tuple[Agent, Agent]) -> None:

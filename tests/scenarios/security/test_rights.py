@@ -222,6 +222,7 @@ def test_the_refusal_of_the_leader_is_final_and_leaves_nothing_pending() -> None
     assert (call.status, call.answer[:25]) == (ExitStatus.REFUSED, "'s' joined as a satellite")
     for _ in range(PENDING_PROPOSALS_MAX // 2):
         satellite._components.proposals.put(commands.Pause(is_paused=True), outcomes.append)
+    satellite.state.nodes[S].role = RequestedRole.SATELLITE  # before the nodes compare their states
     world.run(SEC)
     assert outcomes == [Change(refusal=call.answer)] * PENDING_PROPOSALS_MAX
     assert systemctl(world, "s", "start", "web").status == 0

@@ -78,7 +78,7 @@ class Authorization:
                 raft.Forward() | raft.ReadRequest() | messages.LeaseRequest() | messages.LeaseReply()
                 | messages.Announce() | messages.Ready() | messages.Barrier() | messages.BarrierDone()
                 | messages.RemoteJob() | messages.RemoteJobDone() | messages.PrefetchHint()
-                | messages.Reachability() | messages.FenceDone()
+                | messages.Reachability() | messages.FenceDone() | messages.StateChecksum()
             ):  # fmt: skip
                 right = Right.MEMBER
             case messages.FenceOrder():

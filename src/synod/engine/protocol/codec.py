@@ -23,6 +23,7 @@ from synod.engine.protocol.messages import (
     Relay,
     RemoteJob,
     RemoteJobDone,
+    StateChecksum,
 )
 from synod.log.protocol.codec import MESSAGE_BYTES_MAX, TAGS
 from synod.log.protocol.messages import Message
@@ -43,6 +44,7 @@ _CODEC: Final = Codec(
         42: FenceOrder,
         43: FenceDone,
         44: PrefetchHint,
+        48: StateChecksum,
     },
     max_bytes=MESSAGE_BYTES_MAX,
 )

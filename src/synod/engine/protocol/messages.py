@@ -144,11 +144,19 @@ class FenceDone:
     text: str
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StateChecksum:
+    """The SHA-256 of the sender's replicated state after the entry ``index``. It needs no reply."""
+
+    index: int
+    digest: bytes
+
+
 Relayable = Announce | Ready | Barrier | BarrierDone | RemoteJob | RemoteJobDone
 """The messages that may be relayed through another node."""
 Safety = LeaseRequest | LeaseReply | Reachability | FenceOrder | FenceDone
 """The messages that a takeover depends on."""
-PeerMessage = Relayable | Safety | PrefetchHint
+PeerMessage = Relayable | Safety | PrefetchHint | StateChecksum
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -7,7 +7,8 @@ A violation's message begins with the name of its invariant. The numbered invari
   conflicting unit runs.
 - I2: an exclusive unit runs only under a grant, and the lease and the watchdog protect that grant.
 - I3: starts and stops keep their order across nodes.
-- I5: every node's state equals a replay of the committed entries (checked in sim/convergence.py).
+- I5: every node's state equals a replay of the committed entries (checked in sim/convergence.py), and no
+  node ever finds that its checksum differs from that of the others (engine/cluster/replica.py).
 - I6: a committed entry is never lost or replaced.
 - I7: an entry is committed only when it is durable on a majority of the voters.
 - I8: no unit starts without its providers, or outlives a BindsTo= provider for long.

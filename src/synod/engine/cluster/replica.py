@@ -1,0 +1,157 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Keeps this node from acting on a state that the other nodes do not have (docs/safety.md, 7.7 and 7.8).
+
+A node that cannot understand an entry or a snapshot, or whose state differs from that of the majority,
+raises ReplicaError out of its step. The host executes no effect of that step, and must not step the node
+again.
+
+To find a difference, each node sends the SHA-256 of its encoded state to its peers: when no entry has
+arrived for IDLE_USEC, and at every BUSY_ENTRIES entries. Both occasions have the same index on all nodes.
+The checksums bypass the log, so that a leader with a wrong state is outvoted like any other node. Every row
+is encoded anew, because a cached row would hide a change that no entry has made.
+"""
+
+import hashlib
+from collections import Counter
+from collections.abc import Callable
+from typing import Final
+
+from synod.base.codec import MalformedError
+from synod.base.errors import DivergedError, ReplicaError
+from synod.base.ids import NodeName
+from synod.base.messages import PRIORITY_ERROR, MessageId
+from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
+from synod.engine.cluster.log_adapter import ROWS_MAX
+from synod.engine.context.view import NodeView
+from synod.engine.protocol.messages import StateChecksum
+from synod.log.protocol.effects import Committed, Install
+from synod.model.commands import Command, NodeState, RequestedRole, decode_command
+from synod.model.snapshot import SnapshotEncoder, decode_state
+from synod.model.state import ClusterState
+
+IDLE_USEC: Final = Usec(1 * USEC_PER_SEC)
+"""How long the log must be idle before a comparison; longer than the pauses within a start or a takeover."""
+BUSY_ENTRIES: Final = 1024
+"""The interval between comparisons in a log that is never idle. These encode all rows in a single step."""
+SLICE_USEC: Final = Usec(10 * USEC_PER_MSEC)
+"""The pause after encoding ROWS_MAX rows, in which the agent reads its messages."""
+
+_UPGRADE: Final = "this node applies no later entry; upgrade Synod on it"
+
+
+def read_entry(entry: Committed) -> Command:
+    """Return the command of an entry. Raises ReplicaError if this version does not know all of it."""
+    try:
+        return decode_command(entry.payload)
+    except MalformedError as error:
+        raise ReplicaError(f"entry {entry.index} of the log cannot be read ({error}); {_UPGRADE}") from None
+
+
+def read_snapshot(snapshot: Install, old: ClusterState) -> ClusterState:
+    """Return the state in a snapshot. Raises ReplicaError if this version does not know all of it."""
+    try:
+        return decode_state(snapshot.state, known=old.specs)
+    except MalformedError as error:
+        text = f"the snapshot up to entry {snapshot.index} cannot be read ({error}); {_UPGRADE}"
+        raise ReplicaError(text) from None
+
+
+class Replica:
+    """Checks this node's state against its own feature level, and against the checksums of its peers."""
+
+    def __init__(self, view: NodeView, leader: Callable[[], NodeName | None]) -> None:
+        self._view = view
+        self._leader = leader
+        self._applied = 0
+        self._encoder = SnapshotEncoder()
+        self._checksums: dict[NodeName, StateChecksum] = {}
+        """The last checksum of this node and of each peer."""
+        self._differing: dict[NodeName, int] = {}
+        """The peers whose last comparable checksum differed, each with the index of the first difference."""
+        self.deadline: Usec | None = None
+        """When the computation of the next checksum begins or continues; None until the next entry."""
+
+    @property
+    def warnings(self) -> list[str]:
+        """A line for each member whose state was last seen to differ from this node's."""
+        return [
+            f"the cluster state on '{peer}' differs from this node's since entry {index} or earlier"
+            for peer, index in sorted(self._differing.items())
+        ]
+
+    def state_changed(self) -> None:
+        """Call this after each entry or snapshot. Raises ReplicaError if this version is too old for it."""
+        view, state = self._view, self._view.state
+        if state.level > view.level:
+            raise ReplicaError(
+                f"the cluster has feature level {state.level}, but this version supports only level "
+                f"{view.level}; {_UPGRADE}"
+            )
+        before, self._applied = self._applied, state.applied
+        self._encoder, self.deadline = SnapshotEncoder(), Usec(view.now + IDLE_USEC)
+        for peer in [peer for peer in self._differing if peer not in state.nodes]:
+            del self._differing[peer]
+        if view.is_registered and before // BUSY_ENTRIES != state.applied // BUSY_ENTRIES:
+            self._publish()
+
+    def tick(self) -> None:
+        """Encode the next rows, and send the checksum when all are done. May raise DivergedError."""
+        if self._encoder.prepare(self._view.state, ROWS_MAX):
+            self.deadline = None
+            self._publish()
+        else:
+            self.deadline = Usec(self._view.now + SLICE_USEC)
+
+    def connected(self, peer: NodeName) -> None:
+        """Send the last checksum on a new stream, and forget that of the peer's earlier agent."""
+        self._checksums.pop(peer, None)
+        if (own := self._checksums.get(self._view.me)) is not None:
+            self._view.outbox.send(peer, own)
+
+    def receive(self, peer: NodeName, message: StateChecksum) -> None:
+        """Record the checksum of a peer. May raise DivergedError."""
+        self._checksums[peer] = message
+        self._compare()
+
+    def _publish(self) -> None:
+        view, encoder, self._encoder = self._view, self._encoder, SnapshotEncoder()
+        if view.state.successor:
+            return  # the next log begins at the same index, with a state that has no successor
+        digest = hashlib.sha256(encoder.encode(view.state)).digest()
+        own = self._checksums[view.me] = StateChecksum(index=view.state.applied, digest=digest)
+        for peer in view.connected:
+            view.outbox.send(peer, own)
+        self._compare()
+
+    def _compare(self) -> None:
+        view, own = self._view, self._checksums.get(self._view.me)
+        if own is None:
+            return
+        digests = {name: one.digest for name, one in self._checksums.items() if one.index == own.index}
+        others = [name for name, digest in digests.items() if digest != own.digest]
+        if others and (winners := self._majority(digests)) and digests[winners[0]] != own.digest:
+            raise DivergedError(
+                f"this node's cluster state at entry {own.index} differs from that of {', '.join(winners)}"
+            )
+        for name in digests:
+            if name not in others:
+                self._differing.pop(name, None)
+            elif name not in self._differing:
+                self._differing[name] = own.index
+                text = f"The cluster state on '{name}' differs from this node's at entry {own.index}."
+                view.outbox.report(MessageId.STATE_DIFFERS, PRIORITY_ERROR, text)
+
+    def _majority(self, digests: dict[NodeName, bytes]) -> list[NodeName]:
+        """List the members that agree, if they are more than half, or half and include the leader.
+
+        Satellites do not count, because they must not be able to stop another node.
+        """
+        counted = [
+            name for name, row in sorted(self._view.state.nodes.items())
+            if row.role is not RequestedRole.SATELLITE and row.state is not NodeState.LEFT
+        ]  # fmt: skip
+        for digest, count in Counter(digests[name] for name in counted if name in digests).items():
+            group = [name for name in counted if digests.get(name) == digest]
+            if 2 * count + (self._leader() in group) > len(counted):
+                return group
+        return []

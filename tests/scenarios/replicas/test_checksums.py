@@ -1,0 +1,122 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""A node whose state differs from that of the majority gives up, and no other node does.
+
+The simulator has no degraded mode, and reports the error that ends such an agent as a violation of I5.
+"""
+
+import pytest
+
+from synod.base.ids import NodeName
+from synod.base.messages import MessageId
+from synod.engine import status
+from synod.engine.cluster.log_adapter import ROWS_MAX
+from synod.engine.cluster.replica import BUSY_ENTRIES, SLICE_USEC, Replica
+from synod.engine.context.view import NodeView
+from synod.engine.protocol.requests import AttributeRequest
+from synod.model.commands import RequestedRole
+from synod.model.rows import Row
+from synod.sim.core.violation import ViolationError
+from synod.sim.world import World
+from tests.scenarios.helpers import DB, SEC, cluster, node_of, said, synodctl, u, voters
+
+
+def damage(world: World, name: str) -> None:
+    """Change a node's state as no entry does, in another way on each node."""
+    node_of(world, name).state.rows[u("db")].homes[7] = NodeName(name)
+
+
+def append(world: World, name: str = "a") -> None:
+    assert synodctl(world, name, AttributeRequest(node=NodeName(name), name="n", value="1")).status == 0
+
+
+def settled(nodes: str = "abc") -> World:
+    world = cluster(DB, nodes=nodes)
+    world.run(3 * SEC)
+    return world
+
+
+def leader(world: World) -> str:
+    machine = world.leader()
+    assert machine is not None
+    return machine.name
+
+
+@pytest.mark.parametrize("is_leader", [True, False])
+def test_the_node_that_differs_gives_up_even_if_it_leads(is_leader: bool) -> None:
+    world = settled()
+    wrong = next(name for name in "abc" if (name == leader(world)) is is_leader)
+    others = [name for name in "abc" if name != wrong]
+    damage(world, wrong)
+    append(world)
+    with pytest.raises(ViolationError, match=f"on {wrong}: .* differs from that of {', '.join(others)}$"):
+        world.run(2 * SEC)
+    world[wrong].power_cut()
+    world.run(10 * SEC)
+    append(world, others[0])
+    world.run(2 * SEC)
+
+
+def test_of_two_nodes_the_follower_gives_up() -> None:
+    world = settled("ab")
+    assert voters(world) == ("a",)
+    damage(world, "a")
+    append(world)
+    with pytest.raises(ViolationError, match=r"on b: .* differs from that of a$"):
+        world.run(2 * SEC)
+
+
+def test_without_a_majority_all_nodes_report_the_difference_once() -> None:
+    world = settled()
+    damage(world, "a")
+    damage(world, "b")
+    for _ in range(2):
+        append(world)
+        world.run(2 * SEC)
+    for name in "abc":
+        assert len(said(world[name], MessageId.STATE_DIFFERS)) == 2
+    assert "the cluster state on 'b' differs" in str(status.status(node_of(world, "c"))["warnings"])
+    for name in "ab":
+        del node_of(world, name).state.rows[u("db")].homes[7]
+    append(world)
+    world.run(2 * SEC)
+    assert status.status(node_of(world, "c"))["warnings"] == []
+
+
+def test_satellites_cannot_outvote_a_node() -> None:
+    world = World(0, "abc", [DB])
+    world.form([])
+    for name in "bc":
+        world.join(name, "a", RequestedRole.SATELLITE)
+    world.run(3 * SEC)
+    damage(world, "a")
+    append(world)
+    for _ in "bc":
+        with pytest.raises(ViolationError, match=r"on [bc]: .* differs from that of a$") as caught:
+            world.run(2 * SEC)
+        world[str(caught.value).split()[3][0]].power_cut()
+    world.run(2 * SEC)
+
+
+def test_a_log_that_is_never_idle_is_compared_too() -> None:
+    world = settled()
+    damage(world, "c")
+    world.floods.is_excused = True
+
+    def keep_busy() -> None:
+        for _ in range(BUSY_ENTRIES):
+            append(world)
+
+    with pytest.raises(ViolationError, match=f"on c: this node's cluster state at entry {BUSY_ENTRIES} "):
+        keep_busy()
+
+
+def test_a_large_state_is_encoded_in_several_steps() -> None:
+    view = NodeView(me=NodeName("a"), boot="b", agent=1, is_booting=False)
+    view.share_peers({NodeName("b"): None}, {})
+    view.state.rows.update((u(f"u{n}"), Row(unit=u(f"u{n}"))) for n in range(ROWS_MAX + 1))
+    replica = Replica(view, lambda: None)
+    replica.state_changed()
+    replica.tick()
+    assert (replica.deadline, view.outbox.take()) == (SLICE_USEC, ())
+    replica.tick()
+    assert (replica.deadline, len(view.outbox.take())) == (None, 1)
