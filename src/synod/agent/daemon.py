@@ -35,9 +35,11 @@ from synod.agent.member.log_migration import Migration
 from synod.agent.member.membership import Membership, MembershipFiles
 from synod.agent.member.runtime import RunningMember, as_error
 from synod.base.errors import (
+    DivergedError,
     LostError,
     NotConfiguredError,
     RefusedError,
+    ReplicaError,
     SynodError,
     UsageError,
 )
@@ -178,6 +180,7 @@ class Daemon:
         if membership is None:
             self._notifier.ready("not a member of a cluster")
             return
+        self._startup.check_replica()
         if self.degraded_mode is None:
             self._notifier.ready("reading the log")
         self._reserves.require_runtime()
@@ -195,7 +198,7 @@ class Daemon:
             message_id = MessageId.MEMORY_LOST if isinstance(error, LostError) else MessageId.DEGRADED
             self._journal.send(reason, priority=Priority.ERR, message_id=message_id, SYNOD_REASON=reason)
             self._notifier.ready(f"in degraded mode: {reason}")
-        if isinstance(error, LostError):
+        if isinstance(error, LostError | ReplicaError):
             self._port.release()
         if self.degraded_mode is not None:
             self.degraded_mode.reason = reason
@@ -204,7 +207,7 @@ class Daemon:
         self.degraded_mode = DegradedMode(reason, self._gate_files, self._watchdog, manager, self.jobs)
         self._unit_monitor.reread()
         self._has_begun.set()
-        await self.degraded_mode.yield_lease()
+        await self.degraded_mode.yield_lease(has_valid_grants=not isinstance(error, DivergedError))
 
     def warnings(self) -> list[str]:
         """Return the problems of this machine that will keep the agent from working."""

@@ -13,7 +13,7 @@ from typing import Any, NoReturn
 from synod import __version__
 from synod.agent.daemon import Daemon
 from synod.agent.local.startup import Startup
-from synod.base.errors import ConfigError, SynodError
+from synod.base.errors import ConfigError, ReplicaError, SynodError
 from synod.base.exits import ExitStatus
 from synod.base.messages import MessageId
 from synod.host.journal import Journal, JournalHandler, Priority
@@ -83,7 +83,10 @@ def _end(startup: Startup, journal: Journal, error: BaseException) -> NoReturn:
         while isinstance(error, BaseExceptionGroup):
             error = error.exceptions[0]
         text = str(error) if isinstance(error, SynodError) else f"internal error: {error!r}"
-        startup.failed(text)
+        if isinstance(error, ReplicaError):
+            startup.halted(error)
+        else:
+            startup.failed(text)
         details = "" if isinstance(error, SynodError) else "\n" + "".join(traceback.format_exception(error))
         journal.send(f"Exiting: {text}{details}", priority=Priority.ERR, message_id=MessageId.AGENT_FAILED)
     finally:

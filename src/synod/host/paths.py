@@ -104,6 +104,11 @@ class Paths:
         return self.state / "log"
 
     @property
+    def diverged(self) -> Path:
+        """Records that this node's state differed from the majority's. It is deleted with the log."""
+        return self.log / "diverged"
+
+    @property
     def record(self) -> Path:
         """The directory of this node's local copy of a log that etcd keeps."""
         return self.state / "etcd"

@@ -7,7 +7,7 @@ import pytest
 
 from synod.agent.local import startup as module
 from synod.agent.local.startup import PAUSE_LEASES, REPEAT_USEC, STARTS_MAX, Startup
-from synod.base.errors import ConfigError, SynodError
+from synod.base.errors import ConfigError, DivergedError, ReplicaError, SynodError
 from synod.host.paths import Paths
 
 
@@ -84,3 +84,22 @@ def test_without_a_record_an_invalid_file_does_not_end_every_agent(tmp_path: Pat
     startup = Startup(paths)
     with pytest.raises(ConfigError):
         startup.check()
+
+
+def test_an_entry_that_cannot_be_read_halts_all_agents_until_a_regular_stop(paths: Paths) -> None:
+    Startup(paths).halted(ReplicaError("entry 7"))
+    startup = Startup(paths)
+    assert startup.check()
+    with pytest.raises(ReplicaError, match="entry 7"):
+        startup.check_replica()
+    startup.stopped()
+    Startup(paths).check_replica()
+
+
+def test_a_state_that_differs_halts_all_agents_of_this_version(paths: Paths) -> None:
+    Startup(paths).halted(DivergedError("entry 7"))
+    paths.starts.unlink()  # a reboot
+    with pytest.raises(DivergedError, match=r"entry 7; .*leave --force"):
+        Startup(paths).check_replica()
+    paths.diverged.write_text("0.0.1\nentry 7\n")
+    Startup(paths).check_replica()

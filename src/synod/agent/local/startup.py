@@ -5,6 +5,10 @@ The record in /run/synod/starts detects a crash loop. It also keeps the settings
 crash is no request to apply a synod.conf that somebody is still editing. A regular stop clears the record.
 
 The file is overwritten in place, so that a full /run cannot prevent an update.
+
+An agent that could not follow the log keeps the next agents in degraded mode, until the regular restart that
+an upgrade brings. A state that differed from the majority's is also recorded on disk, for this version: a
+replay would probably build that state again, and the agent would act on it until the next comparison.
 """
 
 import json
@@ -14,12 +18,15 @@ from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
 from typing import Any, Final
 
-from synod.base.errors import ConfigError, SynodError
+from synod import __version__
+from synod.base.errors import ConfigError, DivergedError, ReplicaError, StorageError, SynodError
 from synod.base.usec import USEC_PER_SEC, Usec, format_span
 from synod.config.schema import SETTINGS, Settings
 from synod.config.settings import load_settings
 from synod.host.paths import Paths
 from synod.log.runtime.clock import now
+from synod.log.wal.replay import REJOIN_HINT
+from synod.net.files import read_file, write_file
 
 STARTS_MAX: Final = 2
 """This many agents in a row may end before they have renewed the lease. More would use up a short lease."""
@@ -42,6 +49,8 @@ class _Record:
     """When an error last ended an agent, or an agent last tried again after a crash loop."""
     error: str = ""
     settings: dict[str, Any] | None = None
+    halt: str = ""
+    """Why an agent could not follow the log."""
 
 
 class Startup:
@@ -99,6 +108,16 @@ class Startup:
             self._write(replace(self._record, starts=STARTS_MAX, failed_at=now()))
         return True
 
+    def check_replica(self) -> None:
+        """Raise ReplicaError if an earlier agent has found that this version must not use the log."""
+        if self._paths.diverged.exists():
+            text = read_file(self._paths.diverged, _RECORD_BYTES).decode(errors="replace")
+            version, _, reason = text.partition("\n")
+            if version == __version__:
+                raise DivergedError(f"{reason.strip()}; {REJOIN_HINT}")
+        if self._record.halt:
+            raise ReplicaError(self._record.halt)
+
     def warning(self) -> str:
         """Return a warning for status if the next regular start would fail on synod.conf, else ""."""
         try:
@@ -109,7 +128,7 @@ class Startup:
 
     def worked(self) -> None:
         """Record that this agent has got far enough not to count towards a crash loop."""
-        self._write(replace(self._record, starts=0, error=""))
+        self._write(replace(self._record, starts=0, error="", halt=""))
 
     def failed(self, text: str) -> None:
         """Record the error that ends this agent."""
@@ -117,6 +136,14 @@ class Startup:
         is_repeated = last.failed_at is not None and now() - last.failed_at < REPEAT_USEC
         starts = STARTS_MAX if is_repeated else last.starts
         self._write(replace(last, starts=starts, failed_at=now(), error=text[: _RECORD_BYTES // 16]))
+
+    def halted(self, error: ReplicaError) -> None:
+        """Record that this agent ends because it cannot follow the log. That is not a crash loop."""
+        text = str(error)[: _RECORD_BYTES // 8]
+        self._write(replace(self._record, starts=0, halt=text))
+        if isinstance(error, DivergedError):
+            with suppress(StorageError):  # the record in /run still covers this boot
+                write_file(self._paths.diverged, f"{__version__}\n{text}\n".encode())
 
     def stopped(self) -> None:
         """Record a regular stop. The next agent must use synod.conf as it is then."""

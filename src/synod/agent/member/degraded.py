@@ -2,13 +2,13 @@
 """Degraded mode: an agent that cannot work, but keeps its machine from being reset (docs/safety.md, 4.8).
 
 The causes are a log or keys that cannot be used, an invalid synod.conf, a port that is in use, a full /run,
-and a crash loop. The agent opens no log and no stream. To the other nodes it looks like a node whose agent
-is not running. The daemon keeps trying to leave this mode.
+a crash loop, and a log that this node cannot follow. The agent opens no log and no stream. To the other
+nodes it looks like a node whose agent is not running. The daemon keeps trying to leave this mode.
 
 Invariant 1: no exclusive unit starts on this node, not even by Restart=.
 Invariant 2: if the watchdog is armed, exclusive units are stopped in order before it resets the machine,
     because nothing renews the lease. Without a watchdog they keep running: the other nodes know that the
-    node is unmanaged, or have a fence device for it.
+    node is unmanaged, or have a fence device for it. Units whose grants came from a wrong state always stop.
 """
 
 import asyncio
@@ -63,9 +63,9 @@ class DegradedMode:
         else:
             client.answer(ExitStatus.SUCCESS)
 
-    async def yield_lease(self) -> None:
-        """Stop the exclusive units if the watchdog is armed for them."""
-        if self._watchdog.deadline is None:
+    async def yield_lease(self, *, has_valid_grants: bool = True) -> None:
+        """Stop the exclusive units if the watchdog is armed for them, or their grants may be invalid."""
+        if self._watchdog.deadline is None and has_valid_grants:
             return
         try:
             await self.clear()

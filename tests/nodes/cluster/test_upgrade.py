@@ -1,0 +1,134 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Nodes that run different versions, which are made by editing the installed files of the working tree.
+
+In the two consecutive releases, the older lacks the command SetProperty, and the newer has added it at the
+next feature level, as HACKING.md prescribes.
+"""
+
+import os
+import re
+from collections.abc import Iterator, Mapping
+
+import pytest
+
+from harness.cluster import NODES, Cluster, boot, join_all
+from harness.witness.stamps import copies, install, overlaps
+from synod.base.exits import ExitStatus
+from synod.model.replicas.levels import SUPPORTED_LEVEL
+from tests.nodes.conftest import LABS, RELEASES, deb
+from tests.paths import SRC
+
+pytestmark = pytest.mark.system
+
+PACKAGE = "/usr/lib/python3/dist-packages/synod"
+COMMANDS, LEVELS, STATE = "model/commands.py", "model/replicas/levels.py", "model/state.py"
+NEXT = SUPPORTED_LEVEL + 1
+
+Build = Mapping[str, Mapping[str, str]]
+"""For each edited file, the patterns of lines and their replacements."""
+
+OLDER: Build = {COMMANDS: {r" +\d+: SetProperty,": ""}, LEVELS: {r" +commands\.SetProperty: \d+,": ""}}
+NEWER: Build = {
+    LEVELS: {
+        r"SUPPORTED_LEVEL: Final = \d+": f"SUPPORTED_LEVEL: Final = {NEXT}",
+        r" +commands\.SetProperty: \d+,": f"    commands.SetProperty: {NEXT},",
+    }
+}
+CARELESS: Build = {}
+"""A successor of OLDER that has added the command without raising the level."""
+DEFECTIVE: Build = {STATE: {r"( +self\.properties\[command\.name\] =) command\.value": r"\1 'minimal'"}}
+"""A build in which the command has another effect."""
+
+DB = "[X-Synod]\nPrefer=node2:100\n[Service]\nType=notify\nExecStart=/usr/local/bin/copy db 0\n"
+SET_PROPERTY = ("synodctl", "set-property", "Strategy=balanced")
+
+
+def use(cluster: Cluster, node: str, build: Build) -> None:
+    """Replace the files and restart the agent, as an upgrade of the package does."""
+    for name in (COMMANDS, LEVELS, STATE):
+        text = (SRC / "synod" / name).read_text()
+        for pattern, replacement in build.get(name, {}).items():
+            text, count = re.subn(f"^{pattern}$", replacement, text, flags=re.MULTILINE)
+            assert count == 1, pattern
+        cluster.lab.write(node, f"{PACKAGE}/{name}", text)
+    cluster.ok(node, "systemctl", "restart", "synod.service")
+
+
+def form(cluster: Cluster, builds: Mapping[str, Build]) -> None:
+    """Form a cluster of these builds, with db on node2."""
+    for node, build in builds.items():
+        use(cluster, node, build)
+        install(cluster.lab, node)
+    join_all(cluster)
+    cluster.install(db_service=DB)
+    cluster.ok("node1", "synodctl", "start", "--wait", "db.service")
+
+
+def trouble(cluster: Cluster, node: str) -> str:
+    """Wait until an agent is in degraded mode, and return the reason."""
+    cluster.wait(lambda: "trouble" in (cluster.ask(node, "status")[1] or {}), f"{node} is in degraded mode")
+    shown = cluster.run(node, "synodctl", "status")
+    assert shown.returncode == ExitStatus.NOT_CONFIGURED
+    return shown.stderr
+
+
+@pytest.fixture
+def machines() -> Iterator[Cluster]:
+    """Three machines, none of which may be reset, and on which db must never run twice."""
+    with boot(f"{LABS}u{os.getpid()}", release=RELEASES[0], deb=deb()) as cluster:
+        yield cluster
+        assert overlaps(copies(cluster.lab, "db")) == []
+        assert cluster.on() == list(NODES)
+        for node in NODES:
+            assert "Traceback" not in cluster.journal(node, "-u", "synod.service")
+
+
+def test_a_rolling_upgrade_does_not_restart_a_singleton(machines: Cluster) -> None:
+    form(machines, dict.fromkeys(NODES, OLDER))
+    for done, node in enumerate(NODES[:-1], 1):
+        use(machines, node, NEWER)
+        machines.settle()
+        refused = machines.run(node, *SET_PROPERTY)
+        assert refused.returncode == ExitStatus.REFUSED
+        assert refused.stderr.strip().endswith(f"upgrade Synod on {', '.join(NODES[done:])}")
+        assert f"(level {NEXT}) on {', '.join(NODES[:done])};" in machines.ok("node3", "synodctl", "status")
+    use(machines, "node3", NEWER)
+    machines.settle()
+    machines.ok("node1", *SET_PROPERTY)
+    status = machines.status("node1")
+    assert (status["feature_level"], status["warnings"]) == (NEXT, [])
+
+    # A downgrade comes too late now. The stopped agent has committed "unmanaged", so db keeps running.
+    use(machines, "node2", OLDER)
+    assert f"the cluster has feature level {NEXT}" in trouble(machines, "node2")
+    use(machines, "node2", NEWER)
+    machines.settle()
+    assert machines.active("db.service") == ["node2"]
+    assert [copy.node for copy in copies(machines.lab, "db")] == ["node2"]
+
+
+def test_an_agent_that_cannot_read_an_entry_stops_its_units_until_its_upgrade(machines: Cluster) -> None:
+    form(machines, {"node1": CARELESS, "node2": OLDER, "node3": CARELESS})
+    assert machines.leader() == "node1"  # a leader that cannot read a command keeps it out of the log
+    machines.ok("node1", *SET_PROPERTY)
+    assert re.search(r"entry \d+ of the log cannot be read .* upgrade Synod", trouble(machines, "node2"))
+    assert "cannot be read (unknown tag" in machines.journal("node2", "-u", "synod.service", "-p", "err")
+    machines.wait(lambda: machines.active("db.service") in (["node1"], ["node3"]), "db is taken over")
+    use(machines, "node2", CARELESS)
+    machines.settle()
+    assert machines.status("node2")["properties"]["Strategy"] == "balanced"
+
+
+def test_an_agent_whose_state_differs_stops_its_units_until_it_joins_again(machines: Cluster) -> None:
+    form(machines, {"node1": {}, "node2": DEFECTIVE, "node3": {}})
+    machines.ok("node1", *SET_PROPERTY)
+    assert "differs from that of node1, node3" in trouble(machines, "node2")
+    machines.wait(lambda: machines.active("db.service") in (["node1"], ["node3"]), "db is taken over")
+    assert "the cluster state on 'node2' differs" in machines.ok("node1", "synodctl", "status")
+    use(machines, "node2", {})
+    assert "leave --force" in trouble(machines, "node2")
+    machines.ok("node2", "synodctl", "leave", "--force")
+    machines.ok("node1", "synodctl", "remove", "node2")
+    machines.ok("node2", "synodctl", "join", "node1", "--token", machines.ok("node1", "synodctl", "token"))
+    machines.settle()
+    assert machines.status("node1")["warnings"] == []
