@@ -30,9 +30,9 @@ from bench.failover.figures import (
     UNFENCED_ADDRESS,
     Figures,
 )
-from bench.failover.ours import ADDRESS_UNIT, PLAIN_UNIT, Ours
+from bench.failover.ours import ADDRESS_UNIT, PLAIN_APP, PLAIN_UNIT, Ours, OursFast
 from bench.failover.pacemaker import MONITOR_SEC, PACKAGES, Pacemaker
-from bench.failover.system import UNITS, System
+from bench.failover.system import TIMER_SEC, UNITS, System
 from harness import chart, command
 from harness.cluster import boot
 from harness.results import Measure
@@ -43,7 +43,9 @@ from synod.lab import rootfs
 _REASON_CHARACTERS_MAX: Final = 160
 _NOTES: Final = """\
 Runs alternate on one machine. The clock starts when the node's link goes down or the process is killed; a
-unit is active when PID 1 of its node says so. The client asks for the address every 10 ms."""
+unit is active when PID 1 of its node says so. The client asks for the address every 10 ms.
+synod has its default settings, and synod_fast has LeaseSec=5s. The killed service has a dependent, also
+under plain systemd, and both are killed at the same phases of systemd's timers."""
 _NOTES_OF_PACEMAKER: Final = f"""\
 Without a fence device Pacemaker runs with stonith-enabled=false: it has no proof that a silent node is dead,
 and one that is only cut off keeps its copy. Synod waits until the node's watchdog must have ended the copy.
@@ -85,13 +87,16 @@ class Bench:
         phases = {Pacemaker.name: spread}
 
         def kill_process(system: System, number: int) -> None:
-            seconds = trial.kill_process(system, phases.get(system.name, []), float(MONITOR_SEC))
+            if isinstance(system, OursFast):
+                return  # the lease has no part in a restart
+            on_timer = number / self.rounds * TIMER_SEC
+            seconds = trial.kill_process(system, phases.get(system.name, []), float(MONITOR_SEC), on_timer)
             self.figures.add(CRASH, system.name, seconds)
             self._print_progress(number, CRASH, system.name, seconds)
             if isinstance(system, Ours):
                 holder = system.holder()
-                system.cluster.ok(holder, "systemctl", "start", PLAIN_UNIT)
-                self.figures.add(CRASH, PLAIN, trial.kill_alone(system, holder, PLAIN_UNIT))
+                system.cluster.ok(holder, "systemctl", "start", PLAIN_APP)
+                self.figures.add(CRASH, PLAIN, trial.kill_alone(system, holder, PLAIN_UNIT, on_timer))
 
         self.in_turn(kill_process)
 
@@ -126,8 +131,10 @@ def main() -> int:
 def _measure(options: argparse.Namespace) -> int:
     begin = time.monotonic()
     with ExitStack() as stack:
-        cluster = stack.enter_context(boot(Ours.lab_name, release=options.release, deb=options.deb))
-        systems: list[System] = [Ours(cluster)]
+        systems: list[System] = [
+            kind(stack.enter_context(boot(kind.lab_name, release=options.release, deb=options.deb)))
+            for kind in (Ours, OursFast)
+        ]
         absence = _absence_of_pacemaker(options.release)
         if absence:
             print(f"Pacemaker is not measured: {absence}", flush=True)
@@ -164,7 +171,7 @@ def _report(bench: Bench, doubles: dict[str, list[Overlap]], absence: str, outpu
     more |= {f"{system}_leaders_lost": count for system, count in bench.led.items()}
     if absence:
         more["pacemaker_absent"] = absence
-    broken = doubles[Ours.name]
+    broken = doubles[Ours.name] + doubles[OursFast.name]
     if bench.trouble:
         more["pacemaker_trouble"] = bench.trouble
         print(f"bench-failover: Pacemaker dropped out: {bench.trouble}", file=sys.stderr)

@@ -1,21 +1,27 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The measures of bench-failover. A ratio is Pacemaker's median divided by Synod's: above 1, Synod wins."""
+"""The measures of bench-failover. A ratio is Pacemaker's median divided by Synod's: above 1, Synod wins.
 
+Only ``crash_vs_systemd`` is Synod's median divided by that of plain systemd.
+"""
+
+import statistics
 from collections.abc import Mapping
 from typing import Final
 
-from harness.results import OURS, Comparison, Measure, last_line
+from harness.results import OURS, Comparison, Measure, last_line, rounded
 
 PEER: Final = "pacemaker"
+FAST: Final = "synod_fast"
+"""Synod with LeaseSec=5s."""
 PLAIN: Final = "systemd"
 """A unit that no cluster manages."""
 
 _ADDRESS: Final = "... the client misses the address for"
 UNFENCED: Final = Measure(name="unfenced", text="power loss -> pair active, no fence device", unit="s",
-                          goal="6.0 (LeaseSec= and 1)")
+                          goal="12.0 (LeaseSec= and 1)")
 UNFENCED_ADDRESS: Final = Measure(name="unfenced_address", text=_ADDRESS, unit="s")
 FENCED: Final = Measure(name="fenced", text="power loss -> pair active, fence device", unit="s",
-                        goal="1.0, max 1.5")
+                        goal="3.3, max 3.6")
 FENCED_ADDRESS: Final = Measure(name="fenced_address", text=_ADDRESS, unit="s")
 ADDRESS_START: Final = Measure(name="address_start", text="start of the address, in these failovers",
                                unit="s", goal="below 0.1")
@@ -28,7 +34,7 @@ class Figures(Comparison):
     title = "When a node or a service dies: Synod and Pacemaker on the same machine"
     heading = "seconds"
     measures = (UNFENCED, UNFENCED_ADDRESS, FENCED, FENCED_ADDRESS, ADDRESS_START, CRASH)
-    systems = (OURS, PEER, PLAIN)
+    systems = (OURS, FAST, PEER, PLAIN)
     baseline, compared = OURS, (PEER,)
     summaries = ("median", "max")
     show = "{:.3f}".format
@@ -38,4 +44,13 @@ class Figures(Comparison):
     def result(self, more: Mapping[str, object]) -> str:
         """Return the last line: ratios, medians, maxima, and ``more`` figures."""
         flat = {**self.flat("{}_{}_median_s", 3), **self.flat("{}_{}_max_s", 3, "max"), **more}
-        return last_line("failover", flat, self.ratios((FENCED, UNFENCED, CRASH), 3))
+        ratios = self.ratios((FENCED, UNFENCED, CRASH), 3)
+        ratios |= {f"{one.name}_fast": self._quotient(one, PEER, FAST) for one in (FENCED, UNFENCED)}
+        ratios["crash_vs_systemd"] = self._quotient(CRASH, OURS, PLAIN)
+        return last_line("failover", flat, ratios)
+
+    def _quotient(self, measure: Measure, dividend: str, divisor: str) -> float | None:
+        found = self.of(measure)
+        if dividend not in found or divisor not in found:
+            return None
+        return rounded(statistics.median(found[dividend]) / statistics.median(found[divisor]), 3)

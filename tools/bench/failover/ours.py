@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Synod, with its defaults, as one of the compared systems."""
+"""Synod as two of the compared systems: with its defaults, and with the shortest lease."""
 
 from typing import Any, ClassVar, Final
 
+from bench.failover.figures import FAST
 from bench.failover.system import ADDRESS, APP, PREFIX_LENGTH, UNITS, System, unit_file
 from harness.cluster import NODES, join_all
 from harness.results import OURS
@@ -10,6 +11,9 @@ from synod.lab import fence
 
 PLAIN_UNIT: Final = "plain.service"
 """The same service without annotations: what systemd does by itself."""
+PLAIN_APP: Final = "plain-app.service"
+"""Requires that service as app requires db. systemd stops such a dependent before an automatic restart."""
+_AFTER_PLAIN: Final = f"Requires={PLAIN_UNIT}\nAfter={PLAIN_UNIT}\n"
 ADDRESS_UNIT: Final = f"synod-address@{ADDRESS}-{PREFIX_LENGTH}.service"
 _BESIDE_APP: Final = f"# SPDX-License-Identifier: LGPL-2.1-or-later\n[X-Synod]\nColocateWith={APP}\n"
 
@@ -20,11 +24,13 @@ class Ours(System):
     name: ClassVar[str] = OURS
     lab_name: ClassVar[str] = "bfo"
     daemons: ClassVar[tuple[str, ...]] = ("synod.service",)
+    is_fast: ClassVar[bool] = False
 
     def set_up(self) -> None:
         """Form the cluster, install the units, and start them."""
-        join_all(self.cluster)
-        files = {PLAIN_UNIT: unit_file("plain", ""), f"{ADDRESS_UNIT}.d/bench.conf": _BESIDE_APP}
+        join_all(self.cluster, is_fast=self.is_fast)
+        files = {PLAIN_UNIT: unit_file("plain", ""), PLAIN_APP: unit_file("plain app", _AFTER_PLAIN)}
+        files[f"{ADDRESS_UNIT}.d/bench.conf"] = _BESIDE_APP
         self.cluster.write_units(self.unit_files() | files)
         self.cluster.wait_reported((*UNITS, ADDRESS_UNIT))
         for unit in (APP, ADDRESS_UNIT):
@@ -51,6 +57,14 @@ class Ours(System):
     def leader(self) -> str:
         """Return the leader of the log."""
         return self.cluster.leader()
+
+
+class OursFast(Ours):
+    """A cluster of Synod with LeaseSec=5s."""
+
+    name: ClassVar[str] = FAST
+    lab_name: ClassVar[str] = "bff"
+    is_fast: ClassVar[bool] = True
 
 
 def _is_steady(status: dict[str, Any]) -> bool:

@@ -32,7 +32,13 @@ ExecStart=/bin/sh -c 'systemd-notify --ready; exec sleep infinity'
 Restart=always
 """
 # Says when it kills, since that is when the clock starts.
-_KILL: Final = "import os, sys, time; print(time.time_ns() // 1000); os.kill(int(sys.argv[1]), 9)"
+_KILL: Final = """import os, sys, time
+time.sleep((float(sys.argv[2]) - time.monotonic()) % float(sys.argv[3]))
+print(time.time_ns() // 1000)
+os.kill(int(sys.argv[1]), 9)"""
+TIMER_SEC: Final = 0.25
+"""PID 1 runs its timers on a grid of this width (sd_event_add_time(3)), so RestartSec=100ms takes 100 to
+350 ms. Kills are comparable only at the same phase of the grid."""
 _INVOCATIONS: Final = "/run/systemd/units"
 """systemd keeps a link invocation:UNIT there while the unit is not inactive: to look costs no process."""
 
@@ -107,10 +113,10 @@ class System(ABC):
         except (SynodError, OSError):
             return ""
 
-    def kill_main_process(self, node: str, unit: str) -> int:
-        """Send SIGKILL to the main process of a unit; return when."""
+    def kill_main_process(self, node: str, unit: str, phase: float) -> int:
+        """Send SIGKILL to a unit's main process, ``phase`` seconds into a TIMER_SEC; return when."""
         pid = self.cluster.property(node, unit, "MainPID")
-        return int(self.cluster.ok(node, "/usr/bin/python3", "-ISc", _KILL, pid))
+        return int(self.cluster.ok(node, "/usr/bin/python3", "-ISc", _KILL, pid, str(phase), str(TIMER_SEC)))
 
     def journal_tail(self) -> list[str]:
         """Return the last journal lines of the system's daemons and of the pair on each node, on or off."""

@@ -53,12 +53,12 @@ def lose_power(system: System, replies: Path) -> Outage:
     return outage
 
 
-def kill_process(system: System, phases: list[float], interval: float) -> float:
+def kill_process(system: System, phases: list[float], interval: float, timer_phase: float) -> float:
     """Kill db's main process; return the seconds until db was active again.
 
     A system that looks every ``interval`` seconds finds out after that time at most, so it matters when the
     kill comes: at one of the ``phases``, seconds since db's start modulo the interval. The next one is used
-    up; without any the kill comes at once.
+    up; without any the kill comes at once. ``timer_phase`` is that of ``System.kill_main_process``.
     """
     system.settle()
     if phases:
@@ -70,7 +70,7 @@ def kill_process(system: System, phases: list[float], interval: float) -> float:
         system.cluster.wait(lambda: clock() >= due, "the moment to kill db", timeout=2 * interval)
     holder = system.holder()
     before = system.invocation(holder, DB)
-    begin = system.kill_main_process(holder, DB)
+    begin = system.kill_main_process(holder, DB, timer_phase)
     system.cluster.wait(
         lambda: any(system.invocation(node, DB) not in ("", before) for node in NODES),
         "db starts again",
@@ -80,10 +80,10 @@ def kill_process(system: System, phases: list[float], interval: float) -> float:
     return _active_after(system, DB, begin)
 
 
-def kill_alone(system: System, node: str, unit: str) -> float:
+def kill_alone(system: System, node: str, unit: str, timer_phase: float) -> float:
     """Kill the main process of a unit that no cluster has to do with; otherwise as ``kill_process``."""
     before = system.invocation(node, unit)
-    begin = system.kill_main_process(node, unit)
+    begin = system.kill_main_process(node, unit, timer_phase)
     system.cluster.wait(
         lambda: system.invocation(node, unit) not in ("", before) and system.are_active(node, unit),
         f"{unit} is active again",

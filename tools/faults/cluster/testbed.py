@@ -39,6 +39,7 @@ class Testbed(Ours):
     """The cluster that things happen to."""
 
     lab_name: ClassVar[str] = "faults"
+    is_fast: ClassVar[bool] = True
 
     def set_up(self) -> None:
         """Install the program that both units run, then set up as the benchmark does."""
