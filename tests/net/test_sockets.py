@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from synod.base.usec import USEC_PER_SEC, Usec
-from synod.net.sockets import connect, explain, plain_address
+from synod.net.sockets import connect, connect_repeatedly, explain, plain_address
 from tests.net.conftest import LOOPBACK
 from tests.paths import SRC
 
@@ -39,6 +39,22 @@ async def test_giving_up_leaves_no_descriptor_behind() -> None:
         for connection in waiting:
             if connection is not None:
                 connection.close()
+
+
+async def test_an_unanswered_syn_is_followed_by_another_and_only_one_connection_remains() -> None:
+    with socket.socket() as full:
+        full.bind((LOOPBACK, 0))
+        full.listen(0)
+        with socket.create_connection(full.getsockname()):  # further SYNs are dropped
+            before, second = descriptors(), Usec(USEC_PER_SEC)
+            call = asyncio.create_task(connect_repeatedly(*full.getsockname(), second, Usec(second // 20)))
+            async with asyncio.timeout(10):
+                while descriptors() < before + 3:  # noqa: ASYNC110 (there is no signal)
+                    await asyncio.sleep(0.01)
+                full.accept()[0].close()
+                with await call:
+                    while descriptors() > before + 1:  # noqa: ASYNC110
+                        await asyncio.sleep(0.01)
 
 
 def descriptors() -> int:

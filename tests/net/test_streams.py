@@ -463,7 +463,7 @@ async def test_listening_everywhere_takes_both_families(cluster: Cluster) -> Non
 def test_the_default_times_fit_the_lease() -> None:
     settings = StreamSettings()
     silence = CALM_HEARTBEAT_USEC + settings.stall_usec + settings.check_usec
-    assert silence <= 2000 * USEC_PER_MSEC  # below 40 % of LeaseSec=5: a stream is lost before units stop
+    assert silence <= 2000 * USEC_PER_MSEC  # the stop age of LeaseSec=5: a stream is lost before units stop
     assert settings.queue_bytes_max >= settings.frame_bytes_max + 5
 
 

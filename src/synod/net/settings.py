@@ -8,7 +8,7 @@ from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.net.frames import FRAME_BYTES_MAX
 
 HEARTBEAT_USEC: Final = Usec(125 * USEC_PER_MSEC)
-"""With STALL_USEC, a silent peer is lost after 0.63 s, so a takeover by fencing ends within a second."""
+"""With STALL_USEC, a silent stream ends after 0.63 s, so a takeover by fencing can end within a second."""
 CALM_HEARTBEAT_USEC: Final = Usec(275 * USEC_PER_MSEC)
 """The interval if every takeover waits for a lease. It is long enough that the log's heartbeats suffice."""
 STALL_USEC: Final = Usec(500 * USEC_PER_MSEC)
@@ -17,6 +17,10 @@ CHECK_USEC: Final = Usec(25 * USEC_PER_MSEC)
 """The shortest interval between checks of all streams. A timeout may be detected this much later."""
 DIAL_USEC: Final = Usec(2 * USEC_PER_SEC)
 """Allows for one lost SYN, which Linux retransmits after 1 s."""
+REDIAL_USEC: Final = Usec(230 * USEC_PER_MSEC)
+"""No divisor of TCP's 1 s: a retransmitted SYN and a new SYN would open two connections at the same time."""
+HURRY_USEC: Final = Usec(15 * USEC_PER_SEC)
+"""Longer than the default lease. After that, the peer is probably off."""
 HANDSHAKE_USEC: Final = Usec(5 * USEC_PER_SEC)
 JOIN_USEC: Final = Usec(30 * USEC_PER_SEC)
 """A join waits for a commit, and may have to wait for an election first."""
@@ -42,6 +46,10 @@ class StreamSettings:
     """
     dial_usec: Usec = DIAL_USEC
     """The timeout for connecting and the handshake together."""
+    redial_usec: Usec = REDIAL_USEC
+    """The longest time between two SYNs soon after a stream was lost. An outage lasts that much longer."""
+    hurry_usec: Usec = HURRY_USEC
+    """For how long after the loss of a stream ``redial_usec`` applies."""
     handshake_usec: Usec = HANDSHAKE_USEC
     """The timeout for the handshake of an incoming connection."""
     join_usec: Usec = JOIN_USEC

@@ -9,7 +9,7 @@ import struct
 from typing import Final
 
 from synod.base.errors import SynodError
-from synod.base.usec import USEC_PER_MSEC, Usec
+from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
 
 _BACKLOG: Final = 256
 _INFORMATION: Final = struct.Struct("=24x I 28x I")
@@ -69,6 +69,26 @@ async def connect(host: str, port: int, user_timeout: Usec) -> socket.socket:
         else:
             return connection
     raise failure
+
+
+async def connect_repeatedly(host: str, port: int, user_timeout: Usec, interval: Usec) -> socket.socket:
+    """Connect as connect() does, but begin another attempt after each ``interval`` without an answer.
+
+    TCP repeats a lost SYN only after a second. Earlier attempts stay open, because the round trip may be
+    longer than the interval. The first attempt that ends decides, and the others are closed.
+    """
+    loop, seconds = asyncio.get_running_loop(), interval / USEC_PER_SEC
+    attempts: list[asyncio.Task[socket.socket]] = []
+    try:
+        while not (ended := [attempt for attempt in attempts if attempt.done()]):
+            attempts.append(loop.create_task(connect(host, port, user_timeout)))
+            await asyncio.wait(attempts, timeout=seconds, return_when=asyncio.FIRST_COMPLETED)
+        attempts.remove(ended[0])
+        return ended[0].result()
+    finally:
+        for attempt in attempts:
+            if not attempt.cancel() and not attempt.cancelled() and attempt.exception() is None:
+                attempt.result().close()
 
 
 def tune(connection: socket.socket, user_timeout: Usec) -> None:

@@ -31,12 +31,12 @@ from typing import Protocol, cast
 
 from synod.base.errors import PeerError
 from synod.base.ids import NodeName
-from synod.base.usec import USEC_PER_SEC
+from synod.base.usec import USEC_PER_SEC, Usec
 from synod.net.keys import TlsIdentity
 from synod.net.link import HEARTBEAT, NEARLY, PeerLink
 from synod.net.server import JoinHandler, StreamServer
 from synod.net.settings import StreamSettings
-from synod.net.sockets import connect, explain
+from synod.net.sockets import connect_repeatedly, explain
 from synod.net.tls import ALPN_PEER, SERVER_NAME, client_context, peer_of
 from synod.tasks import spawn
 
@@ -224,10 +224,14 @@ class StreamPool:
         """Return whether there is a connection, also one that is not confirmed yet."""
         return peer in self._links or any(link.peer == peer for link in self._unconfirmed)
 
-    async def dial(self, peer: NodeName, address: PeerAddress) -> None:
-        """Connect once, or knock if the peer must connect. Raise OSError or PeerError on failure."""
+    async def dial(self, peer: NodeName, address: PeerAddress, redial_usec: Usec) -> None:
+        """Connect once, or knock if the peer must connect. Raise OSError or PeerError on failure.
+
+        An unanswered SYN is followed by another after ``redial_usec``.
+        """
+        user_timeout = self.settings.user_timeout_usec
         async with asyncio.timeout(self.settings.dial_usec / USEC_PER_SEC):
-            connection = await connect(address.host, address.port, self.settings.user_timeout_usec)
+            connection = await connect_repeatedly(address.host, address.port, user_timeout, redial_usec)
             outbound = _Outbound(self, peer)
             transport, _ = await asyncio.get_running_loop().create_connection(
                 lambda: outbound,
@@ -320,6 +324,7 @@ class _Dialer:
         self._knocked = asyncio.Event()
         self._closed = asyncio.Event()
         self._was_confirmed = False
+        self._hurry_until = -math.inf
         self._task = spawn(self._run())
 
     def call_now(self) -> None:
@@ -330,7 +335,15 @@ class _Dialer:
         """Record that a connection to the peer has ended."""
         self.problem = reason
         self._was_confirmed = was_confirmed
+        if was_confirmed:
+            hurry = self._pool.settings.hurry_usec / USEC_PER_SEC
+            self._hurry_until = asyncio.get_running_loop().time() + hurry
         self._closed.set()
+
+    @property
+    def _is_in_a_hurry(self) -> bool:
+        """Whether a stream was lost recently: the network may return at any moment, and leases are aging."""
+        return asyncio.get_running_loop().time() < self._hurry_until
 
     def cancel(self) -> None:
         self._task.cancel()
@@ -342,6 +355,7 @@ class _Dialer:
     async def _run(self) -> None:
         shortest = self._pool.settings.backoff_usec_min / USEC_PER_SEC
         longest = self._pool.settings.backoff_usec_max / USEC_PER_SEC
+        redial = self._pool.settings.redial_usec / USEC_PER_SEC
         delay = shortest
         if self._peer < self._pool.node:
             await self._wait(delay)  # the peer will probably connect without a knock
@@ -354,7 +368,7 @@ class _Dialer:
                 await self._closed.wait()
                 if self._was_confirmed:
                     delay = shortest
-            await self._wait(delay)
+            await self._wait(min(delay, max(redial, shortest)) if self._is_in_a_hurry else delay)
             delay = min(2 * delay, longest)
 
     async def _wait(self, delay: float) -> None:
@@ -363,8 +377,10 @@ class _Dialer:
                 await self._knocked.wait()
 
     async def _attempt(self) -> None:
+        settings = self._pool.settings
+        redial = settings.redial_usec if self._is_in_a_hurry else Usec(2 * settings.dial_usec)  # never
         try:
-            await self._pool.dial(self._peer, self.address)
+            await self._pool.dial(self._peer, self.address, redial)
         except TimeoutError:
             self.problem = f"no answer from {self.address.host} port {self.address.port}"
         except OSError as error:
