@@ -116,8 +116,8 @@ bench-planner: charts ## measure the leader's planner, and compare import cib wi
 	@tools/host-setup pacemaker-cli-utils
 	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.planner --output $(BUILD)/bench
 
-bench-failover: charts deb ## measure the failover time after a node loss, compared with Pacemaker (6 minutes)
-	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.failover --output $(BUILD)/bench
+bench-failover: charts deb ## measure the failover time after a node loss, compared with Pacemaker (9 minutes)
+	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.failover --output $(BUILD)/bench $(if $(ROUNDS),--rounds $(ROUNDS))
 
 bench-log: charts ## compare the built-in log with etcd: throughput, latency, and downtime after a leader crash (3 minutes)
 	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.log --output $(BUILD)/bench
@@ -141,11 +141,16 @@ faults: host deb ## inject FAULTS faults into real nodes, and check for duplicat
 
 UNITS := 1000
 # make faults-crowd LOAD=4 LEASE=15 adds four busy loops and sets LeaseSec=15. Under that load, a
-# daemon-reload is too slow for the default lease.
+# daemon-reload is too slow for the shortest lease, which the nodes have otherwise.
 LEASE :=
 faults-crowd: host deb ## inject reloads, agent crashes and a power loss while UNITS units run on three real nodes (6 minutes)
 	@PYTHONPATH=src:tools $(PYTHON) -B -m faults.scale --units $(UNITS) --load $(LOAD) --lease "$(LEASE)" \
 		--deb $(BUILD)/synod_*_all.deb --output $(BUILD)/faults-crowd
+
+TRIALS := 20
+faults-tolerance: host deb ## check on real nodes that short outages, pauses and hung agents stop nothing by default (9 minutes)
+	@PYTHONPATH=src:tools $(PYTHON) -B -m faults.tolerance --trials $(TRIALS) --deb $(BUILD)/synod_*_all.deb \
+		--output $(BUILD)/faults-tolerance
 
 LOG_FAULTS := 85
 faults-log: host ## inject LOG_FAULTS faults into the log alone, built-in and etcd, and check the clients' histories (16 minutes)

@@ -43,6 +43,14 @@ def members(group: str) -> tuple[int, ...]:
                          for pid in _read(directory / "cgroup.procs").split()}))
 
 
+def freeze(group: str, *, is_frozen: bool) -> None:
+    """Freeze or thaw all processes in the group and its subgroups. Raises LabError without cgroup v2."""
+    files = [file for root in _mounted() if (file := root / group / "cgroup.freeze").exists()]
+    if not files:
+        raise LabError(f"cannot freeze '{group}': it has no cgroup.freeze")
+    files[0].write_text(str(int(is_frozen)), encoding="ascii")
+
+
 def destroy(group: str) -> None:
     """Kill all processes in the group and its subgroups, and remove the group if it exists.
 
