@@ -43,6 +43,7 @@ def address(request, tmp_path):
         (lambda n: n.status("two\nlines"), "STATUS=two lines"),
         (lambda n: n.stopping(), "STOPPING=1"),
         (lambda n: n.watchdog(), "WATCHDOG=1"),
+        (lambda n: n.watchdog(3_000_000), "WATCHDOG_USEC=3000000\nWATCHDOG=1"),
     ],
 )
 def test_each_message_is_one_datagram(notifier, address, say, datagram):

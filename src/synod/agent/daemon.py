@@ -47,6 +47,7 @@ from synod.base.ids import NodeName, UnitName, is_node_name
 from synod.base.messages import MessageId
 from synod.base.usec import USEC_PER_SEC
 from synod.config.schema import EMBEDDED
+from synod.engine.fencing.lease import PING_USEC
 from synod.engine.protocol.events import BootOver, Event, PersistFailed
 from synod.engine.protocol.requests import InitRequest, KeepToken
 from synod.host.generated import Generated
@@ -293,10 +294,18 @@ class Daemon:
         self._unit_monitor.reread()
 
     async def _feed_watchdog(self) -> None:
-        interval = self._notifier.watchdog_usec
-        while interval is not None:
-            self._notifier.watchdog()
-            await asyncio.sleep(interval / USEC_PER_SEC / 3)
+        """Ping PID 1, and shorten WatchdogSec= so that a hung agent is restarted before its lease ends.
+
+        The unit's own value applies until the node has registered, because reading the log may take long.
+        """
+        longest = self._notifier.watchdog_usec
+        while longest is not None:
+            node = self.member.node if self.member is not None else None
+            timeout = longest
+            if node is not None and node.view.is_registered and node.lease.timing.restarts_hung_agent:
+                timeout = min(node.lease.timing.hang, longest)
+            self._notifier.watchdog(timeout)
+            await asyncio.sleep(min(timeout / 3, PING_USEC) / USEC_PER_SEC)
 
     # Joining and leaving a cluster
 

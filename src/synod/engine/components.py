@@ -118,7 +118,7 @@ class Components:
         self.fencing: Final = Fencing(view, self.proposals, self.authorization)
         self.failure_detector: Final = FailureDetector(
             view, self.lease, self.suspicions, self.proposals, self.fencing, log.hand_over_to, log.offer_to,
-            lambda: bool(log_core.voters),
+            lambda: log_core.voters,
         )  # fmt: skip
         self.tiebreak: Final = TieBreak(view, log_core, self.failure_detector, self.fencing, log.peer_off)
         self.leader_tasks: Final = LeaderTasks(view, self.proposals, log.change_members)

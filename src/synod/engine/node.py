@@ -214,8 +214,8 @@ class Node:
                 self._peer_router.receive(peer, message)
             case events.PeerConnected(peer=peer, role=role):
                 self._peer_router.connected(peer, role)
-            case events.PeerLost(peer=peer, is_silent=is_silent):
-                self._peer_router.lost(peer, is_silent=is_silent)
+            case events.PeerLost(peer=peer, is_silent=is_silent, is_hung=is_hung):
+                self._peer_router.lost(peer, is_silent=is_silent, is_hung=is_hung)
             case events.Persisted() | events.SnapshotPersisted() | events.PersistFailed() | Answered():
                 self._handle_storage(event)
             case events.UnitObserved() | events.UnitRefreshed() | events.JobDone() | events.SpecsLoaded():
@@ -234,7 +234,7 @@ class Node:
                 | events.NodeStalled()
                 | events.OwnLinkChanged()
             ):
-                self._components.suspicions.take(event)
+                self._components.failure_detector.observe(event)
             case _:
                 self._handle_local(event)
 

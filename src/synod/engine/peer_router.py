@@ -51,14 +51,16 @@ class PeerRouter:
         """Handle a new stream to a peer."""
         self._forget_greetings(peer)
         self._components.peers.connected(peer, role)
+        if self._components.failure_detector.restores_majority(peer):
+            self._log.post(events.MajorityReconnected())
         self._components.failure_detector.connected(peer)
         self._components.replica.connected(peer)
 
-    def lost(self, peer: NodeName, *, is_silent: bool) -> None:
-        """Handle the end of the stream to a peer. ``is_silent`` is true after a heartbeat timeout."""
+    def lost(self, peer: NodeName, *, is_silent: bool, is_hung: bool) -> None:
+        """Handle the end of the stream to a peer. The flags are those of the event PeerLost."""
         self._forget_greetings(peer)
         self._components.peers.disconnected(peer)
-        self._components.failure_detector.disconnected(peer, is_silent=is_silent)
+        self._components.failure_detector.disconnected(peer, is_silent=is_silent, is_hung=is_hung)
         for relay in self._components.failure_detector.connected_peers(peer):
             self._components.peers.add_detour(peer, relay)
         self._components.lease.forget(peer)

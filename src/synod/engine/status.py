@@ -11,7 +11,7 @@ from typing import Final
 from synod.base.exits import ExitStatus
 from synod.base.ids import UnitName
 from synod.engine.cluster.suspicion import KERNEL, OS, VERSION
-from synod.engine.fencing.takeover_time import bounds, is_survived
+from synod.engine.fencing.takeover_time import bounds, is_survived, tolerance
 from synod.engine.node import Node
 from synod.log.protocol.effects import Role
 from synod.model import adoption
@@ -290,7 +290,10 @@ def _tie(node: Node) -> str:
 
 
 def list_bounds(node: Node) -> list[Json]:
-    """Return how long each exclusive unit may be down when its node loses power, in microseconds."""
+    """Return how long each exclusive unit may be down, and which faults it outlasts, in microseconds."""
+    log, lease = node.log_core, node.lease.usual
+    found = bounds(node.state, log.timing, lease, log.voters, log.vacancy)
+    tolerances = {bound.unit: tolerance(node.state, bound.unit, lease, log.voters) for bound in found}
     return [
         {
             "unit": bound.unit,
@@ -299,10 +302,10 @@ def list_bounds(node: Node) -> list[Json]:
             "lease_of_leader_usec": bound.worst_of_leader,
             "slowest": bound.slowest,
             "why_never": bound.why_never,
+            "pause_usec": tolerances[bound.unit].pause,
+            "outage_usec": tolerances[bound.unit].outage,
         }
-        for bound in bounds(
-            node.state, node.log_core.timing, node.lease.usual, node.log_core.voters, node.log_core.vacancy
-        )
+        for bound in found
     ]
 
 

@@ -71,9 +71,9 @@ class Notifier:
         """Report that this process is shutting down."""
         return self.send("STOPPING=1")
 
-    def watchdog(self) -> bool:
-        """Ping the watchdog of this process (WatchdogSec=)."""
-        return self.send("WATCHDOG=1")
+    def watchdog(self, timeout: Usec | None = None) -> bool:
+        """Ping the watchdog of this process (WatchdogSec=). ``timeout`` replaces that of the unit file."""
+        return self.send(*(() if timeout is None else (f"WATCHDOG_USEC={timeout}",)), "WATCHDOG=1")
 
 
 def _try_notify(*lines: str) -> int:

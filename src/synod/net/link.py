@@ -24,6 +24,8 @@ HEARTBEAT: Final = 0
 
 SILENCE: Final = "no heartbeat"
 """The prefix of the reason for a heartbeat timeout. Any other reason implies that the machine is running."""
+HUNG: Final = "although its kernel answers"
+"""The suffix of that reason if the peer's machine is running, so that only its agent is silent."""
 
 
 NEARLY: Final = 0.85
@@ -108,7 +110,9 @@ class PeerLink(asyncio.Protocol):
             self._heard = max(self._heard, now - stall)
         passed, self._checked = now - self._checked, now
         if now - self._heard > interval + stall:
-            self.close(f"{SILENCE} for {now - self._heard:.1f}s")
+            # A machine that has lost its power acknowledged nothing for at least the stall time.
+            is_hung = is_answered(self._transport.get_extra_info("socket"), stall * 3 / 4)
+            self.close(f"{SILENCE} for {now - self._heard:.1f}s" + (f", {HUNG}" if is_hung else ""))
             return now
         if now - self._sent > NEARLY * interval:
             self.send(HEARTBEAT, b"")

@@ -20,6 +20,7 @@ from synod.log.protocol.two_node import PAIR
 from synod.model.attributes import NAME, Condition, Operator, Preference
 from synod.model.commands import TicketVerb
 from synod.model.placement import Affinity, Share, Use
+from synod.model.rows import DEFAULT_LEASE_USEC
 from synod.model.spec import Reaction, UnitSpec
 from synod.sim.convergence import agree, converge, repair_all
 from synod.sim.core.clock import Rng
@@ -299,10 +300,13 @@ def draw_readings(rng: Rng, world: World) -> None:
 
 
 def draw_leases(rng: Rng, world: World) -> None:
-    """In some clusters, let LeaseSec= change between agent restarts."""
+    """In some clusters, let LeaseSec= change between agent restarts. In others, it has its default."""
     if rng.chance(0.15):
         for machine in world.machines.values():
             machine.leases = tuple(rng.pick((5, 5, 8, 15)) * USEC_PER_SEC for _ in range(3))
+    elif rng.chance(0.25):
+        for machine in world.machines.values():
+            machine.leases = (DEFAULT_LEASE_USEC,)
 
 
 def draw_overlap(rng: Rng, world: World) -> list[Fault]:

@@ -148,6 +148,7 @@ def test_a_longer_lease_outlasts_a_slow_reload_and_ends_all_the_same(patient: Cl
     patient.ok("node2", "chmod", "755", GENERATOR)
     patient.ok("node2", "systemctl", "daemon-reload")
     assert (patient.invocation("node2", "web.service"), patient.states()["node2"]) == (web, "online")
+    patient.ok("node2", "systemctl", "service-watchdogs", "no")  # or a new agent would stop web in time
     began = time.monotonic()
     patient.kill_agent("node2", "-STOP")
     for other in ("node1", "node3"):

@@ -24,7 +24,7 @@ from synod.log.runtime.clock import now
 from synod.model.commands import RequestedRole
 from synod.net.join import JoinService
 from synod.net.keys import TlsIdentity
-from synod.net.link import SILENCE
+from synod.net.link import HUNG, SILENCE
 from synod.net.settings import CALM_HEARTBEAT_USEC, HEARTBEAT_USEC
 from synod.net.streams import PeerAddress, StreamPool
 
@@ -196,7 +196,7 @@ class Streams:
     def on_lost(self, peer: NodeName, reason: str) -> None:
         """Report a lost stream to the engine and to gossip."""
         _logger.info("Stream to '%s' lost: %s", peer, reason)
-        self._feed(PeerLost(peer=peer, is_silent=reason.startswith(SILENCE)))
+        self._feed(PeerLost(peer=peer, is_silent=reason.startswith(SILENCE), is_hung=reason.endswith(HUNG)))
         if self.watch is not None:
             self.watch.stream_ended(peer)
 

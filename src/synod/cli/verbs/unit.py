@@ -17,7 +17,7 @@ from synod.host.paths import Paths
 
 unit_argument = click.argument("unit", type=Unit())
 
-BOUND_COLUMNS = ("UNIT", "MAX-TAKEOVER", "MAX-TAKEOVER-FROM-LEADER", "REASON")
+BOUND_COLUMNS = ("UNIT", "MAX-TAKEOVER", "MAX-TAKEOVER-FROM-LEADER", "MAX-PAUSE", "MAX-OUTAGE", "REASON")
 UNIT_COLUMNS = ("UNIT", "DESIRED", "PLACED", "STATE", "REASON")
 UNKNOWN = "unknown"
 LOCAL_ONLY = "state on this node only; the cluster's state is unknown"
@@ -117,11 +117,12 @@ def adopt(session: Session, unit: str, node: str) -> None:
 @data_options
 @pass_session
 def list_bounds(session: Session) -> None:
-    """Show the worst-case takeover time of each exclusive unit.
+    """Show each exclusive unit's takeover time and tolerance.
 
     MAX-TAKEOVER is the time from a power loss of the unit's node until the unit gets a start job on
     another node. MAX-TAKEOVER-FROM-LEADER applies if the lost node was also the leader. If either
-    is "never", REASON explains why.
+    is "never", REASON explains why. The unit keeps running through a pause of machines of up to
+    MAX-PAUSE, and through an outage of the whole network of up to MAX-OUTAGE.
     """
     data = session.query("bounds")
     if session.output.is_json:
@@ -132,6 +133,8 @@ def list_bounds(session: Session) -> None:
             str(row["unit"]),
             span(row["lease_usec"]),
             span(row["lease_of_leader_usec"]),
+            span(row["pause_usec"]),
+            "any" if row["outage_usec"] is None else span(row["outage_usec"]),
             str(row.get("why_never") or NOTHING),
         )
         for row in map(an_object, data if isinstance(data, list) else [])

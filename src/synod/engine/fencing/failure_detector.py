@@ -17,6 +17,10 @@ than a heartbeat timeout; it is not a reset of the machine. The leader declares 
 
 In the first two cases, the leader waits:
 
+- for the node's *grace*, which grows with its lease (``LeaseTiming.grace``). Time for which the leader's
+  own process was stalled does not count;
+- until PID 1 has restarted a hung agent, if the node's kernel still acknowledged data at the heartbeat
+  timeout, and the node's lease is long enough for such a restart;
 - while a peer is connected to the node;
 - for the length of a lease after the end of the stream, if the node has answered a gossip probe since then
   and gossip has not suspected it afterwards;
@@ -24,7 +28,8 @@ In the first two cases, the leader waits:
   process was stalled;
 - until a majority of the voters has confirmed the leader since the end of the stream, because the leader
   itself may be isolated;
-- for RESET_USEC after the leader, having had no stream at all, got its first stream back.
+- as after a reset from the moment at which the leader got back its first stream, or its streams to a
+  majority of the voters: until then, the silence of a node may have been an outage of the network.
 
 If etcd keeps the log, no node votes, so a majority cannot show that the leader is not isolated. A leader
 that reaches less than half of the other nodes therefore first *offers* the leadership, through etcd, to the
@@ -32,18 +37,21 @@ nodes that it cannot reach. Such a node becomes the leader only if it is alive.
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from synod.base.ids import NodeName
 from synod.base.messages import PRIORITY_WARNING, MessageId
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec, sooner
+from synod.engine.cluster.suspicion import Event as GossipEvent
 from synod.engine.cluster.suspicion import Suspicions
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
 from synod.engine.fencing.fence import Fencing
 from synod.engine.fencing.lease import Lease
+from synod.engine.protocol.events import NodeStalled
 from synod.engine.protocol.messages import Reachability
+from synod.log.protocol.quorum import majority
 from synod.model.commands import NodeState, Proof, SetNode
 from synod.model.rows import NodeRow
 
@@ -65,6 +73,10 @@ class _Loss:
 
     since: Usec
     is_silent: bool
+    is_hung: bool = False
+    """Whether the peer's kernel still acknowledged data at the heartbeat timeout."""
+    stalled: int = 0
+    """For how many microseconds this node's own process has been stalled since."""
 
     @property
     def reported_at(self) -> Usec:
@@ -75,11 +87,6 @@ class _Loss:
     def missed_at(self) -> Usec:
         """The time by which every peer has lost its stream to the node, if the node is dead."""
         return Usec(self.since + MISSED_USEC)
-
-    @property
-    def not_before(self) -> Usec:
-        """The earliest time at which the node may be declared lost."""
-        return Usec(self.since + (PROBE_USEC if self.is_silent else RESET_USEC))
 
 
 class FailureDetector:
@@ -94,7 +101,7 @@ class FailureDetector:
         fencing: Fencing,
         hand_over_to: Callable[[NodeName], bool],
         offer_to: Callable[[NodeName], bool],
-        has_voters: Callable[[], bool],
+        voters: Callable[[], tuple[NodeName, ...]],
     ) -> None:
         self._view = view
         self._lease = lease
@@ -103,7 +110,7 @@ class FailureDetector:
         self._fencing = fencing
         self._hand_over_to = hand_over_to
         self._offer_to = offer_to
-        self._has_voters = has_voters
+        self._voters = voters
         self._offered: dict[NodeName, Usec] = {}
         """The unreachable nodes to which the leadership was offered, and when."""
         self._transferred_at = Usec(-TRANSFER_USEC)
@@ -112,8 +119,8 @@ class FailureDetector:
         """The nodes to which each peer is connected. A peer that has not reported yet has no entry."""
         self._proposed: dict[NodeName, int] = {}
         """The nodes that are proposed as lost, each with the number of the proposal."""
-        self._alone_until = Usec(-RESET_USEC)
-        """When this node last got a stream while it had none."""
+        self._isolated_until = Usec(-RESET_USEC)
+        """When this node last got a stream while it had none, or had none to a majority of the voters."""
 
     @property
     def deadline(self) -> Usec | None:
@@ -122,9 +129,8 @@ class FailureDetector:
             return None
         deadlines = [self._lease.expires_at(name) for name in self._view.state.nodes]
         deadlines.extend(self._fencing.deadline)
-        deadlines.append(Usec(self._alone_until + RESET_USEC))
         for name in self._losses:
-            deadlines.extend(self.deadlines(name))
+            deadlines += [*self.deadlines(name), self._reconnected_by(name)]
         deadlines += [Usec(since + TRANSFER_USEC) for since in self._offered.values()]
         first: Usec | None = None
         for moment in deadlines:
@@ -135,12 +141,18 @@ class FailureDetector:
     def deadlines(self, name: NodeName) -> list[Usec]:
         """Return the times at which loss_reason() may change its result for a disconnected node."""
         loss = self._loss(name)
-        deadlines = [loss.reported_at, loss.missed_at, loss.not_before, self._lost_not_before(name, loss)]
+        deadlines = [loss.reported_at, loss.missed_at, self._waited_at(name, loss)]
+        deadlines.append(self._lost_not_before(name, loss))
         return deadlines if self._suspicions.deadline is None else [*deadlines, self._suspicions.deadline]
 
     def lost_at(self, name: NodeName) -> Usec:
         """Return when the stream to a node ended."""
         return self._loss(name).since
+
+    def grace(self, name: NodeName) -> Usec:
+        """Return by how much a node's lease lengthens the wait for its stream."""
+        row = self._view.state.nodes.get(name)
+        return self._lease.usual.of(row).grace(has_watchdog=row is not None and row.has_watchdog)
 
     def _loss(self, name: NodeName) -> _Loss:
         """Return how a node's stream ended. A node that was never connected is treated as reset now."""
@@ -148,18 +160,32 @@ class FailureDetector:
 
     # Connections
 
-    def disconnected(self, peer: NodeName, *, is_silent: bool) -> None:
+    def disconnected(self, peer: NodeName, *, is_silent: bool, is_hung: bool) -> None:
         """Record that the stream to a peer has ended, and report that to the other peers."""
-        self._losses[peer] = _Loss(self._view.now, is_silent)
+        self._losses[peer] = _Loss(self._view.now, is_silent, is_hung)
         self._peers_of.pop(peer, None)
         self._report(peer, is_heard=False)
         if self._view.is_leading and is_silent:
             self._lease.renew_now()  # the confirmation round shows whether a majority is left
 
+    def observe(self, event: GossipEvent) -> None:
+        """Record an event from gossip or from the link monitor."""
+        self._suspicions.take(event)
+        if isinstance(event, NodeStalled):  # no peer could reconnect in that time
+            for name, loss in list(self._losses.items()):
+                unseen = min(event.span, self._view.now - loss.since)
+                self._losses[name] = replace(loss, stalled=loss.stalled + unseen)
+
+    def restores_majority(self, peer: NodeName) -> bool:
+        """Whether the new stream to a peer, whose stream had ended, completes a majority of the voters."""
+        voters, view = self._voters(), self._view
+        reached = sum(name == view.me or name in view.connected for name in voters)
+        return peer in self._losses and peer in voters and reached == majority(len(voters))
+
     def connected(self, peer: NodeName) -> None:
         """Record a new stream. Report this node's connections to the peer, and the peer to the others."""
-        if len(self._view.connected) == 1:
-            self._alone_until = self._view.now
+        if len(self._view.connected) == 1 or self.restores_majority(peer):
+            self._isolated_until = self._view.now
         self._losses.pop(peer, None)
         self._offered.pop(peer, None)
         self._fencing.forget(peer)
@@ -253,13 +279,17 @@ class FailureDetector:
             return ""
         if self._is_connected_to_others(name) and self._is_only_out_of_reach(name):
             self._transfer_leadership(name)
-        if self._has_voters() and self._lease.last_round_at < self._loss(name).since:
+        if self._voters() and self._lease.last_round_at < self._loss(name).since:
             # This leader may be isolated. Its proposal would be committed only after the partition has
             # healed, when the node is reachable again.
             return ""
-        if self._loss(name).since < self._alone_until and self._view.now < self._alone_until + RESET_USEC:
+        if self._loss(name).since < self._isolated_until and self._view.now < self._reconnected_by(name):
             return ""  # the whole network may have been down, and streams come back one after the other
         return self.loss_reason(name)
+
+    def _reconnected_by(self, name: NodeName) -> Usec:
+        """Return the time by which a live node has reconnected after this node's isolation."""
+        return Usec(self._isolated_until + RESET_USEC + self.grace(name))
 
     def _is_only_out_of_reach(self, name: NodeName) -> bool:
         """Whether the peers that report a connection to a node would have noticed by now if it were dead.
@@ -290,8 +320,18 @@ class FailureDetector:
         """
         if self._suspicions.has_answered_probe(name, loss.since):
             timing = self._lease.usual.of(self._view.state.nodes.get(name))
-            return max(loss.not_before, Usec(loss.since + timing.lease))
-        return loss.not_before
+            return max(self._waited_at(name, loss), Usec(loss.since + timing.lease))
+        return self._waited_at(name, loss)
+
+    def _waited_at(self, name: NodeName, loss: _Loss) -> Usec:
+        """Return the end of the wait for a disconnected node that answers no probe."""
+        timing, grace = self._lease.usual.of(self._view.state.nodes.get(name)), self.grace(name)
+        wait = PROBE_USEC if loss.is_silent else RESET_USEC
+        if loss.is_hung and timing.restarts_hung_agent:
+            wait = Usec(timing.hang + RESET_USEC)
+        # The limit keeps a leader that stalls again and again from postponing a takeover for ever.
+        stalled = min(loss.stalled, grace)
+        return Usec(loss.since + wait + grace + stalled)
 
     def _transfer_leadership(self, name: NodeName) -> None:
         """Transfer the leadership to a voter that is connected to all peers and to the missing node."""

@@ -61,11 +61,13 @@ STOP_AGE_USEC: Final = Usec(2 * USEC_PER_SEC)
 STOP_AGE_PERCENT: Final = 60
 """The share of a lease's extra length by which the stops begin later. The rest is for their stop jobs."""
 GRACE_PERMILLE: Final = 375
-"""The share of a lease's extra length for which its node may also be silent: 2.25 s by default."""
+"""The share of a lease's extra length by which a fence device is used later: 2.25 s by default."""
 HANG_USEC_MIN: Final = Usec(3 * USEC_PER_SEC)
 """A shorter WatchdogSec= would restart an agent after a pause of 2 s, or under heavy load."""
 HANG_USEC_MAX: Final = Usec(10 * USEC_PER_SEC)
 """WatchdogSec= of synod.service."""
+PING_USEC: Final = Usec(500 * USEC_PER_MSEC)
+"""The interval between the agent's own pings. PID 1 counts up to that much of a pause before it began."""
 RESTART_USEC: Final = Usec(2500 * USEC_PER_MSEC)
 """The time for the restart of an agent, with the age of the lease before it and the first renewal after it.
 """
@@ -108,10 +110,13 @@ class LeaseTiming:
     def _extra(self) -> int:
         return max(self.lease - LEASE_USEC, 0)
 
-    @property
-    def grace(self) -> Usec:
-        """The time by which the failure detector waits longer for this node than with the shortest lease."""
-        return Usec(self._extra * GRACE_PERMILLE // 1000)
+    def grace(self, *, has_watchdog: bool) -> Usec:
+        """Return by how much the failure detector waits longer for this node than with the shortest lease.
+
+        The wait delays a takeover by fence device. It does not delay a takeover from a node with a watchdog,
+        so such a node is declared lost only shortly before it stops its units.
+        """
+        return Usec(self._extra * (STOP_AGE_PERCENT * 10 if has_watchdog else GRACE_PERMILLE) // 1000)
 
     @property
     def restarts_hung_agent(self) -> bool:
@@ -123,7 +128,7 @@ class LeaseTiming:
         """The time after which PID 1 restarts a hung agent. It grows with the pause that peers tolerate."""
         if not self.restarts_hung_agent:
             return HANG_USEC_MAX
-        return Usec(min(max(self.grace * 4 // 3, HANG_USEC_MIN), HANG_USEC_MAX))
+        return Usec(min(max(self.grace(has_watchdog=False) * 4 // 3, HANG_USEC_MIN), HANG_USEC_MAX))
 
     @property
     def takeover(self) -> Usec:

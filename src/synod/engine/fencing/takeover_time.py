@@ -10,6 +10,9 @@ The bound is computed from the configuration. It excludes the start of the unit 
 - An etcd that keeps the log is assumed to have its default timeouts and to keep its majority. Its members
   may run anywhere, so the loss of any node may also be the loss of etcd's leader. A pending write then
   appears after etcd's election, and leases are counted from that time.
+
+The *tolerance* is the other side of the same timing: the longest fault that neither stops a unit nor gets
+its node declared lost, reset or fenced. It assumes that machines run and reconnect promptly afterwards.
 """
 
 from dataclasses import dataclass
@@ -19,13 +22,14 @@ from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC, Usec
 from synod.engine.fencing.failure_detector import SILENT_USEC
 from synod.engine.fencing.fence import request_timeout
-from synod.engine.fencing.lease import LeaseTiming
+from synod.engine.fencing.lease import PING_USEC, LeaseTiming
 from synod.engine.fencing.two_node import FENCING_DELAY_USEC
 from synod.log.protocol.quorum import majority
 from synod.log.protocol.timing import Timing
 from synod.log.protocol.two_node import PAIR
 from synod.model.commands import RequestedRole
 from synod.model.recovery import eligible_nodes
+from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.model.tickets import lack
 
@@ -37,6 +41,10 @@ COMMIT_USEC: Final = Usec(500 * USEC_PER_MSEC)
 NONE: Final = Usec(0)
 ELECTIONS: Final = 2
 """The number of consecutive elections that the bound allows for: the first may split the vote."""
+SILENCE_USEC: Final = Usec(250 * USEC_PER_MSEC)
+"""The silence that is tolerated without any grace: the lateness allowed to a heartbeat, less a redial."""
+RECOVERY_USEC: Final = Usec(1000 * USEC_PER_MSEC)
+"""The time from the end of an outage to the next renewal: a redial, an election and a confirmation round."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -53,6 +61,44 @@ class Bound:
     why_never: str = ""
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Tolerance:
+    """The longest faults, in microseconds, that leave a unit running on any node that may run it."""
+
+    pause: Usec
+    """The unit's node, or every node, is paused; or the unit's node alone is cut off."""
+    outage: Usec | None
+    """No node reaches any other. None means that the unit keeps running however long that lasts."""
+
+
+def tolerance(
+    state: ClusterState, unit: UnitName, lease: LeaseTiming, voters: tuple[NodeName, ...]
+) -> Tolerance:
+    """Compute the tolerance of an exclusive unit, from the node that tolerates least."""
+    row = state.rows[unit]
+    assert row.spec is not None
+    names = eligible_nodes(row, state.nodes, state.specs) or state.nodes
+    each = [_tolerance_on(state, name, row.spec, lease, voters) for name in names]
+    outages = [one.outage for one in each if one.outage is not None]
+    return Tolerance(pause=min(one.pause for one in each), outage=min(outages, default=None))
+
+
+def _tolerance_on(
+    state: ClusterState, name: NodeName, spec: UnitSpec, lease: LeaseTiming, voters: tuple[NodeName, ...]
+) -> Tolerance:
+    node = state.nodes[name]
+    timing = lease.of(node)
+    silence = Usec(timing.grace(has_watchdog=node.has_watchdog) + SILENCE_USEC)
+    limits: list[Usec] = []
+    if node.has_watchdog or spec.stops_without_quorum:
+        limits.append(Usec(timing.stop_at - timing.renew - RECOVERY_USEC))
+    if len(voters) <= PAIR:
+        limits.append(silence)  # a node can then declare another lost without reaching any peer
+    return Tolerance(
+        pause=min(silence, Usec(timing.hang - PING_USEC), *limits), outage=min(limits, default=None)
+    )
+
+
 def bounds(
     state: ClusterState,
     timing: Timing,
@@ -66,7 +112,7 @@ def bounds(
     """
     leadership = _leadership(state, timing, voters)
     pair = voters if len(voters) == PAIR else ()
-    ties = {name: FENCING_DELAY_USEC if name in pair else NONE for name in state.nodes}
+    ties = {name: _tie(state, name, lease, pair) for name in state.nodes}
     rest = vacancy + COMMIT_USEC
     proofs = {name: Usec(_proof(state, name, lease) + ties[name] + rest) for name in state.nodes}
     proofs_of_leader = {
@@ -113,6 +159,14 @@ def _never(unit: UnitName, text: str) -> Bound:
     return Bound(unit=unit, worst=None, worst_of_leader=None, slowest=None, why_never=text)
 
 
+def _tie(state: ClusterState, node: NodeName, lease: LeaseTiming, pair: tuple[NodeName, ...]) -> Usec:
+    """Return by how much the fencing delay of the surviving voter of a pair can exceed the node's grace."""
+    if node not in pair:
+        return NONE
+    graces = {name: lease.of(state.nodes.get(name)).grace(has_watchdog=False) for name in pair}
+    return Usec(FENCING_DELAY_USEC + max(graces.values()) - graces[node])
+
+
 def _proof(state: ClusterState, node: NodeName, lease: LeaseTiming, *, leadership: Usec = NONE) -> Usec:
     """Return the longest time until a node is proved to be off. Each of its devices may time out.
 
@@ -123,7 +177,8 @@ def _proof(state: ClusterState, node: NodeName, lease: LeaseTiming, *, leadershi
     devices = [row for row in state.nodes.values() if node in row.fences + row.auxiliary_fences]
     missed = 2 * _heartbeat_timeout(state)
     if devices and not state.nodes[node].has_watchdog:
-        return Usec(max(leadership, missed) + SILENT_USEC + sum(map(request_timeout, devices)))
+        grace = lease.of(state.nodes[node]).grace(has_watchdog=False)
+        return Usec(max(leadership, missed + grace) + SILENT_USEC + sum(map(request_timeout, devices)))
     return max(leadership, Usec(missed + lease.of(state.nodes[node]).takeover))
 
 

@@ -60,7 +60,7 @@ class TieBreak:
         if partner is None:
             return None
         moments = [*self._failure_detector.deadlines(partner), *self._fencing.deadline]
-        moments.append(Usec(self._failure_detector.lost_at(partner) + FENCING_DELAY_USEC))
+        moments.append(self._delay_ends_at(partner))
         return min((moment for moment in moments if moment > self._view.now), default=None)
 
     def reconcile(self) -> None:
@@ -75,12 +75,14 @@ class TieBreak:
             self._reported = partner
             self._peer_off(partner)
         elif row is not None and row.state in ACTIVE_STATES and me is not None and me.state in ACTIVE_STATES:
-            is_time = (
-                not self._must_delay(partner)
-                or self._failure_detector.lost_at(partner) + FENCING_DELAY_USEC <= self._view.now
-            )
+            is_time = not self._must_delay(partner) or self._delay_ends_at(partner) <= self._view.now
             if is_time and self._failure_detector.loss_reason(partner):
                 self._fencing.fence(partner, row)
+
+    def _delay_ends_at(self, partner: NodeName) -> Usec:
+        """Return when the partner, if alive, has fenced this node. It waits for this node's grace first."""
+        detector = self._failure_detector
+        return Usec(detector.lost_at(partner) + detector.grace(self._view.me) + FENCING_DELAY_USEC)
 
     def _must_delay(self, partner: NodeName) -> bool:
         """Whether the partner has more grants than this node. Names break a tie, so both voters agree."""

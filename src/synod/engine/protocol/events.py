@@ -55,6 +55,8 @@ class PeerLost:
     peer: NodeName
     is_silent: bool = False
     """True after a heartbeat timeout, False if the stream was closed or reset."""
+    is_hung: bool = False
+    """True if the peer's kernel still acknowledged data at that timeout: only its agent is silent."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -42,6 +42,11 @@ class PeerDoubted:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class MajorityReconnected:
+    """This node has streams to a majority of the voters again, so an election may succeed. Only a hint."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class PeerOff:
     """There is proof that ``peer`` was off after its last message.
 
@@ -146,4 +151,4 @@ class Several:
 
 Event = (Tick | Several | Receive | PeerLost | PeerDoubted | PeerOff | Persisted | SnapshotPersisted
          | PersistFailed | Answered | Propose | Compact | ChangeMembership | TransferLeadership
-         | ReadIndexRequest)
+         | ReadIndexRequest | MajorityReconnected)

@@ -68,7 +68,7 @@ class Leadership:
         return max(Usec(state.contact + state.timing.election_min), self._excused_until)
 
     def excuse(self) -> None:
-        """Postpone check-quorum by a heartbeat interval after a local stall, to read queued replies."""
+        """Postpone check-quorum by a heartbeat interval after a stall or an outage, to read replies."""
         self._excused_until = Usec(self._state.now + self._state.timing.heartbeat)
 
     @property

@@ -44,6 +44,7 @@ from synod.log.protocol.events import (
     ChangeMembership,
     Compact,
     Event,
+    MajorityReconnected,
     PeerDoubted,
     PeerLost,
     PeerOff,
@@ -293,8 +294,18 @@ class Raft:
                 self._clients.lose_leader()
             case PeerDoubted(peer=peer) if peer == self._state.leader:
                 self._election.lost_stream()
+            case MajorityReconnected():
+                self._reconnected()
             case _:
                 self._take_stored(event)
+
+    def _reconnected(self) -> None:
+        """Keep or elect a leader without waiting for a timeout, because leases are expiring."""
+        if self._leading is not None:
+            self._leading.excuse()
+            self._leading.heartbeat()
+        elif self._state.leader is None:
+            self._election.lost_stream()
 
     def _take_stored(self, event: Event) -> None:
         """Handle the result of a write, or a request for compaction."""

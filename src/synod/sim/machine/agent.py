@@ -203,7 +203,8 @@ class Agent:
 
     def lost(self, peer: NodeName, *, is_silent: bool) -> None:
         """Notify the node and gossip that a stream has ended."""
-        self.step(events.PeerLost(peer=peer, is_silent=is_silent))
+        is_hung = is_silent and self._network.is_hung(self.machine.name, peer)
+        self.step(events.PeerLost(peer=peer, is_silent=is_silent, is_hung=is_hung))
         self._gossip(gossip.StreamLost(peer=peer))
 
     def received(self, peer: NodeName, data: bytes) -> None:

@@ -8,7 +8,7 @@ from synod.base.ids import NodeName, UnitName
 from synod.base.messages import MessageId
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.engine.cluster.log_adapter import GROWTH_BYTES_MIN
-from synod.engine.fencing.lease import LeaseTiming
+from synod.engine.fencing.lease import HANG_USEC_MAX, LeaseTiming
 from synod.engine.node import Node
 from synod.engine.protocol import effects, events
 from synod.log.protocol.effects import Ask
@@ -37,8 +37,6 @@ RETRY_USEC: Final = 100 * USEC_PER_MSEC
 """Between two attempts of a waiter to reach the agent, and RestartSec= of the agent."""
 AGENT_STOP_USEC: Final = 20 * USEC_PER_SEC
 """TimeoutStopSec= of the agent."""
-HANG_USEC: Final = 10 * USEC_PER_SEC
-"""WatchdogSec= of the agent."""
 NEWS_USEC: Final = 2 * USEC_PER_MSEC
 """The longest delay of an update from PID 1 to the agent, on a machine that is not busy."""
 BOOT_TIMEOUT_USEC: Final = 5 * USEC_PER_SEC
@@ -252,19 +250,20 @@ class Machine:
             self.start_agent_later(RETRY_USEC + self.rng.between(50, 300) * USEC_PER_MSEC)
 
     def freeze_agent(self, span: int) -> None:
-        """Freeze the agent for ``span`` microseconds. PID 1 restarts it if the span reaches HANG_USEC."""
+        """Freeze the agent for ``span`` microseconds. PID 1 restarts it if the span reaches its timeout."""
         agent = self.agent
         if agent is None:
             return
         agent.freeze()
+        hang = agent.node.lease.timing.hang if agent.node.view.is_registered else HANG_USEC_MAX
 
         def go_on() -> None:
-            if self.agent is agent and span < HANG_USEC:
+            if self.agent is agent and span < hang:
                 agent.thaw()
             elif self.agent is agent:
                 self.kill_agent()
 
-        self.clock.after(min(span, HANG_USEC), go_on)
+        self.clock.after(min(span, hang), go_on)
 
     def stop_agent(self, done: Callable[[], None] = lambda: None) -> None:
         """Stop the agent as systemctl does. The units keep running."""

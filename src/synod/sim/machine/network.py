@@ -114,6 +114,8 @@ class Network:
         self.datagrams = Datagrams(clock, rng.fork("datagrams"), self.is_cut)
         self.delay_usec = 1 * USEC_PER_MSEC
         """Longest time of one message; the shortest is a tenth of it."""
+        self.dial_usec = 20 * USEC_PER_MSEC
+        """Longest time to open a stream once that is possible, in addition to the time of a message."""
         self.reset_chance = 0.0
         """Probability that sending one message resets its stream."""
 
@@ -194,6 +196,11 @@ class Network:
         has_ears = self.has_stream(name, peer) and peer in self._ends
         return has_ears and peer not in self._mute and (peer, name) not in self._cut
 
+    def is_hung(self, name: NodeName, peer: NodeName) -> bool:
+        """Whether a peer's agent is frozen, while its kernel acknowledges the data of a node."""
+        is_cut = (name, peer) in self._cut or (peer, name) in self._cut
+        return peer in self._mute and peer in self._ends and not is_cut
+
     def reset(self, name: NodeName, peer: NodeName) -> None:
         """Reset the stream between two nodes, and notify both ends immediately."""
         pair = _pair(name, peer)
@@ -221,7 +228,7 @@ class Network:
                     self._ends[name].connected(peer)
 
         if pair not in self._streams:
-            self._clock.after(self._delay() + self._rng.below(20 * USEC_PER_MSEC), established)
+            self._clock.after(self._delay() + self._rng.below(self.dial_usec), established)
 
     def _dial_again(self, name: NodeName) -> None:
         for pair in list(self._wanted):
