@@ -11,6 +11,7 @@ from synod.engine import status
 from synod.engine.protocol.requests import Admit, DropToken, KeepToken
 from synod.model.commands import RequestedRole
 from synod.sim.world import World
+from tests.log.etcd.cluster import Service
 from tests.scenarios.helpers import MSEC, SEC, cluster, node_of, state, synodctl
 
 TOKEN = KeepToken(token="t", secret_hash=b"secret", role=RequestedRole.SATELLITE, at_usec=1, expires_usec=9)
@@ -43,6 +44,17 @@ def test_a_request_that_would_be_refused_writes_nothing(world: World, node: str)
     assert node_of(world, "a").log_core.last_index == last
     assert synodctl(world, node, ADMIT).status == 0
     assert state(world).nodes[ADMIT.node].role is RequestedRole.SATELLITE
+
+
+def test_a_token_is_checked_against_a_log_in_etcd_too() -> None:
+    service = Service("tokens")
+    world = World("tokens", "abc", make_node=service.make_node)
+    service.serve(world)
+    world.form()
+    world.run(3 * SEC)
+    applied = state(world).applied
+    assert [synodctl(world, node, ADMIT).status for node in "abc"] == [ExitStatus.REFUSED] * 3
+    assert state(world).applied == applied
 
 
 def test_a_member_that_lacks_a_new_token_waits_for_it(world: World) -> None:
