@@ -88,7 +88,7 @@ soak-scenarios: setup ## run the engine's scenarios with SALTS different timings
 		sed -n "/^FAILED\|^ERROR/s/^/salt SALT: /p; \$$s/^/salt SALT: /p" $(BUILD)/salt-SALT.log; [ $$status = 0 ]'
 
 # make fuzz SECONDS=60 TARGETS=state,apply fuzzes only these two of the targets in tools/fuzz/targets.py.
-# INPUT=build/fuzz/crash-... repeats a saved input, and needs the same TARGETS.
+# INPUT=build/fuzz/state.crash-... repeats a saved input.
 SECONDS := 300
 TARGETS :=
 INPUT :=
