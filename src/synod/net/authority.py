@@ -24,7 +24,7 @@ from dataclasses import dataclass
 from typing import Final, TypeVar
 
 from cryptography import x509
-from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
+from cryptography.exceptions import InternalError, InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
@@ -48,7 +48,7 @@ _HOST_NAME = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9.-]{0,251}[A-Za-z0-9])?")
 _CURVE: Final = ec.SECP256R1()
 _UNREADABLE: Final = (
     ValueError, TypeError, KeyError, UnsupportedAlgorithm, x509.InvalidVersion, x509.DuplicateExtension,
-    x509.UnsupportedGeneralNameType,
+    x509.UnsupportedGeneralNameType, InternalError,
 )  # fmt: skip
 """The exceptions that the library raises for malformed data. It parses most fields only on access."""
 
@@ -174,7 +174,7 @@ def fingerprint(certificate: bytes) -> str:
     """
     with _reading(PeerError("the certificate is damaged")):
         key = load_certificate(certificate).public_key()
-    info = key.public_bytes(serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo)
+        info = key.public_bytes(serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo)
     return hashlib.sha256(info).hexdigest()
 
 
@@ -290,8 +290,8 @@ def _extension(certificate: x509.Certificate, kind: type[_ExtensionT]) -> _Exten
 def _requested_key(request_pem: bytes, node: NodeName) -> ec.EllipticCurvePublicKey:
     with _reading(RefusedError(f"the certificate request of '{node}' cannot be read")):
         request = x509.load_pem_x509_csr(request_pem)
-        is_signed = request.is_signature_valid
         key, subject = request.public_key(), request.subject
+        is_signed = request.is_signature_valid
     if not isinstance(key, ec.EllipticCurvePublicKey) or not isinstance(key.curve, ec.SECP256R1):
         raise RefusedError(f"the certificate request of '{node}' is not for a P-256 key")
     if not is_signed or subject != _name(node):
