@@ -4,7 +4,7 @@
 The log lists each member with the fingerprint of its *key*, and a renewed certificate is for the same key.
 So a renewal needs no entry and no quorum, and ends no stream. Its only durable step is the atomic
 replacement of node.pem, and every member accepts both certificates, whatever their dates. A node that was
-off until after the expiry therefore connects as usual, and renews then (docs/safety.md, 4.7).
+off until after the expiry therefore connects as usual, and renews then (docs/safety.md, 7.9).
 
 A node with the authority's key signs its own certificate. Any other node sends its certificate to one peer
 after the other, until a peer that has the key returns it with new dates.
