@@ -9,6 +9,7 @@ from synod.engine.fencing.takeover_time import COMMIT_USEC, HEARTBEAT_TIMEOUT_US
 from synod.engine.status import list_bounds
 from synod.log.etcd.timing import VACANCY_USEC
 from synod.model.spec import UnitSpec
+from synod.sim.core.violation import ViolationError
 from synod.sim.fuzz import play
 from synod.sim.world import World
 from tests.log.etcd.cluster import Service, make_etcd_fuzz_run
@@ -60,6 +61,17 @@ def test_losing_both_leaders_at_once_restarts_nothing(served: tuple[World, Servi
     world.run(10 * USEC_PER_SEC)
     assert world.active(WEB) == [home]
     assert world[home].services.runs(WEB) == 1
+
+
+def test_a_node_whose_state_differs_gives_up(served: tuple[World, Service]) -> None:
+    world, _ = served
+    wrong = leader(world)
+    agent = world[wrong].agent
+    assert agent is not None
+    agent.node.state.properties["Strategy"] = "minimal"
+    world.systemctl(world.active(WEB)[0], "stop", WEB)
+    with pytest.raises(ViolationError, match=f"I5 replica: on {wrong}: .* differs from that of ., .$"):
+        world.run(3 * USEC_PER_SEC)
 
 
 def test_a_leader_that_only_etcd_hears_leaves_the_others_alone(served: tuple[World, Service]) -> None:

@@ -2,10 +2,12 @@
 """A cluster whose agents support different feature levels, and entries that an agent cannot read."""
 
 from collections.abc import Iterator
+from dataclasses import fields
 from typing import Any
 
 import pytest
 
+from synod.base.codec import LEVEL
 from synod.base.errors import ReplicaError
 from synod.base.exits import ExitStatus
 from synod.base.ids import Index, NodeName, Term
@@ -16,9 +18,21 @@ from synod.log.protocol.effects import Committed, Install
 from synod.log.protocol.entries import ReqId
 from synod.model.commands import Pause, RequestedRole, encode_command
 from synod.model.replicas.levels import COMMAND_LEVELS
+from synod.model.spec import UnitSpec
 from synod.sim.core.violation import ViolationError
 from synod.sim.world import World
-from tests.scenarios.helpers import DB, SEC, Order, becomes, cluster, node_of, state, synodctl, systemctl
+from tests.scenarios.helpers import (
+    DB,
+    SEC,
+    Order,
+    becomes,
+    cluster,
+    node_of,
+    spec,
+    state,
+    synodctl,
+    systemctl,
+)
 
 
 class Versions:
@@ -67,6 +81,22 @@ def test_a_new_command_waits_for_the_last_member_and_no_unit_restarts(versions: 
     assert synodctl(world, "a", PauseAll(is_paused=True)).status == 0
     assert status.status(node_of(world, "c"))["warnings"] == []
     assert [line for line in order.lines if line.startswith("db ")] == []
+
+
+def test_an_annotation_with_a_new_key_waits_and_holds_back_no_other(
+    versions: Versions, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    priority = next(field for field in fields(UnitSpec) if field.name == "priority")
+    monkeypatch.setattr(priority, "metadata", {LEVEL: 2})
+    world, new, plain = versions.world, spec("new", priority=5), spec("plain")
+    versions.install("abc", 2)
+    world["a"].reload({one.unit: one for one in (DB, new, plain)})
+    world.run(SEC)
+    assert list(state(world).rows) == [DB.unit, plain.unit]
+    warning = "the annotation of 'new.service' needs feature level 2"
+    assert warning in str(status.status(node_of(world, "a"))["warnings"])
+    versions.install("d", 2)
+    assert state(world).rows[new.unit].spec == new
 
 
 def test_a_version_that_is_too_old_neither_joins_nor_registers(versions: Versions) -> None:
