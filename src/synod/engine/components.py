@@ -126,7 +126,7 @@ class Components:
         self.ticking: Final[tuple[Ticking, ...]] = (
             self.proposals, self.barriers, self.mirrors, self.rechecks, self.start_requests,
             self.stop_requests, self.remote_jobs, self.departure, self.reporter, self.stop_failures,
-            self.lease, self.pending_starts, self.replica,
+            self.lease, self.pending_starts, self.replica, self.watchdog.forced_stops,
         )  # fmt: skip
 
     def _controllers(

@@ -149,6 +149,13 @@ class Node:
         return self._components.lease
 
     @property
+    def watchdog_state(self) -> str:
+        """The state of this node's watchdog for ``synodctl status``: armed, disarmed or missing."""
+        if self.view.is_watchdog_running is False:
+            return "missing"
+        return "armed" if self._components.watchdog.may_fire else "disarmed"
+
+    @property
     def suspicions(self) -> Suspicions:
         """The results of gossip about the peers."""
         return self._components.suspicions

@@ -4,14 +4,16 @@
 tmpfiles.d allocates both at boot, and they are overwritten in place, so they work while /run is full.
 """
 
+import contextlib
 import os
 from pathlib import Path
 from typing import Final
 
 from synod.base.errors import StorageError
-from synod.base.usec import Usec
+from synod.base.usec import USEC_PER_SEC, Usec
 from synod.host.paths import Paths
 
+DEVICES: Final = Path("/sys/class/watchdog")
 WIDTH: Final = 20
 """The number of digits. It is fixed, so that a write replaces the whole previous value."""
 
@@ -51,3 +53,19 @@ def _read(path: Path) -> Usec | None:
     except OSError:
         return None
     return (Usec(int(text)) or None) if text.isdigit() else None
+
+
+def hardware_timeout(devices: Path = DEVICES) -> Usec | None:
+    """Return the shortest timeout of the running hardware watchdogs; None if there is none.
+
+    softdog does not count, because it needs a running kernel too. Source: the kernel's
+    Documentation/ABI/testing/sysfs-class-watchdog.
+    """
+    timeouts = []
+    for device in devices.glob("*"):
+        with contextlib.suppress(OSError, ValueError):
+            files = (device / key for key in ("state", "identity", "timeout"))
+            state, name, seconds = (file.read_text(encoding="ascii").strip() for file in files)
+            if state == "active" and name != "Software Watchdog":
+                timeouts.append(Usec(int(seconds) * USEC_PER_SEC))
+    return min(timeouts, default=None)

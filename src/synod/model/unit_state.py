@@ -52,6 +52,8 @@ class LocalUnit:
     """The number of successful jobs. It reveals a restart that was too fast to show in state updates."""
     was_unclean: bool = False
     """For a unit that is not down: whether its previous run ended in a failure."""
+    is_stop_incomplete: bool = False
+    """Whether the unit has failed, and a stop command that must succeed has not (docs/safety.md, 3.7)."""
 
     @property
     def is_unclear(self) -> bool:

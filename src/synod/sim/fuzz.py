@@ -275,6 +275,7 @@ def draw_behaviour(rng: Rng) -> Behaviour:
 
 def draw_stop_failures(rng: Rng, behaviour: Behaviour) -> None:
     """Let some services survive a stop, leave a process behind, or fail while stopping."""
+    behaviour.has_stop_command = rng.fork("stop command").chance(0.3)
     behaviour.stuck = rng.pick((*(0 for _ in range(20)), 1, 3))
     if rng.chance(0.05):
         behaviour.linger_usec = 12 * USEC_PER_SEC

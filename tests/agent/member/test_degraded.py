@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """An agent in degraded mode starts no exclusive unit, and stops those that run under an armed watchdog."""
 
+import asyncio
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -15,6 +16,7 @@ from synod.host.paths import Paths
 from synod.host.runtime_files import GateFiles, Grant
 from synod.host.systemd.manager import Manager
 from synod.host.watchdog import WatchdogFiles
+from synod.log.runtime.clock import now
 from synod.model.spec import UnitSpec
 from synod.model.unit_state import LocalUnit
 
@@ -53,11 +55,13 @@ def files(tmp_path: Path) -> GateFiles:
     return made
 
 
-def stand_by(files: GateFiles, root: Path, deadline: Usec | None) -> tuple[DegradedMode, Pid1]:
+def stand_by(
+    files: GateFiles, root: Path, deadline: Usec | None, kind: type[Pid1] = Pid1
+) -> tuple[DegradedMode, Pid1]:
     units = {unit: LocalUnit(unit=unit, active="active") for unit in (DB, OLD, ALL)}
     watchdog = WatchdogFiles(Paths(root=root))
     watchdog.set_deadline(deadline)
-    pid1 = Pid1(files, watchdog, units)
+    pid1 = kind(files, watchdog, units)
     degraded_mode = DegradedMode("the log is gone", files, watchdog, pid1, pid1)
     specs = (UnitSpec(unit=DB), UnitSpec(unit=ALL, instances=None))  # OLD is not annotated any more
     degraded_mode.feed(SpecsLoaded(specs=specs, units=()))
@@ -65,7 +69,7 @@ def stand_by(files: GateFiles, root: Path, deadline: Usec | None) -> tuple[Degra
 
 
 async def test_units_stop_before_the_watchdog_is_disarmed(files: GateFiles, tmp_path: Path) -> None:
-    degraded_mode, pid1 = stand_by(files, tmp_path, Usec(1))
+    degraded_mode, pid1 = stand_by(files, tmp_path, Usec(now() + 10**9))
     await degraded_mode.yield_lease()
     assert sorted(pid1.said) == [(DB, False), (DB, False), (OLD, False), (OLD, False)]
     assert all(pid1.was_armed)
@@ -80,3 +84,26 @@ async def test_without_a_watchdog_they_run_on_and_do_not_restart(files: GateFile
     assert not files.has_lease
     await degraded_mode.clear()
     assert {unit for unit, _ in pid1.said} == {DB, OLD}
+
+
+class DeafPid1(Pid1):
+    """Units that end only when they are killed."""
+
+    is_stop_incomplete = False
+
+    async def stop_unit(self, unit: UnitName, mode: str = "replace", *, urgent: bool = False) -> None:
+        pass
+
+    def kill(self, unit: UnitName) -> None:
+        self.units[unit] = LocalUnit(unit=unit, active="failed", is_stop_incomplete=self.is_stop_incomplete)
+
+
+@pytest.mark.parametrize("is_stop_incomplete", [False, True])
+async def test_units_are_killed_before_the_deadline(
+    files: GateFiles, tmp_path: Path, is_stop_incomplete: bool
+) -> None:
+    degraded_mode, pid1 = stand_by(files, tmp_path, now(), DeafPid1)
+    pid1.is_stop_incomplete = is_stop_incomplete
+    await asyncio.wait_for(degraded_mode.yield_lease(), 30)
+    assert (pid1.units[DB].active, pid1.units[ALL].active) == ("failed", "active")
+    assert (pid1.watchdog.deadline is not None) is is_stop_incomplete

@@ -1,11 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-import asyncio
 import os
 
 import pytest
 
-from synod.host.systemd.bus import Bus, CallError
-from synod.host.systemd.logind import MANAGER, NAME, PATH, Inhibitor, Logind
+from synod.host.systemd.logind import NAME, REASON, SleepInhibitor
 from synod.host.systemd.shim import Connection, Message, MessageType
 
 
@@ -39,35 +37,10 @@ class FakeLogind:
         except BlockingIOError:
             return False
 
-    def announce(self, is_active):
-        self.connection.send(
-            Message(
-                message_type=MessageType.SIGNAL, path=PATH, interface=MANAGER, member="PrepareForShutdown",
-                signature="b", body=[is_active],
-            )
-        )  # fmt: skip
-
     def close(self):
         for end in self.ends:
             os.close(end)
         self.connection.close()
-
-
-@pytest.fixture
-async def announced():
-    return asyncio.Queue()
-
-
-@pytest.fixture
-async def logind(daemon, announced):
-    bus = Bus(address=daemon.address, needs_unix_fds=True)
-    logind = Logind(bus, announced.put_nowait)
-    running = asyncio.create_task(bus.run())
-    async with asyncio.timeout(10):
-        await bus.wait_connected()
-    yield logind
-    running.cancel()
-    await asyncio.wait((running,))
 
 
 @pytest.fixture
@@ -78,61 +51,19 @@ async def fake(daemon):
     fake.close()
 
 
-async def test_a_shutdown_is_announced_and_called_off(fake, logind, announced):
-    assert logind.is_available
-    for is_active in (True, False):
-        fake.announce(is_active)
-        async with asyncio.timeout(5):
-            assert await announced.get() is is_active
-
-
-async def test_a_lock_is_held_until_released(fake, logind, eventually):
-    lock = await logind.inhibit("shutdown", "units are being moved", "delay")
-    assert fake.locks == [["shutdown", "Synod", "units are being moved", "delay"]]
-    await eventually(lambda: len(fake.ends) == 1)
-    assert lock.is_held
+async def test_sleep_is_blocked_while_that_is_wanted(fake, daemon, eventually):
+    inhibitor = SleepInhibitor(daemon.address)
+    inhibitor.set(is_wanted=True)
+    inhibitor.set(is_wanted=True)
+    await eventually(lambda: fake.locks)
     assert not fake.is_released(0)
-    lock.release()
-    lock.release()
-    assert not lock.is_held
+    inhibitor.set(is_wanted=False)
     await eventually(lambda: fake.is_released(0))
+    assert fake.locks == [["sleep", "Synod", REASON, "block"]]
 
 
-async def test_a_node_without_logind_has_no_locks(logind):
-    assert not logind.is_available
-    with pytest.raises(CallError) as caught:
-        await logind.inhibit("sleep", "units run here", "block")
-    assert caught.value.name == "org.freedesktop.DBus.Error.ServiceUnknown"
-
-
-async def test_logind_may_come_later(logind, daemon, announced, eventually):
-    fake = FakeLogind()
-    await fake.connect(daemon.address)
-    await eventually(lambda: logind.is_available)
-    fake.announce(True)
-    async with asyncio.timeout(5):
-        assert await announced.get() is True
-    fake.close()
-    await eventually(lambda: not logind.is_available)
-
-
-async def test_a_forged_announcement_is_ignored(fake, logind, announced, daemon):
-    forger = Connection(daemon.address, needs_unix_fds=False)
-    await forger.connect()
-    for number in range(8):
-        await forger.send(
-            Message(
-                message_type=MessageType.SIGNAL, destination=f":1.{number}", path=PATH, interface=MANAGER,
-                member="PrepareForShutdown", signature="b", body=[True],
-            )
-        )  # fmt: skip
-    await logind.inhibit("shutdown", "a round trip", "delay")
-    assert announced.empty()
-    forger.close()
-
-
-def test_an_inhibitor_closes_its_descriptor():
-    read_end, write_end = os.pipe()
-    Inhibitor(write_end).release()
-    assert os.read(read_end, 1) == b""
-    os.close(read_end)
+async def test_a_node_without_logind_gets_a_warning(daemon, eventually, caplog):
+    inhibitor = SleepInhibitor(daemon.address)
+    inhibitor.set(is_wanted=True)
+    await eventually(lambda: "Cannot keep this machine from being suspended" in caplog.text)
+    inhibitor.set(is_wanted=False)

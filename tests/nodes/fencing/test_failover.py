@@ -157,7 +157,7 @@ def test_a_holder_that_is_cut_off_stops_before_others_start(pair: Cluster) -> No
     pair.settle()
 
 
-def test_a_holder_that_stops_slowly_is_reset_in_time(pair: Cluster) -> None:
+def test_a_holder_that_stops_slowly_is_killed_in_time(pair: Cluster) -> None:
     pair.install(db_service=DB.format(stop=8))
     victim = holder(pair)
     pair.ok(victim, "systemctl", "restart", "db.service", timeout=60)
@@ -172,13 +172,12 @@ def test_a_holder_that_stops_slowly_is_reset_in_time(pair: Cluster) -> None:
     pair.install(db_service=DB.format(stop=0))
 
 
-@pytest.mark.parametrize("what", ["agent", "PID 1"])
+@pytest.mark.parametrize("what", ["agent", "agent and PID 1"])
 def test_what_is_frozen_costs_the_node_its_units(pair: Cluster, what: str) -> None:
-    """Without the agent nothing pings the watchdog; the agent resets a node whose PID 1 has lost it."""
+    """Without the agent nothing moves the watchdog's deadline, and the reset needs no PID 1."""
     victim, since = holder(pair), time.time()
-    if what == "agent":
-        pair.ok(victim, "systemctl", "kill", "--kill-whom=main", "--signal=SIGSTOP", "synod.service")
-    else:
+    pair.ok(victim, "systemctl", "kill", "--kill-whom=main", "--signal=SIGSTOP", "synod.service")
+    if what != "agent":
         os.kill(pair.lab.pid(victim), signal.SIGSTOP)
     # Whether it is back after its reset before others may take over is a matter of its boot.
     pair.wait(lambda: newest(pair, "web").since > since, "web runs again", timeout=BOUND_SEC + 10)

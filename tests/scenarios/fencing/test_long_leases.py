@@ -63,7 +63,7 @@ def test_the_others_wait_for_its_watchdog_and_report_that(*, is_lowered: bool, h
     world = running()
     if is_lowered:
         configure(world, 5 * SEC)
-    behave(world, "db", "b", stop_usec=80 * SEC)
+    behave(world, "db", "b", stop_usec=80 * SEC, has_stop_command=True)
     (bound,) = list_bounds(node_of(world, "a"))
     began = world.clock.now
     cut_off(world)

@@ -193,7 +193,7 @@ def test_a_node_that_is_cut_off_stops_its_units_and_comes_back_as_another_incarn
 
 def test_a_unit_that_stops_too_slowly_is_ended_by_the_watchdog() -> None:
     world = cluster(DB)
-    behave(world, "db", stop_usec=8 * SEC)
+    behave(world, "db", stop_usec=8 * SEC, has_stop_command=True)
     world.run(3 * SEC)
     systemctl(world, "a", "start", "db")
     home = where(world, "db")

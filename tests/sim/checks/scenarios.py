@@ -177,7 +177,7 @@ def holder_is_cut_off() -> World:
 def holder_is_cut_off_while_it_stops_slowly() -> None:
     world = cluster(spec("db"))
     world.run(3 * SEC)
-    behave(world, "db", stop_usec=30 * SEC)
+    behave(world, "db", stop_usec=30 * SEC, has_stop_command=True)
     systemctl(world, "a", "start", "db")
     home = where(world, "db")
     world.network.isolate(lambda name: name == home, tuple(world.machines))

@@ -20,6 +20,7 @@ from synod.base.usec import USEC_PER_SEC, Usec, format_span
 from synod.engine import status as views
 from synod.engine.protocol import requests
 from synod.engine.protocol.events import ClientGone, RequestReceived
+from synod.host.watchdog import hardware_timeout
 from synod.model.attributes import check_property
 from synod.model.commands import RequestedRole, TicketVerb
 from synod.model.snapshot import encode_state
@@ -264,6 +265,8 @@ class Handlers:
                     "certificate_expires": int(member.certificate.expiry.timestamp()) * USEC_PER_SEC,
                     "gossip": member.gossip,
                     "refused": member.refused,
+                    "watchdog": node.watchdog_state,
+                    "hardware_watchdog_usec": hardware_timeout(),
                     "log": member.membership.log,
                     "log_moves": member.membership.moves,
                 }

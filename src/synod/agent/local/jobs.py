@@ -21,7 +21,7 @@ from synod.host.systemd.cgroup import is_populated
 from synod.host.systemd.durations import durations
 from synod.host.systemd.jobs import JobMissedError
 from synod.host.systemd.manager import Manager
-from synod.host.systemd.unitstate import UnitState
+from synod.host.systemd.unitstate import UnitState, may_kill
 from synod.model.unit_state import DOWN_STATES, LocalUnit, subject_of, unclear
 from synod.planner.whatif.downtime import Times
 from synod.tasks import spawn
@@ -57,6 +57,7 @@ def local_unit(state: UnitState) -> LocalUnit:
         has_worked=state.has_worked,
         jobs_done=state.jobs_done,
         was_unclean=state.was_unclean,
+        is_stop_incomplete=state.is_stop_incomplete,
     )
 
 
@@ -67,6 +68,7 @@ class JobRunner:
         self._manager = manager
         self._feed = feed
         self._lingering: dict[UnitName, None] = {}
+        self._killing: dict[UnitName, None] = {}
         self._prepared: dict[UnitName, asyncio.Event] = {}
         """The units that are kept loaded, each with an event that is set after the unit's next job."""
 
@@ -77,6 +79,18 @@ class JobRunner:
     def refresh(self, effect: RefreshUnit) -> None:
         """Start a fresh read of a unit. UnitRefreshed follows, however long PID 1 is unreachable."""
         spawn(self._look(effect))
+
+    def kill(self, unit: UnitName) -> None:
+        """Execute KillUnit in the background, unless PID 1 has yet to answer the last for this unit."""
+        if unit not in self._killing:
+            self._killing[unit] = None
+            spawn(self._kill(unit))
+
+    async def _kill(self, unit: UnitName) -> None:
+        with contextlib.suppress(SynodError):  # the caller repeats the kill while the unit has processes
+            if may_kill(await self._manager.properties(unit)):
+                await self._manager.kill_unit(unit)
+        del self._killing[unit]
 
     def glance(self, unit: UnitName) -> None:
         """Read a watched unit in the background, so that a deferred update is delivered now."""

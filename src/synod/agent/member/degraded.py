@@ -9,6 +9,8 @@ Invariant 1: no exclusive unit starts on this node, not even by Restart=.
 Invariant 2: if the watchdog is armed, exclusive units are stopped in order before it resets the machine,
     because nothing renews the lease. Without a watchdog they keep running: the other nodes know that the
     node is unmanaged, or have a fence device for it. Units whose grants came from a wrong state always stop.
+    As in engine/fencing/forced_stop.py, units are killed shortly before the deadline, and the watchdog stays
+    armed if a required stop command has not succeeded.
 """
 
 import asyncio
@@ -18,16 +20,21 @@ from typing import Final
 
 from synod.agent.local.control_socket import Client
 from synod.agent.local.jobs import RECHECK_SEC, JobRunner
-from synod.base.errors import SynodError, TimedOutError
+from synod.base.errors import RefusedError, SynodError, TimedOutError
 from synod.base.exits import ExitStatus
 from synod.base.ids import UnitName
+from synod.base.usec import USEC_PER_SEC, Usec
+from synod.engine.fencing.forced_stop import REPEAT_USEC
 from synod.engine.protocol.events import Event, SpecsLoaded
 from synod.host.runtime_files import GateFiles
 from synod.host.systemd.manager import Manager
 from synod.host.watchdog import WatchdogFiles
+from synod.log.runtime.clock import now
 
 STOP_SEC: Final = 300.0
 """How long units may take to stop before ``leave`` gives up. A working member has the same limit."""
+KILL_USEC: Final = Usec(USEC_PER_SEC)
+"""How long before the watchdog's deadline the units are killed. The length of the lease may be unknown."""
 
 _logger = logging.getLogger(__name__)
 
@@ -46,6 +53,8 @@ class DegradedMode:
         self._manager = manager
         self._jobs = jobs
         self._exclusive: dict[UnitName, bool] = {}
+        self._incomplete: dict[UnitName, None] = {}
+        """The units that this agent has stopped without the success of a required stop command."""
         self._has_read = asyncio.Event()
         gate_files.remove_lease()
 
@@ -73,7 +82,10 @@ class DegradedMode:
             _logger.warning("The watchdog will reset this machine: %s", error)
 
     async def clear(self) -> None:
-        """Stop all exclusive units, then disarm the watchdog; raise TimedOutError if they do not stop."""
+        """Stop all exclusive units, then disarm the watchdog.
+
+        Raises TimedOutError if they do not stop, and RefusedError if the watchdog must stay armed.
+        """
         await self._has_read.wait()
         # A grant file without an annotation belongs to a unit that was annotated when it started.
         units = {**dict.fromkeys(self._gate_files.grants(), True), **self._exclusive}
@@ -83,13 +95,28 @@ class DegradedMode:
                     tasks.create_task(self._stop(unit))
         except TimeoutError:
             raise TimedOutError("this node's units did not stop in time; see: systemctl list-jobs") from None
+        if self._incomplete and self._watchdog.deadline is not None:
+            raise RefusedError(f"a stop command of {', '.join(self._incomplete)} has not succeeded")
         self._watchdog.set_deadline(None)
 
     async def _stop(self, unit: UnitName) -> None:
         """Close the gate, then stop the unit until it has no job and no process (docs/safety.md, 2.2)."""
         self._gate_files.remove_grant(unit)
-        while not (seen := await self._jobs.read_retrying(unit)).is_gone:
-            if not seen.is_still:
-                with suppress(SynodError):  # the unit is read again, whatever the job's result
-                    await self._manager.stop_unit(unit, urgent=True)
-            await asyncio.sleep(RECHECK_SEC)
+        seen = await self._jobs.read_retrying(unit)
+        was_live = not seen.is_still
+        async with asyncio.TaskGroup() as tasks:
+            killing = tasks.create_task(self._kill_when_overdue(unit))
+            while not seen.is_gone:
+                if not seen.is_still:
+                    with suppress(SynodError):  # the unit is read again, whatever the job's result
+                        await self._manager.stop_unit(unit, urgent=True)
+                await asyncio.sleep(RECHECK_SEC)
+                seen = await self._jobs.read_retrying(unit)
+            killing.cancel()
+        if was_live and seen.is_stop_incomplete:
+            self._incomplete[unit] = None
+
+    async def _kill_when_overdue(self, unit: UnitName) -> None:
+        while (deadline := self._watchdog.deadline) is not None:
+            await asyncio.sleep(max(deadline - KILL_USEC - now(), REPEAT_USEC) / USEC_PER_SEC)
+            self._jobs.kill(unit)

@@ -78,6 +78,8 @@ class Executor:
                 self._streams.disconnect(peer)
             case effects.RunJob():
                 self._jobs.run(effect)
+            case effects.KillUnit(unit=unit):
+                self._jobs.kill(unit)
             case effects.Prepare(unit=unit):
                 self._jobs.prepare(unit)
             case effects.RefreshUnit():

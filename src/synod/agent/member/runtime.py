@@ -33,6 +33,7 @@ from synod.engine.protocol.events import ClientGone, Event, Forged, RequestRecei
 from synod.engine.protocol.requests import Admit, Request
 from synod.host.journal import Journal
 from synod.host.runtime_files import GateFiles
+from synod.host.systemd.logind import SleepInhibitor
 from synod.host.watchdog import WatchdogFiles
 from synod.log.protocol.effects import Role
 from synod.log.runtime.clock import now
@@ -115,6 +116,7 @@ class RunningMember:
             log_closed=migration.closed,
         )
         self._host = Host[Event, Effect](node, executor.perform, Tick())
+        self._sleep = SleepInhibitor()
         self._tasks: list[asyncio.Task[None]] = []
 
     def _make_node(self, boot: str, gate_files: GateFiles, *, is_booting: bool) -> Node:
@@ -149,6 +151,7 @@ class RunningMember:
         """Stop, after finishing the queued writes and sending the queued messages."""
         self._host.close()
         self._gossip_service.stop()
+        self._sleep.set(is_wanted=False)
         for task in self._tasks:
             task.cancel()
         await self._log.close()
@@ -296,7 +299,8 @@ class RunningMember:
     async def _keep_members(self) -> None:
         """Periodically save the member list for the next start, and close the streams of removed members.
 
-        Also keep watching the units that this node is responsible for, even if their annotations are gone.
+        Also keep watching the units that this node is responsible for, even if their annotations are gone,
+        and block sleep while it holds a grant.
         """
         saved, seen, trouble = self.membership, (0, 0), ""
         while True:
@@ -304,7 +308,10 @@ class RunningMember:
             if seen != (news := (self.node.state.applied, self.node.readiness.sequence)):
                 # Only after a change, because listing the tracked units visits every unit.
                 seen = news
-                self._unit_monitor.track(self.node.tracked_units)
+                tracked = self.node.tracked_units
+                self._unit_monitor.track(tracked)
+                rows, me = self.node.state.rows, self.node.view.me
+                self._sleep.set(is_wanted=any(rows[unit].grant_on(me) is not None for unit in tracked))
             members = self.members()
             self._fencer.members_are(self._others())
             if not self.node.view.is_registered:

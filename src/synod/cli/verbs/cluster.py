@@ -14,7 +14,7 @@ from synod.base.errors import (
     RefusedError,
     UsageError,
 )
-from synod.base.usec import USEC_PER_SEC
+from synod.base.usec import USEC_PER_SEC, Usec, format_span
 from synod.cli.common.client import AgentError
 from synod.cli.common.names import Address, Node, Span
 from synod.cli.common.options import Session, data_options, json_option, pass_session, request_options
@@ -263,6 +263,7 @@ def _print_status(output: Output, data: Mapping[str, object]) -> None:
         ("Leader", data.get("leader")),
         ("Quorate", data.get("quorate")),
         ("Voters", data.get("voters")),
+        *([("Watchdog", _watchdog(data))] if "watchdog" in data else []),
         *an_object(data.get("properties", {})).items(),
         ("Log", f"{data.get('log')}, term {data.get('term')}, applied up to {data.get('applied_index')}"),
         ("Version", data.get("version")),
@@ -291,6 +292,17 @@ def _certificate_field(expiry_usec: object) -> list[tuple[str, str]]:
     if not isinstance(expiry_usec, int):
         return []
     return [("Certificate", f"valid until {datetime.fromtimestamp(expiry_usec / USEC_PER_SEC, UTC):%F}")]
+
+
+def _watchdog(data: Mapping[str, object]) -> str:
+    state, hardware = data.get("watchdog"), data.get("hardware_watchdog_usec")
+    if state == "missing":
+        return "missing: its process does not run; see: systemctl status synod-watchdog.service"
+    if state != "armed":
+        return str(state)
+    if isinstance(hardware, int):
+        return f"armed; a hardware watchdog ends a hung kernel after {format_span(Usec(hardware))}"
+    return "armed; no hardware watchdog, so a takeover assumes that the kernel does not hang"
 
 
 def _print_nodes(output: Output, data: object) -> None:

@@ -83,6 +83,7 @@ class NodeView:
         self.connected: Mapping[NodeName, None] = {}
         self.detours: Mapping[NodeName, Mapping[NodeName, None]] = {}
         self.stop_failed: Mapping[UnitName, None] = {}
+        self.overdue: Mapping[UnitName, None] = {}
         self.open_gates: Mapping[UnitName, Epoch] = {}
         self.past_gate: Mapping[UnitName, object] = {}
         self.releasing_claims: Mapping[UnitName, None] = {}
@@ -160,6 +161,12 @@ class NodeView:
     def share_stop_failed(self, units: Mapping[UnitName, None]) -> None:
         """Publish the units that recently kept running after a stop job; their next stop is delayed."""
         self.stop_failed = units
+
+    # Owned by fencing/forced_stop.py
+
+    def share_overdue(self, units: Mapping[UnitName, None]) -> None:
+        """Publish the units that had not stopped at the lease's kill age, and have not stopped since."""
+        self.overdue = units
 
     # Owned by cluster/departure.py
 
@@ -335,8 +342,10 @@ class NodeView:
 
         That is the case if other nodes may take over this node's exclusive units, or if the unit has
         OnQuorumLoss=stop. The first case does not check the unit, so the result is then also true for a
-        per-node unit, which the lease does not stop.
+        per-node unit, which the lease does not stop. An overdue unit must stop even after a renewal.
         """
+        if unit in self.overdue:
+            return True
         if self.lease_state is not LeaseState.EXPIRING:
             return self.lease_state is LeaseState.EXPIRING_MUST_STOP
         spec = self.spec(unit)

@@ -200,6 +200,8 @@ class StopBarriers:
 
     def _missing(self, raised: _RaisedBarrier) -> list[NodeName]:
         missing = [node for node in self._nodes_to_ask(raised) if node not in raised.done]
+        if raised.unit in self._view.overdue:
+            return [node for node in missing if node == self._view.me]
         if self._view.must_stop_for_lease(raised.unit):
             # The lease is expiring, so there is no time to wait for unreachable nodes (docs/safety.md, 3.2).
             return list(filter(self._view.is_reachable, missing))
@@ -489,7 +491,7 @@ class StopBarriers:
         for raised in [
             raised
             for raised in self._raised.values()
-            if raised.missing and connected.isdisjoint(raised.missing)
+            if raised.missing and (connected.isdisjoint(raised.missing) or raised.unit in self._view.overdue)
         ]:
             self._progress(raised)
         for key, served in list(self._served.items()):

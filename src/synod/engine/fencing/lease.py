@@ -15,11 +15,12 @@ With the shortest lease, of 5 s, these things happen at these ages:
 - 0.5 s: the holder sends its next request.
 - 2 s (``stop_at``, the *stop age*): the lease is no longer *fresh*. context/lease_state.py lists the units
   that have to stop.
+- 4.06 s (``kill_at``, the *kill age*): forced_stop.py kills the units that have not stopped.
 - 4.75 s (``lease`` minus ``spare``): the watchdog resets the machine, if it is still armed.
 - 5.55 s (``takeover``), by the leader's clock: the leader may declare a node with a watchdog *fenced*, so
   that other nodes get its grants.
 
-With the default lease, of 11 s, the last three ages are 5.6 s, 10.75 s and 11.61 s.
+With the default lease, of 11 s, the last four ages are 5.6 s, 9.46 s, 10.75 s and 11.61 s.
 
 Leader. The leader counts a node's lease from its last reply to that node. The holder counts from an earlier
 time, so the lease expires for the holder first. A new leader has sent no replies yet. It counts every lease
@@ -105,6 +106,12 @@ class LeaseTiming:
     def stop_at(self) -> Usec:
         """The age at which exclusive units begin to stop."""
         return Usec(self.stop_at_min + self._extra * STOP_AGE_PERCENT // 100)
+
+    @property
+    def kill_at(self) -> Usec:
+        """The age at which the units that are left are killed. A quarter of their time to stop remains."""
+        reset_at = self.lease - self.spare
+        return Usec(reset_at - (reset_at - self.stop_at) // 4)
 
     @property
     def _extra(self) -> int:

@@ -32,6 +32,7 @@ from synod.base.messages import PRIORITY_ERROR, MessageId
 from synod.base.usec import Usec
 from synod.engine.context.lease_state import LEASE_TRANSITIONS, LeaseInput, LeaseState
 from synod.engine.context.view import NodeView
+from synod.engine.fencing.forced_stop import ForcedStops
 from synod.engine.fencing.lease import Lease
 from synod.engine.protocol.effects import RemoveLease, SetWatchdog, WriteIncarnation, WriteLease
 from synod.engine.protocol.events import WatchdogChecked
@@ -64,6 +65,7 @@ class WatchdogControl:
         self._lease = lease
         self._units = units
         self._until = until
+        self.forced_stops: Final = ForcedStops(view, lease, units.granted)
         self._has_lease_file: bool | None = None
         """None until the first reconcile(): an earlier agent may have left the file behind."""
 
@@ -88,7 +90,10 @@ class WatchdogControl:
         if not view.is_member:
             return
         self._lease.begin()
-        is_fresh, may_run_any = self._lease.is_fresh, self._units.may_run_any
+        self.refresh()
+        self.forced_stops.reconcile()
+        is_fresh = self._lease.is_fresh
+        may_run_any = self._units.may_run_any or self.forced_stops.is_reset_needed
         if self._has_lease_file and not is_fresh:
             self._report_lease_lost()
         # Until this agent has read its units from PID 1, an exclusive unit may be running without the agent

@@ -59,6 +59,16 @@ class RunJob:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class KillUnit:
+    """Send SIGKILL to a service's processes, unless a stop command that must succeed is running or to come.
+
+    No event follows: the engine observes the unit, and repeats the effect until the unit has stopped.
+    """
+
+    unit: UnitName
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Prepare:
     """Make PID 1 load the files of a unit that will start here as soon as another unit is up.
 
@@ -247,6 +257,7 @@ Effect = (
     | Connect
     | Disconnect
     | RunJob
+    | KillUnit
     | Prepare
     | RefreshUnit
     | WriteGrant

@@ -183,7 +183,9 @@ class Bus:
     @asynccontextmanager
     async def passing(self) -> AsyncIterator["Bus"]:
         """Open a temporary second connection, with its own unique name. Raises NotConnectedError."""
-        other = Bus(address=self._address, timeout_usec=self._timeout_usec)
+        other = Bus(
+            address=self._address, timeout_usec=self._timeout_usec, needs_unix_fds=self._needs_unix_fds
+        )
         async with AsyncExitStack() as stack:
             try:
                 await stack.enter_async_context(other._open())

@@ -1,89 +1,64 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The client of logind: shutdown announcements, and inhibitor locks that delay or block a shutdown.
+"""An inhibitor lock of logind that blocks suspend and hibernation.
 
-Safety must not depend on this module, because a node may have no logind, and ``--force`` and direct jobs
-bypass it. It needs its own Bus, created with ``needs_unix_fds=True``. Source: org.freedesktop.login1(5),
-systemd-inhibit(1).
+Safety must not depend on this module, because a node may have no logind, and root can override a lock.
+Source: org.freedesktop.login1(5), systemd-inhibit(1).
 """
 
+import asyncio
 import logging
 import os
-from collections.abc import Callable
-from typing import Final, Literal
+from typing import Final
 
-from synod.host.systemd.bus import DAEMON_NAME, Bus, Signal
+from synod.base.errors import SynodError
+from synod.host.systemd.bus import Bus
 
 NAME: Final = "org.freedesktop.login1"
 PATH: Final = "/org/freedesktop/login1"
 MANAGER: Final = NAME + ".Manager"
-
-_MATCHES: Final = (
-    f"type='signal',sender='{DAEMON_NAME}',interface='{DAEMON_NAME}',member='NameOwnerChanged',arg0='{NAME}'",
-    f"type='signal',sender='{NAME}',interface='{MANAGER}',member='PrepareForShutdown'",
-)
+REASON: Final = "This node runs exclusive units of a cluster"
+RETRY_SEC: Final = 30.0
 
 _logger = logging.getLogger(__name__)
 
 
-class Inhibitor:
-    """A lock that is held until release(), or until this process ends; it survives a restart of logind."""
+class SleepInhibitor:
+    """Holds the lock while it is wanted. It survives a restart of logind, but not of this process."""
 
-    def __init__(self, fd: int) -> None:
-        """Take over the descriptor."""
-        self._fd = fd
+    def __init__(self, address: str | None = None) -> None:
+        """``address`` is that of the bus, by default the system bus."""
+        self._bus = Bus(address=address, needs_unix_fds=True)
+        self._is_wanted = False
+        self._descriptor: int | None = None
+        self._taking: asyncio.Task[None] | None = None
+        """Not cancelled, because a lock that is on its way would then never be released."""
 
-    @property
-    def is_held(self) -> bool:
-        """Whether release() was not called yet."""
-        return self._fd >= 0
+    def set(self, *, is_wanted: bool) -> None:
+        """Take the lock in the background, or release it. This is idempotent."""
+        self._is_wanted = is_wanted
+        if not is_wanted and self._descriptor is not None:
+            os.close(self._descriptor)
+            self._descriptor = None
+        elif is_wanted and self._descriptor is None and (self._taking is None or self._taking.done()):
+            self._taking = asyncio.get_running_loop().create_task(self._take())
 
-    def release(self) -> None:
-        """Release the lock, so that the operation continues. This is idempotent."""
-        if self._fd >= 0:
-            os.close(self._fd)
-            self._fd = -1
+    async def _take(self) -> None:
+        level = logging.WARNING
+        while self._is_wanted and self._descriptor is None:
+            try:
+                self._descriptor = await self._inhibit()
+            except SynodError as error:
+                _logger.log(level, "Cannot keep this machine from being suspended, retrying: %s", error)
+                level = logging.DEBUG
+                await asyncio.sleep(RETRY_SEC)
+        self.set(is_wanted=self._is_wanted)
 
-
-class Logind:
-    """The client. ``on_shutdown`` gets True when a shutdown is announced, and False when it is cancelled."""
-
-    def __init__(self, bus: Bus, on_shutdown: Callable[[bool], None]) -> None:
-        self._bus = bus
-        self._on_shutdown = on_shutdown
-        self._owner = ""
-        bus.add_listener(self, _MATCHES)
-
-    @property
-    def is_available(self) -> bool:
-        """Whether logind runs on this node."""
-        return bool(self._owner)
-
-    async def inhibit(
-        self, what: Literal["shutdown", "sleep"], why: str, mode: Literal["delay", "block"]
-    ) -> Inhibitor:
-        """Take a lock. Raises as Bus.call() does, CallError ServiceUnknown when there is no logind."""
-        reply = await self._bus.call(
-            destination=NAME,
-            path=PATH,
-            interface=MANAGER,
-            member="Inhibit",
-            signature="ssss",
-            body=(what, "Synod", why, mode),
-        )
-        return Inhibitor(reply.unix_fds[reply.body[0]])
-
-    async def resync(self) -> None:
-        """Check whether logind is running."""
-        self._owner = await self._bus.name_owner(NAME) or ""
-        _logger.debug("logind is %s", self._owner or "absent")
-
-    def lost(self) -> None:
-        """Handle the loss of the connection. Announcements are missed, but locks stay held."""
-        self._owner = ""
-
-    def received(self, signal: Signal) -> None:
-        """Handle one signal."""
-        if signal.sender == DAEMON_NAME and signal.member == "NameOwnerChanged" and signal.body[0] == NAME:
-            self._owner = signal.body[2]
-        elif signal.sender == self._owner and signal.member == "PrepareForShutdown":
-            self._on_shutdown(bool(signal.body[0]))
+    async def _inhibit(self) -> int:
+        async with self._bus.passing() as bus:  # the lock is the descriptor, and needs no connection
+            reply = await bus.call(
+                destination=NAME, path=PATH, interface=MANAGER, member="Inhibit", signature="ssss",
+                body=("sleep", "Synod", REASON, "block"),
+            )  # fmt: skip
+        descriptor: int = reply.unix_fds[reply.body[0]]
+        os.set_inheritable(descriptor, False)  # the agent re-executes itself
+        return descriptor

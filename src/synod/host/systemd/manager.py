@@ -11,6 +11,7 @@ forged signal. Source: org.freedesktop.systemd1(5).
 import asyncio
 import logging
 from collections.abc import Mapping, Sequence
+from signal import SIGKILL
 from typing import Any, Final
 
 from synod.base.errors import SynodError
@@ -102,6 +103,10 @@ class Manager:
                 return str((await self._call(member, "ss", unit, mode, bus=bus)).body[0])
 
         return await self._jobs.run(enqueue, aside, is_urgent=urgent)
+
+    async def kill_unit(self, unit: UnitName) -> None:
+        """Send SIGKILL to all processes of a unit."""
+        await self._call("KillUnit", "ssi", unit, "all", int(SIGKILL))
 
     async def ref_unit(self, unit: UnitName) -> None:
         """Load a unit, and keep it loaded until unref_unit() or the end of this connection."""

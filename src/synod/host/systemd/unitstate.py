@@ -16,6 +16,7 @@ from synod.base.usec import Usec
 from synod.host.systemd.shim import plain
 
 UNIT_PATH_PREFIX: Final = "/org/freedesktop/systemd1/unit/"
+CLD_EXITED: Final = 1
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -73,6 +74,9 @@ class UnitState:
 
     state_change_usec: Usec
     """When the state last changed, on CLOCK_REALTIME, for display only; 0 for never."""
+
+    is_stop_incomplete: bool = False
+    """Whether the unit has failed, and a stop command that must succeed has not; see may_kill()."""
 
     jobs_done: int = field(default=0, compare=False)
     """The number of its jobs that succeeded while it was watched. A change of only this is not reported."""
@@ -147,6 +151,34 @@ def unit_state(properties: Mapping[str, Any], *, job_type: str = "") -> UnitStat
         main_status=get("ExecMainStatus", 0),
         restarts=get("NRestarts", 0),
         state_change_usec=Usec(get("StateChangeTimestamp", 0)),
+        is_stop_incomplete=get("ActiveState", "") == "failed"
+        and not (_has_stopped(properties) and _have_succeeded(get("ExecStopPost", ()))),
+    )
+
+
+def may_kill(properties: Mapping[str, Any]) -> bool:
+    """Whether a unit is a service of which only processes are left to end (docs/safety.md, 3.7).
+
+    PID 1 runs ExecStopPost= after a kill too, so those commands matter only while they run.
+    """
+    is_service = plain(properties["Id"]).endswith(".service")
+    return is_service and plain(properties["SubState"]) != "stop-post" and _has_stopped(properties)
+
+
+def _has_stopped(properties: Mapping[str, Any]) -> bool:
+    """Whether the ExecStop= commands that must succeed have done so.
+
+    In a service with a main process, a command with the prefix "-" is only a request to that process.
+    """
+    kind, remains, commands = (plain(properties.get(key)) for key in ("Type", "RemainAfterExit", "ExecStop"))
+    has_state = kind == "oneshot" or remains
+    return _have_succeeded([command for command in commands or () if has_state or not command[2]])
+
+
+def _have_succeeded(commands: Sequence[Sequence[Any]]) -> bool:
+    """Whether each command has exited since the unit's last start, with status 0 or the prefix "-"."""
+    return all(
+        code == CLD_EXITED and (status == 0 or may_fail) for _, _, may_fail, *_, code, status in commands
     )
 
 

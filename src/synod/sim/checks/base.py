@@ -143,9 +143,10 @@ class OrderChecker(Checker):
         if machine.agent is not None and not machine.agent.node.log_core.quorate:
             self._alone[machine.name] = self._clock.now
         view = machine.agent.node.view if machine.agent is not None else None
-        if view is not None and view.is_lease_expiring and any(map(view.must_stop_for_lease, machine.specs)):
+        is_short_of_time = view is not None and bool(view.is_lease_expiring or view.overdue)
+        if view is not None and is_short_of_time and any(map(view.must_stop_for_lease, machine.specs)):
             for other in self._machines:
-                if other != machine.name and other not in view.connected:
+                if other != machine.name and (other not in view.connected or view.overdue):
                     self._apart[machine.name, other] = self._clock.now
 
     def _is_out_of_reach(

@@ -313,6 +313,8 @@ class Agent:
                 self._gossip(gossip.MemberRemoved(name=peer))
             case effects.RunJob():
                 self.bus.run(effect)
+            case effects.KillUnit(unit=unit):
+                self.bus.kill(unit)
             case effects.Prepare():
                 pass  # the simulator does not model the loading of units
             case effects.RefreshUnit():

@@ -252,6 +252,12 @@ class Bus:
         self._called_until = max(self._called_until, self._clock.now + self._rng.below(USEC_PER_MSEC))
         self._later(self._called_until - self._clock.now, lambda: self._call(effect))
 
+    def kill(self, unit: UnitName) -> None:
+        """Request the kill of a unit, in order with the jobs. It is lost during a daemon-reexec."""
+        self._called_until = max(self._called_until, self._clock.now + self._rng.below(USEC_PER_MSEC))
+        delay = self._called_until - self._clock.now
+        self._later(delay, lambda: None if self._host.is_reexecuting else self._host.services.kill(unit))
+
     def _call(self, effect: effects.RunJob) -> None:
         self._calls[effect.job] = (effect, self._clock.now)
         if self._host.is_reexecuting:

@@ -133,6 +133,14 @@ class ServiceManager:
             self._fail(unit)
             self._settle()
 
+    def kill(self, unit: UnitName) -> None:
+        """Kill a service that consists of nothing but processes. A lingering process does not end."""
+        known = self._unit(unit)
+        is_running = known.is_populated and known.active not in DOWN_STATES and known.sub != "auto-restart"
+        if is_running and not known.behaviour.has_stop_command and not known.behaviour.stuck:
+            self._fail(unit)
+            self._settle()
+
     def time_out(self, unit: UnitName) -> None:
         """End a unit's job as JobTimeoutSec= does. The operation that the job has begun continues."""
         self._finish(self._jobs[unit], "timeout")

@@ -104,4 +104,5 @@ class Unit:
             is_populated=self.is_populated,
             was_skipped=self.was_skipped,
             has_worked=self.has_worked,
+            is_stop_incomplete=self.active == "failed" and self.behaviour.has_stop_command,
         )

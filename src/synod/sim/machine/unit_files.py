@@ -70,6 +70,8 @@ class Behaviour:
     """The number of further starts that fail."""
     is_unclean: bool = False
     """Whether a stop leaves the unit failed, as after exit status 143 or a killed ExecStartPre=."""
+    has_stop_command: bool = False
+    """Whether it has an ExecStop= that must succeed. The command has not if the unit ends as failed."""
     is_skipped: bool = False
     """Whether a condition of its own keeps it from starting."""
     is_brief: bool = False

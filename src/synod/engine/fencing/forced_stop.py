@@ -1,0 +1,102 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The end of a stop for an expiring lease: kills what is left, so that no reset is needed.
+
+The controllers stop exclusive units in order from the stop age on. A unit that has not stopped at the *kill
+age* is *overdue*: its barrier no longer waits for other nodes, and the host kills its processes unless that
+would cut short a stop command that must succeed (docs/safety.md, 3.2 and 3.7).
+
+Invariants:
+
+1. The watchdog stays armed if a unit has ended without the success of such a command, although the unit's
+   control group is empty. The unit may have left a role, an address or a volume behind.
+2. An overdue unit must stop even if the lease is renewed meanwhile. Its end is therefore never taken for a
+   failure, and the controller starts it again.
+"""
+
+from collections.abc import Callable, Iterable
+from typing import Final
+
+from synod.base.ids import UnitName
+from synod.base.messages import PRIORITY_ERROR, PRIORITY_WARNING, MessageId
+from synod.base.usec import USEC_PER_MSEC, Usec
+from synod.engine.context.view import NodeView
+from synod.engine.fencing.lease import Lease
+from synod.engine.protocol.effects import KillUnit
+
+REPEAT_USEC: Final = Usec(150 * USEC_PER_MSEC)
+"""The interval between two kills of a unit: a stop command may have ended, or PID 1 may have run another."""
+
+
+class ForcedStops:
+    """Follows the units that stop for the lease, and owns ``view.overdue``."""
+
+    def __init__(self, view: NodeView, lease: Lease, granted: Callable[[], Iterable[UnitName]]) -> None:
+        self._view = view
+        self._lease = lease
+        self._granted = granted
+        self._stopping: dict[UnitName, None] = {}
+        """The exclusive units that were running at some time since the stop age."""
+        self._incomplete: dict[UnitName, None] = {}
+        self._overdue: Final[dict[UnitName, None]] = {}
+        view.share_overdue(self._overdue)
+        self._repeat_at = Usec(0)
+
+    @property
+    def is_reset_needed(self) -> bool:
+        """Whether only a reset can prove that a unit has stopped (invariant 1)."""
+        return bool(self._incomplete)
+
+    @property
+    def deadline(self) -> Usec | None:
+        """When the units that are left are killed next."""
+        view = self._view
+        # Before its registration the agent cannot disarm the watchdog, so a kill would prevent no reset.
+        if not self._stopping or not view.is_registered or not self._left() or self._lease.age is None:
+            return None
+        return Usec(max(view.now - self._lease.age + self._lease.timing.kill_at, self._repeat_at))
+
+    def _left(self) -> list[UnitName]:
+        return [unit for unit in self._stopping if unit in self._view.live_units]
+
+    def tick(self) -> None:
+        """Kill the units that are left."""
+        view = self._view
+        self._repeat_at = Usec(view.now + REPEAT_USEC)
+        for unit in self._left():
+            view.outbox.put(KillUnit(unit=unit))
+            if unit not in self._overdue and unit not in view.stop_failed:
+                self._overdue[unit] = None
+                text = (
+                    f"'{unit}' has not stopped, and the lease is about to end: killing its processes, "
+                    "unless it has a stop command that must succeed."
+                )
+                view.outbox.report(MessageId.STOP_OVERDUE, PRIORITY_WARNING, text, unit)
+
+    def reconcile(self) -> None:
+        """Compare the units with their observed states. Call this before the watchdog is reconciled."""
+        view = self._view
+        for unit in [unit for unit in self._overdue if self._is_over(unit)]:
+            del self._overdue[unit]
+            view.outbox.enqueue([unit])
+        if not view.must_stop_exclusive:
+            self._stopping.clear()
+            self._incomplete.clear()
+            return
+        granted = dict.fromkeys(self._granted())
+        for unit in view.live_units:
+            if unit in granted or (unit in view.specs and view.is_exclusive(unit)):
+                self._stopping[unit] = None
+        for unit in self._stopping:
+            if view.observed(unit).is_stop_incomplete and unit not in self._incomplete:
+                self._incomplete[unit] = None
+                text = (
+                    f"A stop command of '{unit}' has not succeeded: the watchdog will reset this node "
+                    "unless the lease is renewed."
+                )
+                view.outbox.report(MessageId.STOP_OVERDUE, PRIORITY_ERROR, text, unit)
+
+    def _is_over(self, unit: UnitName) -> bool:
+        """Whether an overdue unit has survived its stop job, or has ended and no job result is due."""
+        view, seen = self._view, self._view.observed(unit)
+        is_result_pending = view.jobs.is_being_started(unit) and not seen.job
+        return unit in view.stop_failed or (seen.is_still and not is_result_pending)

@@ -1,0 +1,39 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Which units may be killed at the end of a lease, and which have not stopped completely."""
+
+from typing import Any
+
+import pytest
+
+from synod.host.systemd.unitstate import may_kill, unit_state
+
+PENDING, SUCCEEDED, FAILED, KILLED = (0, 0), (1, 0), (1, 1), (2, 9)
+"""The code and the status of a command."""
+
+
+def command(end: tuple[int, int], prefix: str = "") -> list[list[Any]]:
+    return [["/bin/stop", ["/bin/stop"], prefix == "-", 0, 0, 0, 0, 0, *end]]
+
+
+@pytest.mark.parametrize(
+    ("properties", "is_killed", "is_incomplete"),
+    [
+        ({}, True, False),
+        ({"Type": "oneshot"}, True, False),
+        ({"ExecStop": command(PENDING)}, False, True),
+        ({"ExecStop": command(SUCCEEDED)}, True, False),
+        ({"ExecStop": command(KILLED, "-")}, True, False),
+        ({"ExecStop": command(KILLED, "-"), "Type": "oneshot"}, False, True),
+        ({"ExecStop": command(PENDING, "-"), "RemainAfterExit": True}, False, True),
+        ({"ExecStop": command(FAILED, "-"), "Type": "oneshot"}, True, False),
+        ({"ExecStop": command(FAILED), "Type": "oneshot"}, False, True),
+        ({"ExecStopPost": command(PENDING), "SubState": "stop-post"}, False, True),
+        ({"ExecStopPost": command(FAILED)}, True, True),
+        ({"ExecStopPost": command(SUCCEEDED)}, True, False),
+        ({"Id": "srv.mount"}, False, False),
+    ],
+)
+def test_stop_commands(properties: dict[str, Any], is_killed: bool, is_incomplete: bool) -> None:
+    unit = {"Id": "db.service", "ActiveState": "failed", "SubState": "failed", "Job": (0, "/")} | properties
+    assert (may_kill(unit), unit_state(unit).is_stop_incomplete) == (is_killed, is_incomplete)
+    assert not unit_state(unit | {"ActiveState": "inactive"}).is_stop_incomplete

@@ -1,0 +1,139 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The watchdog on real nodes: it resets a node without PID 1, and only if nothing else ends a unit."""
+
+import os
+import signal
+import time
+from collections.abc import Iterator
+
+import pytest
+
+from harness.cluster import FAST_LEASE_SEC, NODES, Cluster, join_all
+from harness.witness.stamps import copies, install, overlaps
+from synod.lab.cluster import Lab
+from tests.nodes.conftest import LABS, RELEASES, deb
+
+pytestmark = pytest.mark.system
+
+HOME = "node2"
+WATCHDOG = "synod-watchdog.service"
+ANNOTATION = f"[X-Synod]\nPrefer={HOME}:100\n[Service]\nTimeoutStopSec=60\n"
+COPY = "Type=notify\nExecStart=/usr/local/bin/copy {name}"
+ONESHOT = "Type=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true\n"
+UNITS = {
+    "db": f"{COPY} 0\n",
+    "deaf": f"{COPY} 60\nRestart=always\nExecStopPost=/bin/touch /run/cleaned\n",
+    "asked": f"{COPY} 60\nExecStop=-/bin/sleep 60\n",
+    "volume": f"{ONESHOT}ExecStop=/bin/true\n[Unit]\nBefore=deaf.service\n",
+    "hanging": f"{ONESHOT}ExecStop=/bin/sleep 60\n",
+    "failing": f"{ONESHOT}ExecStop=/bin/false\n",
+    "unclean": f"{COPY} 60\nExecStopPost=/bin/false\n",
+}
+
+
+@pytest.fixture(scope="module")
+def booted() -> Iterator[Cluster]:
+    """Three nodes that stay off after a reset."""
+    lab = Lab(f"{LABS}w{os.getpid()}")
+    lab.up(nodes=3, release=RELEASES[0], deb=deb(), on_reset="stay")
+    try:
+        cluster = Cluster(lab)
+        join_all(cluster)
+        for node in NODES:
+            install(lab, node)
+        cluster.install(**{f"{name}_service": ANNOTATION + UNITS[name].format(name=name) for name in UNITS})
+        yield cluster
+    finally:
+        lab.down()
+
+
+def start(cluster: Cluster, *names: str) -> None:
+    cluster.repair()
+    for name in names:
+        cluster.ok("node1", "synodctl", "start", "--wait", f"{name}.service")
+        assert cluster.active(f"{name}.service") == [HOME]
+    assert HOME in cluster.armed()
+
+
+def cut_off(cluster: Cluster) -> None:
+    for other in NODES:
+        if other != HOME:
+            cluster.lab.cut(HOME, other)
+
+
+def await_takeover(cluster: Cluster, name: str, since: float) -> None:
+    def has_moved() -> bool:
+        newest = copies(cluster.lab, name)[-1]
+        return newest.node != HOME and newest.since > since
+
+    cluster.wait(has_moved, f"{name} runs on another node", timeout=FAST_LEASE_SEC + 10)
+    assert overlaps(copies(cluster.lab, name)) == []
+
+
+def drop(cluster: Cluster, *names: str) -> None:
+    """End the units at once, wherever they run, and do not wait for their stop commands."""
+    for name in names:
+        cluster.ok("node1", "synodctl", "stop", f"{name}.service")
+    units = [f"{name}.service" for name in names]
+
+    def are_down(node: str) -> bool:
+        cluster.systemctl(node, "kill", "--signal=SIGKILL", *units)
+        states = cluster.run(node, "systemctl", "is-active", *units).stdout.split()
+        return set(states) <= {"inactive", "failed"}
+
+    cluster.wait(lambda: all(map(are_down, cluster.on())), "the units are down")
+
+
+def test_the_node_is_reset_without_the_agent_pid_1_or_room_in_run(booted: Cluster) -> None:
+    start(booted, "db")
+    booted.ok(HOME, "systemctl", "service-watchdogs", "no")
+    watchdog, agent = booted.property(HOME, WATCHDOG, "MainPID"), booted.agent(HOME)
+    for pid in (watchdog, agent):
+        assert "VmLck:\t       0 kB" not in booted.ok(HOME, "cat", f"/proc/{pid}/status")
+    booted.wait(lambda: "Synod" in booted.ok(HOME, "systemd-inhibit", "--list"), "sleep is blocked")
+    booted.ok(HOME, "sh", "-c", "mount -o remount,size=20M /run; ! cat /dev/zero >/run/full")
+    deadline = int(booted.ok(HOME, "cat", "/run/synod/watchdog-deadline"))
+    booted.wait(lambda: int(booted.ok(HOME, "cat", "/run/synod/watchdog-deadline")) > deadline, "it moves")
+    since = time.time()
+    os.kill(booted.lab.pid(HOME), signal.SIGSTOP)
+    booted.ok(HOME, "kill", "-STOP", str(agent), watchdog)
+    await_takeover(booted, "db", since)
+    assert not booted.lab.is_on(HOME)
+    drop(booted, "db")
+
+
+def test_the_deadline_outlasts_the_process(booted: Cluster) -> None:
+    start(booted, "db")
+    since = time.time()
+    booted.kill_agent(HOME, "-STOP")
+    for action in (("kill", "--signal=SIGKILL"), ("restart",), ("stop",)):
+        before = booted.invocation(HOME, WATCHDOG)
+        booted.ok(HOME, "systemctl", *action, WATCHDOG)
+        booted.wait(lambda was=before: booted.invocation(HOME, WATCHDOG) not in ("", was), "it is back")
+    await_takeover(booted, "db", since)
+    assert not booted.lab.is_on(HOME)
+    drop(booted, "db")
+
+
+def test_services_that_ignore_sigterm_are_killed_and_the_node_stays_up(booted: Cluster) -> None:
+    names = ("volume", "deaf", "asked")
+    start(booted, *names)
+    since = time.time()
+    cut_off(booted)
+    for name in ("deaf", "asked"):
+        await_takeover(booted, name, since)
+    assert booted.lab.is_on(HOME)
+    assert HOME not in booted.armed()
+    booted.ok(HOME, "test", "-e", "/run/cleaned")
+    booted.repair()
+    drop(booted, *names)
+    start(booted, "deaf")  # no failure counts against the node
+    drop(booted, "deaf")
+
+
+@pytest.mark.parametrize("name", ["hanging", "failing", "unclean"])
+def test_a_stop_command_that_has_not_succeeded_means_a_reset(booted: Cluster, name: str) -> None:
+    start(booted, name)
+    cut_off(booted)
+    booted.wait(lambda: not booted.lab.is_on(HOME), "the node is reset", timeout=FAST_LEASE_SEC + 3)
+    drop(booted, name)

@@ -1,0 +1,169 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""A reset is the last resort when a lease runs out, and only a running watchdog makes the lease a proof."""
+
+import pytest
+
+from synod.base.ids import NodeName
+from synod.base.messages import MessageId
+from synod.model.commands import NodeState
+from synod.model.spec import UnitSpec
+from synod.sim.world import World
+from tests.scenarios.helpers import (
+    MSEC,
+    SEC,
+    becomes,
+    behave,
+    cluster,
+    node_of,
+    on,
+    premise,
+    row,
+    said,
+    state,
+    state_of,
+    systemctl,
+    u,
+    where,
+)
+
+DB = on("db", "b", "c", prefer="b:10")
+
+
+def running(*specs: UnitSpec, lease: int = 5 * SEC) -> World:
+    world = World(0, "abc", specs)
+    for machine in world.machines.values():
+        machine.leases = (lease,)
+    world.form()
+    world.run(3 * SEC)
+    for one in specs:
+        assert systemctl(world, "a", "start", one.unit.removesuffix(".service")).status == 0
+    assert where(world, "db") == "b"
+    return world
+
+
+def cut_off(world: World, nodes: str = "b") -> None:
+    world.network.isolate(lambda name: name in nodes, tuple(world.machines))
+
+
+@pytest.mark.parametrize("lease_sec", [5, 11])
+def test_a_service_that_does_not_stop_is_killed_and_its_node_stays_up(lease_sec: int) -> None:
+    world = running(DB, lease=lease_sec * SEC)
+    behave(world, "db", "b", stop_usec=90 * SEC)
+    cut_off(world)
+    world.run_until(lambda: not world["b"].services.show(u("db")).is_populated, "db is killed")
+    lease = node_of(world, "b").lease
+    assert (lease.age or 0) >= lease.timing.kill_at > lease.timing.stop_at + 2 * SEC
+    becomes(world, lambda: where(world, "db") == "c", "c takes over")
+    assert (world["b"].boots, world["b"].is_on, world["b"].watchdog.is_armed) == (1, True, False)
+    world.network.heal_all()
+    becomes(world, lambda: state_of(world, "b") is NodeState.ONLINE, "b is back")
+    assert not row(world, "db").fail_counts
+
+
+@pytest.mark.parametrize(
+    "behaviour",
+    [
+        {"has_stop_command": True, "stop_usec": 90 * SEC},
+        {"has_stop_command": True, "is_unclean": True},
+        {"stuck": 9},
+        {"stop_usec": 90 * SEC, "linger_usec": 90 * SEC},
+    ],
+    ids=["ExecStop= hangs", "ExecStop= fails", "still mounted", "a process survives the kill"],
+)
+def test_what_may_be_left_of_a_unit_means_a_reset(behaviour: dict[str, int]) -> None:
+    world = running(DB)
+    behave(world, "db", "b", **behaviour)
+    cut_off(world)
+    world.run_until(lambda: not world["b"].is_on, "b is reset", 5_200 * MSEC)
+
+
+def test_a_stop_command_may_use_the_time_after_the_kill_age() -> None:
+    world = running(DB)
+    behave(world, "db", "b", has_stop_command=True, stop_usec=2400 * MSEC)
+    cut_off(world)
+    becomes(world, lambda: where(world, "db") == "c", "c takes over")
+    assert said(world["b"], MessageId.STOP_OVERDUE, "db")
+    assert (world["b"].boots, world["b"].is_on) == (1, True)
+
+
+@pytest.mark.parametrize("dependent", ["b", "a"])
+def test_a_provider_does_not_wait_for_a_slow_dependent_until_the_reset(dependent: str) -> None:
+    """The dependent runs on the same node, or on another node of the minority."""
+    world = World(0, "abcde", (DB, on("web", dependent, requires="db", after="db")))
+    world.form()
+    world.run(5 * SEC)
+    assert systemctl(world, "a", "start", "web").status == 0
+    behave(world, "db", "b", has_stop_command=True)
+    behave(world, "web", stop_usec=90 * SEC, has_stop_command=dependent == "a")
+    cut_off(world, "ab")
+    world.run(8 * SEC)
+    assert (world["b"].boots, world["b"].is_on, where(world, "db")) == (1, True, "c")
+
+
+@pytest.mark.parametrize("is_starting", [False, True])
+@pytest.mark.parametrize("outage_msec", [2500, 3400, 3700, 4000, 4300])
+def test_a_unit_runs_again_after_a_renewal_around_the_kill(outage_msec: int, is_starting: bool) -> None:
+    world = running(on("db", "b"))
+    behave(world, "db", "b", stop_usec=6 * SEC)
+    if is_starting:
+        systemctl(world, "b", "stop", "db")
+        behave(world, "db", "b", start_usec=6 * SEC)
+        world.systemctl("a", "start", u("db"))
+        world.run(500 * MSEC)
+    cut_off(world)
+    world.run(outage_msec * MSEC)
+    world.network.heal_all()
+    world.run(20 * SEC)
+    assert (where(world, "db"), world["b"].boots) == ("b", 1)
+    assert (row(world, "db").failure, row(world, "db").fail_counts) == (None, {})
+
+
+def test_a_kill_that_is_observed_after_the_renewal_is_no_failure() -> None:
+    world = running(on("db", "b"), lease=40 * SEC)
+    systemctl(world, "b", "stop", "db")
+    behave(world, "db", "b", start_usec=80 * SEC)
+    world.systemctl("a", "start", u("db"))
+    world.run(500 * MSEC)
+    cut_off(world)
+    node = node_of(world, "b")
+    world.run(node.lease.timing.kill_at - SEC)
+    world["b"].news_usec = 40 * SEC
+    world.run_until(lambda: bool(node.view.overdue), "db is killed")
+    world.network.heal_all()
+    world.run_until(lambda: node.lease.is_fresh, "the lease is renewed")
+    premise(node.view.observed(u("db")).active == "activating", "the kill is not observed yet")
+    behave(world, "db", "b", start_usec=MSEC)
+    world["b"].news_usec = 2 * MSEC
+    becomes(world, lambda: where(world, "db") == "b", "db runs again", 60 * SEC)
+    assert (world["b"].boots, row(world, "db").failure, row(world, "db").fail_counts) == (1, None, {})
+
+
+def test_without_a_running_watchdog_the_end_of_the_lease_is_no_proof() -> None:
+    world = running(DB)
+    world["b"].set_watchdog_running(is_running=False)
+    world.run(SEC)
+    assert said(world["b"], MessageId.WATCHDOG_MISSING)
+    world["b"].freeze_agent(9 * SEC)
+    world.run(8 * SEC)
+    assert where(world, "db") == "b"
+    world.run(5 * SEC)
+    world["b"].set_watchdog_running(is_running=True)
+    becomes(world, lambda: state(world).nodes[NodeName("b")].has_watchdog, "b announces it again")
+    assert (where(world, "db"), world["b"].boots) == ("b", 1)
+
+
+def test_no_exclusive_unit_starts_before_the_watchdog_runs() -> None:
+    world = cluster(on("db", "b"))
+    world["b"].set_watchdog_running(is_running=False)
+    world.systemctl("a", "start", u("db"))
+    world.run(3 * SEC)
+    assert where(world, "db") == ""
+    world["b"].set_watchdog_running(is_running=True)
+    becomes(world, lambda: where(world, "db") == "b", "db starts")
+
+
+def test_a_long_daemon_reexec_resets_nothing() -> None:
+    world = running(DB)
+    world["b"].reexecute(12 * SEC)
+    world.run(15 * SEC)
+    assert (where(world, "db"), world["b"].boots) == ("b", 1)
