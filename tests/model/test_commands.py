@@ -32,6 +32,7 @@ from synod.model.commands import (
     Observation,
     Observe,
     OneshotResult,
+    Origin,
     Pause,
     Plan,
     Proof,
@@ -78,8 +79,8 @@ GOLDEN: list[tuple[Command, str]] = [
     ),
     (
         SetNode(node=A, state=NodeState.ONLINE, boot="b1", has_watchdog=True, since=7, lease_usec=9_000_000,
-                level=2),
-        "9804a161a66f6e6c696e65a26231c307ce0089544002",
+                level=2, origin=Origin(hardware="h", ended="b0")),
+        "9904a161a66f6e6c696e65a26231c307ce008954400292a168a26230",
     ),
     (DrainNode(node=A, is_drained=True), "9305a161c3"),
     (RemoveNode(node=A), "9206a161"),

@@ -97,6 +97,12 @@ class Node:
     def on_refused(self, address: str, reason: str) -> None:
         self.log.note(f"refused {address}: {reason}")
 
+    def on_copy(self, node: NodeName, address: str) -> None:
+        self.log.note(f"copy of {node} at {address}")
+
+    def on_displaced(self) -> None:
+        self.log.note("displaced")
+
 
 class Wire:
     """A relay in front of a node that can stop relaying without closing anything, as a cut cable does."""

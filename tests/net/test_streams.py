@@ -190,7 +190,7 @@ async def test_a_restarted_peer_is_lost_and_connected_again_whichever_side_it_is
 async def test_a_newer_connection_replaces_one_that_is_half_open(cluster: Cluster) -> None:
     patient = StreamSettings(heartbeat_usec=Usec(60_000_000))  # never notices silence by itself
     a_identity = new_identity("a")
-    a, b = cluster.add("a", identity=a_identity), cluster.add("b", patient)
+    a, b = cluster.add("a", patient, a_identity), cluster.add("b", patient)
     wire = await cluster.wire(b)
     a.knows(wire)
     await b.log.has("connected a")
@@ -279,12 +279,57 @@ async def test_a_node_at_the_address_of_another_is_not_taken_for_it(cluster: Clu
     assert a.pool.connected == ()
 
 
-async def test_this_nodes_own_name_is_refused(cluster: Cluster) -> None:
-    identity = new_identity("b")
-    one = cluster.add("b", identity=identity)
-    _, writer = await call(one, client_context(identity))
+async def test_this_nodes_own_name_with_another_certificate_is_refused(cluster: Cluster) -> None:
+    one = cluster.add("b")
+    _, writer = await call(one, client_context(new_identity("b")))
     await one.log.has("refused 127.0.0.1: 'b' with this certificate is not a member")
     writer.transport.abort()
+
+
+@pytest.mark.parametrize(("name", "other"), ["ab", "ba"])
+async def test_a_copy_of_a_connected_peer_is_refused_and_reported(
+    cluster: Cluster, name: str, other: str
+) -> None:
+    identity = new_identity(name)
+    original, peer = cluster.add(name, identity=identity), cluster.add(other)
+    original.knows(peer)
+    peer.knows(original)
+    await peer.log.has(f"connected {name}")
+    copy = cluster.add(name, identity=identity)
+    copy.knows(peer)
+    await peer.log.has(f"copy of {name} at 127.0.0.1")
+    assert [line for line in peer.log.lines if not line.startswith("copy")] == [f"connected {name}"]
+    assert copy.log.lines == []
+
+
+@pytest.mark.parametrize("is_at_its_address", [True, False])
+async def test_a_peer_from_another_address_must_answer_at_its_own(
+    cluster: Cluster, *, is_at_its_address: bool
+) -> None:
+    """Connections come from 127.0.0.1. The peer is known at 127.0.0.2, where a copy does not listen."""
+    identity = new_identity("a")
+    a, b = Node(identity, QUICK, cluster.members), cluster.add("b")
+    cluster.members["a"] = fingerprint(identity.certificate_pem)
+    cluster.nodes.append(a)
+    a.pool.start("127.0.0.2" if is_at_its_address else LOOPBACK, 0)
+    b.pool.set_peers({A: PeerAddress(host="127.0.0.2", port=a.pool.server.port)})
+    a.knows(b)
+    if is_at_its_address:
+        await b.log.has("connected a")
+    else:
+        await asyncio.wait_for(until(lambda: str(a.pool.problem(B)).startswith("the ")), WAIT_SEC)
+        assert a.log.lines == b.log.lines == []
+
+
+async def test_a_copy_finds_the_original_at_its_own_address(cluster: Cluster) -> None:
+    identity = new_identity("a")
+    original, copy = cluster.add("a", identity=identity), cluster.add("a", identity=identity)
+    original.pool.check_own_address(original.address)
+    copy.pool.check_own_address(original.address)
+    await copy.log.has("displaced")
+    await asyncio.wait_for(until(lambda: A in original.pool._answered), WAIT_SEC)
+    assert set(original.log.lines) == {"copy of a at 127.0.0.1"}
+    assert original.pool.connected == copy.pool.connected == ()
 
 
 async def call(node: Node, context: ssl.SSLContext) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:

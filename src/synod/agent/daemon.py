@@ -114,6 +114,7 @@ class Daemon:
         )
         self._enrolling = asyncio.Lock()
         self._has_left = asyncio.Event()
+        self._is_copy = asyncio.Event()
         self._moved: asyncio.Queue[Membership] = asyncio.Queue()
         self._has_begun = asyncio.Event()
         self._has_write_failed = asyncio.Event()
@@ -137,6 +138,7 @@ class Daemon:
             tasks.create_task(self._keep_leaving(), name="leaving")
             tasks.create_task(self._keep_up_with_log(), name="log")
             tasks.create_task(self._keep_staying(), name="staying")
+            tasks.create_task(self._yield_to_original(), name="copy")
             tasks.create_task(self._keep_writing(), name="writing")
             tasks.create_task(self._keep_trying(), name="start")
             await self.begun()
@@ -189,15 +191,28 @@ class Daemon:
             await self._start(membership)
         except NotConfiguredError:
             raise LostError(f"the keys in '{self.files.keys}' are missing; {REJOIN_HINT}") from None
+        self.require_member().check_own_address(self._is_copy.set)
         if text := contradiction(self._settings, membership):
             _logger.warning("%s", text)
 
-    async def _degrade(self, error: SynodError) -> None:
+    async def _yield_to_original(self) -> None:
+        """Wait until this machine turns out to be a copy of a member, then enter degraded mode."""
+        await self._is_copy.wait()
+        member = self.require_member()
+        reason = (
+            f"this machine is a copy of '{member.membership.node}', which runs at "
+            f"{member.membership.address}; delete the copied membership with: synodctl leave --force"
+        )
+        await member.stop()
+        self.member = None
+        await self._degrade(LostError(reason), MessageId.NODE_COPIED)
+
+    async def _degrade(self, error: SynodError, kind: MessageId | None = None) -> None:
         """Report a new reason for degraded mode. On entering that mode, stop what depends on the lease."""
         reason = str(error)
         if self.degraded_mode is None or self.degraded_mode.reason != reason:
-            message_id = MessageId.MEMORY_LOST if isinstance(error, LostError) else MessageId.DEGRADED
-            self._journal.send(reason, priority=Priority.ERR, message_id=message_id, SYNOD_REASON=reason)
+            kind = kind or (MessageId.MEMORY_LOST if isinstance(error, LostError) else MessageId.DEGRADED)
+            self._journal.send(reason, priority=Priority.ERR, message_id=kind, SYNOD_REASON=reason)
             self._notifier.ready(f"in degraded mode: {reason}")
         if isinstance(error, LostError | ReplicaError):
             self._port.release()
@@ -229,6 +244,8 @@ class Daemon:
     async def stop(self) -> None:
         """Stop listening and close the log and the connections. Units are not affected."""
         self._notifier.stopping()
+        if self.member is not None:
+            self.member.record_shutdown()
         self._startup.stopped()
         await self._stop()
 

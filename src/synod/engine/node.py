@@ -54,6 +54,7 @@ from synod.model.commands import (
     NodeState,
     NoOp,
     Observe,
+    Origin,
     Plan,
     Release,
     SetDesired,
@@ -85,6 +86,7 @@ class Node:
         saved_states: Mapping[UnitName, SavedState] | None = None,
         watchdog_deadline: Usec | None = None,
         lease: LeaseTiming | None = None,
+        origin: Origin | None = None,
         growth_bytes_min: int = GROWTH_BYTES_MIN,
         level: int = SUPPORTED_LEVEL,
     ) -> None:
@@ -108,6 +110,7 @@ class Node:
             is_booting=is_booting,
             has_log=log_core.is_founded,
             stops=stops,
+            origin=origin,
             level=level,
         )
         self.log_core: Final = log_core
@@ -187,6 +190,16 @@ class Node:
             unit for unit, row in self.state.rows.items()
             if row.grant_on(me) is not None or me in row.found or exported(unit)
         )  # fmt: skip
+
+    @property
+    def has_ended(self) -> bool:
+        """Whether a shutdown has stopped all exclusive units of the incarnation that the log lists.
+
+        The host then saves ``view.boot`` on disk, and passes it to the next boot as ``Origin.ended``.
+        """
+        view, row = self.view, self.state.nodes.get(self.view.me)
+        is_down = view.are_units_read and not self._components.exclusive.may_run_any
+        return view.is_shutting_down and is_down and row is not None and row.boot == view.boot
 
     @property
     def deadline(self) -> Usec | None:
@@ -296,6 +309,7 @@ class Node:
         event: events.DevicesLoaded
         | events.WatchdogChecked
         | events.Forged
+        | events.CopyRefused
         | events.FenceReported
         | events.BootOver
         | events.ShutdownBegun
@@ -310,6 +324,8 @@ class Node:
                 components.watchdog.checked(event)
             case events.Forged(text=text):
                 components.rogues.forged(text)
+            case events.CopyRefused(node=node, address=address):
+                components.rogues.copy_refused(node, address)
             case events.FenceReported(order=order, is_confirmed=is_confirmed, text=text):
                 components.fencing.reported(order, is_confirmed=is_confirmed, text=text)
             case events.BootOver():

@@ -220,10 +220,23 @@ def status(node: Node, *troubles: str) -> dict[str, Json]:
         "nodes": list_nodes(node),
         "units": list_units(node),
         "alarms": alarms,
-        "warnings": [*filter(None, troubles), *_warnings(node), *_version_warnings(node)],
+        "warnings": [*filter(None, troubles), *_newcomers(node), *_warnings(node), *_version_warnings(node)],
         "feature_level": node.state.level,
         "applied_index": node.state.applied,
     }
+
+
+def _newcomers(node: Node) -> list[Json]:
+    """Explain each node that is lost although it may be connected (docs/safety.md, 2.3)."""
+    return [
+        f"'{name}' has booted again without a clean shutdown, and runs units once the lease of its previous "
+        "boot has expired"
+        if row.ends_with_lease
+        else f"'{name}' has booted on other hardware, and runs units once its previous machine is fenced; "
+        f"if you are sure that that machine is powered off, run: synodctl confirm-off {name} --yes"
+        for name, row in node.state.nodes.items()
+        if row.newcomer is not None
+    ]
 
 
 def _warnings(node: Node) -> list[Json]:

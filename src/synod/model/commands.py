@@ -119,6 +119,16 @@ class Join:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Origin:
+    """What a node knows of its relation to its previous incarnation (docs/safety.md, 2.3)."""
+
+    hardware: str = ""
+    """Identifies the physical or virtual machine; empty if it has no id."""
+    ended: str = ""
+    """The incarnation that, according to the node's disk, stopped all its exclusive units at a shutdown."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class SetNode:
     """Sets a node's state. ``boot`` is the node's incarnation, or empty if a peer sends the command."""
 
@@ -140,6 +150,7 @@ class SetNode:
     """The length of the lease that the node requests (LeaseSec=); see ``NodeRow.lease_usec``."""
     level: int | None = None
     """The feature level that a registering agent supports. None leaves the value unchanged."""
+    origin: Origin = Origin()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -315,7 +326,7 @@ class Proof(StrEnum):
     DEVICE = "device"
     """A fence device confirmed that the node is off."""
     LEASE = "lease"
-    """The node's lease has expired, so its watchdog has reset it."""
+    """The node's lease has expired, and it has a watchdog or its hardware has booted again."""
     OPERATOR = "operator"
     """An administrator ran ``synodctl confirm-off``."""
 

@@ -20,6 +20,7 @@ from synod.model.commands import (
     NewGrant,
     NodeState,
     OneshotResult,
+    Origin,
     ReportDevices,
     RequestedRole,
     SetNode,
@@ -326,6 +327,10 @@ class NodeRow:
     """The longest TimeoutSec= of this node's fence devices."""
     level: int = 1
     """The feature level that the node's agent supported when it last registered, or joined."""
+    hardware: str = ""
+    """The machine on which this incarnation runs; see ``Origin``."""
+    newcomer: str | None = None
+    """The hardware of a new incarnation that waits for proof that this incarnation has ended, or None."""
 
     @property
     def devices(self) -> ReportDevices:
@@ -344,6 +349,8 @@ class NodeRow:
         """Record the incarnation, the watchdog setting, the lease and the level that the node reports."""
         if command.boot != self.boot:
             self.boot, self.has_watchdog, self.lease_usec = command.boot, True, LEASE_USEC
+            self.hardware = command.origin.hardware
+        self.newcomer = None
         if command.has_watchdog is not None:
             self.has_watchdog = command.has_watchdog
         self.lease_usec = max(self.lease_usec, command.lease_usec)
@@ -356,6 +363,30 @@ class NodeRow:
         return (
             self.state is NodeState.ONLINE and not self.is_drained and self.role is not RequestedRole.WITNESS
         )
+
+    @property
+    def ends_with_lease(self) -> bool:
+        """Whether the expiry of the lease is proof that this incarnation runs no exclusive unit."""
+        return self.has_watchdog or self.newcomer == self.hardware
+
+    @property
+    def is_present(self) -> bool:
+        """Whether the node is online, or has booted again and only waits for the end of its old lease."""
+        return self.state is NodeState.ONLINE or self.newcomer == self.hardware
+
+    @property
+    def has_rival(self) -> bool:
+        """Whether another machine has connected as this node, so that a connection is no sign of life."""
+        return self.newcomer not in (None, self.hardware)
+
+    def is_ended_by(self, incarnation: str, origin: Origin) -> bool:
+        """Whether the existence of another incarnation proves that this incarnation has ended.
+
+        It does after a soft-reboot, which keeps the kernel's boot id (the part before a "."). It also does
+        if the disk of the other incarnation records the end, even if that disk is a copy.
+        """
+        kernels = {name.partition("+")[0].partition(".")[0] for name in (incarnation, self.boot)}
+        return len(kernels) == 1 or origin.ended == self.boot
 
     def is_same_boot(self, incarnation: str) -> bool:
         """Whether an incarnation belongs to the same boot. Such incarnations differ only after a "+"."""

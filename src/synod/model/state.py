@@ -4,7 +4,7 @@
 Invariant 1: apply() depends only on the state, the command and its index, so a replay reproduces the state.
     It refuses a command that does not fit the state, and raises no exception for any well-typed command.
 Invariant 2: only a plan makes a grant. It ends by the holder's proof of a stop, by proof that the holder's
-    incarnation has ended, by a new incarnation, or by the holder's removal (docs/safety.md, 2.1 to 2.3).
+    incarnation has ended, or by the holder's removal (docs/safety.md, 2.1 to 2.3).
     Grants are also dropped when the unit becomes a per-node unit.
 Invariant 3: replicas make no placement decisions. Those arrive in a Plan from the leader, or in the
     SetDesired of a start, and are valid only for the state that they were computed from.
@@ -35,6 +35,7 @@ from synod.model.commands import (
     NodeState,
     NoOp,
     Observe,
+    Origin,
     Pause,
     Plan,
     Proof,
@@ -272,6 +273,14 @@ class ClusterState:
             return Change(refusal=f"'{command.node}' became {row.state} by a later log entry")
         if row.state is NodeState.FENCED and command.boot in ("", row.boot):
             return Change(refusal=f"this incarnation of '{command.node}' was fenced and cannot return")
+        if command.boot and self.awaits_proof(row, command.boot, command.origin):
+            row.newcomer = command.origin.hardware
+            if row.state is NodeState.LOST:
+                return Change(nodes=(command.node,))
+            command = SetNode(node=command.node, state=NodeState.LOST)
+        return self._change_node(row, command, index)
+
+    def _change_node(self, row: NodeRow, command: SetNode, index: int) -> Change:
         units: list[UnitName] = []
         if command.boot and command.boot != row.boot:
             # A new incarnation ends the old grants. Only a reboot proves that per-node units ended too.
@@ -337,7 +346,7 @@ class ClusterState:
         if command.proof is Proof.OPERATOR and (not is_out_of_sight or row.since != command.since):
             return Change(refusal=f"'{command.node}' is {row.state} and was reachable in the meantime")
         lost_at = row.since if command.proof is Proof.LEASE else None
-        row.state, row.since = NodeState.FENCED, index
+        row.state, row.since, row.newcomer = NodeState.FENCED, index, None
         units = self._void(command.node, index, lost_at=lost_at)
         touched = dict.fromkeys([*units, *self._readopt_all(command.node, index)])
         return Change(units=tuple(touched), nodes=(command.node,))
@@ -465,6 +474,19 @@ class ClusterState:
         return Change(units=tuple(transaction.touched))
 
     # Queries
+
+    def may_run_exclusive(self, node: NodeName) -> bool:
+        """Whether a node has a grant or a pre-existing instance."""
+        return any(row.grant_on(node) is not None or node in row.found for row in self.rows.values())
+
+    def awaits_proof(self, row: NodeRow, incarnation: str, origin: Origin) -> bool:
+        """Whether an incarnation cannot register before the recorded incarnation is fenced.
+
+        The new incarnation may run on a copy of the node's disk (docs/safety.md, 2.3). Its entry only makes
+        the node lost.
+        """
+        is_open = row.state is not NodeState.FENCED and not row.is_ended_by(incarnation, origin)
+        return is_open and self.may_run_exclusive(row.name)
 
     def absence(self, unit: UnitName) -> str:
         """Return the reason why a unit's desired state cannot be set."""

@@ -16,10 +16,15 @@ from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.net.frames import FrameDecoder, encode_frame
 from synod.net.settings import StreamSettings
-from synod.net.sockets import is_answered
+from synod.net.sockets import is_answered, plain_address
 
 HEARTBEAT: Final = 0
-"""The frame kind of a heartbeat, which is not passed to the owner. The first confirms the connection."""
+"""The frame kind of a heartbeat, which is not passed to the owner.
+
+The first confirms the connection, and carries the id of the sender's process.
+"""
+PROCESS_BYTES: Final = 16
+"""The size of a process id. It is random, so it tells two machines with the same certificate apart."""
 
 
 SILENCE: Final = "no heartbeat"
@@ -43,7 +48,7 @@ class LinkOwner(Protocol):
     """The receiver of a link's events."""
 
     def link_confirmed(self, link: "PeerLink") -> None:
-        """Handle the arrival of the first frame, which shows that the peer has accepted this node."""
+        """Handle the arrival of the first frame. The owner may close the link."""
 
     def link_received(self, link: "PeerLink", kind: int, data: bytes) -> None:
         """Handle a frame other than a heartbeat. Frames arrive in order."""
@@ -65,8 +70,14 @@ class PeerLink(asyncio.Protocol):
         transport: asyncio.Transport,
         owner: LinkOwner,
         settings: StreamSettings,
+        *,
+        is_outgoing: bool,
     ) -> None:
         self.peer = peer
+        self.is_outgoing = is_outgoing
+        self.address = plain_address((transport.get_extra_info("peername") or ("-",))[0])
+        self.process = b""
+        """The id of the peer's process, once the link is confirmed."""
         self.certificate_fingerprint = certificate_fingerprint
         self.is_confirmed = False
         self._transport = transport
@@ -114,7 +125,7 @@ class PeerLink(asyncio.Protocol):
             is_hung = is_answered(self._transport.get_extra_info("socket"), stall * 3 / 4)
             self.close(f"{SILENCE} for {now - self._heard:.1f}s" + (f", {HUNG}" if is_hung else ""))
             return now
-        if now - self._sent > NEARLY * interval:
+        if self.is_confirmed and now - self._sent > NEARLY * interval:
             self.send(HEARTBEAT, b"")
         if self._settings.is_doubting:
             self._look_for_answers(passed)
@@ -155,9 +166,9 @@ class PeerLink(asyncio.Protocol):
             if self._is_closed:
                 return
             if not self.is_confirmed:
-                self.is_confirmed = True
+                self.is_confirmed, self.process = True, payload[:PROCESS_BYTES]
                 self._owner.link_confirmed(self)
-            if kind != HEARTBEAT:
+            if kind != HEARTBEAT and not self._is_closed:
                 self._owner.link_received(self, kind, payload)
 
     def eof_received(self) -> bool:

@@ -16,6 +16,10 @@ Invariants:
 - A connection is confirmed when the first frame from the other side arrives. The handshake is not enough,
   because in TLS 1.3 the client finishes before the server has checked its certificate.
 - A newer confirmed connection from the same peer replaces the older connection, which is at best half open.
+- A copy of a peer's disk has the peer's certificate (docs/safety.md, 4.7). So the first frame, also of a
+  knock, identifies the sender's process. A connection is refused while another process of the peer is heard.
+  A connection from an address other than the peer's is refused until a knock at the peer's address has
+  reached the same process, as it does if the peer has several addresses or is behind NAT.
 - A peer gets a connection only if ``is_allowed`` accepts its name and certificate. ``set_peers`` checks all
   connections again.
 """
@@ -27,18 +31,22 @@ import secrets
 import socket
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import Protocol, cast
+from typing import Final, Protocol, cast
 
 from synod.base.errors import PeerError
 from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_SEC, Usec
+from synod.net.authority import fingerprint
 from synod.net.keys import TlsIdentity
-from synod.net.link import HEARTBEAT, NEARLY, PeerLink
+from synod.net.link import HEARTBEAT, NEARLY, PROCESS_BYTES, PeerLink
 from synod.net.server import JoinHandler, StreamServer
 from synod.net.settings import StreamSettings
 from synod.net.sockets import connect_repeatedly, explain
 from synod.net.tls import ALPN_PEER, SERVER_NAME, client_context, peer_of
 from synod.tasks import spawn
+
+HEARD_SEC: Final = 1.0
+"""A process that was heard within this time counts as running. Longer than any heartbeat interval."""
 
 IsAllowed = Callable[[NodeName, str], bool]
 """Whether the replicated state lists this node with a certificate of this fingerprint."""
@@ -61,6 +69,12 @@ class StreamEvents(Protocol):
 
     def on_refused(self, address: str, reason: str) -> None:
         """Handle a refused connection. Any host can cause this, so limit the rate of logging."""
+
+    def on_copy(self, node: NodeName, address: str) -> None:
+        """Handle proof that a second machine, at ``address``, runs as a peer or as this node."""
+
+    def on_displaced(self) -> None:
+        """Handle proof that this machine is a copy: another machine runs as this node at its address."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -95,6 +109,13 @@ class StreamPool:
         self._links: dict[NodeName, PeerLink] = {}
         self._unconfirmed: list[PeerLink] = []
         self._dialers: dict[NodeName, _Dialer] = {}
+        self._own_fingerprint = fingerprint(identity.certificate_pem)
+        self._process = secrets.token_bytes(PROCESS_BYTES)
+        self._answered: dict[NodeName, bytes] = {}
+        """The process that last answered a knock at each node's address."""
+        self._rivals: dict[NodeName, tuple[bytes, float]] = {}
+        """For each peer, the last process other than the connected process, and when it first connected."""
+        self._own_check: asyncio.Task[None] | None = None
         self._checking: asyncio.Handle | None = None
         self._may_check_at = math.inf
         """From this time on, an incoming message runs the next check early, which saves a wakeup."""
@@ -104,8 +125,20 @@ class StreamPool:
         self.server.start(address, port, bound)
         self._check()
 
+    def check_own_address(self, address: PeerAddress) -> None:
+        """Knock at this node's own address until a process answers. If it is another, call on_displaced."""
+        self._own_check = spawn(self._knock_at_own(address))
+
+    async def _knock_at_own(self, address: PeerAddress) -> None:
+        while self.node not in self._answered:
+            with contextlib.suppress(OSError, PeerError):  # the network may not be up yet
+                await self.dial(self.node, address, self.settings.dial_usec)
+            await asyncio.sleep(self.settings.backoff_usec_max / USEC_PER_SEC)
+
     async def stop(self) -> None:
         """Close all streams without reporting losses. Queued frames are sent if the peer reads soon."""
+        if self._own_check is not None:
+            self._own_check.cancel()
         if self._checking is not None:
             self._checking.cancel()
         dialers, self._dialers = list(self._dialers.values()), {}
@@ -134,12 +167,13 @@ class StreamPool:
             if name not in self._dialers:
                 self._dialers[name] = _Dialer(self, name, address)
         for link in (*self._links.values(), *self._unconfirmed):
-            if not self._is_allowed(link.peer, link.certificate_fingerprint):
+            if not self._is_member(link.peer, link.certificate_fingerprint):
                 link.close("the node is no longer a member")
 
     def replace_identity(self, identity: TlsIdentity) -> None:
         """Use a renewed certificate for new connections. Raise PeerError if the identity is invalid."""
         self._context = client_context(identity)
+        self._own_fingerprint = fingerprint(identity.certificate_pem)
         self.server.replace_identity(identity)
 
     def send(self, peer: NodeName, kind: int, data: bytes) -> bool:
@@ -174,28 +208,78 @@ class StreamPool:
         self, peer: NodeName, certificate_fingerprint: str, transport: asyncio.Transport
     ) -> asyncio.Protocol:
         """Accept the connection or the knock of an authenticated peer. Raise PeerError to refuse it."""
-        if peer == self.node or not self._is_allowed(peer, certificate_fingerprint):
+        if not self._is_member(peer, certificate_fingerprint):
             raise PeerError(f"'{peer}' with this certificate is not a member")
-        if peer > self.node:
-            dialer = self._dialers.get(peer)
-            if dialer is not None:
-                dialer.call_now()
-            transport.close()
-            return asyncio.Protocol()
-        return self._open(peer, certificate_fingerprint, transport)
+        return self._open(peer, certificate_fingerprint, transport, is_outgoing=False)
+
+    def _is_member(self, name: NodeName, certificate_fingerprint: str) -> bool:
+        if name == self.node:
+            return certificate_fingerprint == self._own_fingerprint
+        return self._is_allowed(name, certificate_fingerprint)
+
+    def _is_knock(self, link: PeerLink) -> bool:
+        return link.peer == self.node or link.is_outgoing == (link.peer < self.node)
 
     def refused(self, address: str, reason: str) -> None:
         """Report a refused connection to the owner."""
         self._events.on_refused(address, reason)
 
     def link_confirmed(self, link: PeerLink) -> None:
-        """Make the link the current connection to its peer."""
+        """Make the link the current connection to its peer, unless it is a knock or comes from a copy."""
         self._unconfirmed.remove(link)
+        if self._is_knock(link):
+            self._finish_knock(link)
+            return
+        if not link.is_outgoing:
+            if self._is_rival(link) or not self._is_at_its_address(link):
+                link.close(f"the machine at {link.address} may be a copy of '{link.peer}'")
+                return
+            link.send(HEARTBEAT, self._process)
         older = self._links.get(link.peer)
         if older is not None:
             older.close("replaced by a newer connection")
         self._links[link.peer] = link
         self._events.on_connected(link.peer)
+
+    def _finish_knock(self, link: PeerLink) -> None:
+        is_copy = link.peer == self.node and link.process != self._process
+        if link.is_outgoing:
+            self._answered[link.peer] = link.process
+        else:
+            link.send(HEARTBEAT, self._process)
+        link.close_when_sent()
+        if is_copy and link.is_outgoing:
+            self._events.on_displaced()
+        elif is_copy:
+            self._events.on_copy(self.node, link.address)
+        elif not link.is_outgoing and link.peer in self._dialers:
+            self._is_rival(link)
+            self._dialers[link.peer].call_now()
+
+    def _is_rival(self, link: PeerLink) -> bool:
+        """Return whether another process of the link's peer is connected, and may still be running.
+
+        That process may have just died. So a copy is reported only if it is heard after the newcomer.
+        """
+        current = self._links.get(link.peer)
+        if current is None or current.process == link.process:
+            return False
+        process, since = self._rivals.get(link.peer, (None, 0.0))
+        if process != link.process:
+            self._rivals[link.peer] = link.process, link.heard
+        elif current.heard > since + HEARD_SEC:
+            self._events.on_copy(link.peer, link.address)
+        return link.heard - current.heard < HEARD_SEC
+
+    def _is_at_its_address(self, link: PeerLink) -> bool:
+        """Return whether the link comes from the machine at the peer's address. If unknown, knock there."""
+        dialer = self._dialers.get(link.peer)
+        if dialer is None or link.address == dialer.address.host:
+            return True
+        if self._answered.get(link.peer) != link.process:
+            dialer.call_now()
+            return False
+        return True
 
     def link_received(self, link: PeerLink, kind: int, data: bytes) -> None:
         """Pass on a message."""
@@ -212,7 +296,7 @@ class StreamPool:
     def link_closed(self, link: PeerLink, reason: str) -> None:
         """Report the loss once, and begin to reconnect."""
         dialer = self._dialers.get(link.peer)
-        if dialer is not None:
+        if dialer is not None and not self._is_knock(link):
             dialer.lost(reason, was_confirmed=link.is_confirmed)
         if link in self._unconfirmed:
             self._unconfirmed.remove(link)
@@ -222,7 +306,9 @@ class StreamPool:
 
     def is_connected(self, peer: NodeName) -> bool:
         """Return whether there is a connection, also one that is not confirmed yet."""
-        return peer in self._links or any(link.peer == peer for link in self._unconfirmed)
+        return peer in self._links or any(
+            link.peer == peer and not self._is_knock(link) for link in self._unconfirmed
+        )
 
     async def dial(self, peer: NodeName, address: PeerAddress, redial_usec: Usec) -> None:
         """Connect once, or knock if the peer must connect. Raise OSError or PeerError on failure.
@@ -233,7 +319,7 @@ class StreamPool:
         async with asyncio.timeout(self.settings.dial_usec / USEC_PER_SEC):
             connection = await connect_repeatedly(address.host, address.port, user_timeout, redial_usec)
             outbound = _Outbound(self, peer)
-            transport, _ = await asyncio.get_running_loop().create_connection(
+            await asyncio.get_running_loop().create_connection(
                 lambda: outbound,
                 sock=connection,
                 ssl=self._context,
@@ -243,33 +329,29 @@ class StreamPool:
             )
             if outbound.refusal is not None:
                 raise PeerError(outbound.refusal)
-            if peer < self.node:
-                try:
-                    await outbound.over
-                finally:
-                    transport.abort()
 
-    def take(self, peer: NodeName, transport: asyncio.Transport) -> asyncio.Protocol | None:
-        """Authenticate the server of an outgoing connection. Raise PeerError unless it is ``peer``.
-
-        Returns the new link, or None for a knock.
-        """
+    def take(self, peer: NodeName, transport: asyncio.Transport) -> asyncio.Protocol:
+        """Authenticate the server of an outgoing connection. Raise PeerError unless it is ``peer``."""
         stream = transport.get_extra_info("ssl_object")
         if stream.selected_alpn_protocol() != ALPN_PEER:
             raise PeerError("the peer does not use Synod's protocol")
         name, certificate_fingerprint = peer_of(stream, self._authority_pem)
         if name != peer:
             raise PeerError(f"the peer is '{name}', expected '{peer}'")
-        if not self._is_allowed(name, certificate_fingerprint):
+        if not self._is_member(name, certificate_fingerprint):
             raise PeerError(f"'{name}' with this certificate is not a member")
-        return self._open(peer, certificate_fingerprint, transport) if peer > self.node else None
+        return self._open(peer, certificate_fingerprint, transport, is_outgoing=True)
 
-    def _open(self, peer: NodeName, certificate_fingerprint: str, transport: asyncio.Transport) -> PeerLink:
-        for other in [link for link in self._unconfirmed if link.peer == peer]:
-            other.close("replaced by a newer connection")
-        link = PeerLink(peer, certificate_fingerprint, transport, self, self.settings)
+    def _open(
+        self, peer: NodeName, certificate: str, transport: asyncio.Transport, *, is_outgoing: bool
+    ) -> PeerLink:
+        link = PeerLink(peer, certificate, transport, self, self.settings, is_outgoing=is_outgoing)
+        for other in tuple(self._unconfirmed):
+            if (other.peer, other.address, other.is_outgoing) == (peer, link.address, is_outgoing):
+                other.close("replaced by a newer connection")
         self._unconfirmed.append(link)
-        link.send(HEARTBEAT, b"")
+        if is_outgoing:  # the server replies only if it accepts this process
+            link.send(HEARTBEAT, self._process)
         return link
 
     def _check(self) -> None:
@@ -293,7 +375,6 @@ class _Outbound(asyncio.Protocol):
 
     def __init__(self, pool: StreamPool, peer: NodeName) -> None:
         self.refusal: str | None = None
-        self.over: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._pool = pool
         self._peer = peer
 
@@ -305,12 +386,7 @@ class _Outbound(asyncio.Protocol):
             self.refusal = str(error)
             stream.abort()
             return
-        if link is not None:
-            stream.set_protocol(link)
-
-    def connection_lost(self, exc: Exception | None) -> None:
-        if not self.over.done():
-            self.over.set_result(None)
+        stream.set_protocol(link)
 
 
 class _Dialer:

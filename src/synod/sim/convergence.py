@@ -3,11 +3,11 @@
 
 from typing import Final
 
-from synod.base.ids import UnitName
+from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
 from synod.engine.dependencies.start_check import Outlook
 from synod.engine.node import Node
-from synod.engine.protocol.requests import Drain, PauseAll
+from synod.engine.protocol.requests import ConfirmOff, Drain, PauseAll
 from synod.model import adoption
 from synod.model.commands import Desired
 from synod.model.grants import has_start_lock
@@ -62,8 +62,17 @@ def bring_up_nodes(world: World) -> None:
         for name, node in state.nodes.items():
             if node.is_drained:
                 world.synodctl(leader.name, Drain(node=name, is_drained=False))
+            if node.has_rival and not node.has_watchdog:
+                _confirm_original_off(world, name)
         for row in state.rows.values():
             resolve_conflicts(world, state, row)
+
+
+def _confirm_original_off(world: World, name: NodeName) -> None:
+    """Power off the machine that a copy has replaced, and tell the cluster."""
+    if (original := world.originals.running(name)) is not None:
+        original.power_cut()
+    world.synodctl(name, ConfirmOff(node=name))
 
 
 def resolve_conflicts(world: World, state: ClusterState, row: Row) -> None:

@@ -19,6 +19,7 @@ from synod.engine.protocol.requests import (
     StopUnits,
     TicketRequest,
 )
+from synod.log.protocol.two_node import PAIR
 from synod.model.attributes import PROPERTIES, STRATEGY
 from synod.model.commands import TicketVerb
 from synod.model.unit_state import AUTO_RESTART
@@ -105,6 +106,15 @@ def _blackout(world: World, machine: Machine, fault: Fault) -> None:
         other.power_cut()
         if fault.amount < 500:
             other.power_on_later(fault.amount * USEC_PER_MSEC)
+
+
+def _clone(world: World, machine: Machine, fault: Fault) -> None:
+    """Replace a machine with its copy, if the original cannot form a quorum when it is cut off."""
+    victim = next((one for one in world.machines.values() if is_active(one, fault.unit)), machine)
+    agent = victim.agent
+    has_peers = agent is not None and len(agent.node.log_core.voters) > PAIR
+    if has_peers and world.originals.running(victim.name) is None:
+        world.clone(victim.name)
 
 
 def _cut_off(world: World, machine: Machine, fault: Fault) -> None:
@@ -272,7 +282,7 @@ def _forget(world: World, machine: Machine, fault: Fault) -> None:
 def _confirm_off(world: World, machine: Machine, fault: Fault) -> None:
     """Run ``synodctl confirm-off`` for every machine that is off."""
     for other in world.machines.values():
-        if not other.is_on:
+        if not other.is_on and world.originals.running(other.name) is None:
             world.synodctl(machine.name, ConfirmOff(node=other.name))
 
 
@@ -329,6 +339,7 @@ _INJECTORS: Final[dict[str, _Injector]] = {
     "cutoff": _cut_off,
     "oneway": _cut_one_way,
     "blackout": _blackout,
+    "clone": _clone,
     "device": _change_device,
     "slow": _slow_down,
     "drift": _drift,

@@ -34,6 +34,7 @@ from synod.sim.world import World
 RARELY: Final = 0.3
 """The fraction of fuzz runs that get each of the rare additions."""
 _CAUSES: Final = ("start", "stop", "restart", "startd", "stopd", "move", "crash")
+_RARE_FAULTS: Final = ("clone",)
 _JOB_INTERFERENCE: Final = ("cancel", "cancel", "timeout", "restartd", "restartd", "reloadunit")
 DRIFT_PPM_MAX: Final = 4900
 """Two clocks differ by less than 1 % in speed."""
@@ -87,6 +88,16 @@ def _with_groups(rng: Rng, specs: list[UnitSpec]) -> list[UnitSpec]:
             conflicts=(*spec.conflicts, *(name for name in later if rng.chance(0.05))),
         )
         found.append(changed)
+    return found
+
+
+def with_rare_faults(rng: Rng, faults: list[Fault]) -> list[Fault]:
+    """Return the faults of a fuzz run, in some runs with a further fault of each rare kind."""
+    found = list(faults)
+    for name in _RARE_FAULTS:
+        own = rng.fork("rare fault", name)
+        if own.chance(RARELY / len(_RARE_FAULTS)):
+            found.insert(own.below(len(found)), replace(own.pick(faults), name=name))
     return found
 
 
@@ -374,7 +385,7 @@ def make_fuzz_run(seed: int, kept: Sequence[int] | None = None, *, make_node: Ma
     room = rng.fork("memory")
     is_scarce = any(spec.uses for spec in world.specs.values())
     memory = {name: room.between(2, 6) for name in names} if is_scarce else {}
-    return FuzzRun(world, with_job_interference(rng, faults), rest_usec, kept, memory)
+    return FuzzRun(world, with_rare_faults(rng, with_job_interference(rng, faults)), rest_usec, kept, memory)
 
 
 def play(fuzz_run: FuzzRun) -> World:

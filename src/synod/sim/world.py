@@ -23,6 +23,7 @@ from synod.sim.checks.binds_to import BindsToChecker
 from synod.sim.checks.grants import GrantChecker
 from synod.sim.checks.lease import LeaseChecker
 from synod.sim.checks.ordering import SequenceChecker
+from synod.sim.checks.originals import OriginalsChecker, Unchecked
 from synod.sim.checks.rate import RateChecker
 from synod.sim.checks.serialize import SerializeChecker
 from synod.sim.core.clock import Clock, Rng
@@ -77,6 +78,7 @@ class World:
         self.steps = 0
         self.log = LogChecker(self.machines)
         self.grants = GrantChecker(self.machines, self.log)
+        self.originals = OriginalsChecker(self.grants)
         self.floods = RateChecker(self.clock)
         self._checkers: tuple[Checker, ...] = (
             self.log,
@@ -86,6 +88,7 @@ class World:
             SerializeChecker(self.machines),
             BindsToChecker(self.machines, self.clock),
             self.grants,
+            self.originals,
             LeaseChecker(self.machines, self.clock),
             self.floods,
         )
@@ -166,6 +169,20 @@ class World:
         """Whether a node's agent is running and its view of the cluster is current."""
         agent = self.machines[name].agent
         return agent is not None and agent.node.view.is_current
+
+    def clone(self, name: str) -> Machine:
+        """Cut a running machine off, boot a copy of its disk in its place, and return the original.
+
+        The peers cannot tell that from a reboot. Fence devices still switch the original.
+        """
+        original = self[name]
+        self.originals.add(original)
+        self.machines[original.name] = clone = original.clone(self.clock, Unchecked())
+        for unit in self.specs:
+            if original.services.show(unit).is_populated:
+                self.populated(clone, unit, is_populated=False)
+        clone.power_on()
+        return original
 
     # Commands
 
@@ -294,6 +311,6 @@ class World:
             checker.disarmed(machine)
 
     def _switch_off(self, name: NodeName) -> None:
-        machine = self.machines[name]
+        machine = self.originals.running(name) or self.machines[name]
         machine.power_cut()
         machine.power_on_later(machine.rng.between(1, 5) * USEC_PER_SEC)

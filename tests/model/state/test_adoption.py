@@ -14,6 +14,7 @@ from synod.model.commands import (
     Observation,
     Observe,
     OneshotResult,
+    Origin,
     Plan,
     Proof,
     ReportSpecs,
@@ -66,7 +67,7 @@ def test_a_copy_is_not_found_any_more_when_its_node_or_its_annotation_is_gone(lo
     found_by(log, A, B)
     log.add(ReportSpecs(node=A, reports=(SpecReport(unit=DB, spec=None),)))
     assert list(row.found) == [B]
-    log.add(SetNode(node=B, state=NodeState.ONLINE, boot="another"))
+    log.add(SetNode(node=B, state=NodeState.ONLINE, boot="another", origin=Origin(ended="b1")))
     assert row.found == {}
 
 
@@ -93,7 +94,7 @@ def test_who_cannot_be_heard_may_run_what_had_no_number(log: Log) -> None:
     assert list(row.found) == [B]
     log.add(SetNode(node=B, state=NodeState.ONLINE, boot="b1+1"))
     assert list(row.found) == [B], "without a reboot it may have run on: its node is to say"
-    log.add(SetNode(node=B, state=NodeState.ONLINE, boot="b2"))
+    log.add(SetNode(node=B, state=NodeState.ONLINE, boot="b2", origin=Origin(ended="b1+1")))
     assert row.found == {}
 
 

@@ -3,7 +3,16 @@
 
 import pytest
 
-from synod.model.commands import AddToken, DrainNode, NodeState, Observation, Observe, RemoveNode, SetNode
+from synod.model.commands import (
+    AddToken,
+    DrainNode,
+    NodeState,
+    Observation,
+    Observe,
+    Origin,
+    RemoveNode,
+    SetNode,
+)
 from synod.model.state import Change
 from tests.model.state.helpers import DB, SECRET, A, B, C, Log, found, join
 
@@ -61,11 +70,24 @@ def test_a_peer_may_call_an_online_node_lost_and_its_grants_stay(log: Log) -> No
     assert log.state.rows[DB].grant_on(B) is not None
 
 
-def test_a_new_incarnation_voids_the_grants_of_the_old_one(log: Log) -> None:
+def test_a_new_boot_id_alone_only_makes_a_holder_lost(log: Log) -> None:
+    log.start(DB)
+    log.grant(DB, B)
+    log.add(SetNode(node=B, state=NodeState.ONLINE, boot="b2", origin=Origin(hardware="other", ended="b0")))
+    row = log.state.nodes[B]
+    assert (row.state, row.boot, row.has_rival) == (NodeState.LOST, "b1", True)
+    assert log.state.rows[DB].grant_on(B) is not None
+    log.add(SetNode(node=B, state=NodeState.ONLINE, boot="b1"))
+    assert row.newcomer is None
+
+
+@pytest.mark.parametrize(("boot", "ended"), [("b2", "b1"), ("b1.1", "")], ids=["shutdown", "soft-reboot"])
+def test_a_new_incarnation_with_proof_voids_the_old_grants(log: Log, boot: str, ended: str) -> None:
     log.start(DB)
     log.grant(DB, B)
     log.add(Observe(node=B, observations=(Observation(unit=DB, active="active"),)))
-    assert DB in log.add(SetNode(node=B, state=NodeState.ONLINE, boot="b2")).units
+    change = log.add(SetNode(node=B, state=NodeState.ONLINE, boot=boot, origin=Origin(ended=ended)))
+    assert DB in change.units
     assert log.state.rows[DB].grants == {}
     assert log.state.rows[DB].observed == {}
 

@@ -1,11 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The agent's clocks: wall time, PID 1's monotonic timestamps, the boot id, and a coalescing timer.
+"""The agent's clocks: wall time, PID 1's monotonic timestamps, the machine's ids, and a coalescing timer.
 
 The timer may expire a little early when the agent is awake anyway. An idle agent spends most of its CPU time
 on cold caches, so a wakeup of its own costs more than the periodic task that it runs.
 """
 
 import asyncio
+import hashlib
 import math
 import time
 from pathlib import Path
@@ -36,6 +37,17 @@ def boot_id(soft_reboots: int = 0) -> str:
     """Return this node's incarnation: the kernel's boot id and the number of soft-reboots."""
     text = Path("/proc/sys/kernel/random/boot_id").read_text(encoding="ascii").strip()
     return f"{text}.{soft_reboots}"
+
+
+def hardware_id() -> str:
+    """Return a digest of the firmware's product UUID, which a copy of the disk lacks; "" without one.
+
+    The UUID itself is readable only by root, so it is kept out of the log.
+    """
+    try:
+        return hashlib.sha256(Path("/sys/class/dmi/id/product_uuid").read_bytes()).hexdigest()[:16]
+    except OSError:
+        return ""
 
 
 class CoalescedTimer:

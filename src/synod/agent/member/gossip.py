@@ -135,8 +135,14 @@ class GossipService:
         feed: Callable[[NodeEvent], None],
         journal: Journal,
         facts: Mapping[str, str],
+        may_send: Callable[[], bool] = lambda: True,
     ) -> None:
-        """Initialize without I/O. ``facts`` describe this machine, and are gossiped to all members."""
+        """Initialize without I/O. ``facts`` describe this machine, and are gossiped to all members.
+
+        No packet is sent while ``may_send`` returns False. A copy of a member must send none: the peers
+        would reject the member's own packets afterwards, as those of an older session.
+        """
+        self._may_send = may_send
         self._node = node
         self._facts = dict(facts)
         self._keys = keys
@@ -266,7 +272,7 @@ class GossipService:
         if word is not None:
             self._feed(word)
         match effect:
-            case effects.SendPacket(peer=peer, messages=messages):
+            case effects.SendPacket(peer=peer, messages=messages) if self._may_send():
                 self._endpoint.send(peer, encode_gossip(messages))
             case effects.StatusChanged(peer=peer, status=status, accusers=accusers):
                 source = f" (reported by {', '.join(accusers)})" if accusers else ""

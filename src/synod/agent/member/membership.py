@@ -71,6 +71,7 @@ class MembershipFiles:
         self.log: Final = paths.log
         self.record: Final = paths.record
         self._facts: Final = paths.state / "membership.json"
+        self._ended: Final = paths.state / "ended"
 
     def load(self) -> Membership | None:
         """Read the membership; None if this machine is not a member. Raises LostError if it is damaged."""
@@ -110,10 +111,29 @@ class MembershipFiles:
         self.marker.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
         write_file(self.marker, f"{membership.cluster_id}\n{membership.node}\n".encode(), 0o644)
 
+    def save_ended_incarnation(self, incarnation: str) -> None:
+        """Record that an incarnation has stopped all its exclusive units for good. Raises StorageError."""
+        write_file(self._ended, incarnation.encode())
+
+    def ended_incarnation(self, current: str) -> str:
+        """Return the incarnation that last recorded its end, or "". Raises StorageError.
+
+        If that is ``current``, its shutdown was canceled, and the record is deleted.
+        """
+        try:
+            ended = read_file(self._ended, _BYTES_MAX).decode(errors="replace")
+        except NotConfiguredError:
+            return ""
+        if ended != current:
+            return ended
+        remove_file(self._ended)
+        return ""
+
     def forget(self) -> None:
         """Delete the membership, together with the log and the keys."""
         remove_file(self.marker)
         remove_file(self._facts)
+        remove_file(self._ended)
         for directory in (self.log, self.record, self.keys):
             remove_tree(directory)
 

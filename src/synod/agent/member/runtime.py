@@ -9,7 +9,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Final
 
-from synod.agent.local.clock import CoalescedTimer
+from synod.agent.local.clock import CoalescedTimer, hardware_id
 from synod.agent.local.fencer import Fencer
 from synod.agent.local.unit_monitor import UnitMonitor
 from synod.agent.local.watchdog import WatchdogMonitor
@@ -38,7 +38,7 @@ from synod.host.watchdog import WatchdogFiles
 from synod.log.protocol.effects import Role
 from synod.log.runtime.clock import now
 from synod.log.runtime.host import Host
-from synod.model.commands import NodeState
+from synod.model.commands import NodeState, Origin
 from synod.net.join import JoinService
 from synod.net.keychain import Keychain
 from synod.net.keys import load_identity
@@ -96,6 +96,7 @@ class RunningMember:
             feed=self.feed,
             journal=journal,
             facts=facts_of_host(),
+            may_send=lambda: self._streams.was_accepted,
         )
         self._streams.watch = self._gossip_service
         self._own_link = LinkMonitor(membership.address, self._gossip_service.own_link_changed)
@@ -132,6 +133,7 @@ class RunningMember:
             agent=now(),
             log_core=self._log.core,
             lease=self._log.lease,
+            origin=Origin(hardware=hardware_id(), ended=self._files.ended_incarnation(boot)),
             is_booting=is_booting,
             gates={unit: one.epoch for unit, one in grants.items() if one and one.incarnation == boot},
             up_files=gate_files.up_units(),
@@ -146,6 +148,18 @@ class RunningMember:
         self._streams.start("", self.membership.port, streams)
         work = (self._keep_members(), self._keep_files(), self._migration.run(), self._own_link.run())
         self._tasks = [spawn(one) for one in (*work, self.certificate.run())]
+
+    def check_own_address(self, displaced: Callable[[], None]) -> None:
+        """Call ``displaced`` if this machine turns out to be a copy of the member (docs/safety.md, 4.7)."""
+        self._streams.check_own_address(self.membership.address, self.membership.port, displaced)
+
+    def record_shutdown(self) -> None:
+        """If a shutdown has stopped all exclusive units, record that for the next boot."""
+        if self.node.has_ended:
+            try:
+                self._files.save_ended_incarnation(self.node.view.boot)
+            except StorageError as error:
+                _logger.warning("The next boot may have to wait for the end of the lease: %s", error)
 
     async def stop(self) -> None:
         """Stop, after finishing the queued writes and sending the queued messages."""

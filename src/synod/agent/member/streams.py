@@ -17,7 +17,7 @@ from synod.base.refusals import Refusals
 from synod.base.usec import USEC_PER_MSEC
 from synod.engine.protocol.codec import decode_message, encode_message
 from synod.engine.protocol.effects import Connect
-from synod.engine.protocol.events import Event, PeerConnected, PeerLost, Received
+from synod.engine.protocol.events import CopyRefused, Event, PeerConnected, PeerLost, Received
 from synod.engine.protocol.messages import PeerMessage, Relay
 from synod.log.protocol.messages import Message
 from synod.log.runtime.clock import now
@@ -77,6 +77,9 @@ class Streams:
         self._encoded: tuple[Message | PeerMessage | Relay | None, bytes] = None, b""
         self.watch: Watch | None = None
         self._receivers: dict[int, Callable[[NodeName, bytes], None]] = {}
+        self.was_accepted = False
+        """Whether a peer has ever had a stream to this agent."""
+        self._displaced: Callable[[], None] = lambda: None
         self._pool = StreamPool(
             identity, self, self.is_allowed, serve_join=join.serve if join is not None else None
         )
@@ -90,6 +93,11 @@ class Streams:
         """Listen, and connect to the members. Without ``bound``, raises SynodError if the port is in use."""
         self._pool.start(address, port, bound)
         self._announce()
+
+    def check_own_address(self, address: str, port: int, displaced: Callable[[], None]) -> None:
+        """Call ``displaced`` if another machine turns out to run as this node at this node's address."""
+        self._displaced = displaced
+        self._pool.check_own_address(PeerAddress(host=address, port=port))
 
     async def stop(self) -> None:
         """Close every stream."""
@@ -170,6 +178,7 @@ class Streams:
 
     def on_connected(self, peer: NodeName) -> None:
         """Report a new stream to gossip and to the engine."""
+        self.was_accepted = True
         if self.watch is not None:
             self.watch.stream_began(peer)
         member = self._members.get(peer)  # the loss of the previous stream may have dropped it
@@ -199,6 +208,14 @@ class Streams:
         self._feed(PeerLost(peer=peer, is_silent=reason.startswith(SILENCE), is_hung=reason.endswith(HUNG)))
         if self.watch is not None:
             self.watch.stream_ended(peer)
+
+    def on_copy(self, node: NodeName, address: str) -> None:
+        """Report a copy of a member to the engine."""
+        self._feed(CopyRefused(node=node, address=address))
+
+    def on_displaced(self) -> None:
+        """Report that this machine is a copy."""
+        self._displaced()
 
     def on_refused(self, address: str, reason: str) -> None:
         """Count and log a refused connection."""

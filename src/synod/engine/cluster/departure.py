@@ -366,7 +366,8 @@ class Departure:
 
         A departing node disarms the watchdog. A node that stays must arm it before announcing it again.
         """
-        command = SetNode(node=self._view.me, state=state, boot=self._view.boot, has_watchdog=False)
+        view = self._view
+        command = SetNode(node=view.me, state=state, boot=view.boot, has_watchdog=False, origin=view.origin)
         self._proposals.put(command, settled or (lambda _: None), timeout_usec=timeout_usec)
 
     def _reply_all(self, clients: Clients, status: ExitStatus = ExitStatus.SUCCESS, text: str = "") -> None:

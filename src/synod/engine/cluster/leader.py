@@ -204,7 +204,7 @@ class LeaderTasks:
         if (len(chosen) + len(witnesses)) % 2:
             return [*chosen, *witnesses]
         if len(chosen) == PAIR and not witnesses and self._can_fence_each_other(*chosen):
-            present = [name for name in chosen if nodes[name].state is NodeState.ONLINE]
+            present = [name for name in chosen if nodes[name].is_present]
             return present or chosen[:1]
         return [*chosen, *witnesses[:-1]] if witnesses else chosen[:-1]
 

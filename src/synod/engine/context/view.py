@@ -16,7 +16,7 @@ from synod.base.usec import Usec
 from synod.engine.context.job_tracker import JobTracker
 from synod.engine.context.lease_state import LeaseState
 from synod.engine.context.outbox import Outbox
-from synod.model.commands import NodeState, RequestedRole
+from synod.model.commands import NodeState, Origin, RequestedRole
 from synod.model.replicas.levels import SUPPORTED_LEVEL, level_of, upgrade_hint
 from synod.model.rows import Grant, Row
 from synod.model.spec import UnitSpec
@@ -42,12 +42,14 @@ class NodeView:
         is_booting: bool,
         has_log: bool = True,
         stops: tuple[UnitName, ...] = (),
+        origin: Origin | None = None,
         level: int = SUPPORTED_LEVEL,
     ) -> None:
         """``agent`` increases with every agent start; ``stops`` are an earlier agent's stop marks."""
         self.me: Final = me
         self.boot = boot
         """This node's incarnation. A node that was fenced returns as a new incarnation."""
+        self.origin: Final = origin or Origin()
         self.agent: Final = agent
         self.level: Final = level
         """The feature level that this agent supports."""

@@ -3,7 +3,8 @@
 
 Declaring a node lost proves nothing, and only ends the renewal of its lease. Its grants move only after
 proof (docs/safety.md, sections 1 and 2): a fence device has confirmed that the node is off, or the node has
-a watchdog and its lease has expired.
+a watchdog and its lease has expired. A node is also lost when a new incarnation has to wait for that proof
+(docs/safety.md, 2.3). That node may be the leader itself.
 
 A *stream* is the TLS connection between two agents. In this module, a *reset* is any end of a stream other
 than a heartbeat timeout; it is not a reset of the machine. The leader declares a node lost in three cases:
@@ -233,7 +234,7 @@ class FailureDetector:
         if not self._view.is_leading:
             return
         for name, row in self._view.state.nodes.items():
-            if name == self._view.me:
+            if name == self._view.me and row.newcomer is None:
                 continue
             if row.state is NodeState.ONLINE:
                 self._check_online(name, row)
@@ -346,8 +347,7 @@ class FailureDetector:
 
     def _may_run_something(self, name: NodeName, node: NodeRow) -> bool:
         """Whether any unit waits for proof that a node runs nothing."""
-        rows = self._view.state.rows.values()
-        if any(row.grant_on(name) is not None or name in row.found for row in rows):
+        if self._view.state.may_run_exclusive(name):
             return True
         return not node.has_watchdog and self._blocks_a_start(name)
 
@@ -364,8 +364,10 @@ class FailureDetector:
         return False
 
     def _prove(self, name: NodeName, row: NodeRow) -> None:
-        if row.has_watchdog and row.state is NodeState.LOST and self._lease.has_expired(name):
+        if row.ends_with_lease and row.state is NodeState.LOST and self._lease.has_expired(name):
             reason = "its lease has expired, so it has stopped its exclusive units or was reset"
+            if row.newcomer is not None:
+                reason = "it has booted again, and the lease of its previous boot has expired"
             self._fencing.proved(name, row, Proof.LEASE, reason)
-        elif name not in self._view.connected:
+        elif row.has_rival or (name != self._view.me and name not in self._view.connected):
             self._fencing.fence(name, row)

@@ -60,6 +60,14 @@ class PeerLost:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class CopyRefused:
+    """A second machine, at ``address``, runs with the certificate of ``node``, which may be this node."""
+
+    node: NodeName
+    address: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class PeerStatusChanged:
     """A peer's gossip status changed. The status is a suspicion of the ``accusers``, never a proof."""
 
@@ -241,6 +249,7 @@ Event = (
     | Received
     | PeerConnected
     | PeerLost
+    | CopyRefused
     | PeerStatusChanged
     | PeerAnsweredProbe
     | PeerFacts

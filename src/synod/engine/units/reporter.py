@@ -97,6 +97,8 @@ class Reporter:
             return
         if row.state is NodeState.FENCED and row.boot == view.boot:
             return  # it registers as a new incarnation when its units are down (fencing/watchdog.py)
+        if row.newcomer == view.origin.hardware and view.state.awaits_proof(row, view.boot, view.origin):
+            return  # it registers when the leader has fenced the previous incarnation
         if not view.is_registered:
             self._register()
         elif row.state is NodeState.LOST or row.boot != view.boot:
@@ -125,7 +127,7 @@ class Reporter:
         def settled(change: Change | None) -> None:
             self._is_registering = False
             view.set_announcing_watchdog(is_announcing=False)
-            if change is not None and not change.refusal:
+            if change is not None and not change.refusal and view.state.nodes[view.me].boot == view.boot:
                 view.set_registered(is_registered=True)
                 view.outbox.enqueue([*view.specs, *view.state.rows])
                 self._report_again()
@@ -139,6 +141,7 @@ class Reporter:
             # The announcement is valid only for this agent, which may die before it is committed.
             since=row.since if has_watchdog is not None else None,
             lease_usec=self._lease,
+            origin=view.origin,
             level=view.level,
         )
         self._proposals.put(command, settled, timeout_usec=REGISTRATION_TIMEOUT_USEC)

@@ -10,7 +10,7 @@ Nothing is decided before the log has this node's current annotation, because th
 instance may still be uncommitted.
 """
 
-from synod.base.ids import UnitName
+from synod.base.ids import NodeName, UnitName
 from synod.base.messages import MessageId
 from synod.engine.context.proposals import Proposals, alarm
 from synod.engine.context.view import NodeView
@@ -26,6 +26,19 @@ class RogueInstances:
         self._view = view
         self._proposals = proposals
         self._rogues: dict[UnitName, None] = {}
+        self._copies: dict[NodeName, str] = {}
+        """The address of the last copy of each node that was reported."""
+
+    def copy_refused(self, node: NodeName, address: str) -> None:
+        """Raise an alarm, once, about a second machine with a node's identity (docs/safety.md, 4.7)."""
+        row = self._view.state.nodes.get(node)
+        if row is not None and self._copies.get(node) != address:
+            self._copies[node] = address
+            text = (
+                f"Two machines claim to be '{node}': the member at {row.address}, and a copy at {address}, "
+                "which is refused. Power the copy off."
+            )
+            alarm(self._view, self._proposals, MessageId.NODE_COPIED, text)
 
     def forged(self, text: str) -> None:
         """Raise an alarm about a forged runtime file.

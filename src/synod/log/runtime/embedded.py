@@ -168,6 +168,12 @@ class RaftExecutor:
         _logger.info("Stream to '%s' lost: %s", peer, reason)
         self._feed(PeerLost(peer=peer))
 
+    def on_copy(self, node: NodeName, address: str) -> None:
+        """Do nothing. The pool has refused the copy."""
+
+    def on_displaced(self) -> None:
+        """Do nothing. This host does not check its own address."""
+
     def on_refused(self, address: str, reason: str) -> None:
         """Log a refused connection."""
         _logger.warning("Refused a connection from %s: %s", address, reason)

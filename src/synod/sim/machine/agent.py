@@ -30,7 +30,7 @@ from synod.sim.core.clock import Alarm, Rng, Timekeeper
 from synod.sim.machine.bus import REFRESH_USEC, Bus
 from synod.sim.machine.disk import Disk
 from synod.sim.machine.gossip import GossipService
-from synod.sim.machine.network import Network
+from synod.sim.machine.network import HEARTBEAT_TIMEOUT_USEC, Network
 from synod.sim.machine.pid1 import ServiceManager
 from synod.sim.machine.pid1_state import Waiter
 from synod.sim.machine.unit_files import GRANT, LEASE, STOP, UP, UnitFiles, put_saved_state
@@ -152,6 +152,17 @@ class Agent:
         self._network.detach(self.machine.name, is_silent=is_silent)
         self.machine.disk.crash()
         return [waiter for waiter in (*self._waiters.values(), *self._unread) if waiter.is_alive]
+
+    def rewire(self, network: Network) -> None:
+        """Use another network from now on. The streams on the old network time out."""
+        self._network.detach(self.machine.name, is_silent=True)
+        self._network = network
+        self._gossip_service.rewire(network)
+        self._later(HEARTBEAT_TIMEOUT_USEC, self._lose_streams)
+
+    def _lose_streams(self) -> None:
+        for peer in list(self.node.view.connected):
+            self.lost(peer, is_silent=True)
 
     @property
     def is_frozen(self) -> bool:

@@ -50,6 +50,10 @@ class GossipService:
                 self._network.send_datagram(self._name, effect.peer, encode_gossip(effect.messages))
         self._alarm.set()
 
+    def rewire(self, network: Network) -> None:
+        """Use another network from now on."""
+        self._network = network
+
     def receive(self, peer: NodeName, data: bytes) -> None:
         """Decode and handle a received packet."""
         self.step(events.PacketReceived(peer=peer, messages=decode_gossip(data)))

@@ -2,6 +2,7 @@
 """A simulated machine: its power, PID 1, /run/synod, the disk, and the starts and stops of its agent."""
 
 from collections.abc import Callable
+from copy import copy
 from typing import Final, Protocol
 
 from synod.base.ids import NodeName, UnitName
@@ -13,7 +14,9 @@ from synod.engine.node import Node
 from synod.engine.protocol import effects, events
 from synod.log.protocol.effects import Ask
 from synod.log.protocol.membership import Configuration
+from synod.log.protocol.stored import Stored
 from synod.log.raft.machine import Raft
+from synod.model.commands import Origin
 from synod.model.rows import LEASE_USEC
 from synod.model.spec import UnitSpec
 from synod.sim.core.clock import Clock, DriftingClock, Rng, Timekeeper
@@ -103,6 +106,9 @@ class Machine:
         """Whether a fault is killing the agent repeatedly."""
         self.incarnation = ""
         """The incarnation that the agent last wrote, if the node was fenced since it booted."""
+        self.hardware = str(name)
+        self.ended = ""
+        """The incarnation whose clean shutdown the disk records."""
         self.is_forged = False
         """Whether a test forges the agent's files. The checkers then ignore this machine's processes."""
         self.devices: dict[NodeName, str] = {}
@@ -191,6 +197,8 @@ class Machine:
         def off() -> None:
             if services is not self.services or not self.is_on:
                 return
+            if self.agent is not None and self.agent.node.has_ended:
+                self.ended = self.boot
             self._end_agent(is_silent=False)
             self.power_cut()
             done()
@@ -200,6 +208,27 @@ class Machine:
         if self.agent is not None:
             self.agent.step(events.ShutdownBegun())
         self.clock.after(self.rng.below(60) * USEC_PER_MSEC, lambda: services.shut_down(down))
+
+    # Clones
+
+    def clone(self, clock: Clock, watch: Watch) -> "Machine":
+        """Return other hardware, switched off, with a copy of this machine's disk and with its address.
+
+        This machine keeps running under ``watch``, but reaches no peer or device, and starts no new agent.
+        """
+        rng = self.rng.fork("clone", self.boots)
+        clone = Machine(self.name, clock, rng, self._network, self._watch, self._make_node)
+        clone.disk.stored = Stored(self.disk.stored.durable)
+        clone.files.load(self.specs)
+        clone.behaviours.update({unit: copy(behaviour) for unit, behaviour in self.behaviours.items()})
+        clone.hardware, clone.boots, clone.ended = f"{self.hardware}'", self.boots, self.ended
+        clone.enabled, clone.founders, clone.leases = self.enabled, self.founders, self.leases
+        clone.is_member, clone.growth_bytes_min = self.is_member, self.growth_bytes_min
+        clone.devices, clone.switch_off = self.devices, self.switch_off
+        self._network, self._watch, self.devices, self.is_member = Network(clock, rng), watch, {}, False
+        if self.agent is not None:
+            self.agent.rewire(self._network)
+        return clone
 
     # The agent
 
@@ -229,6 +258,7 @@ class Machine:
                 initial=Configuration.of(voters=self.founders),
                 tail_bytes=self.growth_bytes_min,
             ),
+            origin=Origin(hardware=self.hardware, ended=self.ended),
             is_booting="booted" not in self.run,
             gates=gates_of(self.run),
             up_files=units_below(self.run, UP),
