@@ -44,6 +44,8 @@ CHANGES = {
     ("set-property", "Strategy=balanced"): ("set-property", {"name": "Strategy", "value": "balanced"}),
     ("set-property", "Strategy="): ("set-property", {"name": "Strategy", "value": ""}),
     ("resume",): ("resume", {}),
+    ("poweroff", "--all"): ("poweroff", {}),
+    ("poweroff", "--all", "--force"): ("poweroff", {"force": True}),
     ("leave",): ("leave", {}),
     ("token",): ("token", {}),
     ("token", "--role=witness", "--ttl=2s"): ("token", {"role": "witness", "ttl_usec": 2_000_000}),

@@ -35,6 +35,7 @@ from synod.model.commands import (
     Origin,
     Pause,
     Plan,
+    PowerOff,
     Proof,
     Release,
     RemoveNode,
@@ -131,6 +132,7 @@ GOLDEN: list[tuple[Command, str]] = [
     (SetProperty(name="Strategy", value="minimal"), "931ba85374726174656779a76d696e696d616c"),
     (GiveUpWaiting(unit=DB, node=A), "931caa64622e73657276696365a161"),
     (NoOp(), "911d"),
+    (PowerOff(nodes=(A,)), "922091a161"),
 ]  # fmt: skip
 
 OLDER: list[tuple[Command, str]] = [

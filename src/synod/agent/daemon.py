@@ -138,6 +138,7 @@ class Daemon:
             tasks.create_task(self._keep_leaving(), name="leaving")
             tasks.create_task(self._keep_up_with_log(), name="log")
             tasks.create_task(self._keep_staying(), name="staying")
+            tasks.create_task(self._unit_monitor.power_off_on_request(), name="poweroff")
             tasks.create_task(self._yield_to_original(), name="copy")
             tasks.create_task(self._keep_writing(), name="writing")
             tasks.create_task(self._keep_trying(), name="start")

@@ -73,7 +73,7 @@ GROUPS: Final = (
     ("Units", ("start", "stop", "restart", "move", "adopt")),
     ("Nodes", ("drain", "undrain", "set-attribute", "get-attribute", "confirm-off", "remove")),
     ("Membership", ("init", "token", "list-tokens", "revoke-token", "join", "leave")),
-    ("Cluster", ("ticket", "pause", "resume", "set-property", "log")),
+    ("Cluster", ("ticket", "pause", "resume", "poweroff", "set-property", "log")),
     ("Files and testing", ("plan", "apply", "verify", "cat-config", "import", "lab")),
 )
 """The sections of --help, in order. Every verb is in exactly one section."""

@@ -304,7 +304,7 @@ class Node:
             case _:
                 assert_never(event)
 
-    def _handle_local(
+    def _handle_local(  # noqa: C901 (a table, one case per kind)
         self,
         event: events.DevicesLoaded
         | events.WatchdogChecked

@@ -41,6 +41,7 @@ from synod.engine.protocol.requests import (
     MoveTo,
     PassReload,
     PauseAll,
+    PowerOffAll,
     PropertyRequest,
     Remove,
     Request,
@@ -61,6 +62,7 @@ from synod.model.commands import (
     MoveUnit,
     NodeState,
     Pause,
+    PowerOff,
     Proof,
     RemoveNode,
     RevokeToken,
@@ -165,6 +167,7 @@ class RequestRouter:
         | AttributeRequest
         | TicketRequest
         | PauseAll
+        | PowerOffAll
         | PropertyRequest
         | MoveLog,
     ) -> None:
@@ -185,6 +188,8 @@ class RequestRouter:
                 self._remove(client, request)
             case ConfirmOff():
                 self._confirm_off(client, request)
+            case PowerOffAll():
+                self._power_off(client, request)
             case AttributeRequest() | TicketRequest() | PauseAll() | PropertyRequest() | MoveLog():
                 self._commit(client, _command_for(request))
             case _:
@@ -245,6 +250,25 @@ class RequestRouter:
         else:
             self._commit(client, RemoveNode(node=request.node))
 
+    def _power_off(self, client: int, request: PowerOffAll) -> None:
+        """Power all nodes off, unless a node that may run units cannot be told."""
+        view, nodes = self._view, self._view.state.nodes
+        online = [name for name, row in nodes.items() if row.state is NodeState.ONLINE]
+        told = tuple(name for name in online if view.is_reachable(name))
+        missing = ", ".join(
+            f"{name} ({'unreachable' if name in online else row.state})"
+            for name, row in sorted(nodes.items())
+            if name not in told and row.state not in (NodeState.LEAVING, NodeState.LEFT, NodeState.FENCED)
+        )
+        if missing and not request.is_forced:
+            text = f"cannot power off {missing}; nothing was changed; to continue anyway, add --force"
+            self._reply(client, ExitStatus.REFUSED, text)
+            return
+        fenced = [f"{name} (fenced)" for name, row in nodes.items() if row.state is NodeState.FENCED]
+        spared = ", ".join(filter(None, (missing, *fenced)))
+        text = f"Powering off {', '.join(sorted(told))}{f', but not {spared}' if spared else ''}."
+        self._commit(client, PowerOff(nodes=told), text)
+
     def _confirm_off(self, client: int, request: ConfirmOff) -> None:
         """Accept an administrator's confirmation as proof of fencing, unless the node is still connected."""
         view, name = self._view, request.node
@@ -275,15 +299,14 @@ class RequestRouter:
         row = self._view.state.rows.get(unit)
         return row is not None and row.spec is not None
 
-    def _commit(self, client: int, command: Command) -> None:
+    def _commit(self, client: int, command: Command, success: str = "") -> None:
         def settled(change: Change | None) -> None:
             if change is None:
                 text = "the change was not committed in time but may still take effect; see: synodctl status"
                 self._reply(client, ExitStatus.OUTCOME_UNKNOWN, text)
             else:
-                self._reply(
-                    client, ExitStatus.REFUSED if change.refusal else ExitStatus.SUCCESS, change.refusal
-                )
+                status = ExitStatus.REFUSED if change.refusal else ExitStatus.SUCCESS
+                self._reply(client, status, change.refusal or success)
 
         self._proposals.put(command, settled, timeout_usec=TIMEOUT_USEC)
 

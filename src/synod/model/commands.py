@@ -446,6 +446,13 @@ class Pause:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class PowerOff:
+    """Lists those of ``nodes`` that are online as leaving, and tells them to power their machines off."""
+
+    nodes: tuple[NodeName, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class SetProperty:
     """Sets a cluster property at an administrator's request. An empty value resets the property."""
 
@@ -486,6 +493,7 @@ Command = (
     | SetProperty
     | GiveUpWaiting
     | NoOp
+    | PowerOff
 )
 
 
@@ -517,6 +525,7 @@ COMMANDS: Final = Codec(
         27: SetProperty,
         28: GiveUpWaiting,
         29: NoOp,
+        32: PowerOff,
         50: RevokeToken,
         # Parts of the above.
         64: SpecReport,

@@ -29,6 +29,7 @@ from synod.model.commands import (
     Fenced,
     NodeState,
     OneshotResult,
+    PowerOff,
     RemoveNode,
     RequestedRole,
     SetNode,
@@ -46,7 +47,7 @@ FORMAT: Final = 1
 
 _FACTS: Final = (
     "cluster", "cluster_id", "applied", "revision", "removal", "tokens", "successor", "tickets", "is_paused",
-    "properties", "level",
+    "properties", "level", "poweroff",
 )  # fmt: skip
 """The fields of the state other than its rows, nodes and alarms."""
 
@@ -91,7 +92,7 @@ class SnapshotEncoder:
 
     def applied(self, command: Command, change: Change) -> None:
         """Invalidate the cached rows that an applied command may have changed."""
-        if isinstance(command, SetNode | Fenced | RemoveNode):
+        if isinstance(command, SetNode | Fenced | RemoveNode | PowerOff):
             self._rows.clear()  # these commands also change rows that Change.units does not list
         for unit in change.units:
             self._rows.pop(unit, None)

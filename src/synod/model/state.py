@@ -38,6 +38,7 @@ from synod.model.commands import (
     Origin,
     Pause,
     Plan,
+    PowerOff,
     Proof,
     Release,
     RemoveNode,
@@ -107,6 +108,8 @@ class ClusterState:
     """The backend of the log that has replaced this log. Once it is set, every command is refused."""
     level: int = 1
     """The highest feature level that all members have supported at once (see replicas/levels.py)."""
+    poweroff: int = 0
+    """The index of the last PowerOff. It applies to a node until a later entry sets that node's state."""
     alarms: list[tuple[int, Alarm]] = field(default_factory=list)
     specs: SpecIndex = field(default_factory=SpecIndex)
     edges: Edges = field(default_factory=Edges)
@@ -159,6 +162,8 @@ class ClusterState:
                 return self._move(command, index)
             case SetNode():
                 return self._set_node(command, index)
+            case PowerOff():
+                return self._power_off(command, index)
             case DrainNode():
                 return self._drain(command)
             case Join():
@@ -298,6 +303,17 @@ class ClusterState:
                 unit_row.forget_node(command.node)
         touched = dict.fromkeys([*units, *self._readopt_all(command.node, index)])
         return Change(units=tuple(touched), nodes=(command.node,))
+
+    def _power_off(self, command: PowerOff, index: int) -> Change:
+        """Let all the nodes leave at once, so that none of them takes over the units of another."""
+        self.poweroff = index
+        online = (row for row in self.nodes.values() if row.state is NodeState.ONLINE)
+        rows = [row for row in online if row.name in command.nodes]
+        units: dict[UnitName, None] = {}
+        for row in rows:
+            leaving = SetNode(node=row.name, state=NodeState.LEAVING, boot=row.boot, has_watchdog=False)
+            units |= dict.fromkeys(self._change_node(row, leaving, index).units)
+        return Change(units=tuple(units), nodes=tuple(row.name for row in rows))
 
     def _drain(self, command: DrainNode) -> Change:
         row = self.nodes[command.node]

@@ -13,6 +13,7 @@ from synod.engine.protocol.requests import (
     Drain,
     MoveTo,
     PauseAll,
+    PowerOffAll,
     PropertyRequest,
     RestartUnits,
     StartUnits,
@@ -187,6 +188,10 @@ def _reboot(world: World, machine: Machine, fault: Fault) -> None:
         machine.shut_down(is_reboot=fault.amount < 700)
 
 
+def _power_off_all(world: World, machine: Machine, fault: Fault) -> None:
+    world.synodctl(machine.name, PowerOffAll(is_forced=fault.amount < 500))
+
+
 def _drain(world: World, machine: Machine, fault: Fault) -> None:
     world.synodctl(machine.name, Drain(node=fault.other, is_drained=True))
 
@@ -317,6 +322,7 @@ _INJECTORS: Final[dict[str, _Injector]] = {
     "power": _power,
     "boot": _boot,
     "reboot": _reboot,
+    "poweroff": _power_off_all,
     "drain": _drain,
     "undrain": _undrain,
     "move": _move,

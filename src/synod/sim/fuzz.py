@@ -34,7 +34,7 @@ from synod.sim.world import World
 RARELY: Final = 0.3
 """The fraction of fuzz runs that get each of the rare additions."""
 _CAUSES: Final = ("start", "stop", "restart", "startd", "stopd", "move", "crash")
-_RARE_FAULTS: Final = ("clone",)
+_RARE_FAULTS: Final = ("clone", "poweroff")
 _JOB_INTERFERENCE: Final = ("cancel", "cancel", "timeout", "restartd", "restartd", "reloadunit")
 DRIFT_PPM_MAX: Final = 4900
 """Two clocks differ by less than 1 % in speed."""

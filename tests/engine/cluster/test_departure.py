@@ -36,7 +36,8 @@ class LeavingNode:
             self.view,
             self.proposals,
             hand_over=lambda: None,
-            is_voter=lambda: self.is_voter,
+            voters=lambda: (A, B) if self.is_voter else (B,),
+            is_quorate=lambda: True,
             is_needed=lambda: False,
             may_run_any=lambda: self.may_run_any,
             may_watchdog_fire=lambda: False,
@@ -79,6 +80,14 @@ def test_a_committed_leave_continues_after_a_forced_leave_times_out(*, is_commit
     assert node.view.is_leaving
     node.is_voter = False
     assert node.step(later) == ({}, True)
+
+
+def test_a_leave_that_the_log_refuses_keeps_the_membership() -> None:
+    node = LeavingNode()
+    node.is_voter = False
+    node.proposals.settle(node.requests[-1], Change(refusal="the cluster's log is being migrated"))
+    assert node.step() == ({ORDINARY: ExitStatus.REFUSED}, False)
+    assert not node.view.is_leaving
 
 
 def test_a_forced_leave_continues_after_the_proposal_times_out() -> None:

@@ -422,6 +422,6 @@ def test_an_agent_that_reads_an_old_log_leaves_the_watchdog_alone() -> None:
     world.run_until(lambda: world["b"].agent is not None, "its agent is back")
     agent = world["b"].agent
     assert agent is not None
-    premise(agent.node.view.is_fenceable, "its log still names the device")
+    premise(agent.node.view.may_withdraw_watchdog, "its log still names the device")
     world.run(SEC)
     assert world["b"].watchdog.is_armed

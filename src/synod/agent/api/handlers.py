@@ -317,6 +317,8 @@ def _request(method: str, params: Params) -> requests.Request:  # noqa: C901 (a 
             )
         case "pause" | "resume":
             return requests.PauseAll(is_paused=method == "pause")
+        case "poweroff":
+            return requests.PowerOffAll(is_forced=params.get("force") is True)
         case "set-property":
             return _property(_text(params, "name"), _optional(params, "value") or "")
         case "ticket":

@@ -16,7 +16,7 @@ from typing import Any, Final, TypeVar
 from synod.agent.local.activation import ActivationFilter
 from synod.agent.local.jobs import JobRunner
 from synod.agent.local.linter import lint
-from synod.base.errors import SynodError
+from synod.base.errors import IndefiniteError, SynodError
 from synod.base.ids import UnitName
 from synod.base.messages import MessageId
 from synod.config.load import host_below, parse_unit
@@ -26,13 +26,14 @@ from synod.host.generated import Generated
 from synod.host.journal import Journal, Priority
 from synod.host.runtime_files import GateFiles
 from synod.host.systemd.activation import Activation
-from synod.host.systemd.bus import Bus
+from synod.host.systemd.bus import Bus, NotConnectedError
 from synod.host.systemd.jobs import JobResult
 from synod.host.systemd.manager import Manager
 from synod.host.systemd.unitstate import UnitState
 from synod.model.spec import UnitSpec
 from synod.model.unit_state import LocalUnit, bound_of, hold_of, mirror_of, pending_of, subject_of
 
+POWEROFF: Final = UnitName("poweroff.target")
 KNOW_SEC: Final = 3.0
 """How long a request for a new template instance waits for the annotation. Without it, the request fails."""
 TOGETHER: Final = 8
@@ -78,6 +79,22 @@ class UnitMonitor:
         self._problems: dict[str, None] = {}
         self.called_off = asyncio.Event()
         """Set when a shutdown that had begun is canceled."""
+        self.must_power_off = asyncio.Event()
+
+    async def power_off_on_request(self) -> None:
+        """Wait for ``must_power_off``, then start poweroff.target as systemctl does without logind."""
+        await self.must_power_off.wait()
+        _logger.warning("Powering off, as requested by synodctl poweroff.")
+        while True:
+            try:
+                await self.manager.start_unit(POWEROFF, "replace-irreversibly", urgent=True)
+                break
+            except (IndefiniteError, NotConnectedError):  # a repeated job is merged with the first
+                await asyncio.sleep(1)
+            except SynodError as error:
+                _logger.error("Cannot power off this machine: %s", error)
+                break
+        self.called_off.set()  # a job that succeeds does not end before this process
 
     def reread(self) -> None:
         """Schedule another read of the annotations."""

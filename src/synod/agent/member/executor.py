@@ -48,6 +48,7 @@ class Executor:
         activation_filter: ActivationFilter,
         watchdog: WatchdogFiles,
         fencer: Fencer,
+        power_off: Callable[[], None],
         left: Callable[[], None],
         log_closed: Callable[[effects.LogClosed], None],
     ) -> None:
@@ -62,6 +63,7 @@ class Executor:
         self._activation_filter = activation_filter
         self._watchdog = watchdog
         self._fencer = fencer
+        self._power_off = power_off
         self._left = left
         self._log_closed = log_closed
 
@@ -94,6 +96,8 @@ class Executor:
                 self._clients.extend(client, span)
             case effects.Report():
                 self._report(effect)
+            case effects.PowerOffMachine():
+                self._power_off()
             case effects.Left():
                 self._left()
             case effects.LogClosed():

@@ -113,6 +113,7 @@ class RunningMember:
             activation_filter=unit_monitor.activation_filter,
             watchdog=watchdog,
             fencer=self._fencer,
+            power_off=unit_monitor.must_power_off.set,
             left=left,
             log_closed=migration.closed,
         )

@@ -172,6 +172,22 @@ def resume(session: Session) -> None:
     session.change("resume", {})
 
 
+@click.command()
+@click.option("--all", "is_all", is_flag=True, help="Required, to confirm that every node is meant.")
+@click.option("--force", is_flag=True, help="Continue even if some nodes cannot be told; they stay on.")
+@request_options
+@pass_session
+def poweroff(session: Session, is_all: bool, force: bool) -> None:
+    """Stop all units in order and power off all nodes; the units return at the next boot."""
+    if not is_all:
+        raise UsageError(
+            "this powers off every node of the cluster; confirm that with --all, or power off only this "
+            "node with: systemctl poweroff"
+        )
+    session.output.is_verbose = True
+    session.change("poweroff", {"force": True} if force else {})
+
+
 @click.command("set-attribute")
 @click.argument("node", type=Node())
 @click.argument("name")
@@ -244,7 +260,7 @@ def status(session: Session) -> None:
 
 
 COMMANDS = (init, token, join, leave, remove, confirm_off, status, list_nodes, drain, undrain,
-            set_attribute, get_attribute, pause, resume)
+            set_attribute, get_attribute, pause, resume, poweroff)
 
 
 def _print_local_status(output: Output, rows: Rows) -> None:

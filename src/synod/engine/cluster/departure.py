@@ -10,9 +10,13 @@ Every wait has a timeout, so that a machine can shut down without a quorum.
 - Agent stop: commit ``unmanaged`` and wait until the watchdog is disarmed. The units keep running. Without
   that commit the watchdog stays armed, and the exclusive units stop when the lease expires.
 - ``synodctl leave``: see DepartureState, which docs/state-machines.md draws.
+- ``synodctl poweroff``: a single entry lists all nodes as leaving, and each then begins its own shutdown.
 
-The three can overlap: a machine may shut down during a leave. A shutdown cannot be undone and an agent stop
-is a single wait, so only the leave needs a state machine.
+If departures end the quorum, the remaining nodes withdraw their watchdogs, and the departing voter waits for
+those entries (docs/safety.md, 4.8).
+
+Departures can overlap: a machine may shut down during a leave. A shutdown cannot be undone and an agent
+stop is a single wait, so only the leave needs a state machine.
 """
 
 from collections.abc import Callable
@@ -20,18 +24,23 @@ from enum import Enum, auto
 from typing import Final
 
 from synod.base.exits import ExitStatus
+from synod.base.ids import NodeName
 from synod.base.transitions import Transitions
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
-from synod.engine.protocol.effects import Left, Reply
+from synod.engine.protocol.effects import Extend, Left, PowerOffMachine, Reply
+from synod.log.protocol.quorum import majority
 from synod.model.commands import NodeState, RequestedRole, SetNode
+from synod.model.rows import NodeRow
 from synod.model.state import Change
 
 AGENT_STOP_USEC: Final = Usec(15 * USEC_PER_SEC)
 """Timeout of an agent stop; shorter than TimeoutStopSec= of synod.service."""
 QUORUM_USEC: Final = Usec(2 * USEC_PER_SEC)
 """Timeout of each of the two waits of a shutdown."""
+EXTENSION_USEC: Final = Usec(20 * USEC_PER_SEC)
+"""The time for which synod.service may go on stopping, each time that a voter stays for another node."""
 LEAVE_USEC: Final = Usec(300 * USEC_PER_SEC)
 """Timeout of ``synodctl leave``, which has to wait for this node's units to stop."""
 FOR_EVER: Final = Usec(365 * 86400 * USEC_PER_SEC)
@@ -72,7 +81,8 @@ class DepartureInput(Enum):
     LAST_NODE = auto()
     """As GRANTS_RELEASED, but all other nodes have left, so there is nothing to commit."""
     COMMITTED = auto()
-    OUTCOME_UNKNOWN = auto()
+    NOT_COMMITTED = auto()
+    """``left`` was refused, or its outcome is unknown."""
     NOT_NEEDED_AS_VOTER = auto()
     UNITS_STOPPED = auto()
     TIMED_OUT = auto()
@@ -95,7 +105,7 @@ DEPARTURE_TRANSITIONS: Final = Transitions({
     },
     DepartureState.LEAVE_PROPOSED: {
         DepartureInput.COMMITTED: DepartureState.LEAVE_COMMITTED,
-        DepartureInput.OUTCOME_UNKNOWN: DepartureState.STAYING,
+        DepartureInput.NOT_COMMITTED: DepartureState.STAYING,
         DepartureInput.FORCE: DepartureState.FORCED,
     },
     DepartureState.LEAVE_COMMITTED: {
@@ -106,7 +116,7 @@ DEPARTURE_TRANSITIONS: Final = Transitions({
         DepartureInput.UNITS_STOPPED: DepartureState.LEFT,
         DepartureInput.TIMED_OUT: DepartureState.STAYING,
         DepartureInput.COMMITTED: DepartureState.FORCED_AFTER_COMMIT,
-        DepartureInput.OUTCOME_UNKNOWN: DepartureState.FORCED,
+        DepartureInput.NOT_COMMITTED: DepartureState.FORCED,
     },
     DepartureState.FORCED_AFTER_COMMIT: {
         DepartureInput.UNITS_STOPPED: DepartureState.LEFT,
@@ -114,14 +124,14 @@ DEPARTURE_TRANSITIONS: Final = Transitions({
     },
     DepartureState.LEFT: {
         DepartureInput.COMMITTED: DepartureState.LEFT,
-        DepartureInput.OUTCOME_UNKNOWN: DepartureState.LEFT,
+        DepartureInput.NOT_COMMITTED: DepartureState.LEFT,
         DepartureInput.FORCE: DepartureState.FORCED,
     },
 })  # fmt: skip
 
 
 class Departure:
-    """Handles the three kinds of departure. Owns ``view.is_shutting_down`` and ``view.is_leaving``."""
+    """Handles departures. Owns the view's ``is_shutting_down``, ``is_leaving`` and ``is_quorum_ending``."""
 
     def __init__(
         self,
@@ -129,7 +139,8 @@ class Departure:
         proposals: Proposals,
         *,
         hand_over: Callable[[], None],
-        is_voter: Callable[[], bool],
+        voters: Callable[[], tuple[NodeName, ...]],
+        is_quorate: Callable[[], bool],
         is_needed: Callable[[], bool],
         may_run_any: Callable[[], bool],
         may_watchdog_fire: Callable[[], bool],
@@ -144,7 +155,8 @@ class Departure:
         self._view = view
         self._proposals = proposals
         self._hand_over = hand_over
-        self._is_voter = is_voter
+        self._voters = voters
+        self._is_quorate = is_quorate
         self._is_needed = is_needed
         self._may_run_any = may_run_any
         self._may_watchdog_fire = may_watchdog_fire
@@ -154,6 +166,8 @@ class Departure:
         self._final_clients: Final[Clients] = {}
         """Clients that keep the agent running, at the end of a shutdown, until the stops are committed."""
         self._agent_stop_clients: Final[Clients] = {}
+        self._is_unmanaging = False
+        """Whether ``unmanaged`` was proposed for the waiting clients."""
         self._leave_clients: Final[Clients] = {}
 
     @property
@@ -168,12 +182,16 @@ class Departure:
 
     def reconcile(self) -> None:
         """Reply to the clients whose condition now holds, and advance a leave."""
-        if self._shutdown_clients and self._view.is_departure_committed and not self._is_needed():
+        view = self._view
+        view.set_quorum_ending(is_ending=self._is_quorum_ending())
+        if view.state.poweroff and not view.is_shutting_down:
+            self._obey_poweroff()
+        if self._shutdown_clients and view.is_departure_committed and not self._is_awaited():
             self._reply_all(self._shutdown_clients)
-        if self._final_clients and not self._holds_grants() and not self._has_unreported_ends():
+        if self._final_clients and self._is_done() and not self._is_awaited() and not self._must_stay():
             self._reply_all(self._final_clients)
-        if self._agent_stop_clients and self._may_agent_stop():
-            self._reply_all(self._agent_stop_clients)
+        if self._agent_stop_clients:
+            self._reconcile_agent_stop()
         if self._state is not DepartureState.STAYING:
             self._reconcile_leave()
 
@@ -181,9 +199,14 @@ class Departure:
         """Reply to the clients whose wait has ended. A shutdown or an agent stop then continues anyway."""
         success = ExitStatus.SUCCESS
         text = "shutting down without notifying the cluster: the change was not committed in time"
+        text = "" if self._view.is_departure_committed else text
         self._reply_overdue(self._shutdown_clients, success, text)
+        if self._final_clients and self._is_done() and self._must_stay():
+            for client in self._final_clients:
+                self._final_clients[client] = Usec(self._view.now + QUORUM_USEC)
+                self._view.outbox.put(Extend(client=client, span=EXTENSION_USEC))
         text = "shutting down although the cluster still lists units as running on this node"
-        self._reply_overdue(self._final_clients, success, text)
+        self._reply_overdue(self._final_clients, success, "" if self._is_done() else text)
         text = "the agent's stop was not committed and units still run: the watchdog will reset this node"
         self._reply_overdue(self._agent_stop_clients, success, text if self._may_watchdog_fire() else "")
         if self._state is DepartureState.LEAVE_PROPOSED:
@@ -215,24 +238,78 @@ class Departure:
             # Retry indefinitely: the planner uses this node as long as the log lists it as online.
             self._propose(NodeState.LEAVING, FOR_EVER)
 
+    def _obey_poweroff(self) -> None:
+        """Power this machine off if the last entry about this node is that of ``synodctl poweroff``."""
+        view = self._view
+        if view.is_current and view.state.nodes[view.me].since == view.state.poweroff:
+            self.shutdown_begun()  # the barriers of other nodes may arrive before PID 1's signal
+            view.outbox.put(PowerOffMachine())
+
     def unmanage(self, client: int) -> None:
-        """Reply when the agent may exit. Outside a shutdown, first propose ``unmanaged``."""
-        if not self._view.is_current:
+        """Reply when the agent may exit. Outside a shutdown, first commit ``unmanaged``."""
+        view = self._view
+        if not view.has_log or (view.is_shutting_down and not view.is_current):
             self._reply(client, ExitStatus.SUCCESS, "")
-        elif self._view.is_shutting_down:
-            self._final_clients[client] = Usec(self._view.now + QUORUM_USEC)
+        elif view.is_shutting_down:
+            self._final_clients[client] = Usec(view.now + QUORUM_USEC)
         else:
+            self._agent_stop_clients[client] = Usec(view.now + AGENT_STOP_USEC)
+            self._is_unmanaging = False
+
+    def _reconcile_agent_stop(self) -> None:
+        # Wait for the registration, which would otherwise list this node as online again.
+        if self._view.is_current and not self._is_unmanaging:
+            self._is_unmanaging = True
             self._hand_over()
-            self._agent_stop_clients[client] = Usec(self._view.now + AGENT_STOP_USEC)
             self._propose(NodeState.UNMANAGED, AGENT_STOP_USEC)
+        if self._may_agent_stop():
+            self._reply_all(self._agent_stop_clients)
 
     def _may_agent_stop(self) -> bool:
+        view = self._view
         if self._may_watchdog_fire():
             return False
-        row = self._view.state.nodes.get(self._view.me)
-        is_released = row is None or (row.state is NodeState.UNMANAGED and not self._is_needed())
+        if not self._is_unmanaging and view.are_units_read and not self._may_run_any():
+            return True  # it is not registered, and there is nothing to protect
+        row = view.state.nodes.get(view.me)
+        if view.is_registered and (row is None or row.state is NodeState.UNMANAGED):
+            return not self._is_awaited()
         # With an expiring lease, a disarmed watchdog means that all exclusive units have stopped.
-        return is_released or self._view.must_stop_exclusive
+        return view.must_stop_exclusive or (view.is_quorum_ending and not self._is_quorate())
+
+    def _is_voter(self) -> bool:
+        return self._view.me in self._voters()
+
+    def _is_quorum_ending(self) -> bool:
+        """Whether a voter has announced its departure, and the online voters are no majority."""
+        nodes, voters = self._view.state.nodes, self._voters()
+        states = [nodes[name].state for name in voters if name in nodes]
+        is_planned = NodeState.LEAVING in states or NodeState.UNMANAGED in states
+        return is_planned and states.count(NodeState.ONLINE) < majority(len(voters))
+
+    def _peers_that_need_me(self) -> list[NodeRow]:
+        """List the connected nodes if this node votes and the quorum is ending."""
+        view = self._view
+        if not (view.is_quorum_ending and self._is_voter()):
+            return []
+        return [row for name, row in view.state.nodes.items() if name in view.connected]
+
+    def _is_awaited(self) -> bool:
+        """Whether this node's vote is needed to make it a learner, or to withdraw a peer's watchdog."""
+        peers = self._peers_that_need_me() if self._is_quorate() else ()
+        return self._is_needed() or any(row.state is NodeState.ONLINE and row.has_watchdog for row in peers)
+
+    def _must_stay(self) -> bool:
+        """Whether a peer that shuts down needs this node's vote to release its grants.
+
+        That peer's own timeouts limit the wait: it disconnects at most QUORUM_USEC after its stop jobs.
+        """
+        leaving = (row.name for row in self._peers_that_need_me() if row.state is NodeState.LEAVING)
+        return any(map(self._view.state.may_run_exclusive, leaving))
+
+    def _is_done(self) -> bool:
+        """Whether the log has recorded the stops of this node's shutdown."""
+        return not self._view.state.may_run_exclusive(self._view.me) and not self._has_unreported_ends()
 
     def _holds_grants(self) -> bool:
         return any(row.grant_on(self._view.me) is not None for row in self._view.state.rows.values())
@@ -253,8 +330,8 @@ class Departure:
         """Stop this node's units, leave the cluster permanently, and reply.
 
         A forced leave commits nothing, so the other nodes still list this node. The reply is NOT_CONFIGURED
-        if this node is not a member, TIMEOUT after LEAVE_USEC, and OUTCOME_UNKNOWN if ``left`` was proposed
-        and its commit was not observed.
+        if this node is not a member, TIMEOUT after LEAVE_USEC, REFUSED if the log refuses ``left``, and
+        OUTCOME_UNKNOWN if ``left`` was proposed and its commit was not observed.
         """
         view = self._view
         if not is_forced and not view.is_member:
@@ -305,13 +382,18 @@ class Departure:
             self._finish_leave(DepartureInput.UNITS_STOPPED)
 
     def _left_settled(self, change: Change | None) -> None:
-        if change is not None:
+        if change is not None and not change.refusal:
             self._apply(DepartureInput.COMMITTED)
             return
-        self._apply(DepartureInput.OUTCOME_UNKNOWN)
+        self._apply(DepartureInput.NOT_COMMITTED)
         self._propose_online()
-        if not self._is_forced:  # a forced leave keeps its clients, because their deadline is its timeout
+        if self._is_forced:
+            return  # a forced leave keeps its clients, because their deadline is its timeout
+        if change is None:
             self._reply_all(self._leave_clients, ExitStatus.OUTCOME_UNKNOWN, OUTCOME_UNKNOWN_TEXT)
+        else:
+            text = f"this node has not left the cluster: {change.refusal}"
+            self._reply_all(self._leave_clients, ExitStatus.REFUSED, text)
 
     def _time_out_leave(self) -> None:
         row = self._view.state.nodes.get(self._view.me)

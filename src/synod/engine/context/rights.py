@@ -75,6 +75,7 @@ def required(command: Command, sender: NodeName) -> Right:  # noqa: C901 (a tabl
             | commands.MoveUnit()
             | commands.SetTicket()
             | commands.Pause()
+            | commands.PowerOff()
             | commands.SetProperty()
             | commands.CloseLog()
         ):

@@ -81,7 +81,7 @@ class NodeView:
         self.lease_state = LeaseState.NONE
         self.may_announce_watchdog = True
         self.is_watchdog_running: bool | None = None
-        self.is_self_fencing = self.is_shutting_down = self.is_leaving = False
+        self.is_self_fencing = self.is_shutting_down = self.is_leaving = self.is_quorum_ending = False
         self.connected: Mapping[NodeName, None] = {}
         self.detours: Mapping[NodeName, Mapping[NodeName, None]] = {}
         self.stop_failed: Mapping[UnitName, None] = {}
@@ -180,6 +180,10 @@ class NodeView:
         """Record whether ``synodctl leave`` is in progress, during which no unit starts here."""
         self.is_leaving = is_leaving
 
+    def set_quorum_ending(self, *, is_ending: bool) -> None:
+        """Record whether announced departures leave the online voters without a majority."""
+        self.is_quorum_ending = is_ending
+
     # Owned by cluster/peers.py
 
     def share_peers(
@@ -269,13 +273,16 @@ class NodeView:
         return self.lease_state is LeaseState.EXPIRING_MUST_STOP
 
     @property
-    def is_fenceable(self) -> bool:
-        """Whether another online node has a fence device for this node, which replaces the watchdog.
+    def may_withdraw_watchdog(self) -> bool:
+        """Whether this node should run its exclusive units without a watchdog, once the log records that.
 
-        This is evaluated in every step, so it must be cheap.
+        Either another online node has a fence device for it, or the quorum is about to end as planned, so
+        that no node could take over (docs/safety.md, 3.4 and 4.8). This is evaluated in every step.
         """
         if self.is_self_fencing:
             return False
+        if self.is_quorum_ending:
+            return True
         for name, row in self.state.nodes.items():
             if row.fences and self.me in row.fences and name != self.me and row.state is NodeState.ONLINE:
                 return True

@@ -68,13 +68,15 @@ def all_dependencies(view: NodeView, unit: UnitName) -> dict[UnitName, None]:
     return found
 
 
-def may_run_instance(row: Row, node: NodeRow) -> bool:
+def may_run_instance(view: NodeView, row: Row, node: NodeRow) -> bool:
     """Whether a barrier must query this node, because it may run an instance of a per-node unit.
 
     A lost node may have started an instance without reporting it. That is impossible if the annotation bars
-    the unit from the node, so such a node is queried only if the log records an instance there.
+    the unit from the node, so such a node is queried only if the log records an instance there. The same
+    holds for a node that has shut down, which starts nothing.
     """
-    if node.state is not NodeState.LOST or row.spec is None or not barred(row.spec, node):
+    is_off = node.state is NodeState.LEAVING and not view.is_reachable(node.name)
+    if not is_off and (node.state is not NodeState.LOST or row.spec is None or not barred(row.spec, node)):
         return node.state not in (NodeState.LEFT, NodeState.FENCED)
     return row.observed.get(node.name, UNHEARD) != UNHEARD and not row.has_ended_on(node.name)
 

@@ -224,7 +224,7 @@ class StopBarriers:
             nodes |= dict.fromkeys(node for node in row.reports if self._may_be_ahead(raised, node))
             if row.is_per_node:
                 nodes |= dict.fromkeys(
-                    node for node in row.reports if may_run_instance(row, state.nodes[node])
+                    node for node in row.reports if may_run_instance(self._view, row, state.nodes[node])
                 )
         if not self._view.must_stop_for_lease(
             raised.unit

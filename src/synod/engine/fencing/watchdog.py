@@ -15,8 +15,8 @@ The watchdog *covers* the lease while it is armed and its process runs.
 Invariants:
 
 1. The gate of an exclusive unit opens only while the lease is fresh (see lease.py) and, if the watchdog is
-   *required*, while the watchdog covers the lease. The watchdog is required unless another node has a fence
-   device for this node and no watchdog is announced.
+   *required*, while the watchdog covers the lease. The watchdog is required while it is announced, and
+   unless another node has a fence device for this node or the quorum is ending (cluster/departure.py).
 2. A required watchdog is disarmed only when no exclusive unit can be running here, or after the log has
    recorded that this node is leaving or unmanaged (cluster/departure.py).
 3. A node that must fence itself (stop_failure.py) keeps the watchdog armed and stops renewing its lease.
@@ -138,7 +138,7 @@ class WatchdogControl:
     def _needs_watchdog(self) -> bool:
         """Whether the watchdog is required (invariant 1). A proposed announcement requires it too."""
         view = self._view
-        return self._is_announced or view.is_announcing_watchdog or not view.is_fenceable
+        return self._is_announced or view.is_announcing_watchdog or not view.may_withdraw_watchdog
 
     @property
     def _covers_lease(self) -> bool:

@@ -190,7 +190,7 @@ class Extend:
     """Extend the timeout of a waiting gate, await or hold by ``span``.
 
     A gate or an await gets the time that DependencyTimeoutSec= allows. A hold gets an extension while its
-    barrier can proceed.
+    barrier can proceed, and a stopping agent while other nodes need its vote.
     """
 
     client: int
@@ -227,6 +227,11 @@ class Fence:
 
     order: int
     target: NodeName
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PowerOffMachine:
+    """Shut this machine down and power it off. If PID 1 refuses, the host starts a new agent."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -277,6 +282,7 @@ Effect = (
     | SetWatchdog
     | WriteIncarnation
     | Fence
+    | PowerOffMachine
     | Left
     | LogClosed
 )

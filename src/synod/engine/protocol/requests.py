@@ -214,6 +214,13 @@ class PauseAll:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class PowerOffAll:
+    """``synodctl poweroff --all``. With ``is_forced``, nodes that cannot be told are left running."""
+
+    is_forced: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class PropertyRequest:
     """``synodctl set-property NAME=VALUE``; an empty value resets it."""
 
@@ -254,6 +261,7 @@ Request = (
     | AttributeRequest
     | TicketRequest
     | PauseAll
+    | PowerOffAll
     | PropertyRequest
     | MoveLog
 )

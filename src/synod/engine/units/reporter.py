@@ -93,7 +93,7 @@ class Reporter:
         """Propose the registration, annotations and fence devices if the log does not have them."""
         view = self._view
         row = view.state.nodes.get(view.me)
-        if row is None or view.is_shutting_down or view.is_leaving:
+        if row is None or view.is_leaving or (view.is_shutting_down and view.is_registered):
             return
         if row.state is NodeState.FENCED and row.boot == view.boot:
             return  # it registers as a new incarnation when its units are down (fencing/watchdog.py)
@@ -105,9 +105,9 @@ class Reporter:
             self.register_again()
             self._register()
         elif view.are_units_read and view.is_current:
-            # A node with a fence device needs no watchdog, and its units keep running without a quorum.
+            # The units of a node without a watchdog keep running without a quorum.
             # Announce the watchdog only while it is armed or no unit needs it; withdraw it at any time.
-            has_watchdog = not view.is_fenceable and view.is_watchdog_running is not False
+            has_watchdog = not view.may_withdraw_watchdog and view.is_watchdog_running is not False
             if row.has_watchdog != has_watchdog and (view.may_announce_watchdog or not has_watchdog):
                 self._register(has_watchdog=has_watchdog)
             self._report_specs()
@@ -135,9 +135,9 @@ class Reporter:
         row = view.state.nodes[view.me]
         command = SetNode(
             node=view.me,
-            state=NodeState.ONLINE,
+            state=NodeState.LEAVING if view.is_shutting_down else NodeState.ONLINE,
             boot=view.boot,
-            has_watchdog=has_watchdog,
+            has_watchdog=False if view.is_shutting_down else has_watchdog,
             # The announcement is valid only for this agent, which may die before it is committed.
             since=row.since if has_watchdog is not None else None,
             lease_usec=self._lease,

@@ -36,6 +36,7 @@ COMMAND_LEVELS: Final[dict[type, int]] = {
     commands.Observe: 1,
     commands.Pause: 1,
     commands.Plan: 1,
+    commands.PowerOff: 1,
     commands.Release: 1,
     commands.RemoveNode: 1,
     commands.ReportDevices: 1,

@@ -82,6 +82,9 @@ class Machine(Protocol):
     def left(self) -> None:
         """Delete the log and the keys, after the node has left the cluster."""
 
+    def shut_down(self, *, is_reboot: bool) -> None:
+        """Power off or reboot in order."""
+
     ask_service: Callable[[Ask], None]
     """Sends a request to the external service that keeps the log, if there is one."""
     log_closed: Callable[[effects.LogClosed], None]
@@ -117,7 +120,9 @@ class Agent:
         self._network = network
         self._clients: dict[int, Replied] = {}
         self._waiters: dict[int, Waiter] = {}
-        self._client = 0
+        self._client = self._stop_client = 0
+        self.stop_extended_until = 0
+        """The time until which the agent has extended the timeout of its own stop."""
         self.bus = Bus(machine, clock, rng, self._later, self.step, lambda: self.node.tracked_units)
         self._unread: dict[Waiter, Exited] = {}
         """Waiters whose request cannot be built before PID 1 answers calls again."""
@@ -303,7 +308,8 @@ class Agent:
 
     def stop(self, done: Callable[[], None]) -> None:
         """Request an orderly stop of the agent, which leaves the units running."""
-        self.ask(Unmanage(), lambda _status, _text: done())
+        self._stop_client = self._enter(lambda _status, _text: done())
+        self.step(events.RequestReceived(client=self._stop_client, request=Unmanage()))
 
     # Effects
 
@@ -332,6 +338,8 @@ class Agent:
                 self.bus.refresh(effect)
             case effects.Report():
                 machine.note(effect)
+            case effects.PowerOffMachine():
+                self._later(self._rng.below(50 * USEC_PER_MSEC), lambda: machine.shut_down(is_reboot=False))
             case effects.Left():
                 machine.left()
             case effects.LogClosed():
@@ -405,6 +413,8 @@ class Agent:
                 if client in self._waiters:
                     waiter = self._waiters[client]
                     waiter.deadline = max(waiter.deadline, self._clock.now + span)
+                elif client == self._stop_client:
+                    self.stop_extended_until = self._clock.now + span
             case _:
                 assert_never(effect)
 

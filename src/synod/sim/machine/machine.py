@@ -190,7 +190,7 @@ class Machine:
             self.is_agent_wanted = False
             if self.agent is not None:
                 self.agent.stop(off)
-                self.clock.after(AGENT_STOP_USEC, off)
+                self._time_out_stop(self.agent, AGENT_STOP_USEC, off)
             else:
                 off()
 
@@ -208,6 +208,17 @@ class Machine:
         if self.agent is not None:
             self.agent.step(events.ShutdownBegun())
         self.clock.after(self.rng.below(60) * USEC_PER_MSEC, lambda: services.shut_down(down))
+
+    def _time_out_stop(self, agent: Agent, delay: int, action: Callable[[], None]) -> None:
+        """Run ``action`` when the timeout of the agent's stop has passed, with all its extensions."""
+
+        def check() -> None:
+            self._time_out_stop(agent, agent.stop_extended_until - self.clock.now, action)
+
+        if delay > 0:
+            self.clock.after(delay, check)
+        else:
+            action()
 
     # Clones
 
