@@ -248,8 +248,9 @@ def _warnings(node: Node) -> list[Json]:
         return [tie]
     if not node.log_core.quorate and not node.view.connected and len(nodes) > 1:
         return [
-            "no other member can be reached; check the network, or, if this node was removed from the "
-            "cluster while it was off, delete its membership with: synodctl leave --force"
+            "no other member can be reached; check the network and this node's address, or, if this "
+            "machine is a copy of a member or was removed from the cluster while it was off, delete its "
+            "membership with: synodctl leave --force"
         ]
     running = sorted(
         name for name, row in nodes.items()

@@ -82,7 +82,7 @@ def test_a_shorter_lease_counts_for_the_others_from_the_next_boot() -> None:
     configure(world, 8 * SEC)
     assert lengths(world) == (8 * SEC, LONG)
     world["b"].reset()
-    world.run(15 * SEC)
+    world.run(LONG + 5 * SEC)  # the new incarnation waits for the old lease
     assert lengths(world) == (8 * SEC, 8 * SEC)
 
 

@@ -109,6 +109,19 @@ def test_until_then_the_end_of_the_lease_is_no_proof() -> None:
     assert (state_of(world, "b"), where(world, "db")) == (NodeState.LOST, "b")
 
 
+@pytest.mark.parametrize("is_overlapping", [False, True])
+def test_the_other_nodes_may_reboot_in_turn_or_together(*, is_overlapping: bool) -> None:
+    world = slow_db()
+    for names in ("ac",) if is_overlapping else ("a", "c"):
+        power_off(world, names)
+        world.run(15 * SEC)
+        for name in names:
+            world[name].power_on()
+        world.run(3 * SEC)
+    assert (world["b"].boots, world["b"].services.runs(u("db")), where(world, "db")) == (1, 1, "b")
+    assert state(world).nodes[NodeName("b")].has_watchdog
+
+
 def test_a_single_departure_leaves_the_watchdog_announced() -> None:
     world = slow_db()
     power_off(world, "c")
