@@ -8,7 +8,6 @@ from hypothesis import strategies as st
 
 from synod.base.errors import ConfigError
 from synod.base.ids import NodeName
-from synod.base.usec import Usec
 from synod.config.fence import OPTIONS_BYTES_MAX, FenceAction, FenceConfig, load_fence, parse_device
 
 PATH = Path("/etc/synod/fence.d/rack.fence")
@@ -31,11 +30,7 @@ def write(root: Path, name: str, text: str = LEAST, mode: int = 0o600) -> Path:
 def test_the_least_that_a_file_must_say():
     device = read(LEAST)
     assert (device.name, device.agent, device.nodes) == ("rack", "fence_apc", ("node1",))
-    assert (device.timeout_usec, device.action, device.is_verified) == (
-        Usec(20_000_000),
-        FenceAction.OFF,
-        True,
-    )
+    assert (device.timeout_usec, device.action, device.is_verified) == (None, FenceAction.OFF, True)
     assert (dict(device.ports), device.options) == ({}, ())
 
 
@@ -74,7 +69,7 @@ ip=192.0.2.8
 def test_empty_assignments_reset():
     lines = "Nodes=\nPortMap=node2:2\nPortMap=\nPortMap=node3:3\nTimeoutSec=5\nTimeoutSec=\nVerify=\n"
     device = read(LEAST + lines)
-    assert (device.nodes, dict(device.ports), device.timeout_usec) == ((), {"node3": "3"}, 20_000_000)
+    assert (device.nodes, dict(device.ports), device.timeout_usec) == ((), {"node3": "3"}, None)
     assert device.is_verified
 
 
@@ -90,6 +85,11 @@ def test_empty_assignments_reset():
         (LEAST + "PortMap=node1:\n", ":4: [Device] PortMap=: 'node1:' is not NODE:PORT"),
         (LEAST + "PortMap=a_b:1\n", ":4: [Device] PortMap=: 'a_b:1' is not NODE:PORT"),
         (LEAST + "PortMap=a:1 b:1\n", ":4: [Device] PortMap=: port '1' is given to both 'a' and 'b'"),
+        (LEAST + "PortMap=a:3,4 b:4\n", ":4: [Device] PortMap=: port '4' is given to both 'a' and 'b'"),
+        (LEAST + "PortMap=a:04 b:4\n", ":4: [Device] PortMap=: port '4' is given to both 'a' and 'b'"),
+        (LEAST + "PortMap=a:3+4 b:4\n[Options]\nplug_separator=+\n", ":4: [Device] PortMap=: port '4' is"),
+        (LEAST + "PortMap=a:node1\n", ":4: [Device] PortMap=: port 'node1' is given to both 'node1' and"),
+        (LEAST + "PortMap=a:3,\n", ":4: [Device] PortMap=: 'a:3,' is not NODE:PORT"),
         (LEAST + "TimeoutSec=soon\n", ":4: [Device] TimeoutSec=: 'soon' is not a time span"),
         (LEAST + "TimeoutSec=0\n", ":4: [Device] TimeoutSec=: write a time span above 0"),
         (LEAST + "Action=kill\n", ":4: [Device] Action=: 'kill' is not one of off, reboot"),
@@ -126,10 +126,10 @@ def test_any_bytes_give_a_device_or_one_line(data):
 def test_unknown_settings_are_ignored_with_a_warning():
     device, warnings = parse_device(PATH, (LEAST + "Levels=2\n[Other]\nx=y\n").encode())
     assert device.agent == "fence_apc"
-    assert warnings == (
-        f"{PATH}:4: unknown setting [Device] Levels=, ignoring",
-        f"{PATH}:6: unknown setting [Other] x=, ignoring",
-    )
+    assert [(found.file, found.line, found.severity, found.message) for found in warnings] == [
+        (str(PATH), 4, "warning", "unknown setting [Device] Levels=, ignoring"),
+        (str(PATH), 6, "warning", "unknown setting [Other] x=, ignoring"),
+    ]
 
 
 def test_no_directory_is_no_device(tmp_path):
@@ -154,7 +154,7 @@ def test_a_broken_file_does_not_take_the_others_along(tmp_path):
     path = write(tmp_path, "b.fence", "[Device]\nAgent=?\n")
     config = load_fence(tmp_path)
     assert [device.name for device in config.devices] == ["a"]
-    assert [problem.partition(" ")[0] for problem in config.problems] == [f"{path}:2:"]
+    assert [(problem.file, problem.line) for problem in config.problems] == [(str(path), 2)]
 
 
 @pytest.mark.parametrize("mode", [0o640, 0o604, 0o620, 0o666])
@@ -163,20 +163,21 @@ def test_what_others_can_read_or_write_is_refused(tmp_path, mode):
     config = load_fence(tmp_path)
     assert config.devices == ()
     cure = f"try: chown root {path}; chmod 600 {path}"
-    assert config.problems == (f"{path}: other users can access the passwords in this file; {cure}",)
+    (problem,) = config.problems
+    assert (problem.message, problem.hint) == ("other users can access the passwords in this file", cure)
 
 
 @pytest.mark.root
 def test_what_belongs_to_someone_else_is_refused(tmp_path):
     os.chown(write(tmp_path, "a.fence"), 65534, 0)
-    assert "other users can access the passwords" in load_fence(tmp_path).problems[0]
+    assert "other users can access the passwords" in load_fence(tmp_path).problems[0].message
 
 
 def test_what_is_no_file_is_refused(tmp_path):
     os.mkfifo(write(tmp_path, "x").with_name("a.fence"))
     (tmp_path / "etc/synod/fence.d/b.fence").mkdir()
     (tmp_path / "etc/synod/fence.d/c.fence").symlink_to("nowhere")
-    reasons = [problem.partition(": ")[2] for problem in load_fence(tmp_path).problems]
+    reasons = [problem.message for problem in load_fence(tmp_path).problems]
     assert reasons == ["is not a regular file", *reasons[1:2], "cannot be read: No such file or directory"]
 
 
@@ -184,7 +185,7 @@ def test_two_devices_for_one_node_are_refused_when_it_comes_to_that(tmp_path):
     write(tmp_path, "a.fence", LEAST.replace("node1", "node*"))
     write(tmp_path, "b.fence")
     config = load_fence(tmp_path)
-    with pytest.raises(ConfigError, match=r"a\.fence and .*b\.fence both name 'node1'; remove it from one"):
+    with pytest.raises(ConfigError, match=r"b\.fence:3: this file and .*a\.fence both name 'node1'; remove"):
         config.device_of(NODE1)
     device = config.device_of(NODE2)
     assert device is not None

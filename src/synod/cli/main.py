@@ -54,7 +54,7 @@ LATER: Final[Mapping[str, tuple[str, str]]] = {
         "List the tokens with which a node can still join.",
     ),
     "revoke-token": ("synod.cli.verbs.tokens:revoke_token", "Make a token invalid before it is used."),
-    "verify": ("synod.cli.verbs.verify:verify", "Check the annotations in unit files, without the agent."),
+    "verify": ("synod.cli.verbs.verify:verify", "Check annotations and fence devices, without the agent."),
     "cat-config": (
         "synod.cli.verbs.settings:cat_config",
         "Print the settings of this node and their origin.",

@@ -120,6 +120,9 @@ CODES: Final[dict[str, tuple[Severity, str]]] = {
         Severity.WARNING,
         "An exclusive unit on a virtual machine: no lease covers a pause; the node needs a fence device.",
     ),
+    "bad-fence-device": (Severity.ERROR, "A fence device has an error, or could give a false proof."),
+    "doubtful-fence-device": (Severity.WARNING, "A device has an ignored line, or cannot be checked."),
+    "auxiliary-fence-device": (Severity.INFO, "A fence device does not replace the watchdog of its nodes."),
     "binds-to-without-after": (Severity.WARNING, "BindsTo= has no matching After=."),
     "requires-without-after": (Severity.INFO, "Requires= or Requisite= has no matching After=."),
     "local-requires": (

@@ -114,6 +114,11 @@ class Paths:
         return self.state / "etcd"
 
     @property
+    def fence_checks(self) -> Path:
+        """Lists the nodes whose fence device has passed its check, for the next agent."""
+        return self.state / "fence-checks.json"
+
+    @property
     def configuration(self) -> Path:
         """The administrator's files."""
         return self.root / "etc/synod"

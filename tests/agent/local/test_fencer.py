@@ -1,65 +1,175 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""An agent reports that it can fence a node only after the fence device has returned that node's state."""
+"""An agent uses a fence device for a node only after the device has reported that node as on."""
 
 import asyncio
+import contextlib
+import socket
+from collections.abc import Iterator
 from pathlib import Path
+from typing import Self
+
+import pytest
 
 from synod.agent.local.fencer import Fencer
 from synod.base.ids import NodeName
-from synod.engine.protocol.events import DevicesLoaded, Event
+from synod.base.usec import USEC_PER_SEC, Usec
+from synod.engine.protocol.events import DevicesLoaded, Event, FenceReported
 from synod.host.journal import Journal
+from synod.host.paths import Paths
+from tests.host.fence.agents import HONEST, Agents, metadata
+from tests.host.test_journal import decode
 
-A, B = NodeName("a"), NodeName("b")
-DEVICE = "[Device]\nAgent={}\nNodes=a b\nTimeoutSec=5s\n[Options]\n"
-AGENT = "#!/bin/sh\ncat >/dev/null\nexit {}\n"
-ON, OFF = 0, 2
+A, B, ME = NodeName("a"), NodeName("b"), NodeName("me")
+NONE = DevicesLoaded(targets=())
+ALWAYS_OFF = "[ $action = status ] && exit 2; exit 0"
 
 
 class Bench:
-    """An agent's devices, and what it was told of them."""
+    """An agent's devices, and what it was told of them. A failed check is repeated at the next look."""
 
-    def __init__(self, root: Path, status: int | None) -> None:
+    def __init__(self, root: Path, device: str = "") -> None:
+        self.root = root
+        self.agents = Agents(root)
+        self.agents.make(HONEST)
+        self.logged: list[str] = []
+        self._journal = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
+        self._journal.bind(str(root / "journal"))
+        self._file = root / "etc/synod/fence.d/x.fence"
+        self._file.parent.mkdir(parents=True)
+        self._file.touch(0o600)
+        self.restart(device or f"Agent={root}/fence_test\nNodes=a b")
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._journal.close()
+
+    def restart(self, device: str = "", added: str = "") -> None:
+        """Start a new agent, with a new file or with more lines in the old file."""
+        self._file.write_text((f"[Device]\n{device}\n" if device else self._file.read_text()) + added)
         self.told: list[Event] = []
-        self.program = root / "fence_bench"
-        if status is not None:
-            self.answer(status)
-        directory = root / "etc/synod/fence.d"
-        directory.mkdir(parents=True)
-        (directory / "x.fence").write_text(DEVICE.format(self.program))
-        (directory / "x.fence").chmod(0o600)
-        self.fencer = Fencer(self.told.append, Journal(root / "journal"), root)
-
-    def answer(self, status: int) -> None:
-        self.program.write_text(AGENT.format(status))
-        self.program.chmod(0o755)
+        self.fencer = Fencer(ME, self.told.append, Journal(self.root / "journal"), self.root, recheck_sec=0)
 
     async def look(self, members: dict[NodeName, bool]) -> None:
         self.fencer.members_are(members)
-        await asyncio.gather(*self.fencer.questions)
-        self.fencer.members_are(members)
+        await self._settle()
+
+    async def fence(self, node: NodeName) -> FenceReported:
+        self.fencer.fence(1, node)
+        await self._settle()
+        reported = self.told.pop()
+        assert isinstance(reported, FenceReported)
+        return reported
+
+    async def _settle(self) -> None:
+        while self.fencer.tasks:
+            await asyncio.gather(*self.fencer.tasks)
+            await asyncio.sleep(0)
+        with contextlib.suppress(BlockingIOError):
+            while True:
+                self.logged.append(decode(self._journal.recv(65536))["MESSAGE"])
 
 
-async def test_a_device_counts_once_it_has_answered(tmp_path: Path) -> None:
-    bench = Bench(tmp_path, ON)
+@pytest.fixture
+def bench(tmp_path: Path) -> Iterator[Bench]:
+    with Bench(tmp_path) as made:
+        yield made
+
+
+async def test_a_device_counts_once_it_has_answered(bench: Bench) -> None:
     bench.fencer.members_are({A: True, B: True})
     assert bench.told == []
     await bench.look({A: True, B: True})
-    assert bench.told == [DevicesLoaded(targets=(A, B))]
+    assert (bench.told, bench.logged) == ([DevicesLoaded(targets=(A, B))], [])
+    assert (await bench.fence(A)).is_confirmed
 
 
-async def test_a_program_that_is_missing_is_no_device(tmp_path: Path) -> None:
-    bench = Bench(tmp_path, None)
+async def test_a_program_that_is_missing_is_no_device_until_it_is_installed(bench: Bench) -> None:
+    (bench.root / "fence_test").unlink()
+    for _ in range(2):
+        await bench.look({A: True, B: True})
+    assert bench.told == [NONE]
+    assert ["cannot find the program" in line for line in bench.logged] == [True]
+    bench.agents.make(HONEST)
     await bench.look({A: True, B: True})
-    assert bench.told == [DevicesLoaded(targets=())]
+    assert bench.told == [NONE, DevicesLoaded(targets=(A, B))]
 
 
-async def test_a_device_that_takes_a_node_for_off_that_is_on_does_not_count(tmp_path: Path) -> None:
-    bench = Bench(tmp_path, OFF)
+async def test_a_device_that_takes_a_node_for_off_that_is_on_does_not_count(bench: Bench) -> None:
+    bench.agents.make(ALWAYS_OFF)
     await bench.look({A: True})
-    assert bench.told == [DevicesLoaded(targets=())]
+    assert bench.told == [NONE]
+    assert not (await bench.fence(A)).is_confirmed
 
 
-async def test_nobody_is_asked_about_a_node_that_is_away(tmp_path: Path) -> None:
-    bench = Bench(tmp_path, OFF)
+async def test_a_device_without_a_passed_check_does_not_count_for_a_node_that_is_away(bench: Bench) -> None:
+    bench.agents.make(ALWAYS_OFF)
     await bench.look({A: False})
+    assert bench.told == [NONE]
+    reported = await bench.fence(A)
+    assert not reported.is_confirmed
+    assert reported.text.endswith("x.fence has not passed a check while 'a' was online")
+    assert bench.agents.asked() == ["metadata"]
+
+
+async def test_a_passed_check_survives_a_restart(bench: Bench) -> None:
+    await bench.look({A: True, B: False})
+    bench.restart()
+    assert (await bench.fence(A)).is_confirmed
+    await bench.look({A: False, B: False})
     assert bench.told == [DevicesLoaded(targets=(A,))]
+
+
+@pytest.mark.parametrize("change", ["the file", "the agent", "the member", "the saved checks"])
+async def test_a_saved_check_is_void_after_a_change(bench: Bench, change: str) -> None:
+    await bench.look({A: True})
+    if change == "the agent":
+        bench.agents.make(HONEST, xml=metadata().replace('name="on"', 'name="on" automatic="1"'))
+    elif change == "the member":
+        await bench.look({})
+    elif change == "the saved checks":
+        Paths(root=bench.root).fence_checks.write_text("[")
+    bench.restart(added="PortMap=a:7\n" if change == "the file" else "")
+    assert not (await bench.fence(A)).is_confirmed
+    await bench.look({A: False})
+    assert bench.told == [NONE]
+    assert not [line for line in bench.agents.asked() if line.startswith("off")]
+
+
+@pytest.mark.parametrize("is_online", [False, True])
+async def test_a_device_is_dropped_only_if_its_node_outlives_a_failed_check(bench: Bench, is_online) -> None:
+    """Otherwise a node that loses its power during a check could not be fenced."""
+    await bench.look({A: True})
+    bench.agents.make(ALWAYS_OFF)
+    bench.restart()
+    await bench.look({A: True})
+    assert bench.told == [DevicesLoaded(targets=(A,))]
+    await bench.look({A: is_online})
+    assert bench.told[1:] == ([NONE] if is_online else [])
+    bench.restart()
+    assert (await bench.fence(A)).is_confirmed is not is_online
+
+
+async def test_a_device_counts_although_its_check_cannot_be_saved(bench: Bench) -> None:
+    (bench.root / "var").touch()
+    for _ in range(2):
+        await bench.look({A: True})
+    assert bench.told == [DevicesLoaded(targets=(A,))]
+    assert ["Cannot save" in line for line in bench.logged] == [True]
+    (bench.root / "var").unlink()
+    await bench.look({A: True})
+    assert Paths(root=bench.root).fence_checks.exists()
+
+
+async def test_the_engine_learns_the_kind_and_the_timeout_of_a_device(bench: Bench) -> None:
+    bench.agents.make(HONEST, xml=metadata(name="fence_virsh"))
+    bench.restart(added="TimeoutSec=90\n")
+    await bench.look({A: True})
+    assert bench.told == [DevicesLoaded(targets=(), auxiliary=(A,), timeout_usec=Usec(90 * USEC_PER_SEC))]
+
+
+async def test_a_node_is_not_fenced_through_the_port_of_this_node(bench: Bench) -> None:
+    bench.restart(added="Nodes=m*\nPortMap=a:me\n")
+    await bench.look({A: True, B: True})
+    assert bench.told == [DevicesLoaded(targets=(B,))]

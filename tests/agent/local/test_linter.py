@@ -17,6 +17,7 @@ async def test_all_but_remarks_come_back(tmp_path: Path) -> None:
     units.mkdir(parents=True)
     for number in range(50):
         (units / f"{number}.service").write_text("[X-Synod]\n[Service]\nExecStart=/bin/db\nKillMode=none\n")
+    (tmp_path / "etc/synod/fence.d/logged-by-the-fencer.fence").mkdir(parents=True)
     synodctl = (sys.executable, "-Bc", "from synod.cli.main import main; main()")
     found = await lint(("env", f"SYNOD_ROOT={tmp_path}", f"PYTHONPATH={SRC}", *synodctl, *VERIFY[-2:]))
     serious = [str(one) for one in verify(tmp_path) if one.severity is not Severity.INFO]

@@ -79,3 +79,19 @@ def test_the_whole_machine_can_be_checked(synodctl: Synodctl, root: Path) -> Non
             (root / directory).parent.mkdir(parents=True, exist_ok=True)
             (root / directory).symlink_to(real)
     assert synodctl("verify").status in (0, 1)
+
+
+def test_fence_devices_are_judged_by_their_agents_metadata(root: Path, synodctl: Synodctl) -> None:
+    text = "[Device]\nAgent=fence_ipmilan\nNodes=node1 node2\n[Options]\nip=192.0.2.1\n"
+    file = write(root / "etc/synod/fence.d/ipmi.fence", text)
+    file.chmod(0o600)
+    ran = synodctl("verify")
+    assert ran.status == 1
+    assert ran.out == (
+        f"{file}:3: error: bad-fence-device: [Device] Nodes=: fence_ipmilan ignores the port, and would"
+        " switch off the same machine for every node; write a file for each node, with Nodes=NAME\n"
+    )
+    draft = write(root / "draft.fence", text.replace(" node2", ""))
+    draft.chmod(0o600)
+    ran = synodctl("verify", str(draft))
+    assert (ran.status, ran.out) == (0, "")

@@ -5,22 +5,29 @@ import time
 import pytest
 
 from synod.base.ids import NodeName
-from synod.host.fence.agent import REASON_LENGTH_MAX, Confirmed, Failed, FenceCommand, Unknown
+from synod.host.fence.agent import (
+    OUTPUT_BYTES_MAX,
+    REASON_LENGTH_MAX,
+    Confirmed,
+    Failed,
+    FenceCommand,
+    Unknown,
+)
+from synod.host.fence.metadata import parse_metadata
+from synod.host.fence.rules import judge
+from tests.host.fence.agents import HONEST, metadata
 
 NODE1, NODE2 = NodeName("node1"), NodeName("node2")
-HONEST = """[ $action = off ] && touch $0.off
-[ $action = on ] && rm -f $0.off
-[ $action = status ] || exit 0
-[ -e $0.off ] && exit 2
-exit 0"""
 FAILING = (
     "echo some talk; echo more >&2; echo 'Unable to connect/login to fencing device' >&2; echo >&2; exit 1"
 )
 WHO = "fence device 'rack' (fence_test)"
+NO_STATUS = metadata(actions="on off monitor")
+INEXACT = metadata(name="fence_virsh")
 
 
-def command(agents, device, *arguments, **keywords) -> FenceCommand:
-    return FenceCommand(device(*arguments, **keywords), path=f"{agents.directory}:/usr/bin:/bin")
+def command(agents, device, *arguments, xml: str = metadata(), **keywords) -> FenceCommand:
+    return FenceCommand(judge(device(*arguments, **keywords), parse_metadata(xml)), path=agents.path)
 
 
 async def test_an_honest_agent_is_a_proof(agents, device):
@@ -33,13 +40,8 @@ async def test_an_honest_agent_is_a_proof(agents, device):
 async def test_what_an_agent_is_told(agents, device):
     agents.make(HONEST)
     await command(agents, device, "PortMap=node1:rack/7", "ip=192.0.2.7\npasswd=a b=c").fence(NODE1)
-    assert agents.told()[:5] == [
-        "action=off",
-        "port=rack/7",
-        "nodename=node1",
-        "ip=192.0.2.7",
-        "passwd=a b=c",
-    ]
+    told = agents.told()
+    assert told[:5] == ["action=off", "port=rack/7", "ip=192.0.2.7", "passwd=a b=c", "action=status"]
 
 
 async def test_a_failure_is_no_proof_and_says_why(agents, device):
@@ -89,7 +91,7 @@ async def test_a_device_that_cannot_tell_is_no_proof(agents, device):
 
 async def test_without_verification_the_result_of_the_agent_counts(agents, device):
     agents.make("[ $action = off ]")
-    result = await command(agents, device, "Verify=no").fence(NODE1)
+    result = await command(agents, device, "Verify=no", xml=NO_STATUS).fence(NODE1)
     assert result == Confirmed(node=NODE1, reason=f"{WHO} switched 'node1' off (Verify=no)")
 
 
@@ -161,12 +163,13 @@ async def test_off_stays_off(agents, device):
     assert agents.asked() == []
 
 
-async def test_an_agents_own_reboot_counts_without_verification(agents, device):
-    agents.make("[ $action = reboot ]")
-    rack = command(agents, device, "Action=reboot\nVerify=no")
+async def test_an_agent_without_status_is_monitored_and_its_own_reboot_is_never_used(agents, device):
+    agents.make("[ $action != status ]")
+    rack = command(agents, device, "Action=reboot\nVerify=no", xml=NO_STATUS)
+    assert await rack.problem(NODE1) == ""
     assert isinstance(await rack.fence(NODE1), Confirmed)
     assert await rack.restore(NODE1) == ""
-    assert agents.asked() == ["reboot node1"]
+    assert agents.asked() == ["monitor node1", "off node1", "on node1"]
 
 
 async def test_a_device_is_asked_for_one_node_after_the_other(agents, device):
@@ -193,7 +196,7 @@ async def test_a_cancelled_request_leaves_the_device_free(agents, device):
         ("exit 0", ""),
         (
             "exit 2",
-            "reports 'node1' as off although it is running; set PortMap= in /etc/synod/fence.d/rack.fence",
+            "reports 'node1' as off although it is running; check PortMap= in /etc/synod/fence.d/rack.fence",
         ),
         ("echo wrong password >&2; exit 1", "'status' of 'node1' exited with 1: wrong password"),
     ],
@@ -203,4 +206,61 @@ async def test_a_device_can_be_tried_without_harm(agents, device, body, reason):
     found = await command(agents, device).problem(NODE1)
     assert bool(found) is bool(reason)
     assert reason in found
-    assert agents.asked() == ["metadata node1", "status node1"]
+    assert agents.asked() == ["status node1"]
+
+
+async def test_the_wait_for_a_busy_device_counts_towards_the_timeout(agents, device):
+    agents.make("sleep 987")
+    rack = command(agents, device, "TimeoutSec=300ms")
+    *_, result = await asyncio.gather(rack.problem(NODE1), rack.problem(NODE1), rack.fence(NODE2))
+    assert result == Failed(node=NODE2, reason=f"{WHO} was busy with other requests")
+
+
+async def test_a_node_that_was_off_already_is_confirmed_as_such(agents, device):
+    agents.make("[ $action = status ] && exit 2; echo 'Success: Already OFF'")
+    result = await command(agents, device).fence(NODE1)
+    assert result == Confirmed(node=NODE1, reason=f"{WHO} reports 'node1' as already off")
+
+
+async def test_an_auxiliary_device_confirms_only_what_it_has_switched_off(agents, device):
+    agents.make(HONEST)
+    rack = command(agents, device, xml=INEXACT)
+    assert isinstance(await rack.fence(NODE1), Confirmed)
+    assert agents.asked() == ["status node1", "off node1", "status node1"]
+    result = await rack.fence(NODE1)
+    assert isinstance(result, Failed)
+    assert "found 'node1' off already" in result.reason
+
+
+async def test_an_auxiliary_device_that_switched_nothing_after_all_is_no_proof(agents, device):
+    agents.make(f"[ $action = off ] && echo 'Success: Already OFF'\n{HONEST}")
+    assert isinstance(await command(agents, device, xml=INEXACT).fence(NODE1), Failed)
+
+
+@pytest.mark.parametrize(
+    ("option", "printed"),
+    [
+        ("password=Xy 'z&/1", "Xy 'z&/1"),
+        ("password=Xy 'z&/1", "'Xy '\"'\"'z&/1'"),
+        ("password=Xy 'z&/1", "Xy%20%27z%26%2F1"),
+        ("password=Xy 'z&/1", "Xy &#x27;z&amp;/1"),
+        ('passwd="Xy1"', "Xy1"),
+        ("community=Xy1", "Xy1"),
+        ("secret-key=Xy1", "Xy1"),
+        ("community=Xy\npassword=Xy12", "Xy12"),
+    ],
+)
+@pytest.mark.parametrize("stream", [1, 2])
+async def test_secrets_are_blanked(agents, device, option, printed, stream):
+    agents.make(f"cat >&{stream} <<'END'\nlogin of synod with {printed} failed\nEND\nexit 1")
+    rack = command(agents, device, "Action=reboot", f"username=synod\n{option}")
+    for text in ((await rack.fence(NODE1)).reason, await rack.problem(NODE1), await rack.restore(NODE1)):
+        assert text.endswith("exited with 1: login of synod with *** failed")
+    assert "Xy" not in repr(rack.usage)
+
+
+@pytest.mark.parametrize(("before", "after"), [(REASON_LENGTH_MAX - 6, 9), (1, OUTPUT_BYTES_MAX - 6)])
+async def test_no_part_of_a_secret_is_left_where_the_output_is_cut(agents, device, before, after):
+    agents.make(f"printf '%0{before}dXYXYXYXYXYXY%0{after}d' 0 0 >&2; exit 1")
+    result = await command(agents, device, "", "password=XYXYXYXYXYXY").fence(NODE1)
+    assert "XY" not in result.reason

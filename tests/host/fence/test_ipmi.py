@@ -4,19 +4,20 @@
 A file stands in for the machine that the controller switches on and off.
 """
 
+import contextlib
 import socket
 import subprocess
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from synod.base.ids import NodeName
-from synod.config.fence import FenceDevice
 from synod.host.fence.agent import Confirmed, Failed, FenceCommand
+from tests.host.fence.agents import accepted, reviewed
 
-NODE1 = NodeName("node1")
+NODE1, NODE2 = NodeName("node1"), NodeName("node2")
 START_SEC = 10.0
 
 LAN = """name "node1"
@@ -49,6 +50,7 @@ class Controller:
     """A machine's management controller, which answers on a port of its own."""
 
     def __init__(self, directory: Path) -> None:
+        directory.mkdir()
         self.machine = directory / "on"
         self.machine.touch()
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
@@ -62,19 +64,18 @@ class Controller:
 
     def options(self, password: str = "secret") -> str:
         """Return the options that a device's file would have; cipher=3 is what the simulator knows."""
-        return (
-            f"ip=127.0.0.1\nipport={self.port}\nusername=synod\npassword={password}\nlanplus=1\ncipher=3\n"
-        )
+        login = f"username=synod\npassword={password}\nlanplus=1\ncipher=3\n"
+        return f"[Options]\nip=127.0.0.1\nipport={self.port}\n{login}power_wait=0\n"
 
     def is_listening(self) -> bool:
         ports = [line.split()[1] for line in Path("/proc/net/udp").read_text().splitlines()[1:]]
         return any(port.endswith(f":{self.port:04X}") for port in ports)
 
 
-@pytest.fixture
-def controller(tmp_path: Path) -> Iterator[Controller]:
-    controller = Controller(tmp_path)
-    with subprocess.Popen(controller.argv, cwd=tmp_path, stdout=subprocess.DEVNULL) as process:
+@contextlib.contextmanager
+def running(directory: Path) -> Iterator[Controller]:
+    controller = Controller(directory)
+    with subprocess.Popen(controller.argv, cwd=directory, stdout=subprocess.DEVNULL) as process:
         try:
             end = time.monotonic() + START_SEC
             while not controller.is_listening():
@@ -85,10 +86,18 @@ def controller(tmp_path: Path) -> Iterator[Controller]:
             process.kill()
 
 
-async def test_a_management_controller_switches_a_node_off_and_on(
-    controller: Controller, device: Callable[..., FenceDevice]
-) -> None:
-    rack = FenceCommand(device("Action=reboot", controller.options(), "fence_ipmilan"))
+@pytest.fixture
+def controller(tmp_path: Path) -> Iterator[Controller]:
+    with running(tmp_path / "node1") as controller:
+        yield controller
+
+
+IPMI = "Agent=fence_ipmilan\n"
+
+
+async def test_a_management_controller_switches_a_node_off_and_on(controller: Controller) -> None:
+    rack = await accepted(f"{IPMI}Nodes=node1\nAction=reboot\n{controller.options()}")
+    assert not rack.usage.is_auxiliary
     assert await rack.problem(NODE1) == ""
     result = await rack.fence(NODE1)
     assert isinstance(result, Confirmed), result.reason
@@ -98,18 +107,44 @@ async def test_a_management_controller_switches_a_node_off_and_on(
     assert controller.machine.exists()
 
 
-async def test_a_controller_that_refuses_the_password_proves_nothing(
-    controller: Controller, device: Callable[..., FenceDevice]
-) -> None:
-    rack = FenceCommand(device("", controller.options(password="guess"), "fence_ipmilan"))
+async def test_a_controller_that_refuses_the_password_proves_nothing(controller: Controller) -> None:
+    rack = await accepted(f"{IPMI}Nodes=node1\n{controller.options(password='guess')}")
     assert "'status' of 'node1' exited with 1" in await rack.problem(NODE1)
     assert isinstance(await rack.fence(NODE1), Failed)
     assert controller.machine.exists()
 
 
-@pytest.mark.parametrize("agent", ["fence_scsi", "fence_mpath", "fence_brocade"])
-async def test_what_only_cuts_a_node_off_is_no_fence_device(
-    device: Callable[..., FenceDevice], agent: str
-) -> None:
-    found = await FenceCommand(device(agent=agent)).problem(NODE1)
-    assert "isolates 'node1' but leaves it running" in found
+@pytest.mark.parametrize("nodes", ["Nodes=node1 node2", "Nodes=node*", "PortMap=node1:127.0.0.1 node2:::1"])
+async def test_one_controller_is_no_device_for_two_nodes(controller: Controller, nodes: str) -> None:
+    registry, (error,) = await reviewed(f"{IPMI}{nodes}\n{controller.options()}")
+    assert (error.line, error.severity) == (3, "error")
+    assert "would switch off the same machine for every node" in error.message
+    assert registry.find(NODE1) == registry.find(NODE2) == str(error)
+
+
+async def test_a_copied_file_with_the_address_of_another_node_is_refused(controller: Controller) -> None:
+    first = f"{IPMI}Nodes=node1\n{controller.options()}"
+    options = controller.options(password="other").replace("ip=", "ipaddr=")
+    second = f"Agent=fence_idrac\nNodes=node2\n{options}delay=1"
+    registry, (error,) = await reviewed(first, second)
+    assert "'node2' has the same device and port as 'node1' in " in error.message
+    assert registry.find(NODE1) == registry.find(NODE2) == str(error)
+
+
+async def test_each_file_switches_off_its_own_machine(controller: Controller, tmp_path: Path) -> None:
+    """port_as_ip=no must not reach the agent, which would take it for yes."""
+    with running(tmp_path / "node2") as second:
+        files = (f"{IPMI}Nodes=node1\n{controller.options()}", f"{IPMI}Nodes=node2\n{second.options()}")
+        registry, findings = await reviewed(*(f"{text}port_as_ip=no\n" for text in files))
+        rack = registry.find(NODE2)
+        assert findings == []
+        assert isinstance(rack, FenceCommand)
+        assert isinstance(await rack.fence(NODE2), Confirmed)
+        assert (controller.machine.exists(), second.machine.exists()) == (True, False)
+
+
+async def test_with_port_as_ip_the_port_selects_the_controller(controller: Controller) -> None:
+    options = controller.options().replace("ip=127.0.0.1", "port_as_ip=yes")
+    rack = await accepted(f"{IPMI}PortMap=node1:127.0.0.1 node2:127.0.0.2\n{options}")
+    assert isinstance(await rack.fence(NODE1), Confirmed)
+    assert not controller.machine.exists()

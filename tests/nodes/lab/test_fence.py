@@ -37,7 +37,9 @@ with socket.create_connection((sys.argv[1], 7000), timeout=10) as stream:
 FENCE = """import asyncio, sys
 from synod.config.fence import load_fence
 from synod.host.fence.registry import FenceRegistry
-result = asyncio.run(FenceRegistry(load_fence()).fence(sys.argv[1]))
+registry = FenceRegistry(load_fence())
+assert asyncio.run(registry.review(sys.argv[1:])) == []
+result = asyncio.run(registry.find(sys.argv[1]).fence(sys.argv[1]))
 print(type(result).__name__, result.reason)
 """
 

@@ -72,6 +72,7 @@ class MembershipFiles:
         self.record: Final = paths.record
         self._facts: Final = paths.state / "membership.json"
         self._ended: Final = paths.state / "ended"
+        self._fence_checks: Final = paths.fence_checks
 
     def load(self) -> Membership | None:
         """Read the membership; None if this machine is not a member. Raises LostError if it is damaged."""
@@ -134,6 +135,7 @@ class MembershipFiles:
         remove_file(self.marker)
         remove_file(self._facts)
         remove_file(self._ended)
+        remove_file(self._fence_checks)
         for directory in (self.log, self.record, self.keys):
             remove_tree(directory)
 

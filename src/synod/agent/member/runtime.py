@@ -100,7 +100,7 @@ class RunningMember:
         )
         self._streams.watch = self._gossip_service
         self._own_link = LinkMonitor(membership.address, self._gossip_service.own_link_changed)
-        self._fencer = Fencer(self.feed, journal)
+        self._fencer = Fencer(membership.node, self.feed, journal)
         executor = Executor(
             node=membership.node,
             boot=boot,
@@ -328,9 +328,9 @@ class RunningMember:
                 rows, me = self.node.state.rows, self.node.view.me
                 self._sleep.set(is_wanted=any(rows[unit].grant_on(me) is not None for unit in tracked))
             members = self.members()
-            self._fencer.members_are(self._others())
             if not self.node.view.is_registered:
                 continue
+            self._fencer.members_are(self._others())
             self._streams.keep_pace(has_devices=any(row.fences for row in self.node.state.nodes.values()))
             try:
                 if members != saved.members:

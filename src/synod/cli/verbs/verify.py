@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""``synodctl verify``: prints the findings of ``synod.config.verify.linter``. It needs no agent."""
+"""``synodctl verify``: prints the findings of the linter and of the fence devices. It needs no agent."""
 
+import asyncio
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict
@@ -9,10 +10,14 @@ from pathlib import Path
 import click
 
 from synod.base.exits import ExitStatus
+from synod.base.ids import NodeName
 from synod.cli.common.options import Session, json_option, no_pager_option, pass_session, quiet_option
+from synod.config.fence import SUFFIX, FenceConfig, load_fence, read_devices
 from synod.config.finding import Finding, Severity
+from synod.config.settings import load_host
 from synod.config.verify.linter import has_errors
 from synod.config.verify.linter import verify as find
+from synod.host.fence.registry import FenceRegistry
 from synod.host.paths import Paths
 from synod.host.virtualization import virtualization
 
@@ -24,15 +29,26 @@ from synod.host.virtualization import virtualization
 @no_pager_option
 @pass_session
 def verify(session: Session, files: tuple[Path, ...]) -> int:
-    """Check the annotations in unit files, without the agent."""
+    """Check annotations and fence devices, without the agent."""
     root = Paths.from_environment().root
-    findings = find(root, files or None, virtualization=virtualization() if root == Path("/") else "")
+    units = [path for path in files if path.suffix != SUFFIX]
+    findings: list[Finding] = []
+    if units or not files:
+        findings += find(root, units or None, virtualization=virtualization() if root == Path("/") else "")
+    devices = read_devices(path for path in files if path.suffix == SUFFIX) if files else load_fence(root)
+    findings += _review(devices, root)
     if session.output.is_json:
         session.output.data([asdict(found) for found in findings])
     else:
         for line in map(_line, findings) if files else _summary(findings):
             session.output.line(line)
     return ExitStatus.FAILURE if has_errors(findings) else ExitStatus.SUCCESS
+
+
+def _review(devices: FenceConfig, root: Path) -> list[Finding]:
+    """Judge the fence devices as the agent does. Of the members, only this node is known here."""
+    node = NodeName(load_host(root).host_name.partition(".")[0].lower())
+    return asyncio.run(FenceRegistry(devices).review([node]))
 
 
 def _summary(findings: Sequence[Finding]) -> Iterator[str]:
