@@ -98,6 +98,7 @@ def test_an_agent_is_not_made_to_log_its_passwords():
     ("agent", "settings", "options", "seconds"),
     [
         ("virsh", "", "", 20),
+        ("virsh", "", "stonith_status_sleep=3", 60),
         ("azure_arm", "", "", 150),
         ("ipmilan", "", "delay=5\npower_timeout=40", 48),
         ("powerman", "PortMap=node1:a,b", "delay=0", 26),

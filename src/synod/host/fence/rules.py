@@ -254,8 +254,9 @@ def _timeout(options: _Options) -> Usec:
     # The agents' library adds a second to a delay, and pauses after each plug.
     pauses = Usec((delay + bool(delay) + plugs * options.seconds("power_wait")) * USEC_PER_SEC)
     if device.timeout_usec is None:
-        waiting = max(options.seconds("power_timeout") * USEC_PER_SEC, FENCE_TIMEOUT_USEC)
-        return Usec(pauses + waiting)
+        # The library takes power_timeout for the number of queries, and sleeps after each.
+        polling = options.seconds("power_timeout") * max(options.seconds("stonith_status_sleep"), 1)
+        return Usec(pauses + max(polling * USEC_PER_SEC, FENCE_TIMEOUT_USEC))
     if pauses and device.timeout_usec < pauses + MARGIN_USEC:
         message = f"{device.agent} pauses for {format_span(pauses)} (delay= and power_wait=)"
         hint = f"allow at least {format_span(Usec(pauses + MARGIN_USEC))}, or remove this line"
