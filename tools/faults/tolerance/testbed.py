@@ -52,7 +52,7 @@ class Testbed:
         for node in nodes:
             cluster.ok(node, "systemctl", "start", f"web-{node}.service")
         armed = [] if setup.has_devices else list(nodes)
-        cluster.wait(lambda: cluster.active("synod-watchdog.service") == armed, "only needed watchdogs run")
+        cluster.wait(lambda: cluster.armed() == armed, "the watchdogs are armed as needed")
 
     def invocations(self, *, with_agents: bool) -> dict[str, str]:
         """Return the invocation id of each unit that should run; empty if the unit or its node is down."""
