@@ -91,6 +91,10 @@ CODES: Final[dict[str, tuple[Severity, str]]] = {
         Severity.WARNING,
         "An exclusive service has no stop timeout: if its stop hangs, no other node takes over.",
     ),
+    "slow-stop": (
+        Severity.WARNING,
+        "TimeoutStopSec= of an exclusive service is longer than a node without the quorum can wait.",
+    ),
     "no-stop-timeout": (
         Severity.INFO,
         "An exclusive service without TimeoutStopSec=: if its stop hangs, other nodes wait for 90 seconds.",

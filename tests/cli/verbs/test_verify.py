@@ -37,6 +37,22 @@ def test_a_warning_is_exit_0(root: Path, synodctl: Synodctl) -> None:
     assert ran.out.startswith(f"{file}:6: warning: unknown-key: db.service: ")
 
 
+def test_a_member_warns_of_a_stop_that_may_outlast_its_lease(root: Path, synodctl: Synodctl) -> None:
+    file = write(root / "etc/systemd/system/db.service", f"{SERVICE}[X-Synod]\n")
+    write(root / "etc/systemd/system/each.service", f"{SERVICE}[X-Synod]\nInstances=all\n")
+    write(root / "etc/systemd/system/job.service", "[Service]\nType=oneshot\nExecStart=/bin/x\n[X-Synod]\n")
+    write(root / "etc/hostname", "node1\n")
+    write(root / "etc/synod/member", "")
+    (line,) = synodctl("verify").out.splitlines()
+    assert line.startswith(f"{file}:3: warning: slow-stop: db.service: TimeoutStopSec=20: ")
+    assert "after 3.9s" in line
+    settings = write(root / "etc/synod/synod.conf", "[Cluster]\nLeaseSec=65\n")
+    assert synodctl("verify").out == ""
+    settings.unlink()
+    write(root / "etc/synod/fence.d/host.fence", "[Device]\nAgent=fence_virsh\nNodes=node*\n").chmod(0o600)
+    assert synodctl("verify").out == ""
+
+
 def test_a_remark_about_many_units_is_one_line(root: Path, synodctl: Synodctl) -> None:
     text = "[Service]\nType=notify\nExecStart=/bin/x\n[X-Synod]\n"
     files = [write(root / f"etc/systemd/system/{name}.service", text) for name in ("a", "b", "c")]

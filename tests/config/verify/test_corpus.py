@@ -19,7 +19,10 @@ from synod.config.verify.linter import verify
 
 CASES = sorted((Path(__file__).parent / "corpus/bad").iterdir())
 UNITS = "etc/systemd/system"
-VIRTUALIZATION = {"a-virtual-machine.service": "kvm"}
+NODES = {
+    "a-virtual-machine.service": {"virtualization": "kvm"},
+    "a-slow-stop.service": {"stop_usec": 4 * 10**6},
+}
 
 AT_A_LINE = re.compile(r"#: (\S+) ?(.*)")
 ABOUT_A_FILE = re.compile(r"#@ (\S+) (\S+) ?(.*)")
@@ -63,9 +66,7 @@ def told(finding: Finding, units: Path) -> tuple[str, int, str, str]:
 def test_what_is_wrong_is_found_and_nothing_else(case: Path, tmp_path: Path) -> None:
     units = plant(case, tmp_path)
     wanted = expected(units)
-    found = sorted(
-        told(one, units) for one in verify(tmp_path, virtualization=VIRTUALIZATION.get(case.name, ""))
-    )
+    found = sorted(told(one, units) for one in verify(tmp_path, **NODES.get(case.name, {})))
 
     assert wanted
     assert [one[:3] for one in found] == [one[:3] for one in wanted], "\n".join(one[3] for one in found)

@@ -15,9 +15,8 @@ from urllib.parse import urlsplit
 
 from synod.agent.member.membership import Membership, MembershipFiles, remove_tree
 from synod.base.errors import ConfigError, StorageError
-from synod.base.usec import USEC_PER_MSEC, Usec
 from synod.config.schema import EMBEDDED, ETCD, Settings
-from synod.engine.fencing.lease import LeaseTiming
+from synod.engine.fencing.lease import ETCD_STOP_AGE_USEC, LeaseTiming
 from synod.engine.protocol.events import Event, Persisted, PersistFailed, SnapshotPersisted
 from synod.log.etcd.machine import EtcdLog
 from synod.log.protocol.effects import Ask, Persist
@@ -34,7 +33,7 @@ from synod.net.sockets import explain
 
 PLACES: Final = {EMBEDDED: "on its nodes", ETCD: "in etcd"}
 
-ETCD_LEASE: Final = LeaseTiming(stop_at_min=Usec(3500 * USEC_PER_MSEC))
+ETCD_LEASE: Final = LeaseTiming(stop_at_min=ETCD_STOP_AGE_USEC)
 """The lease timing with etcd, in which exclusive units stop later than with the embedded log.
 
 etcd's leader and Synod's leader may be lost together, and are then replaced one after the other. That must

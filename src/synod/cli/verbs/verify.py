@@ -11,12 +11,15 @@ import click
 
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
+from synod.base.usec import Usec
 from synod.cli.common.options import Session, json_option, no_pager_option, pass_session, quiet_option
 from synod.config.fence import SUFFIX, FenceConfig, load_fence, read_devices
 from synod.config.finding import Finding, Severity
-from synod.config.settings import load_host
+from synod.config.schema import ETCD
+from synod.config.settings import load_host, load_settings
 from synod.config.verify.linter import has_errors
 from synod.config.verify.linter import verify as find
+from synod.engine.fencing.lease import ETCD_STOP_AGE_USEC, STOP_AGE_USEC, LeaseTiming
 from synod.host.fence.registry import FenceRegistry
 from synod.host.paths import Paths
 from synod.host.virtualization import virtualization
@@ -30,11 +33,13 @@ from synod.host.virtualization import virtualization
 @pass_session
 def verify(session: Session, files: tuple[Path, ...]) -> int:
     """Check annotations and fence devices, without the agent."""
-    root = Paths.from_environment().root
+    paths = Paths.from_environment()
+    root = paths.root
     units = [path for path in files if path.suffix != SUFFIX]
     findings: list[Finding] = []
     if units or not files:
-        findings += find(root, units or None, virtualization=virtualization() if root == Path("/") else "")
+        machine = virtualization() if root == Path("/") else ""
+        findings += find(root, units or None, virtualization=machine, stop_usec=_stop_usec(paths))
     devices = read_devices(path for path in files if path.suffix == SUFFIX) if files else load_fence(root)
     findings += _review(devices, root)
     if session.output.is_json:
@@ -49,6 +54,16 @@ def _review(devices: FenceConfig, root: Path) -> list[Finding]:
     """Judge the fence devices as the agent does. Of the members, only this node is known here."""
     node = NodeName(load_host(root).host_name.partition(".")[0].lower())
     return asyncio.run(FenceRegistry(devices).review([node]))
+
+
+def _stop_usec(paths: Paths) -> Usec | None:
+    """Return the time from the stop age of this node's lease to its kill age; None if it is no member."""
+    if not (paths.configuration / "member").exists():
+        return None
+    settings = load_settings(paths.root).settings
+    stop_at_min = ETCD_STOP_AGE_USEC if settings.log == ETCD else STOP_AGE_USEC
+    timing = LeaseTiming(lease=settings.lease_usec, stop_at_min=stop_at_min)
+    return Usec(timing.kill_at - timing.stop_at)
 
 
 def _summary(findings: Sequence[Finding]) -> Iterator[str]:

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from synod.base.ids import UnitName, is_unit_name
+from synod.base.usec import Usec
 from synod.config.annotation import Mention
 from synod.config.dropins import UnitIndex, scan
 from synod.config.fence import load_fence
@@ -29,7 +30,8 @@ from synod.config.verify.files import (
 )
 from synod.config.verify.local import local_dependencies
 from synod.config.verify.placement import placement
-from synod.config.verify.settings import pausable, provider, settings
+from synod.config.verify.settings import has_device, pausable, provider, settings
+from synod.config.verify.stop import slow_stop
 from synod.config.verify.triggers import triggers
 from synod.config.verify.view import View, at_annotation
 
@@ -42,12 +44,14 @@ def verify(
     files: Sequence[Path] | None = None,
     *,
     virtualization: str = "",
+    stop_usec: Usec | None = None,
 ) -> list[Finding]:
     """Check all units below a root, or only the given files in the context of those units.
 
     With ``files``, findings about other units are omitted, except for cycles that include a unit of the
-    files. ``virtualization`` is the output of systemd-detect-virt --vm, or empty if unknown. The findings
-    are sorted by file and line.
+    files. ``virtualization`` is the output of systemd-detect-virt --vm, or empty if unknown.
+    ``stop_usec`` is the time that this node's lease leaves for a stop, or None if it has no lease. The
+    findings are sorted by file and line.
     """
     host = load_host(root)
     index = scan(root)
@@ -67,6 +71,8 @@ def verify(
     for name in subjects:
         findings += _check(view, units[name])
     findings += circles(view, subjects)
+    if stop_usec is not None and not has_device(view, load_fence(root)):
+        findings += (found for name in subjects for found in slow_stop(units[name], stop_usec))
     if files is None:
         findings += (*type_wide(index), *ignored_files(index))
         findings += pausable(view, virtualization, load_fence(root))

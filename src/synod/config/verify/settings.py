@@ -36,14 +36,18 @@ def settings(view: View, unit: LoadedUnit, annotation: Annotation) -> Iterator[F
         yield at_annotation(annotation, "accept-socket", message)
 
 
+def has_device(view: View, fence: FenceConfig) -> bool:
+    """Return whether a fence device may cover this node."""
+    # A file that cannot be read, for example by an ordinary user, might name this node.
+    return bool(fence.problems) or any(device.covers(NodeName(view.node)) for device in fence.devices)
+
+
 def pausable(view: View, virtualization: str, fence: FenceConfig) -> Iterator[Finding]:
     """Warn once if this node is a virtual machine with exclusive units and without a fence device."""
     specs = ((name, view.spec(name)) for name in sorted(view.units))
     exclusive = next((name for name, spec in specs if spec is not None and spec.is_exclusive), None)
-    # A file that cannot be read, for example by an ordinary user, might name this node.
-    is_covered = fence.problems or any(device.covers(NodeName(view.node)) for device in fence.devices)
     annotation = view.annotation(exclusive) if exclusive is not None else None
-    if virtualization not in ("", "none") and annotation is not None and not is_covered:
+    if virtualization not in ("", "none") and annotation is not None and not has_device(view, fence):
         message = f"this node is a virtual machine ({virtualization}), and a lease does not cover its pauses"
         yield at_annotation(annotation, "pausable-node", message, hint="give the node a fence device")
 

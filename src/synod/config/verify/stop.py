@@ -49,6 +49,23 @@ def _stop_timeout(unit: LoadedUnit, annotation: Annotation) -> Iterator[Finding]
         yield at_assignment(unit, "endless-stop", "Service", found[1].key, message, hint="set a time span")
 
 
+def slow_stop(unit: LoadedUnit, stop_usec: Usec) -> Iterator[Finding]:
+    """Report an exclusive service that allows its stop more than the ``stop_usec`` that the lease leaves.
+
+    Only a timeout in the unit's own files says something about the service, so the default is not reported.
+    """
+    spec = unit.annotation.spec if unit.annotation is not None else None
+    found = unit.last("Service", *_STOP_KEYS)
+    if spec is None or not spec.is_exclusive or found is None or not found[1].value:
+        return
+    span = _span(found[1].value, _STOP_DEFAULT)
+    if span is None or span > stop_usec:
+        seconds = stop_usec / USEC_PER_SEC
+        message = f"without the quorum, this node kills the unit or resets itself after {seconds:.1f}s"
+        hint = "if the stop can take longer, raise LeaseSec= in synod.conf(5) or add a fence device"
+        yield at_assignment(unit, "slow-stop", "Service", found[1].key, message, hint=hint)
+
+
 def _restarts(unit: LoadedUnit) -> Iterator[Finding]:
     """Report restarts that never reach the start limit, so that the unit never enters "failed"."""
     if unit.value("Service", "Restart") not in _RESTARTING:

@@ -59,6 +59,8 @@ SPARE_USEC: Final = Usec(250 * USEC_PER_MSEC)
 RESET_USEC: Final = Usec(500 * USEC_PER_MSEC)
 
 STOP_AGE_USEC: Final = Usec(2 * USEC_PER_SEC)
+ETCD_STOP_AGE_USEC: Final = Usec(3500 * USEC_PER_MSEC)
+"""The stop age of the shortest lease if etcd keeps the log, whose leader may have to be replaced first."""
 STOP_AGE_PERCENT: Final = 60
 """The share of a lease's extra length by which the stops begin later. The rest is for their stop jobs."""
 GRACE_PERMILLE: Final = 375
