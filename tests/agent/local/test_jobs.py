@@ -52,6 +52,31 @@ def test_a_unit_that_is_about_to_stop_is_not_up() -> None:
     assert not local_unit(replace(state, job_id=3, job_type="stop")).is_up
 
 
+class Sleeper:
+    """PID 1, as far as it has a RestartSec= and can be woken."""
+
+    def __init__(self) -> None:
+        self.asked: list[UnitName] = []
+        self.woken = asyncio.Event()
+
+    async def restart_delay(self, unit: UnitName) -> int:
+        self.asked.append(unit)
+        return 1000
+
+    async def ping(self) -> None:
+        self.woken.set()
+
+
+async def test_pid_1_is_woken_once_for_an_automatic_restart() -> None:
+    pid1 = Sleeper()
+    runner = JobRunner(pid1, lambda _: None)  # type: ignore[arg-type]
+    waiting = replace(STATE, active_state="activating", sub_state="auto-restart")
+    for state in (STATE, waiting, replace(waiting, job_id=7, job_type="restart")):
+        runner.seen(state)
+    await asyncio.wait_for(pid1.woken.wait(), 10)
+    assert pid1.asked == ["db.service"]
+
+
 class Loader:
     """PID 1, as far as it loads units and forgets them."""
 

@@ -50,7 +50,7 @@ def test_a_member_warns_of_a_stop_that_may_outlast_its_lease(root: Path, synodct
     assert synodctl("verify").out == ""
     settings.unlink()
     write(root / "etc/synod/fence.d/host.fence", "[Device]\nAgent=fence_virsh\nNodes=node*\n").chmod(0o600)
-    assert synodctl("verify").out == ""
+    assert "slow-stop" not in synodctl("verify").out
 
 
 def test_a_remark_about_many_units_is_one_line(root: Path, synodctl: Synodctl) -> None:

@@ -22,7 +22,7 @@ from synod.host.systemd.durations import durations
 from synod.host.systemd.jobs import JobMissedError
 from synod.host.systemd.manager import Manager
 from synod.host.systemd.unitstate import UnitState, may_kill
-from synod.model.unit_state import DOWN_STATES, LocalUnit, subject_of, unclear
+from synod.model.unit_state import AUTO_RESTART, DOWN_STATES, LocalUnit, subject_of, unclear
 from synod.planner.whatif.downtime import Times
 from synod.tasks import spawn
 
@@ -30,6 +30,8 @@ RECHECK_SEC: Final = 0.05
 """The polling interval for the cgroup of a unit that is down but still has processes. No signal exists."""
 PING_USEC: Final = Usec(USEC_PER_SEC)
 """How long PID 1 may take to answer before status warns. A daemon-reload of 2,000 units takes this long."""
+WAKE_USEC_MAX: Final = Usec(USEC_PER_SEC)
+"""With a longer RestartSec=, the lateness of PID 1's timer does not matter."""
 PREPARED_SEC: Final = 60.0
 """How long a unit that waits for its providers is kept loaded."""
 PREPARED_MAX: Final = 100
@@ -204,7 +206,20 @@ class JobRunner:
         """Pass a state change from a signal to the engine."""
         unit = local_unit(state)
         self.linger(unit)
+        if unit.sub == AUTO_RESTART and not unit.job:
+            spawn(self._wake_for_restart(unit.unit))
         self._feed(UnitObserved(unit=unit))
+
+    async def _wake_for_restart(self, unit: UnitName) -> None:
+        """Wake PID 1 when a service's RestartSec= has passed, so that it begins the restart on time.
+
+        An idle PID 1 runs a timer up to 250 ms late (sd_event_add_time(3)). The restart of an annotated
+        service needs that time for the holds and the barrier.
+        """
+        with contextlib.suppress(SynodError):  # the restart then only begins later
+            if (delay := await self._manager.restart_delay(unit)) <= WAKE_USEC_MAX:
+                await asyncio.sleep(delay / USEC_PER_SEC)
+                await self._manager.ping()
 
     def linger(self, unit: LocalUnit) -> None:
         """If a unit is down but still has processes, poll it until they have exited."""

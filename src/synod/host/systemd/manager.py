@@ -21,7 +21,7 @@ from synod.host.systemd.bus import DAEMON_NAME, PROPERTIES, Bus, CallError, NoSu
 from synod.host.systemd.cgroup import GROUPED
 from synod.host.systemd.jobs import JobResult, Jobs
 from synod.host.systemd.list_units import Rows
-from synod.host.systemd.names import JOB, MANAGER, MATCHES, NAME, PATH, UNIT
+from synod.host.systemd.names import JOB, MANAGER, MATCHES, NAME, PATH, SERVICE, UNIT
 from synod.host.systemd.observer import Observer
 from synod.host.systemd.shim import plain
 from synod.host.systemd.unitstate import ListedUnit, UnitState, brief_state, job_of, listed_unit, unit_state
@@ -124,6 +124,10 @@ class Manager:
     async def active_exit(self, unit: UnitName) -> int:
         """Return when a unit last ceased to be active, in microseconds of CLOCK_MONOTONIC; 0 for never."""
         return int(await self._property(path_of(unit), UNIT, "ActiveExitTimestampMonotonic"))
+
+    async def restart_delay(self, unit: UnitName) -> Usec:
+        """Return RestartSec= of a service."""
+        return Usec(int(await self._property(path_of(unit), SERVICE, "RestartUSec")))
 
     async def unit_state(self, unit: UnitName) -> UnitState:
         """Return the state of a unit, loading it if necessary. ``load_state`` shows whether it exists."""

@@ -12,6 +12,7 @@ NAME: Final = "org.freedesktop.systemd1"
 PATH: Final = "/org/freedesktop/systemd1"
 MANAGER: Final = NAME + ".Manager"
 UNIT: Final = NAME + ".Unit"
+SERVICE: Final = NAME + ".Service"
 JOB: Final = NAME + ".Job"
 
 MATCHES: Final = (
