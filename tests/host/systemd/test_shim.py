@@ -2,12 +2,22 @@
 import ast
 import asyncio
 import gc
+import socket
 from pathlib import Path
 
 import pytest
 
 import synod
-from synod.host.systemd.shim import Connection, Message, Variant, plain
+from synod.host.systemd.shim import (
+    TURN_BYTES,
+    UNREQUESTED_BYTES_MAX,
+    Connection,
+    Message,
+    MessageType,
+    Variant,
+    _Frames,
+    plain,
+)
 
 
 def test_only_the_shim_imports_a_library():
@@ -52,3 +62,33 @@ async def test_a_write_that_fails_unwatched_is_no_traceback_in_the_journal(daemo
 async def test_an_absent_bus_is_an_os_error(tmp_path):
     with pytest.raises(FileNotFoundError):
         await Connection(f"unix:path={tmp_path}/none", needs_unix_fds=False).connect()
+
+
+async def test_large_signals_are_discarded_and_small_signals_arrive_in_order(daemon, eventually):
+    sender, receiver = (Connection(daemon.address, needs_unix_fds=False) for _ in range(2))
+    await sender.connect()
+    await receiver.connect()
+    members = []
+    receiver.add_message_handler(lambda message: members.append(message.member))
+    for member, size in (("First", 10), ("Large", UNREQUESTED_BYTES_MAX), ("Last", 5000)):
+        await sender.send(Message(
+            message_type=MessageType.SIGNAL, destination=receiver.unique_name, path="/", interface="a.b",
+            member=member, signature="s", body=["x" * size],
+        ))  # fmt: skip
+    await eventually(lambda: "Last" in members)
+    assert [member for member in members if member != "NameAcquired"] == ["First", "Last"]
+    sender.close()
+    receiver.close()
+
+
+async def test_one_iteration_of_the_loop_reads_a_limited_amount():
+    signal = Message.new_signal("/", "a.b", "Small", "s", ["x" * 1000])
+    signal.serial = 1
+    data, count = bytes(signal._marshall(False)), 100
+    ours, theirs = socket.socketpair()
+    with ours, theirs:
+        theirs.sendall(data * count)
+        ours.setblocking(False)
+        frames = _Frames(ours)
+        first, second = (len(list(frames.read())) for _ in range(2))
+    assert first <= TURN_BYTES // len(data) + 1 < first + second == count

@@ -169,3 +169,38 @@ def test_an_agent_in_a_crash_loop_stops_its_units_and_tries_again(armed: Cluster
         finally:
             armed.ok(NODE, "rm", "/run/defect")
         recovers(armed)
+
+
+LISTENER = """
+import asyncio, subprocess
+from synod.host.systemd.bus import Bus
+
+class Listener:
+    resync = staticmethod(lambda: asyncio.sleep(0))
+    lost = staticmethod(lambda: None)
+
+    def received(self, signal):
+        if signal.interface == "org.example":
+            print(signal.member)
+            done.set()
+
+async def main():
+    bus = Bus()
+    bus.add_listener(Listener())
+    running = asyncio.create_task(bus.run())
+    await bus.wait_connected()
+    for user in ("nobody", "root"):
+        send = ("dbus-send", "--system", "--dest=" + bus._connection.unique_name, "/", "org.example." + user)
+        subprocess.run(("runuser", "-u", user, "--", *send))
+    await done.wait()
+
+done = asyncio.Event()
+asyncio.run(main())
+"""
+
+
+@pytest.mark.parametrize("node", ["node1", "node2"])
+def test_the_bus_delivers_no_signal_of_another_user(cluster: Cluster, node: str) -> None:
+    """On Debian 13, node2 has dbus-broker."""
+    assert f"PID={cluster.agent(node)}" in cluster.ok(node, "busctl", "status", "org.synod1").splitlines()
+    assert cluster.ok(node, "python3", "-c", LISTENER) == "root"

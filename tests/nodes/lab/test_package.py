@@ -16,6 +16,7 @@ PLACES = ("/usr/bin/synodctl", "/usr/lib/synod/synodd", "/usr/lib/synod/synod-as
           "/usr/lib/synod/synod-wait", "/usr/lib/systemd/system-generators/synod-generator",
           "/usr/lib/systemd/system/synod.service", "/usr/lib/systemd/catalog/synod.catalog",
           "/usr/lib/tmpfiles.d/synod.conf", "/usr/lib/synod/synod-watchdog",
+          "/usr/share/dbus-1/system.d/org.synod1.conf",
           "/usr/share/bash-completion/completions/synodctl")
 
 # What is tested is how the package treats the agent, not the agent.

@@ -45,6 +45,9 @@ CONNECT_TIMEOUT_USEC: Final = Usec(10 * USEC_PER_SEC)
 RETRY_USEC_MIN: Final = Usec(100 * USEC_PER_MSEC)
 RETRY_USEC_MAX: Final = Usec(5 * USEC_PER_SEC)
 
+OWN_NAME: Final = "org.synod1"
+"""The bus policy of the package lets only root send to a connection that owns this name, or waits for it."""
+
 DAEMON_NAME: Final = "org.freedesktop.DBus"
 DAEMON_PATH: Final = "/org/freedesktop/DBus"
 PROPERTIES: Final = "org.freedesktop.DBus.Properties"
@@ -196,6 +199,10 @@ class Bus:
     async def _live(self) -> None:
         """Connect, resynchronize the listeners, and return or raise when the connection ends."""
         async with self._open() as ended:
+            try:
+                await self._call_daemon("RequestName", OWN_NAME, 0)
+            except CallError as error:
+                _logger.warning("Cannot refuse bus messages of other users, ignoring: %s", error)
             for rule in self._matches:
                 await self._call_daemon("AddMatch", rule)
             for listener in self._listeners:
@@ -259,14 +266,14 @@ class Bus:
                 return None
             raise
 
-    async def _call_daemon(self, member: str, argument: str) -> Reply:
+    async def _call_daemon(self, member: str, argument: str, *flags: int) -> Reply:
         return await self.call(
             destination=DAEMON_NAME,
             path=DAEMON_PATH,
             interface=DAEMON_NAME,
             member=member,
-            signature="s",
-            body=(argument,),
+            signature="s" + "u" * len(flags),
+            body=(argument, *flags),
         )
 
     async def call(

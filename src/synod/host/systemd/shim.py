@@ -8,25 +8,32 @@ signals. Neither library fails a call that is made after a disconnect (see bus.p
 
 import asyncio
 import contextlib
+import io
 import os
 import socket
-from typing import TYPE_CHECKING, Any
+import struct
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:
     from dbus_fast import BusType, Message, MessageFlag, MessageType, Variant
+    from dbus_fast._private.unmarshaller import Unmarshaller
     from dbus_fast.aio.message_bus import MessageBus
     from dbus_fast.errors import AuthError, InvalidAddressError
 elif os.environ.get("SYNOD_DBUS") == "next":
     from dbus_next import BusType, Message, MessageFlag, MessageType, Variant
+    from dbus_next._private.unmarshaller import Unmarshaller
     from dbus_next.aio import MessageBus
     from dbus_next.errors import AuthError, InvalidAddressError
 else:
     try:
         from dbus_fast import BusType, Message, MessageFlag, MessageType, Variant
+        from dbus_fast._private.unmarshaller import Unmarshaller
         from dbus_fast.aio import MessageBus
         from dbus_fast.errors import AuthError, InvalidAddressError
     except ModuleNotFoundError:
         from dbus_next import BusType, Message, MessageFlag, MessageType, Variant
+        from dbus_next._private.unmarshaller import Unmarshaller
         from dbus_next.aio import MessageBus
         from dbus_next.errors import AuthError, InvalidAddressError
 
@@ -44,9 +51,76 @@ __all__ = [
 
 _AUTH_LINE_BYTES_MAX = 4096
 
+UNREQUESTED_BYTES_MAX: Final = 64 << 10
+"""The limit on a signal or a call, which any user may be able to send. PID 1's signals have 1 or 2 KiB."""
+TURN_BYTES: Final = 64 << 10
+"""How much is read in one iteration of the loop, so that a busy connection does not starve other work."""
+
+_HEADER_BYTES: Final = 16
+_REPLY_TYPES: Final = (MessageType.METHOD_RETURN.value, MessageType.ERROR.value)
+_FDS_MAX: Final = 16
+
+
+class _Frames:
+    """Splits a connection's bytes into messages, and discards large unrequested messages without decoding.
+
+    The libraries decode every message, of up to 128 MiB, and read until the socket is empty. That would let
+    another user stop the loop that renews the lease. Replies may be large, because the bus delivers only
+    those that this connection has requested. Source: D-Bus Specification, "Message Format".
+    """
+
+    def __init__(self, connection: socket.socket) -> None:
+        self._connection = connection
+        self._begin()
+
+    def _begin(self) -> None:
+        self._parts: list[bytes] | None = []
+        """The message so far; None if it is being discarded."""
+        self._fds: list[int] = []
+        self._missing, self._is_in_header = _HEADER_BYTES, True
+
+    def read(self) -> Iterator[Message]:
+        """Yield the messages that about TURN_BYTES complete. Raises EOFError or OSError at the end."""
+        budget = TURN_BYTES
+        while budget > 0:
+            try:
+                # Never read beyond the message, so that descriptors arrive with the message that has them.
+                data, fds, _, _ = socket.recv_fds(self._connection, min(self._missing, TURN_BYTES), _FDS_MAX)
+            except BlockingIOError:
+                return
+            if not data:
+                raise EOFError
+            budget, self._missing = budget - len(data), self._missing - len(data)
+            self._fds += fds
+            if self._parts is not None:
+                self._parts.append(data)
+            if not self._missing and self._is_in_header:
+                self._measure()
+            if not self._missing and (message := self._finish()) is not None:
+                yield message
+
+    def _measure(self) -> None:
+        header = b"".join(self._parts or ())
+        kind, body, fields = struct.unpack("<xBxxI4xI" if header[:1] == b"l" else ">xBxxI4xI", header)
+        self._missing, self._is_in_header = fields + -fields % 8 + body, False
+        if kind not in _REPLY_TYPES and self._missing > UNREQUESTED_BYTES_MAX:
+            self._parts = None
+
+    def _finish(self) -> Message | None:
+        parts, fds = self._parts, self._fds
+        self._begin()
+        stream: Any = io.BytesIO(b"".join(parts or ()))
+        message: Message | None = Unmarshaller(stream).unmarshall() if parts is not None else None
+        if message is not None and message.message_type is MessageType.METHOD_RETURN:
+            message.unix_fds = fds
+        else:
+            for descriptor in fds:
+                os.close(descriptor)
+        return message
+
 
 class Connection(MessageBus):
-    """A message bus connection that detects when the bus closes it during authentication.
+    """A message bus connection that limits what it decodes, and detects a close during authentication.
 
     Both libraries read the handshake until a line ends, and treat end-of-file as "no data yet". They then
     spin without yielding, which blocks the whole event loop. dbus-daemon closes a connection immediately
@@ -81,6 +155,23 @@ class Connection(MessageBus):
         with contextlib.suppress(OSError):
             self._writer.schedule_write(msg, written)
         return written
+
+    async def _authenticate(self) -> None:
+        library: Any = super()
+        await library._authenticate()
+        # The library adds its reader next. Replace that reader before the loop polls the socket.
+        self._loop.call_soon(self._replace_reader)
+
+    def _replace_reader(self) -> None:
+        if not self.ended.done():
+            self._loop.add_reader(self._fd, self._read, _Frames(self._sock))
+
+    def _read(self, frames: _Frames) -> None:
+        try:
+            for message in frames.read():
+                self._process_message(message)
+        except Exception as error:  # noqa: BLE001 (a decoder's error ends the connection, not the agent)
+            self._finalize(error)
 
     async def _auth_readline(self) -> str:
         line = b""
