@@ -164,6 +164,13 @@ def test_tests_use_no_mocks_and_no_sleeps(path: Path) -> None:
         assert forbidden not in text
 
 
+def test_background_tasks_are_started_with_spawn() -> None:
+    """The error of a task from loop.create_task() or asyncio.create_task() is lost; see synod/tasks.py."""
+    bare = re.compile(r"(loop(\(\))?|asyncio)\.create_task\(")
+    found = [path.name for path in (ROOT / "src").rglob("*.py") if bare.search(path.read_text())]
+    assert found == ["tasks.py"]
+
+
 def test_readme_commands_exist() -> None:
     targets = re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text(), re.MULTILINE)
     used = re.findall(r"\bmake ([a-z-]+)", (ROOT / "README.md").read_text())

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Passes unhandled errors to the event loop's exception handler, which ends the agent (docs/safety.md, 4.7).
+"""Passes unhandled errors to the loop's exception handler, which ends the agent (docs/safety.md, 4.10).
 
 asyncio reports a failed task only when the task is garbage collected, and libraries catch the errors of the
 callbacks that they call. In both cases the agent would continue without a part of itself.

@@ -401,7 +401,7 @@ def test_any_text_gives_a_spec_or_an_error(text, unit):
     errors = [found for found in annotation.findings if found.severity is Severity.ERROR]
     assert (annotation.spec is None) == bool(errors)
     for found in annotation.findings:
-        assert found.code in CODES
+        assert found.code in CODES.keys() - {"internal"}
         assert "\n" not in str(found)
     if annotation.spec:
         for key, field in LIST_KEYS.items():
@@ -440,3 +440,21 @@ def test_a_unit_may_stand_for_some_of_its_instances():
 )
 def test_instances_that_nobody_can_mean(line, code):
     assert [found for found, _ in codes(line)] == [code]
+
+
+def test_a_target_may_pull_in_only_as_many_units_as_it_can_come_after():
+    lines = [f"{key}={key}{number}.service" for key in ("Wants", "Requires") for number in range(600)]
+    annotation = read("\n".join(("[X-Synod]", *lines)), unit="fleet.target")
+    assert (annotation.spec, [found.code for found in annotation.findings]) == (None, ["too-large"])
+    assert spec(*lines).after == ()
+
+
+def test_an_annotation_must_fit_into_an_entry_of_the_log():
+    lines = [f"{key}={'x' * 200}{n}.service" for key in ("Wants", "After", "PartOf") for n in range(1000)]
+    annotation = read("\n".join(("[X-Synod]", *lines)))
+    assert (annotation.spec, [found.code for found in annotation.findings]) == (None, ["too-large"])
+
+
+def test_an_unexpected_error_is_a_finding():
+    annotation = read("[X-Synod]\n", host=Host(defaults={"no_such_field": 1}))
+    assert (annotation.spec, [found.code for found in annotation.findings]) == (None, ["internal"])

@@ -135,6 +135,13 @@ def _check_certificate(data: bytes) -> object:
     return authority.fingerprint(data), authority.verify_peer(data, _AUTHORITY.certificate_pem)
 
 
+def _annotation(data: bytes) -> None:
+    """Parse a unit file. The parser turns its own errors into findings, which the fuzzer must see."""
+    annotation = parse_annotation(UNITS[1], [ini.parse(data, UNITS[1])], Host())
+    for found in annotation.findings if annotation is not None else ():
+        assert found.code != "internal", found.message
+
+
 def _unit_files() -> Iterator[bytes]:
     for key in KEYS:
         for value in ("db.service+2 %i.service", "a:10 rack=r1 ram>=4", "yes", "5s"):
@@ -182,9 +189,7 @@ TARGETS: Final = {
         (),
         lambda: _examples(SavedState, lambda record: format_saved_state(record).encode()),
     ),
-    "unit-file": Target(
-        lambda data: parse_annotation(UNITS[1], [ini.parse(data, UNITS[1])], Host()), (), _unit_files
-    ),
+    "unit-file": Target(_annotation, (), _unit_files),
     "fence-device": Target(
         lambda data: parse_device(Path("a.fence"), data), (ConfigError,), lambda: [_DEVICE]
     ),

@@ -147,7 +147,7 @@ class Daemon:
             tasks.create_task(self._reserves.keep_filled(), name="reserves")
 
     async def _keep_trying(self) -> None:
-        """Begin to work. While that fails, stay in degraded mode and retry (docs/safety.md, 4.8)."""
+        """Begin to work. While that fails, stay in degraded mode and retry (docs/safety.md, 4.11)."""
         while True:
             try:
                 async with self._enrolling:

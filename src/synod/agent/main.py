@@ -64,7 +64,7 @@ async def _run(paths: Paths, startup: Startup, journal: Journal) -> None:
 def handle_error(
     startup: Startup, journal: Journal, _: asyncio.AbstractEventLoop, context: dict[str, Any]
 ) -> None:
-    """End the agent after an error that nothing has handled (docs/safety.md, 4.7).
+    """End the agent after an error that nothing has handled (docs/safety.md, 4.10).
 
     asyncio also reports two kinds of I/O errors that lose nothing: the result of a future whose waiter was
     cancelled, and a failed accept(2), which it retries.

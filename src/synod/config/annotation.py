@@ -15,7 +15,7 @@ from pathlib import PurePath
 from typing import Any, Final
 
 from synod.base.ids import UNIT_NAME_LENGTH_MAX, UNIT_TYPES, UnitName, is_node_name, is_unit_name
-from synod.config.finding import Finding, Severity, finding
+from synod.config.finding import Finding, Severity, defect, finding
 from synod.config.ini import COMMENTS, Assignment, IniFile
 from synod.config.keys import (
     HOMES,
@@ -34,6 +34,7 @@ from synod.config.specifiers import Host, expand, split_name
 from synod.config.terms import parse_share, split_share, ticket_problem
 from synod.config.values import parse_boolean, words
 from synod.model.attributes import Preference
+from synod.model.commands import COMMAND_BYTES_MAX
 from synod.model.placement import Affinity, Share, Spread, Use
 from synod.model.spec import NAMES_MAX, UnitSpec
 
@@ -47,6 +48,11 @@ OWN_UNITS: Final = (
 
 NAME_LENGTH_MAX: Final = UNIT_NAME_LENGTH_MAX - len("synod-pending@.target")
 """The longest unit name that still fits into the names of its helper units, such as its gate and mirror."""
+
+SPEC_BYTES_MAX: Final = COMMAND_BYTES_MAX // 2
+"""The limit on the lists of an annotation, which must fit into one entry of the log."""
+_ITEM_BYTES: Final = 32
+"""More than the encoding adds to the text of a list item."""
 
 UNSTARTABLE: Final = ("scope", "device")
 
@@ -103,9 +109,14 @@ def parse_annotation(unit: UnitName, files: Sequence[IniFile], host: Host) -> An
     are returned as findings, and never raised.
     """
     reader = _Reader(unit=unit, host=host)
-    for file in files:
-        reader.read(file)
-    return reader.result(implicit_after=_has_implicit_after(unit, files))
+    try:
+        for file in files:
+            reader.read(file)
+        return reader.result(implicit_after=_has_implicit_after(unit, files))
+    except Exception as error:  # noqa: BLE001 (docs/safety.md, 4.12)
+        path, line = reader.origin or (files[0].path, 0)
+        findings = (*reader.findings, defect(error, unit=unit, file=path, line=line))
+        return Annotation(unit=unit, spec=None, mentions=(), findings=findings, file=path, line=line)
 
 
 @dataclass(slots=True, kw_only=True)
@@ -279,6 +290,7 @@ class _Reader:
         mentions = [mention for names in self.lists.values() for mention in names.values()]
         if implicit_after:
             mentions += self.implicit_after()
+        self.check_size(mentions, file, line)
         shares = self.shares(mentions)
         is_broken = any(found.severity is Severity.ERROR for found in self.findings)
         spec = None if is_broken else self.spec(mentions, shares)
@@ -290,6 +302,15 @@ class _Reader:
             file=file,
             line=line,
         )
+
+    def check_size(self, mentions: Sequence[Mention], file: str, line: int) -> None:
+        """Report an annotation that exceeds a limit although each of its lines is valid."""
+        count = sum(mention.key == "After" for mention in mentions)
+        if count > NAMES_MAX:
+            text = f"with the units that it pulls in, After= has {count} names, more than {NAMES_MAX}"
+            self.complain("too-large", file, line, text)
+        if sum(len(mention.value) + _ITEM_BYTES for mention in mentions) > SPEC_BYTES_MAX:
+            self.complain("too-large", file, line, f"the lists take more than {SPEC_BYTES_MAX >> 10} KiB")
 
     def shares(self, mentions: Sequence[Mention]) -> tuple[Share, ...]:
         """Return the instance selections, such as ``db.service+2``; report keys that disagree on a unit."""

@@ -55,6 +55,8 @@ CODES: Final[dict[str, tuple[Severity, str]]] = {
         "A dependency of systemd's [Unit] section that is not supported across nodes.",
     ),
     "bad-value": (Severity.ERROR, "The value is not valid for the key."),
+    "too-large": (Severity.ERROR, "The annotation as a whole exceeds a limit."),
+    "internal": (Severity.ERROR, "A defect of Synod keeps it from reading or checking the unit."),
     "type-wide": (
         Severity.ERROR,
         "[X-Synod] in a drop-in for all units of a type, such as service.d/: ignored.",
@@ -165,3 +167,9 @@ def finding(
     """Return a finding with the severity from ``CODES``. An unlisted code is a bug, and raises KeyError."""
     severity = CODES[code][0]
     return Finding(code=code, severity=severity, file=file, line=line, unit=unit, message=message, hint=hint)
+
+
+def defect(error: Exception, *, unit: str, file: str = "", line: int = 0) -> Finding:
+    """Return the finding for an unexpected error, so that the other units are not affected."""
+    message = f"internal error: {error!r:.200}"
+    return finding("internal", message, file=file, line=line, unit=unit, hint="please report this as a bug")

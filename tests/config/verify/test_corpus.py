@@ -78,4 +78,4 @@ def test_every_code_is_in_the_corpus(tmp_path: Path) -> None:
     codes = {code for number, case in enumerate(CASES)
              for _, _, code, _ in expected(plant(case, tmp_path / str(number)))}  # fmt: skip
     # A file of that name is too much for some file systems; test_linter.py has it.
-    assert codes == set(CODES) - {"name-too-long"}
+    assert codes == set(CODES) - {"name-too-long", "too-large", "internal"}

@@ -434,7 +434,7 @@ def test_any_files_give_findings_and_no_traceback(tmp_path, contents):
     names = ("a.service", "a.service.d/x.conf", "b@.target")
     put(tmp_path, **{name: "[X-Synod]\n" + text for name, text in zip(names, contents, strict=True)})
     for finding in verify(tmp_path):
-        assert finding.code in CODES
+        assert finding.code in CODES.keys() - {"internal"}
         assert len(str(finding).splitlines()) == 1
 
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The agent's own errors cost no machine, and the node recovers by itself (docs/safety.md, 4.7 to 4.9)."""
+"""The agent's own errors cost no machine, and the node recovers by itself (docs/safety.md, 4.10 to 4.13)."""
 
 from collections.abc import Iterator
 

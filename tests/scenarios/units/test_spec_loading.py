@@ -5,7 +5,19 @@ import pytest
 
 from synod.engine.protocol.requests import RestartUnits, StartUnits
 from synod.sim.world import World
-from tests.scenarios.helpers import SEC, Order, becomes, cluster, on, spec, synodctl, systemctl, u, where
+from tests.scenarios.helpers import (
+    SEC,
+    Order,
+    becomes,
+    cluster,
+    on,
+    row,
+    spec,
+    synodctl,
+    systemctl,
+    u,
+    where,
+)
 
 READING_USEC = 30 * SEC
 """Longer than the watchdog's timeout, a mirror's linger time, and the agent's stop timeout."""
@@ -87,3 +99,12 @@ def test_a_start_for_all_nodes_is_not_lost_on_one_that_reads() -> None:
     kill_agents(world, "b")
     synodctl(world, "a", StartUnits(unit=u("cache"), is_waiting=False))
     becomes(world, lambda: where(world, "cache") == "abc", "it runs everywhere", 2 * READING_USEC)
+
+
+def test_annotations_that_together_exceed_an_entry_are_reported_in_several() -> None:
+    names = " ".join(f"{'x' * 200}{number}" for number in range(1000))
+    shorts = [f"large{number}" for number in range(6)]
+    world = cluster(*(spec(one, after=names) for one in shorts), spec("db"))
+    world.run(3 * SEC)
+    assert [len(row(world, one).reports) for one in shorts] == [3] * len(shorts)
+    assert systemctl(world, "c", "start", "db").status == 0

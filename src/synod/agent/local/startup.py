@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Decides how an agent starts, from what earlier agents of this boot have recorded (docs/safety.md, 4.8).
+"""Decides how an agent starts, from the record of the earlier agents of this boot (docs/safety.md, 4.11).
 
 The record in /run/synod/starts detects a crash loop. It also keeps the settings of the last agent, because a
 crash is no request to apply a synod.conf that somebody is still editing. A regular stop clears the record.

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Degraded mode: an agent that cannot work, but keeps its machine from being reset (docs/safety.md, 4.8).
+"""Degraded mode: an agent that cannot work, but keeps its machine from being reset (docs/safety.md, 4.11).
 
 The causes are a log or keys that cannot be used, an invalid synod.conf, a port that is in use, a full /run,
 a crash loop, and a log that this node cannot follow. The agent opens no log and no stream. To the other

@@ -9,8 +9,10 @@ in a single entry, except that those for which another unit may be waiting are p
 """
 
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Final
 
+from synod.base.codec import TooLargeError
 from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.engine.context.proposals import Proposals
@@ -27,6 +29,7 @@ from synod.model.commands import (
     ReportSpecs,
     SetNode,
     SpecReport,
+    encode_command,
 )
 from synod.model.rows import Row
 from synod.model.spec import UnitSpec
@@ -188,7 +191,7 @@ class Reporter:
             SpecReport(unit=unit, spec=view.specs.get(unit), is_running=self._is_running(unit))
             for unit in first_piece(to_report, view.specs)
         )
-        self._proposals.put(ReportSpecs(node=view.me, reports=reports), settled)
+        self._proposals.put(_fitting(ReportSpecs(node=view.me, reports=reports)), settled)
 
     def _is_running(self, unit: UnitName) -> bool:
         """Whether the unit runs here, and is annotated here or was adopted as a per-node unit.
@@ -366,3 +369,14 @@ class Reporter:
             self._observe_at = self._observe_at or Usec(self._view.now + OBSERVE_USEC)
         else:
             self._releasing_claims.clear()
+
+
+def _fitting(command: ReportSpecs) -> ReportSpecs:
+    """Leave reports for the next entry until the command fits into one. A single annotation always fits."""
+    while len(command.reports) > 1:
+        try:
+            encode_command(command)
+            break
+        except TooLargeError:
+            command = replace(command, reports=command.reports[: len(command.reports) // 2])
+    return command

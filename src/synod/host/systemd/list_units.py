@@ -28,7 +28,7 @@ class Rows:
         Cancelling a caller cancels its whole batch. That is acceptable because all readers end together.
         """
         self._units.append(unit)
-        self._next = self._next or asyncio.get_running_loop().create_task(self._read_all())
+        self._next = self._next or asyncio.ensure_future(self._read_all())  # its callers get its error
         return (await self._next).get(unit) or listed_unit((await self._call([unit])).body[0][0])
 
     async def _read_all(self) -> dict[UnitName, ListedUnit]:
