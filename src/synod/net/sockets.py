@@ -77,11 +77,11 @@ async def connect_repeatedly(host: str, port: int, user_timeout: Usec, interval:
     TCP repeats a lost SYN only after a second. Earlier attempts stay open, because the round trip may be
     longer than the interval. The first attempt that ends decides, and the others are closed.
     """
-    loop, seconds = asyncio.get_running_loop(), interval / USEC_PER_SEC
+    seconds = interval / USEC_PER_SEC
     attempts: list[asyncio.Task[socket.socket]] = []
     try:
         while not (ended := [attempt for attempt in attempts if attempt.done()]):
-            attempts.append(loop.create_task(connect(host, port, user_timeout)))
+            attempts.append(asyncio.ensure_future(connect(host, port, user_timeout)))
             await asyncio.wait(attempts, timeout=seconds, return_when=asyncio.FIRST_COMPLETED)
         attempts.remove(ended[0])
         return ended[0].result()

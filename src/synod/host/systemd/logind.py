@@ -12,6 +12,7 @@ from typing import Final
 
 from synod.base.errors import SynodError
 from synod.host.systemd.bus import Bus
+from synod.tasks import spawn
 
 NAME: Final = "org.freedesktop.login1"
 PATH: Final = "/org/freedesktop/login1"
@@ -40,7 +41,7 @@ class SleepInhibitor:
             os.close(self._descriptor)
             self._descriptor = None
         elif is_wanted and self._descriptor is None and (self._taking is None or self._taking.done()):
-            self._taking = asyncio.get_running_loop().create_task(self._take())
+            self._taking = spawn(self._take())
 
     async def _take(self) -> None:
         level = logging.WARNING
