@@ -15,7 +15,7 @@ from pathlib import PurePath
 from typing import Any, Final
 
 from synod.base.ids import UNIT_NAME_LENGTH_MAX, UNIT_TYPES, UnitName, is_node_name, is_unit_name
-from synod.config.finding import Finding, Severity, defect, finding
+from synod.config.finding import Finding, Severity, finding
 from synod.config.ini import COMMENTS, Assignment, IniFile
 from synod.config.keys import (
     HOMES,
@@ -117,6 +117,12 @@ def parse_annotation(unit: UnitName, files: Sequence[IniFile], host: Host) -> An
         path, line = reader.origin or (files[0].path, 0)
         findings = (*reader.findings, defect(error, unit=unit, file=path, line=line))
         return Annotation(unit=unit, spec=None, mentions=(), findings=findings, file=path, line=line)
+
+
+def defect(error: Exception, *, unit: str, file: str = "", line: int = 0) -> Finding:
+    """Return the finding for an unexpected error, so that the other units are not affected."""
+    message = f"internal error: {error!r:.200}"
+    return finding("internal", message, file=file, line=line, unit=unit, hint="please report this as a bug")
 
 
 @dataclass(slots=True, kw_only=True)

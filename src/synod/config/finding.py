@@ -167,9 +167,3 @@ def finding(
     """Return a finding with the severity from ``CODES``. An unlisted code is a bug, and raises KeyError."""
     severity = CODES[code][0]
     return Finding(code=code, severity=severity, file=file, line=line, unit=unit, message=message, hint=hint)
-
-
-def defect(error: Exception, *, unit: str, file: str = "", line: int = 0) -> Finding:
-    """Return the finding for an unexpected error, so that the other units are not affected."""
-    message = f"internal error: {error!r:.200}"
-    return finding("internal", message, file=file, line=line, unit=unit, hint="please report this as a bug")
