@@ -157,6 +157,7 @@ def test_the_leader_keeps_a_satellite_from_administering() -> None:
         commands.MoveUnit(unit=DB, node=B),
         commands.SetTicket(ticket="site", verb=commands.TicketVerb.GRANT, at_usec=0),
         commands.Pause(is_paused=True),
+        commands.PowerOff(nodes=(A, B, C)),
         commands.SetProperty(name="Strategy", value="balanced"),
         commands.CloseLog(successor="etcd"),
         commands.ReportDevices(node=S, targets=(C,)),

@@ -163,7 +163,7 @@ class JoinAuthorizer:
             admit = _checked(request)
             hashed = replace(request, secret=admit.secret_hash.hex())
             earlier, reply = self._admitted.get(request.node, (None, None))
-            if reply is not None and earlier == hashed and self._member(reply.certificate_pem):
+            if reply is not None and earlier == hashed and self._member(admit.node, reply.certificate_pem):
                 return reply
             await self._admit.admit(replace(admit, is_trial=True))
         except SynodError:
@@ -173,9 +173,9 @@ class JoinAuthorizer:
         self._admitted[request.node] = (hashed, reply)
         return reply
 
-    def _member(self, certificate: bytes) -> Member | None:
-        wanted = fingerprint(certificate)
-        return next((member for member in self._admit.members() if member.fingerprint == wanted), None)
+    def _member(self, name: NodeName, certificate: bytes) -> Member | None:
+        wanted = (name, fingerprint(certificate))
+        return next((one for one in self._admit.members() if (one.name, one.fingerprint) == wanted), None)
 
     async def _issue(self, request: JoinRequest, admit: Admit) -> JoinReply:
         if request.log != self._membership.log:
@@ -191,7 +191,7 @@ class JoinAuthorizer:
             )
         certificate = issue(authority, request.node, request.request_pem, (request.address,))
         await self._admit.admit(replace(admit, fingerprint=fingerprint(certificate)))
-        member = self._member(certificate)
+        member = self._member(request.node, certificate)
         if member is None:
             raise RefusedError(f"'{request.node}' was removed while it joined; try again with a new token")
         return JoinReply(
