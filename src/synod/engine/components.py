@@ -123,7 +123,10 @@ class Components:
         self.tiebreak: Final = TieBreak(view, log_core, self.failure_detector, self.fencing, log.peer_off)
         self.leader_tasks: Final = LeaderTasks(view, self.proposals, log.change_members)
         self.request_router: Final = self._request_router(view, log_core, log)
-        self.ticking: Final[tuple[Ticking, ...]] = (
+        self.ticking: Final = self._ticking()
+
+    def _ticking(self) -> tuple[Ticking, ...]:
+        return (
             self.proposals, self.barriers, self.mirrors, self.rechecks, self.start_requests,
             self.stop_requests, self.remote_jobs, self.departure, self.reporter, self.stop_failures,
             self.lease, self.pending_starts, self.replica, self.watchdog.forced_stops,

@@ -89,15 +89,7 @@ class RunningMember:
         self.certificate = CertificateRenewal(files.keys, identity, self._streams, self._issuers)
         keychain = Keychain(files.keys, membership.cluster_id)
         self._keys = GossipKeyring(membership.node, keychain, self._streams.offer_keys)
-        self._gossip_service = GossipService(
-            node=membership.node,
-            keys=self._keys,
-            heard=self._streams.heard,
-            feed=self.feed,
-            journal=journal,
-            facts=facts_of_host(),
-            may_send=lambda: self._streams.was_accepted,
-        )
+        self._gossip_service = self._make_gossip(journal)
         self._streams.watch = self._gossip_service
         self._own_link = LinkMonitor(membership.address, self._gossip_service.own_link_changed)
         self._fencer = Fencer(membership.node, self.feed, journal)
@@ -120,6 +112,17 @@ class RunningMember:
         self._host = Host[Event, Effect](node, executor.perform, Tick())
         self._sleep = SleepInhibitor()
         self._tasks: list[asyncio.Task[None]] = []
+
+    def _make_gossip(self, journal: Journal) -> GossipService:
+        return GossipService(
+            node=self.membership.node,
+            keys=self._keys,
+            heard=self._streams.heard,
+            feed=self.feed,
+            journal=journal,
+            facts=facts_of_host(),
+            may_send=lambda: self._streams.was_accepted,
+        )
 
     def _make_node(self, boot: str, gate_files: GateFiles, *, is_booting: bool) -> Node:
         """Build the engine from the files in /run, after removing grant files of other incarnations."""
