@@ -91,6 +91,15 @@ def test_grants_of_the_life_before_are_void_after_a_boot(lab: Lab) -> None:
     assert shell(lab, script).stdout == "a.service\n--\n/run/synod/grant:\n\n/run/synod/up:\n"
 
 
+def test_only_a_boot_removes_the_watchdogs_deadline(lab: Lab) -> None:
+    """/run and CLOCK_BOOTTIME survive a soft-reboot, so an old deadline would reset the machine."""
+    tmpfiles = "systemd-tmpfiles --create --remove --prefix=/run/synod"
+    count = "grep -c 9 /run/synod/watchdog-deadline"
+    script = (f"echo 999999999999999 1<>/run/synod/watchdog-deadline; {tmpfiles}; {count}; "
+              f"{tmpfiles} --boot; cat /run/synod/watchdog-deadline")
+    assert shell(lab, script).stdout == "1\n0"
+
+
 def test_bash_completes_what_the_program_knows(lab: Lab) -> None:
     script = (". /usr/share/bash-completion/completions/synodctl; "
               "COMP_LINE='synodctl lab ki' COMP_POINT=15; _synodctl; echo ${COMPREPLY[@]}")
@@ -146,7 +155,8 @@ def test_removal_is_refused_while_the_watchdog_is_armed(lab: Lab) -> None:
 @pytest.mark.smoke(release="bookworm")
 def test_removal_stops_the_agent_and_purge_forgets_everything(lab: Lab) -> None:
     shell(lab, "touch /var/lib/synod/something; apt-get remove --yes synod")
-    assert shell(lab, "systemctl is-active synod.service", check=False).stdout == "inactive\n"
+    for unit in ("synod.service", "synod-watchdog.service"):
+        assert shell(lab, f"systemctl is-active {unit}", check=False).stdout == "inactive\n"
     left = shell(lab, "ls /var/lib/synod; ls -d /usr/lib/synod /usr/bin/synodctl", check=False)
     assert left.stdout == "something\n"
     shell(lab, "apt-get purge --yes synod; ! ls -d /var/lib/synod /run/synod")
