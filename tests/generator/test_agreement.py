@@ -116,7 +116,7 @@ def test_trees_agree_on_what_is_annotated(generator, tree, tmp_path):
     }
     theirs = generator.Tree(str(root))
     theirs.scan()
-    _, units, _ = generator.plan(theirs, theirs.load())
+    units = generator.plan(theirs, theirs.load()).units
     assert {unit for unit in units if "@." not in unit} == annotated
 
 
