@@ -49,6 +49,11 @@ def generated(host):
     return Generated(host.paths)
 
 
+def own(*units):
+    """Return the argument of set_fallbacks() for exclusive units."""
+    return {unit: (unit,) for unit in units}
+
+
 def test_a_healthy_generator_changes_nothing(host, generated):
     host.generate({"db.service": "one", "web.service": "two"})
     assert generated.check() == QUIET
@@ -169,15 +174,15 @@ def test_lines_that_are_no_units_are_skipped(host, generated):
 
 
 def test_fallbacks_follow_the_list(host, generated):
-    assert generated.set_fallbacks(["web.service", "db.service"]) == FallbackChange(
+    assert generated.set_fallbacks(own("web.service", "db.service")) == FallbackChange(
         written=("db.service", "web.service"), removed=()
     )
     path = host.paths.local_units / "db.service.d" / FALLBACK
     assert path.read_text().endswith("[Unit]\nConditionPathExists=/run/synod/grant/db.service\n")
-    assert generated.set_fallbacks(["db.service"]) == FallbackChange(written=(), removed=("web.service",))
+    assert generated.set_fallbacks(own("db.service")) == FallbackChange(written=(), removed=("web.service",))
     assert not (host.paths.local_units / "web.service.d").exists()
     path.write_text("[Unit]\nConditionPathExists=\n")
-    assert generated.set_fallbacks(["db.service"]) == FallbackChange(written=("db.service",), removed=())
+    assert generated.set_fallbacks(own("db.service")) == FallbackChange(written=("db.service",), removed=())
     assert path.read_text().endswith("ConditionPathExists=/run/synod/grant/db.service\n")
 
 
@@ -189,9 +194,28 @@ def test_what_cannot_be_written_is_an_error(host, generated):
     host.paths.local_units.parent.mkdir(parents=True)
     host.paths.local_units.write_text("a file where a directory belongs")
     with pytest.raises(StorageError, match=r"cannot (list|write)"):
-        generated.set_fallbacks(["db.service"])
+        generated.set_fallbacks(own("db.service"))
+
+
+def test_a_fallback_that_cannot_be_written_does_not_affect_other_units(host, generated):
+    host.paths.local_units.mkdir(parents=True)
+    (host.paths.local_units / "db.service.d").write_text("a file where a directory belongs")
+    change = generated.set_fallbacks(own("db.service", "web.service"))
+    assert change.written == ("web.service",)
+    assert ["db.service.d" in text for text in change.problems] == [True]
 
 
 def test_a_fallback_needs_a_unit_name(generated):
     with pytest.raises(ValueError, match="not a unit name"):
-        generated.set_fallbacks(["../evil.service"])
+        generated.set_fallbacks(own("../evil.service"))
+
+
+def test_the_fallback_of_a_part_names_the_grant_of_its_owner(tmp_path):
+    paths = Paths(root=tmp_path)
+    paths.generator_output.mkdir(parents=True)
+    (paths.generator_output / "synod-parts").write_text("a@.service b@%i.service\na@own.service\n")
+    generated = Generated(paths)
+    generated.set_fallbacks(generated.parts())
+    texts = [(paths.local_units / f"a@{name}.service.d" / FALLBACK).read_text() for name in ("", "own")]
+    assert texts[0].endswith("[Unit]\nConditionPathExists=/run/synod/grant/b@%i.service\n")
+    assert texts[1].endswith("[Unit]\n")

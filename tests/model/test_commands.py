@@ -89,9 +89,9 @@ GOLDEN: list[tuple[Command, str]] = [
         ReportSpecs(node=A, reports=(SpecReport(unit=DB, spec=UnitSpec(unit=DB, after=(X,), instances=None),
                                                 is_running=True),
                                      SpecReport(unit=WEB, spec=None)), is_complete=True),
-        "9407a1619293aa64622e73657276696365dc0030aa64622e7365727669636591a9782e736572766963659090"
+        "9407a1619294aa64622e73657276696365dc0030aa64622e7365727669636591a9782e736572766963659090"
         "9090909090c0ce055d4a80909090010003ce23c34600c390909090909090909090c2909090909090"
-        "9090c3c290c3c3a77265636f766572c200c2c2c393ab7765622e73657276696365c0c2c3",
+        "9090c3c290c3c3a77265636f766572c200c2c2c3a094ab7765622e73657276696365c0c2a0c3",
     ),
     (AdoptSpec(unit=DB, node=A), "9308aa64622e73657276696365a161"),
     (
@@ -103,7 +103,7 @@ GOLDEN: list[tuple[Command, str]] = [
     (
         Plan(revision=7, grants=(NewGrant(unit=DB, instance=0, node=A, in_place=True),),
              revokes=(Revocation(unit=WEB, instance=1, epoch=Epoch(5)),)),
-        "940b079195aa64622e7365727669636500a161c3c09193ab7765622e736572766963650105",
+        "940b079195aa64622e7365727669636500a161c3c09194ab7765622e736572766963650105c0",
     ),
     (
         Release(unit=DB, node=A, epoch=Epoch(9), ending=StopReason.FAILED, reason="r", was_up=True),
@@ -262,7 +262,7 @@ def test_a_spec_with_all_about_placement() -> None:
     assert decode_command(data) == command
     assert data.hex().endswith(
         "91a1629193a372616da23e3da236349194a47261636ba27231fba13d00f903ce23c34600c3909090909090"
-        "90909090c29090909090909090c3c290c3c3a77265636f766572c200c2c2c2c2"
+        "90909090c29090909090909090c3c290c3c3a77265636f766572c200c2c2c2a0c2"
     )
     older = data.hex().replace("94a47261636ba27231fba13d", "93a47261636ba27231fb")
     assert decode_command(bytes.fromhex(older)) == command

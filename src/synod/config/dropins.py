@@ -175,6 +175,11 @@ def is_prefix_name(name: str) -> bool:
     return prefix.endswith("-") and prefix != "-"  # -.slice and -.mount are the roots of their kind
 
 
+def is_generated(path: str | Path) -> bool:
+    """Return whether a path is in one of the output directories of the generators."""
+    return "/run/systemd/generator" in os.fspath(path)
+
+
 def is_dev_null(path: Path, root: Path) -> bool:
     """Return whether the path is a symlink to /dev/null, on the host or below ``root``."""
     try:

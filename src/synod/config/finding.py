@@ -10,7 +10,7 @@ from typing import Final
 
 
 class Severity(StrEnum):
-    """The severity of a finding. An error in the annotation itself keeps the unit from being placed."""
+    """The severity of a finding. An error keeps an annotated unit from starting on this node."""
 
     ERROR = "error"
     WARNING = "warning"
@@ -73,7 +73,7 @@ CODES: Final[dict[str, tuple[Severity, str]]] = {
     ),
     "disjoint-nodes": (Severity.ERROR, "ColocateWith= a unit that may run on none of this unit's nodes."),
     "too-few-nodes": (
-        Severity.ERROR,
+        Severity.WARNING,
         "The placement settings allow fewer nodes than Instances= requires.",
     ),
     "no-effect": (
@@ -82,13 +82,20 @@ CODES: Final[dict[str, tuple[Severity, str]]] = {
     ),
     "cycle": (
         Severity.ERROR,
-        "Units wait for each other in a cycle, across nodes or through local ordering.",
+        "Annotated units wait for each other in a cycle.",
+    ),
+    "local-cycle": (
+        Severity.WARNING,
+        "An ordering cycle passes through an unannotated unit; systemd breaks it by dropping a job.",
     ),
     "kill-mode": (
         Severity.ERROR,
         "KillMode=process or none on an exclusive unit: processes may outlive a stop.",
     ),
-    "send-sigkill": (Severity.ERROR, "SendSIGKILL=no on an exclusive unit: processes may outlive a stop."),
+    "send-sigkill": (
+        Severity.WARNING,
+        "SendSIGKILL=no on an exclusive unit: if its stop hangs, no other node takes over.",
+    ),
     "endless-stop": (
         Severity.WARNING,
         "An exclusive service has no stop timeout: if its stop hangs, no other node takes over.",
@@ -110,6 +117,14 @@ CODES: Final[dict[str, tuple[Severity, str]]] = {
         "RefuseManualStart= or RefuseManualStop=: the agent's own jobs are refused.",
     ),
     "gate-removed": (Severity.ERROR, "A drop-in that removes the generated start conditions."),
+    "not-gated": (
+        Severity.ERROR,
+        "[X-Synod] in the output of a generator that synod-generator cannot read.",
+    ),
+    "not-a-part": (
+        Severity.WARNING,
+        "An exclusive umbrella unit pulls in a service that is neither annotated nor a part of it.",
+    ),
     "accept-socket": (
         Severity.ERROR,
         "An annotated template that a socket with Accept=yes starts per connection.",

@@ -19,6 +19,7 @@ from synod.config.specifiers import Host, expand
 from synod.config.values import parse_boolean, words
 
 _NOWHERE = Host()
+_NO_COMMAND = ("", "true", "/bin/true", "/usr/bin/true")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -39,6 +40,14 @@ class LoadedUnit:
     def files(self) -> tuple[IniFile, ...]:
         """Every file that was read, in the order in which it applies."""
         return (self.fragment, *self.dropins) if self.fragment else self.dropins
+
+    @property
+    def is_umbrella(self) -> bool:
+        """Whether the unit runs nothing itself: it is a target, or a service whose command is true(1)."""
+        if not self.name.endswith(".service"):
+            return self.name.endswith(".target")
+        commands = (line.value for _, line in self.assignments("Service", "ExecStart", "ExecStop"))
+        return self.is_true("Service", "RemainAfterExit") and all(one in _NO_COMMAND for one in commands)
 
     def assignments(self, section: str, *keys: str) -> Iterator[tuple[IniFile, Assignment]]:
         """Yield every assignment of some keys, in the order in which systemd applies them."""

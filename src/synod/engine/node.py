@@ -292,15 +292,15 @@ class Node:
                 if self.view.jobs.is_automatic_start(job):
                     components.start_requests.stale_awaits.start_ended(unit.unit)
                 self.view.jobs.job_done(event)
-            case events.SpecsLoaded(specs=specs, units=units):
+            case events.SpecsLoaded(specs=specs, units=units, errors=errors):
                 now = {spec.unit: spec for spec in specs}
                 gone = [unit for unit in self.view.specs if unit not in now]
-                self.view.set_specs(now)
+                self.view.set_specs(now, errors)
                 for seen in units:
                     self._observe(seen)
                 self.view.set_units_read()
                 components.mirrors.reread()
-                self.view.outbox.enqueue([*gone, *now, *self.state.rows])
+                self.view.outbox.enqueue([*gone, *now, *errors, *self.state.rows])
             case _:
                 assert_never(event)
 

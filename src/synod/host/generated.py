@@ -13,7 +13,7 @@ Source: systemd.generator(7), "Output directories"; systemd.unit(5), drop-in pre
 """
 
 import os
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from threading import Lock
@@ -28,6 +28,7 @@ DROP_IN: Final = "zzzz-synod.conf"
 
 FALLBACK: Final = "zzzz-synod-fallback.conf"
 UNITS_FILE: Final = "synod-units"
+PARTS_FILE: Final = "synod-parts"
 PROBLEMS_FILE: Final = "synod-problems"
 GRANT_DIRECTORY: Final = "/run/synod/grant"
 
@@ -58,6 +59,8 @@ class FallbackChange:
 
     written: tuple[UnitName, ...]
     removed: tuple[UnitName, ...]
+    problems: tuple[str, ...] = ()
+    """Why the drop-ins of other units could not be written or removed."""
 
 
 class Generated:
@@ -71,6 +74,14 @@ class Generated:
         """Return the units that the generator gated, or None if the generator did not finish."""
         lines = _lines(self._paths.generator_output / UNITS_FILE)
         return None if lines is None else tuple(UnitName(line) for line in lines if is_unit_name(line))
+
+    def parts(self) -> dict[UnitName, tuple[str, ...]]:
+        """Map units and templates to the exclusive units that they are parts of, in which %i may occur.
+
+        An instance that maps to nothing is no part although its template is.
+        """
+        rows = map(str.split, _lines(self._paths.generator_output / PARTS_FILE) or ())
+        return {UnitName(part): tuple(owners) for part, *owners in rows if is_unit_name(part)}
 
     def problems(self) -> tuple[str, ...]:
         """Return the problems that the generator reported, each as ``FILE:LINE: UNIT: reason``."""
@@ -106,24 +117,32 @@ class Generated:
             needs_reload=bool(restored) or any(present.get(unit) != installed[unit] for unit in withdrawn),
         )  # fmt: skip
 
-    def set_fallbacks(self, exclusive: Collection[UnitName]) -> FallbackChange:
+    def set_fallbacks(self, grants: Mapping[UnitName, Sequence[str]]) -> FallbackChange:
         """Write a fallback drop-in in /etc for each of these units, and remove those of other units.
 
-        Each new file is synced to disk; call this in a separate thread.
+        Each unit maps to the units whose grants it needs: itself, or the units that it is a part of.
+        A file that cannot be changed does not keep the others from being changed. Each new file is synced to
+        disk; call this in a separate thread.
         """
         with self._writing:
-            return self._set_fallbacks(exclusive)
+            return self._set_fallbacks(grants)
 
-    def _set_fallbacks(self, exclusive: Collection[UnitName]) -> FallbackChange:
+    def _set_fallbacks(self, grants: Mapping[UnitName, Sequence[str]]) -> FallbackChange:
         have = _drop_ins(self._paths.local_units, FALLBACK)
-        want = {unit: _fallback(unit) for unit in sorted(exclusive)}
-        written = tuple(unit for unit in want if have.get(unit) != want[unit])
-        removed = tuple(unit for unit in have if unit not in want)
-        for unit in written:
-            _write(self._drop_in(self._paths.local_units, unit, FALLBACK), want[unit], is_durable=True)
-        for unit in removed:
-            _remove(self._drop_in(self._paths.local_units, unit, FALLBACK))
-        return FallbackChange(written=written, removed=removed)
+        want = {unit: _fallback(grants[unit]) for unit in sorted(grants)}
+        written, removed, problems = list[UnitName](), list[UnitName](), list[str]()
+        for unit in [unit for unit in {**want, **have} if have.get(unit) != want.get(unit)]:
+            path = self._drop_in(self._paths.local_units, unit, FALLBACK)
+            try:
+                if unit in want:
+                    _write(path, want[unit], is_durable=True)
+                    written.append(unit)
+                else:
+                    _remove(path)
+                    removed.append(unit)
+            except StorageError as error:
+                problems.append(str(error))
+        return FallbackChange(written=tuple(written), removed=tuple(removed), problems=tuple(problems))
 
     def forget(self) -> None:
         """Remove the copies and the restored and fallback drop-ins, after this node has left the cluster."""
@@ -135,7 +154,8 @@ class Generated:
             _remove(self._paths.last_generated / unit)
         for unit in _drop_ins(self._paths.runtime_units):
             _remove(self._drop_in(self._paths.runtime_units, unit, DROP_IN))
-        self._set_fallbacks(())
+        if problems := self._set_fallbacks({}).problems:
+            raise StorageError(problems[0])
 
     def _drop_in(self, directory: Path, unit: UnitName, name: str) -> Path:
         if not is_unit_name(unit):
@@ -151,9 +171,10 @@ class Generated:
                 _remove(self._paths.last_generated / unit)
 
 
-def _fallback(unit: UnitName) -> bytes:
+def _fallback(grants: Sequence[str]) -> bytes:
+    conditions = "".join(f"ConditionPathExists={GRANT_DIRECTORY}/{unit}\n" for unit in grants)
     return ("# Kept by synod.service for units that may run only once; 'synodctl leave' removes it.\n"
-            f"[Unit]\nConditionPathExists={GRANT_DIRECTORY}/{unit}\n").encode()  # fmt: skip
+            f"[Unit]\n{conditions}").encode()  # fmt: skip
 
 
 def _lines(path: Path) -> tuple[str, ...] | None:

@@ -39,6 +39,9 @@ def take(row: Row, node: NodeName, report: SpecReport, specs: SpecIndex, index: 
         return
     before, row.reports[node] = row.reports.get(node), specs.add(report.spec)
     _forget_unless_reported(before, row, specs)
+    row.errors.pop(node, None)
+    if report.error:
+        row.errors[node] = report.error
     is_limited = report.spec.is_exclusive or (row.spec is not None and row.spec.is_exclusive)
     if not report.is_running or not is_limited or row.grant_on(node) is not None:
         row.found.pop(node, None)
@@ -49,6 +52,7 @@ def take(row: Row, node: NodeName, report: SpecReport, specs: SpecIndex, index: 
 def withdraw(row: Row, node: NodeName, specs: SpecIndex) -> bool:
     """Drop a node's report of a unit's annotation, and return whether there was a report."""
     before = row.reports.pop(node, None)
+    row.errors.pop(node, None)
     _forget_unless_reported(before, row, specs)
     return before is not None
 

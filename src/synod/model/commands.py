@@ -176,6 +176,8 @@ class SpecReport:
     spec: UnitSpec | None
     is_running: bool = False
     """Whether the unit runs on the node. Without a grant there, it is a pre-existing instance."""
+    error: str = ""
+    """An error of ``synodctl verify`` that keeps the unit from starting on the node."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -247,6 +249,8 @@ class Revocation:
     unit: UnitName
     instance: int
     epoch: Epoch
+    to: NodeName | None = None
+    """The node on which the unit must be placed next, as after ``synodctl move``; None for any node."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

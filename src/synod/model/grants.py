@@ -47,6 +47,8 @@ def carry_out(
         grant = grants.get(revoke.instance)
         if grant is not None and grant.epoch == revoke.epoch:
             grants[revoke.instance] = replace(grant, is_revoked=True)
+            if revoke.to is not None and revoke.to in nodes:
+                rows[revoke.unit].pin = revoke.to
             units[revoke.unit] = None
     return tuple(units | dict.fromkeys(give(rows, nodes, plan.grants, index)))
 
@@ -183,7 +185,7 @@ def _count_oneshot_results(row: Row, nodes: Mapping[NodeName, NodeRow]) -> None:
     spec, done = row.spec, [node for node in row.oneshot_results if row.is_done_on(node)]
     row.done_for = None
     if spec is not None and not spec.is_exclusive and row.is_wanted and done:
-        due = (name for name in row.reports if nodes[name].may_be_granted and not barred(spec, nodes[name]))
+        due = (one for one in row.offered_by if nodes[one].may_be_granted and not barred(spec, nodes[one]))
         if any(not row.oneshot_results[node].was_skipped for node in done) or all(map(row.is_done_on, due)):
             row.done_for = row.revision
 

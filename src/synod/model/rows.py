@@ -87,7 +87,7 @@ class Row:
     """Log index of the last start or stop request."""
     grants: dict[int, Grant] = field(default_factory=dict)
     pin: NodeName | None = None
-    """The target node of the last ``synodctl move``."""
+    """The target node of the last ``synodctl move``, or of the move of the unit's group."""
     failure: Failure | None = None
     has_been_up: bool = False
     """Whether the unit has been active since its start request. A failure before that is not recovered."""
@@ -121,6 +121,8 @@ class Row:
     """The revision that ``oneshot_results`` satisfy; None if they are not sufficient."""
     stopping: dict[NodeName, UnitName] = field(default_factory=dict)
     """The nodes where the unit has been up since a stop reached it, each with the unit that was stopped."""
+    errors: dict[NodeName, str] = field(default_factory=dict)
+    """The nodes in ``reports`` where an error in the unit's files keeps it from starting, with the error."""
 
     def copy(self) -> "Row":
         """Return a copy that shares no mutable part with this row."""
@@ -129,13 +131,18 @@ class Row:
             homes=dict(self.homes), observed=dict(self.observed), found=dict(self.found),
             stopped_with=dict(self.stopped_with), lacks=dict(self.lacks),
             oneshot_results=dict(self.oneshot_results),
-            stopping=dict(self.stopping), start_locks=dict(self.start_locks),
+            stopping=dict(self.stopping), start_locks=dict(self.start_locks), errors=dict(self.errors),
         )  # fmt: skip
 
     @property
     def is_per_node(self) -> bool:
         """Whether the adopted annotation has Instances=all. False while no annotation is adopted."""
         return self.spec is not None and not self.spec.is_exclusive
+
+    @property
+    def offered_by(self) -> list[NodeName]:
+        """The nodes that have the annotated unit without an error in its files."""
+        return [node for node in self.reports if node not in self.errors]
 
     def hosts(self) -> list[NodeName]:
         """List the nodes that may run the unit: all that have a per-node unit, else the grant holders."""

@@ -5,7 +5,7 @@ Job results are tallied from PID 1's signals, because PID 1 unloads a unit that 
 the simulator share the tally, so the engine is tested with the same input that it gets in production.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from synod.base.ids import UnitName
@@ -43,7 +43,7 @@ class LocalUnit:
     result: str = "success"
     """The Result property of the last run, such as exit-code or timeout. It shows why a unit failed."""
     is_populated: bool = False
-    """Whether the unit's cgroup still holds a process."""
+    """Whether the unit's cgroup still holds a process, or a part of the unit is not down and empty."""
     was_skipped: bool = False
     """Whether the unit's last start was skipped because its own condition failed."""
     has_worked: bool = False
@@ -54,6 +54,10 @@ class LocalUnit:
     """For a unit that is not down: whether its previous run ended in a failure."""
     is_stop_incomplete: bool = False
     """Whether the unit has failed, and a stop command that must succeed has not (docs/safety.md, 3.7)."""
+    parts: "tuple[LocalUnit, ...]" = ()
+    """The unannotated units that run under this unit's grant (docs/safety.md, 2.6)."""
+    failed_part: str = ""
+    """For an umbrella unit that is up although none of its parts runs: a part that has failed."""
 
     @property
     def is_unclear(self) -> bool:
@@ -93,6 +97,25 @@ class LocalUnit:
     def is_gone(self) -> bool:
         """Whether the unit is down, with no process and no job: a clean stop (docs/safety.md, 2.2)."""
         return self.is_still and not self.job
+
+    @property
+    def has_busy_part(self) -> bool:
+        """Whether a part is not down, and PID 1 is still working on it or on this unit."""
+        live = [part for part in self.parts if not part.is_down]
+        return any(self.job or part.job or part.active == "deactivating" for part in live)
+
+
+def with_parts(unit: LocalUnit, parts: tuple[LocalUnit, ...], *, is_umbrella: bool) -> LocalUnit:
+    """Return the state of a unit together with its parts, which count like processes of the unit.
+
+    An umbrella unit runs nothing itself, so it has failed when its last part has ended and a part is failed.
+    """
+    if not parts or unit.is_unclear:
+        return unit
+    is_over = is_umbrella and unit.is_up and all(part.is_down and not part.job for part in parts)
+    failed = next((part.unit for part in parts if is_over and part.active == "failed"), "")
+    is_populated = unit.is_populated or (unit.is_down and not all(part.is_still for part in parts))
+    return replace(unit, parts=parts, is_populated=is_populated, failed_part=failed)
 
 
 def unclear(unit: UnitName) -> LocalUnit:

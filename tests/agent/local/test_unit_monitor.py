@@ -37,8 +37,11 @@ class Generated:
     def units(self) -> tuple[UnitName, ...]:
         return ()
 
-    def set_fallbacks(self, _: list[UnitName]) -> SimpleNamespace:
-        return SimpleNamespace(removed=False)
+    def parts(self) -> dict[UnitName, tuple[str, ...]]:
+        return {}
+
+    def set_fallbacks(self, _: object) -> SimpleNamespace:
+        return SimpleNamespace(removed=False, problems=())
 
 
 class Bus:

@@ -77,5 +77,5 @@ def test_what_is_wrong_is_found_and_nothing_else(case: Path, tmp_path: Path) -> 
 def test_every_code_is_in_the_corpus(tmp_path: Path) -> None:
     codes = {code for number, case in enumerate(CASES)
              for _, _, code, _ in expected(plant(case, tmp_path / str(number)))}  # fmt: skip
-    # A file of that name is too much for some file systems; test_linter.py has it.
-    assert codes == set(CODES) - {"name-too-long", "too-large", "internal"}
+    # Other tests have these: names and lists that are too long, a defect, and a file in /run.
+    assert codes == set(CODES) - {"name-too-long", "too-large", "internal", "not-gated"}

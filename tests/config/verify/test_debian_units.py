@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from synod.config.verify.linter import verify
+from synod.config.verify.linter import has_errors, verify
 from tests.config.units import load_units
 
 PACKAGES = (
@@ -65,3 +65,33 @@ def test_as_units_of_a_cluster(root: Path) -> None:
         draft.write_text("[X-Synod]\n")
         found |= {(one.unit, one.code): str(one) for one in verify(root, [draft]) if one.code != DEFAULT}
     assert found.keys() == TRUE.keys(), "\n".join(found.values())
+
+
+SERVERS = {
+    "mariadb-server": "mariadb.service",
+    "nginx-common": "nginx.service",
+    "haproxy": "haproxy.service",
+    "postgresql-common": "postgresql.service",
+    "redis-server": "redis-server.service",
+    "apache2": "apache2.service",
+}
+"""Packages that are downloaded but not installed, because they would start their servers."""
+
+
+@pytest.mark.slow
+def test_no_error_keeps_a_common_server_from_starting(tmp_path: Path) -> None:
+    subprocess.run(("apt-get", "download", *SERVERS), cwd=tmp_path, capture_output=True, check=True)
+    root = tmp_path / "root"
+    (root / UNITS).mkdir(parents=True)
+    (root / "lib").symlink_to("usr/lib")
+    unpack = 'dpkg-deb --fsys-tarfile "$1" | tar -x --keep-directory-symlink --wildcards "*/system/*"'
+    for package in tmp_path.glob("*.deb"):
+        subprocess.run(("sh", "-c", unpack, "sh", package), cwd=root, check=True)
+    for name in SERVERS.values():
+        assert (root / UNITS / name).is_file()
+        dropin = root / "etc/systemd/system" / f"{name}.d/cluster.conf"
+        dropin.parent.mkdir(parents=True)
+        dropin.write_text("[X-Synod]\n")
+    findings = verify(root)
+    assert ("mariadb.service", "send-sigkill") in [(one.unit, one.code) for one in findings]
+    assert [str(one) for one in findings if has_errors([one])] == []

@@ -8,8 +8,10 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from synod.config.finding import CODES
+from synod.config.specifiers import Host
 from synod.config.verify.files import is_section_typo
-from synod.config.verify.linter import has_errors, verify
+from synod.config.verify.linter import errors, has_errors, verify
+from tests.config.units import load_units
 
 ETC = "etc/systemd/system"
 RUN = "[Service]\nType=notify\nTimeoutStopSec=20\nExecStart=/bin/x\n"
@@ -84,6 +86,11 @@ BROKEN = {
     "too-few-nodes": ({"a.service": annotated("Instances=3\nNodes=x y")}, 5),
     "no-effect": ({"a.service": annotated("Nodes=x\nPrefer=y:1 x:2")}, 5),
     "cycle": ({"a.service": annotated("After=b.service"), "b.service": annotated("After=a.service")}, 4),
+    "local-cycle": (
+        {"a.service": annotated("After=b.service"), "b.service": "[Unit]\nAfter=a.service\n" + RUN},
+        4,
+    ),
+    "not-a-part": ({"a.target": "[Unit]\nWants=b.service\n[X-Synod]\n", "b.service": RUN}, 3),
     "local-requires": ({"a.service": annotated(), "b.service": "[Unit]\nRequires=a.service\n" + RUN}, 2),
     "gate-removed": (
         {"a.service": annotated(), "a.service.d/zzzzz.conf": "[Unit]\nConditionPathExists=\n"},
@@ -323,7 +330,7 @@ def test_a_circle_through_local_ordering(tmp_path):
         },
     )
     (finding,) = verify(tmp_path)
-    assert finding.code == "cycle"
+    assert finding.code == "local-cycle"
     assert finding.message == "web.service after db.service after mid.service after web.service"
     assert "mid.service:2" in finding.hint
     assert "db.service:2" in finding.hint
@@ -338,7 +345,7 @@ def test_a_unit_that_the_agent_waits_for(tmp_path):
             "net.service": annotated(),
         },
     )
-    assert [entry[:2] for entry in found(tmp_path)] == [("cycle", "net.service")]
+    assert [entry[:2] for entry in found(tmp_path)] == [("local-cycle", "net.service")]
 
 
 def test_a_local_requires_by_directory(tmp_path):
@@ -442,3 +449,23 @@ def test_what_conflicts_cannot_be_needed(tmp_path):
     keys = "Requires=b.service\nAfter=b.service\nConflicts=b.service"
     put(tmp_path, **{"a.service": annotated(keys), "b.service": annotated()})
     assert found(tmp_path) == [("contradiction", "a.service", "a.service", 4)]
+
+
+@pytest.mark.parametrize("code", BROKEN)
+def test_the_agent_finds_the_errors_of_verify_in_the_annotated_units_alone(tmp_path, code):
+    put(tmp_path, **BROKEN[code][0])
+    units = {name: unit for name, unit in load_units(tmp_path).items() if unit.annotation is not None}
+    wanted = {one.unit for one in verify(tmp_path) if has_errors([one]) and one.unit in units}
+    assert {unit for unit in errors(units, tmp_path, Host()) if unit in units} == wanted
+
+
+def test_a_section_that_another_generator_wrote(tmp_path):
+    output = tmp_path / "run/systemd/generator"
+    (output / "b.service.d").mkdir(parents=True)
+    (output / "b.service.d/zzzz-synod.conf").write_text("[Unit]\nRequires=synod-gate@b.service.service\n")
+    for name in "ab":
+        (output / f"{name}.service").write_text(annotated())
+    assert found(tmp_path) == [], "the machine is no member"
+    (output / "synod-units").write_text("b.service\n")
+    assert [entry[:2] for entry in found(tmp_path)] == [("not-gated", "a.service")]
+    assert list(errors({}, tmp_path, Host())) == ["a.service"]

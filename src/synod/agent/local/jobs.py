@@ -8,9 +8,11 @@ result is ``unknown``. Both come with the unit's current state, and neither is r
 import asyncio
 import contextlib
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Final
 
 from synod.agent.local.clock import from_monotonic
+from synod.agent.local.parts import Parts
 from synod.base.errors import IndefiniteError, SynodError
 from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
@@ -22,7 +24,7 @@ from synod.host.systemd.durations import durations
 from synod.host.systemd.jobs import JobMissedError
 from synod.host.systemd.manager import Manager
 from synod.host.systemd.unitstate import UnitState, may_kill
-from synod.model.unit_state import AUTO_RESTART, DOWN_STATES, LocalUnit, subject_of, unclear
+from synod.model.unit_state import AUTO_RESTART, DOWN_STATES, LocalUnit, subject_of, unclear, with_parts
 from synod.planner.whatif.downtime import Times
 from synod.tasks import spawn
 
@@ -69,6 +71,7 @@ class JobRunner:
     def __init__(self, manager: Manager, feed: Callable[[Event], None]) -> None:
         self._manager = manager
         self._feed = feed
+        self.parts: Final = Parts(manager)
         self._lingering: dict[UnitName, None] = {}
         self._killing: dict[UnitName, None] = {}
         self._prepared: dict[UnitName, asyncio.Event] = {}
@@ -147,7 +150,26 @@ class JobRunner:
         return job.result, ""
 
     async def read(self, unit: UnitName) -> LocalUnit:
-        """Read a unit's state. It is inactive if PID 1 does not know it, and unclear if the query fails."""
+        """Read a unit and its parts. It is inactive if PID 1 does not know it, unclear if a query fails."""
+        seen = await self._read_alone(unit)
+        if seen.is_unclear or not self.parts.may_have(unit):
+            return seen
+        try:
+            names = await self.parts.find(unit)
+        except SynodError:
+            return unclear(unit)
+        if any(part.is_unclear for part in await asyncio.gather(*map(self._read_alone, names))):
+            return unclear(unit)
+        state = self._manager.last_state(unit)  # it may have changed while the parts were read
+        return self._with_parts(seen if state is None else local_unit(state))
+
+    def _with_parts(self, unit: LocalUnit) -> LocalUnit:
+        """Add the last reported states of the unit's parts."""
+        states = map(self._manager.last_state, self.parts.of(unit.unit))
+        parts = tuple(local_unit(state) for state in states if state is not None)
+        return with_parts(unit, parts, is_umbrella=unit.unit in self.parts.umbrellas)
+
+    async def _read_alone(self, unit: UnitName) -> LocalUnit:
         try:
             seen = local_unit(await self._manager.fresh_state(unit))
         except (IndefiniteError, NotConnectedError):
@@ -200,7 +222,7 @@ class JobRunner:
     def latest(self, unit: LocalUnit) -> LocalUnit:
         """Return the unit's most recently reported state, which may be newer than the read ``unit``."""
         state = self._manager.last_state(unit.unit)
-        return unit if state is None or unit.is_unclear else local_unit(state)
+        return unit if state is None or unit.is_unclear else self._unread(local_unit(state))
 
     def seen(self, state: UnitState) -> None:
         """Pass a state change from a signal to the engine."""
@@ -208,7 +230,28 @@ class JobRunner:
         self.linger(unit)
         if unit.sub == AUTO_RESTART and not unit.job:
             spawn(self._wake_for_restart(unit.unit))
-        self._feed(UnitObserved(unit=unit))
+        self._feed(UnitObserved(unit=self._unread(unit)))
+        self._report_owners(unit.unit)
+
+    def _report_owners(self, part: UnitName) -> None:
+        for state in map(self._manager.last_state, self.parts.owners(part)):
+            if state is not None:
+                self._feed(UnitObserved(unit=self._unread(local_unit(state))))
+
+    def _unread(self, unit: LocalUnit) -> LocalUnit:
+        """Add the parts to a unit's state without reading them. Only a read may report a failed part.
+
+        The last report of a part may be a failure from before the start that has just brought the unit up.
+        """
+        whole = self._with_parts(unit)
+        if not whole.failed_part:
+            return whole
+        spawn(self._report(unit.unit))
+        return replace(whole, failed_part="")
+
+    async def _report(self, unit: UnitName) -> None:
+        self._feed(UnitObserved(unit=await self.read(unit)))
+        self._report_owners(unit)
 
     async def _wake_for_restart(self, unit: UnitName) -> None:
         """Wake PID 1 when a service's RestartSec= has passed, so that it begins the restart on time.
@@ -230,4 +273,4 @@ class JobRunner:
     async def _linger(self, unit: UnitName) -> None:
         await asyncio.sleep(RECHECK_SEC)
         del self._lingering[unit]
-        self._feed(UnitObserved(unit=await self.read(unit)))
+        await self._report(unit)

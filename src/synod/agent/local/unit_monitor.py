@@ -19,8 +19,9 @@ from synod.agent.local.linter import lint
 from synod.base.errors import IndefiniteError, SynodError
 from synod.base.ids import UnitName
 from synod.base.messages import MessageId
-from synod.config.load import host_below, parse_unit
+from synod.config.load import LoadedUnit, host_below, parse_unit
 from synod.config.specifiers import Host, split_name
+from synod.config.verify.linter import errors as find_errors
 from synod.engine.protocol.events import BootOver, Event, GateQueued, JobDropped, ShutdownBegun, SpecsLoaded
 from synod.host.generated import Generated
 from synod.host.journal import Journal, Priority
@@ -40,6 +41,8 @@ TOGETHER: Final = 8
 """The number of concurrent unit queries to PID 1. A start job waits behind at most this many."""
 LINT_SEC: Final = 1.0
 """How long annotations must stay unchanged before they are checked. Reloads often come in bursts."""
+ERROR_CHARACTERS_MAX: Final = 500
+"""How much of an error goes into the log. The text of a cycle names all of its units."""
 MENTION_ROUNDS_MAX: Final = 8
 """The maximum depth to which template instances name further instances. The chain could be endless."""
 
@@ -138,11 +141,12 @@ class UnitMonitor:
 
     def on_unit_changed(self, unit: UnitName, state: UnitState) -> None:
         """Pass on the state change of a watched unit."""
-        if unit in self._watched:
+        if unit in self._watched or self.jobs.parts.owners(unit):
             self.jobs.seen(state)
 
     def on_job_new(self, unit: UnitName) -> None:
-        """Report a gate's new job, because the gate is likely to send a request soon."""
+        """Watch a new part. Report a gate's new job, because the gate is likely to send a request soon."""
+        self.jobs.parts.add(unit)
         if unit.startswith("synod-gate@"):
             self._feed(GateQueued(unit=subject_of(unit)))
 
@@ -198,36 +202,45 @@ class UnitMonitor:
         self._is_about_to_watch = True
         check = await asyncio.to_thread(self._generated.check)
         self._complain((text, None) for text in self._generated.problems())
-        for units, result in (
+        for names, result in (
             (check.restored, "the last good drop-ins were restored"),
             (check.ungated, "there are no saved drop-ins to restore; run: systemctl daemon-reload"),
         ):
-            if units:
-                text = f"The generator left {', '.join(units)} without a gate; {result}."
+            if names:
+                text = f"The generator left {', '.join(names)} without a gate; {result}."
                 self._journal.send(text, priority=Priority.ERR, message_id=MessageId.FALLBACK_REPAIRED)
-        specs = await self._specs()
-        exclusive = [spec.unit for spec in specs if spec.is_exclusive]
-        # For 1,000 new units the writes take seconds. In the loop, they would let the lease expire.
-        fallbacks = await asyncio.to_thread(self._generated.set_fallbacks, exclusive)
-        if check.needs_reload or fallbacks.removed:
-            await self.manager.daemon_reload()
-        self._watch(specs)
-        self._feed(SpecsLoaded(specs=tuple(specs), units=await self._read_units()))
-
-    async def _specs(self) -> list[UnitSpec]:
-        """Read all annotations, including those of the template instances that they name."""
-        found: dict[UnitName, UnitSpec | None] = {}
         host = replace(host_below(Path("/")), defaults=self._defaults)
+        units, parts = await self._load_all(host), self._generated.parts()
+        specs = [spec for unit in units.values() if (spec := _spec_of(unit)) is not None]
+        errors = await asyncio.to_thread(find_errors, units, Path("/"), host)
+        self._complain((str(found), unit) for unit, found in errors.items())
+        # A unit that the generator could not gate gets its only start condition from the fallback drop-in.
+        ungated = [unit for unit in errors if unit not in units]
+        exclusive = [*(spec.unit for spec in specs if spec.is_exclusive), *ungated]
+        grants = {**parts, **{unit: (unit,) for unit in exclusive}}
+        # For 1,000 new units the writes take seconds. In the loop, they would let the lease expire.
+        fallbacks = await asyncio.to_thread(self._generated.set_fallbacks, grants)
+        self._complain((f"Cannot update a fallback drop-in: {text}", None) for text in fallbacks.problems)
+        if check.needs_reload or fallbacks.removed or any(unit in fallbacks.written for unit in ungated):
+            await self.manager.daemon_reload()
+        self.jobs.parts.load(parts, {name for name, unit in units.items() if unit.is_umbrella})
+        self._watch(specs)
+        texts = {unit: str(found)[:ERROR_CHARACTERS_MAX] for unit, found in errors.items()}
+        self._feed(SpecsLoaded(specs=tuple(specs), units=await self._read_units(), errors=texts))
+
+    async def _load_all(self, host: Host) -> dict[UnitName, LoadedUnit]:
+        """Read all annotations, including those of the template instances that they name."""
+        found: dict[UnitName, LoadedUnit | None] = {}
         loaded = {row.unit for row in await self.manager.list_units(["*"]) if row.load_state == "loaded"}
         for _ in range(MENTION_ROUNDS_MAX):
             new = [unit for unit in await self._annotated() if unit not in found]
-            specs = await _read_each(new, lambda unit: self._spec(unit, host, is_loaded=unit in loaded))
-            found |= zip(new, specs, strict=True)
-            named = (name for unit in new if (spec := found[unit]) is not None for name in spec.triggered)
+            read = await _read_each(new, lambda unit: self._load(unit, host, is_loaded=unit in loaded))
+            found |= zip(new, read, strict=True)
+            named = (name for spec in map(_spec_of, read) if spec is not None for name in spec.triggered)
             self._mentioned |= dict.fromkeys(name for name in named if split_name(name).instance)
             if not new:
                 break
-        return [spec for spec in found.values() if spec is not None]
+        return {name: unit for name, unit in found.items() if unit is not None}
 
     async def _annotated(self) -> list[UnitName]:
         """List the units that the generator gated; for a template, its loaded or mentioned instances."""
@@ -238,7 +251,7 @@ class UnitMonitor:
         mentioned = [unit for unit in self._mentioned if _template_of(unit) in templates]
         return list(dict.fromkeys([*(name for name in names if "@." not in name), *loaded, *mentioned]))
 
-    async def _spec(self, unit: UnitName, host: Host, *, is_loaded: bool) -> UnitSpec | None:
+    async def _load(self, unit: UnitName, host: Host, *, is_loaded: bool) -> LoadedUnit | None:
         read = self.manager.loaded_files if is_loaded else self.manager.unit_files
         files = [Path(path) for path in await read(unit)]
         if not files:
@@ -248,7 +261,7 @@ class UnitMonitor:
             return None
         findings = (*loaded.findings, *loaded.annotation.findings)
         self._complain((str(finding), finding.unit) for finding in findings)
-        return loaded.annotation.spec
+        return loaded
 
     async def _lint(self) -> None:
         await asyncio.sleep(LINT_SEC)
@@ -293,7 +306,10 @@ class UnitMonitor:
         """Read every watched unit that PID 1 has loaded; the others are inactive."""
         listed = [row.unit for row in await self.manager.list_units(["*"]) if row.unit in self._watched]
         # Also read tracked units that are not listed: a grant ends only when its unit was seen to be down.
-        read = await _read_each(list(dict.fromkeys([*listed, *self._tracked_units])), self.jobs.read)
+        # A part may run while its owner is not loaded.
+        owners = filter(self.jobs.parts.may_have, self._watched)
+        names = dict.fromkeys([*listed, *self._tracked_units, *owners])
+        read = await _read_each(list(names), self.jobs.read)
         # A change after a unit's read was already reported. Use that state, because the read is older.
         return tuple(map(self.jobs.latest, read))
 
@@ -303,6 +319,10 @@ async def _read_each(units: list[UnitName], read: Callable[[UnitName], Awaitable
     for start in range(0, len(units), TOGETHER):
         found += await asyncio.gather(*map(read, units[start : start + TOGETHER]))
     return found
+
+
+def _spec_of(unit: LoadedUnit | None) -> UnitSpec | None:
+    return unit.annotation.spec if unit is not None and unit.annotation is not None else None
 
 
 def _template_of(unit: UnitName) -> str:

@@ -37,14 +37,21 @@ def edges(view: View, unit: LoadedUnit, annotation: Annotation) -> Iterator[Find
             yield at_mention(mention, unit, _NEEDS[key], message, f"add After={name}")
 
 
+def aliases(view: View, unit: LoadedUnit, annotation: Annotation) -> Iterator[Finding]:
+    """Report the first dependency on each alias."""
+    seen: dict[str, Mention] = {}
+    for mention in sorted(annotation.mentions, key=lambda mention: mention.line):
+        key, name = mention.key, mention.value
+        is_first = key in UNIT_KEYS and seen.setdefault(name, mention) is mention
+        if is_first and (target := view.index.resolve(name)) != name:
+            message = f"{key}={name} is an alias of {target}"
+            yield at_mention(mention, unit, "alias", message, f"write {key}={target}")
+
+
 def _target(view: View, unit: LoadedUnit, mention: Mention) -> Iterator[Finding]:
-    """Report a dependency on an alias, or on a unit that is not annotated on this node."""
+    """Report a dependency on a unit that is not annotated on this node."""
     key, name = mention.key, mention.value
-    target = view.index.resolve(name)
-    if target != name:
-        message = f"{key}={name} is an alias of {target}"
-        yield at_mention(mention, unit, "alias", message, f"write {key}={target}")
-    elif view.annotation(name) is None and not is_own_unit(name):
+    if view.annotation(name) is None and not is_own_unit(name) and view.index.resolve(name) == name:
         other = view.units.get(UnitName(name))
         if other is None:
             what, hint = "is not known", view.similar(name)
@@ -60,17 +67,19 @@ def circles(view: View, subjects: Iterable[UnitName]) -> Iterator[Finding]:
     """Report each ordering or colocation cycle once, at an annotation that is part of it."""
     asked = dict.fromkeys(subjects)
     for word, found in (("after", graph.order(view.units, view.host)), ("with", list(_colocations(view)))):
-        for circle in graph.cycles(found):
-            members = [edge.later for edge in circle]
-            if not any(member in asked for member in members):
-                continue
-            edge = circle[0]
-            told = f" {word} ".join([*members, members[0]])
-            local = [
-                f"{step.file}:{step.line}" for step in circle[1:] if step.file and not step.is_annotated
-            ]
-            hint = f"local ordering in {', '.join(local)}" if local else ""
-            yield finding("cycle", told, file=edge.file, line=edge.line, unit=edge.later, hint=hint)
+        # The agent loads only the annotated units, and must find the same errors.
+        inner = [edge for edge in found if view.annotation(edge.later) and view.annotation(edge.earlier)]
+        outer = (one for one in graph.cycles(found) if not all(view.annotation(edge.later) for edge in one))
+        for code, group in ("cycle", graph.cycles(inner)), ("local-cycle", outer):
+            yield from (_told(code, word, one) for one in group if any(edge.later in asked for edge in one))
+
+
+def _told(code: str, word: str, circle: tuple[graph.Edge, ...]) -> Finding:
+    edge, members = circle[0], [edge.later for edge in circle]
+    local = [f"{step.file}:{step.line}" for step in circle[1:] if step.file and not step.is_annotated]
+    hint = f"local ordering in {', '.join(local)}" if local else ""
+    told = f" {word} ".join([*members, members[0]])
+    return finding(code, told, file=edge.file, line=edge.line, unit=edge.later, hint=hint)
 
 
 def _colocations(view: View) -> Iterator[graph.Edge]:

@@ -8,11 +8,14 @@ from typing import Final
 
 from synod.base.ids import UNIT_TYPES, UnitName, is_unit_name
 from synod.config.annotation import SECTION
-from synod.config.dropins import UnitIndex
+from synod.config.dropins import UnitIndex, is_generated
 from synod.config.finding import Finding, finding
-from synod.config.load import LoadedUnit, parse_unit
+from synod.config.load import LoadedUnit, load_unit, parse_unit
+from synod.config.specifiers import Host
 
 DROPIN: Final = "zzzz-synod.conf"
+_UNITS_FILE: Final = "run/systemd/generator/synod-units"
+"""The last file that synod-generator writes."""
 
 _OURS: Final = (
     "ColocateWith", "SeparateFrom", "Nodes", "AvoidNodes", "Where", "Prefer", "Instances", "Stickiness",
@@ -82,6 +85,33 @@ def gate_removed(unit: LoadedUnit) -> Iterator[Finding]:
                 yield finding(
                     "gate-removed", message, file=file.path, line=line.line, unit=unit.name, hint=hint
                 )
+
+
+def generator_run(root: Path) -> int | None:
+    """Return a number that identifies the last complete run of synod-generator; None if there is none."""
+    try:
+        return (root / _UNITS_FILE).stat().st_mtime_ns
+    except OSError:
+        return None
+
+
+def not_gated(index: UnitIndex, host: Host) -> Iterator[Finding]:
+    """Report the units that another generator has annotated, and that have no generated drop-in."""
+    written = [name for name, path in index.fragments.items() if path is not None and is_generated(path)]
+    written += [
+        stem for (directory, stem), files in index.dropin_files.items()
+        if is_generated(directory) and is_unit_name(stem) and DROPIN not in files
+    ]  # fmt: skip
+    for unit in (load_unit(index, name, host) for name in dict.fromkeys(written)):
+        annotation = unit.annotation
+        # The drop-in of a part has no gate, and so does not count.
+        pulled = (line.value for _, line in unit.assignments("Unit", "Requires"))
+        if annotation and is_generated(annotation.file) and not any("synod-gate@" in one for one in pulled):
+            message = "another generator wrote this section, so the unit has no gate"
+            hint = f"put the section into /etc/systemd/system/{unit.name}.d/cluster.conf"
+            yield finding(
+                "not-gated", message, file=annotation.file, line=annotation.line, unit=unit.name, hint=hint
+            )
 
 
 def type_wide(index: UnitIndex) -> Iterator[Finding]:

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from synod.base.ids import UnitName
+from synod.config.dropins import is_generated
 from synod.config.load import LoadedUnit
 from synod.config.specifiers import Host, split_name
 from synod.config.values import parse_boolean
@@ -32,7 +33,11 @@ _IMPLICIT_BEFORE: Final[Mapping[str, tuple[str, ...]]] = {
     "timer": ("timers.target",),
     "path": ("paths.target",),
     "swap": ("swap.target",),
+    "automount": ("local-fs.target",),
 }
+STORAGE_TYPES: Final = ("mount", "automount", "swap")
+STORAGE_TARGETS: Final = ("local-fs.target", "remote-fs.target", "swap.target")
+"""The generator detaches annotated units of the storage types from these targets."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -96,7 +101,9 @@ def _written(unit: LoadedUnit, host: Host) -> Iterator[Edge]:
     for name, file, assignment in unit.names("Unit", "After", host):
         yield Edge(later=unit.name, earlier=name, file=file.path, line=assignment.line)
     for name, file, assignment in unit.names("Unit", "Before", host):
-        yield Edge(later=name, earlier=unit.name, file=file.path, line=assignment.line)
+        # The next reload replaces an annotated unit from /etc/fstab with a copy that lacks this ordering.
+        if not (unit.annotation and name in STORAGE_TARGETS and is_generated(file.path)):
+            yield Edge(later=name, earlier=unit.name, file=file.path, line=assignment.line)
 
 
 def _implicit(unit: LoadedUnit, units: Mapping[UnitName, LoadedUnit], host: Host) -> Iterator[Edge]:
@@ -126,9 +133,9 @@ def _names(unit: LoadedUnit, key: str, host: Host) -> tuple[str, ...]:
 def has_default_dependencies(unit: LoadedUnit) -> bool:
     """Return whether systemd adds its default dependencies to the unit.
 
-    The generator turns them off for annotated sockets and paths, so that the boot does not wait for these.
+    The generator turns them off for annotated units of the types that the boot would otherwise wait for.
     """
-    if unit.annotation is not None and split_name(unit.name).suffix in ("socket", "path"):
+    if unit.annotation is not None and split_name(unit.name).suffix in ("socket", "path", *STORAGE_TYPES):
         return False
     return parse_boolean(unit.value("Unit", "DefaultDependencies")) is not False
 

@@ -3,15 +3,18 @@
 
 This module selects and loads the units. The other modules of the package contain the checks, by subject.
 ``finding.CODES`` lists the possible findings.
+
+An error keeps an annotated unit from starting, so the agent must know the errors before it starts any unit.
+They are therefore limited to what the files of the annotated units show; see errors().
 """
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
 from synod.base.ids import UnitName, is_unit_name
 from synod.base.usec import Usec
-from synod.config.annotation import Mention
+from synod.config.annotation import Mention, defect
 from synod.config.dropins import UnitIndex, scan
 from synod.config.fence import load_fence
 from synod.config.finding import Finding, Severity, finding
@@ -19,16 +22,18 @@ from synod.config.keys import UNIT_KEYS
 from synod.config.load import LoadedUnit, load_unit, parse_unit
 from synod.config.settings import load_host
 from synod.config.specifiers import Host, split_name
-from synod.config.verify.dependencies import circles, edges
+from synod.config.verify.dependencies import aliases, circles, edges
 from synod.config.verify.files import (
     gate_removed,
+    generator_run,
     ignored_files,
     misplaced_keys,
+    not_gated,
     right_name,
     section_typos,
     type_wide,
 )
-from synod.config.verify.local import local_dependencies
+from synod.config.verify.local import local_dependencies, loose_services
 from synod.config.verify.placement import placement
 from synod.config.verify.settings import has_device, pausable, provider, settings
 from synod.config.verify.stop import slow_stop
@@ -53,7 +58,7 @@ def verify(
     ``stop_usec`` is the time that this node's lease leaves for a stop, or None if it has no lease. The
     findings are sorted by file and line.
     """
-    host = load_host(root)
+    host, run = load_host(root), generator_run(root)
     index = scan(root)
     units = _load_all(index, host)
     subjects = dict.fromkeys(units)
@@ -62,23 +67,50 @@ def verify(
         subjects = dict.fromkeys(
             name for path in files for name in _insert(path, index, units, host, findings)
         )
-    named: dict[str, list[tuple[UnitName, str]]] = {}
-    pairs: dict[str, list[tuple[UnitName, str]]] = {}
-    for unit, mention in _mentions(units.values()):
-        named.setdefault(mention.value, []).append((unit, mention.key))
-        pairs.setdefault(mention.key, []).append((unit, mention.value))
-    view = View(units=units, index=index, host=host, named=named, pairs=pairs)
+    view = _view(units, index, host)
     for name in subjects:
         findings += _check(view, units[name])
     findings += circles(view, subjects)
     if stop_usec is not None and not has_device(view, load_fence(root)):
         findings += (found for name in subjects for found in slow_stop(units[name], stop_usec))
     if files is None:
-        findings += (*type_wide(index), *ignored_files(index))
+        findings += (*type_wide(index), *ignored_files(index), *_not_gated(index, host, run))
         findings += pausable(view, virtualization, load_fence(root))
     return sorted(
         dict.fromkeys(findings), key=lambda found: (found.file, found.line, found.unit, found.code)
     )
+
+
+def errors(units: Mapping[UnitName, LoadedUnit], root: Path, host: Host) -> dict[UnitName, Finding]:
+    """Return the first error that verify() finds for each annotated unit that has any.
+
+    ``units`` are the units that the generator has gated. The result includes those that it could not gate.
+    """
+    run = generator_run(root)
+    view = _view(units, scan(root), host)
+    found: list[Finding] = []
+    for unit in units.values():
+        try:
+            found += _check_strictly(view, unit)
+        except Exception as error:  # noqa: BLE001 (docs/safety.md, 4.12)
+            found.append(defect(error, unit=unit.name))
+    found += (*circles(view, units), *_not_gated(view.index, host, run))
+    return {UnitName(one.unit): one for one in reversed(found) if one.severity is Severity.ERROR}
+
+
+def _not_gated(index: UnitIndex, host: Host, run: int | None) -> list[Finding]:
+    """Return the findings of not_gated(), unless a daemon-reload was rewriting the generated files."""
+    found = list(not_gated(index, host))
+    return found if run is not None and run == generator_run(index.root) else []
+
+
+def _view(units: Mapping[UnitName, LoadedUnit], index: UnitIndex, host: Host) -> View:
+    named: dict[str, list[tuple[UnitName, str]]] = {}
+    pairs: dict[str, list[tuple[UnitName, str]]] = {}
+    for unit, mention in _mentions(units.values()):
+        named.setdefault(mention.value, []).append((unit, mention.key))
+        pairs.setdefault(mention.key, []).append((unit, mention.value))
+    return View(units=units, index=index, host=host, named=named, pairs=pairs)
 
 
 def _load_all(index: UnitIndex, host: Host) -> dict[UnitName, LoadedUnit]:
@@ -141,27 +173,36 @@ def _insert(
     yield unit.name
 
 
-def _check(view: View, unit: LoadedUnit) -> Iterator[Finding]:
-    """Yield all findings for a unit, except cycles."""
+def _check_strictly(view: View, unit: LoadedUnit) -> Iterator[Finding]:
+    """Run the checks that can find an error, except that for cycles. They need only the annotated units."""
     yield from unit.findings
     yield from section_typos(unit)
-    yield from misplaced_keys(unit)
     annotation = unit.annotation
     if annotation is not None:
         yield from annotation.findings
+        yield from aliases(view, unit, annotation)
+        yield from placement(view, unit, annotation)
+        yield from settings(view, unit, annotation)
+        yield from gate_removed(unit)
+
+
+def _check(view: View, unit: LoadedUnit) -> Iterator[Finding]:
+    """Yield all findings for a unit, except cycles."""
+    yield from _check_strictly(view, unit)
+    yield from misplaced_keys(unit)
+    annotation = unit.annotation
+    if annotation is not None:
         if unit.fragment is None and not unit.is_masked:
             message = "annotated by a drop-in, but this node has no unit file of that name"
             hint = view.similar(unit.name)
             yield at_annotation(annotation, "no-fragment", message, hint=hint)
         yield from edges(view, unit, annotation)
-        yield from placement(view, unit, annotation)
-        yield from settings(view, unit, annotation)
-        yield from gate_removed(unit)
+        yield from loose_services(view, unit)
         yield from provider(view, unit)
     yield from local_dependencies(view, unit)
     yield from triggers(view, unit)
 
 
 def has_errors(findings: Iterable[Finding]) -> bool:
-    """Return whether one of the findings keeps a unit from being placed."""
+    """Return whether one of the findings is an error."""
     return any(found.severity is Severity.ERROR for found in findings)

@@ -13,10 +13,11 @@ from synod.base.ids import UnitName
 from synod.config.annotation import SECTION, is_own_unit
 from synod.config.finding import Finding, finding
 from synod.config.keys import UNIT_KEYS
-from synod.config.load import LoadedUnit
+from synod.config.load import LoadedUnit, load_unit
 from synod.config.specifiers import split_name
+from synod.config.verify.graph import STORAGE_TARGETS
 from synod.config.verify.placement import COLOCATION_KEYS
-from synod.config.verify.view import View, eligible
+from synod.config.verify.view import View, at_annotation, eligible
 
 _ORDER: Final = ("After", "Before")
 _NEEDS: Final = ("Requires", "Requisite", "BindsTo")
@@ -51,9 +52,27 @@ def local_dependencies(view: View, unit: LoadedUnit) -> Iterator[Finding]:
             line = _Line(unit=unit, key=key, name=name, file=file.path, line=assignment.line)
             yield from _judge(view, line)
     for kind, name in unit.pulled_in:
-        if kind == "Requires":
+        if kind == "Requires" and unit.name not in STORAGE_TARGETS:  # the generator masks those links
             path = f"{unit.name}.requires/{name}"
             yield from _judge(view, _Line(unit=unit, key=kind, name=name, file=path, line=0))
+
+
+def loose_services(view: View, unit: LoadedUnit) -> Iterator[Finding]:
+    """Report the services that an exclusive umbrella unit starts on every node, for lack of a gate."""
+    spec = view.spec(unit.name)
+    if unit.annotation is None or spec is None or not spec.is_exclusive or not unit.is_umbrella:
+        return
+    written = [name for key in ("Wants", *_NEEDS) for name, _, _ in unit.names("Unit", key, view.host)]
+    for name in dict.fromkeys((*written, *(name for _, name in unit.pulled_in))):
+        if not name.endswith(".service") or is_own_unit(name):
+            continue
+        other = view.units.get(UnitName(name)) or load_unit(view.index, name, view.host)
+        whole = (one for key in ("PartOf", "BindsTo") for one, _, _ in other.names("Unit", key, view.host))
+        is_part = unit.name in map(view.index.resolve, whole)
+        if other.fragment is not None and other.annotation is None and not is_part:
+            message = f"systemd starts {name} even on nodes where it skips this unit"
+            hint = f"give that service PartOf={unit.name} in [Unit], or annotate it"
+            yield at_annotation(unit.annotation, "not-a-part", message, hint=hint)
 
 
 def _judge(view: View, line: _Line) -> Iterator[Finding]:

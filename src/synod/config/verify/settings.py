@@ -11,7 +11,7 @@ from synod.base.ids import NodeName, UnitName
 from synod.config.annotation import SECTION, Annotation
 from synod.config.fence import FenceConfig
 from synod.config.finding import Finding
-from synod.config.load import LoadedUnit
+from synod.config.load import LoadedUnit, load_unit
 from synod.config.specifiers import split_name
 from synod.config.verify.stop import endings
 from synod.config.verify.view import View, at_annotation, at_assignment
@@ -56,9 +56,10 @@ def _accepting_socket(view: View, unit: LoadedUnit) -> str:
     """Return the socket that starts instances of the unit's template for each connection, if any."""
     parts = split_name(unit.name)
     name = UnitName(f"{parts.prefix}.socket")
-    socket = view.units.get(name)
-    is_started = parts.instance is not None and parts.suffix == "service" and socket is not None
-    return name if is_started and socket and socket.is_true("Socket", "Accept") else ""
+    if parts.instance is None or parts.suffix != "service":
+        return ""
+    socket = view.units.get(name) or load_unit(view.index, name, view.host)
+    return name if socket.is_true("Socket", "Accept") else ""
 
 
 def provider(view: View, unit: LoadedUnit) -> Iterator[Finding]:

@@ -32,7 +32,9 @@ def endings(unit: LoadedUnit, annotation: Annotation) -> Iterator[Finding]:
     if unit.value(section, "KillMode") in ("process", "none"):
         yield at_assignment(unit, "kill-mode", section, "KillMode", left, hint="set it to mixed")
     if unit.last(section, "SendSIGKILL") and not unit.is_true(section, "SendSIGKILL"):
-        yield at_assignment(unit, "send-sigkill", section, "SendSIGKILL", left, hint="set it to yes")
+        message = "if a stop hangs, other nodes wait until the processes have exited"
+        hint = "set it to yes if the service survives being killed"
+        yield at_assignment(unit, "send-sigkill", section, "SendSIGKILL", message, hint=hint)
     if section == "Service" and unit.fragment is not None:
         yield from _stop_timeout(unit, annotation)
         yield from _restarts(unit)

@@ -65,6 +65,8 @@ class NodeView:
         self.is_booting = is_booting
         self.specs: Mapping[UnitName, UnitSpec] = {}
         """This node's own annotations, adopted or not."""
+        self.errors: Mapping[UnitName, str] = {}
+        """The units that an error in their files keeps from starting here (docs/safety.md, 7.10)."""
         self.are_units_read = False
         """Whether the annotations and units were read from PID 1, which reports changes from then on."""
         self._observed: Final[dict[UnitName, LocalUnit]] = {}
@@ -113,9 +115,9 @@ class NodeView:
         """Record that the machine has finished booting."""
         self.is_booting = False
 
-    def set_specs(self, specs: Mapping[UnitName, UnitSpec]) -> None:
-        """Replace this node's annotations."""
-        self.specs = specs
+    def set_specs(self, specs: Mapping[UnitName, UnitSpec], errors: Mapping[UnitName, str]) -> None:
+        """Replace this node's annotations, and the errors in them."""
+        self.specs, self.errors = specs, errors
 
     def set_units_read(self) -> None:
         """Record that the state of every annotated unit has been observed."""

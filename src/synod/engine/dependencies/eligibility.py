@@ -68,7 +68,7 @@ class Eligibility:
 
     def may_start_elsewhere(self, row: Row, spec: UnitSpec, holders: tuple[NodeName, ...] = ()) -> bool:
         """Whether a per-node unit has an eligible node outside ``holders`` on which it has not ended yet."""
-        remaining = [name for name in row.reports if name not in holders and not row.has_ended_on(name)]
+        remaining = [name for name in row.offered_by if name not in holders and not row.has_ended_on(name)]
         return self.may_run_on(remaining, spec)
 
     def may_run_on(self, names: Iterable[NodeName], spec: UnitSpec) -> bool:

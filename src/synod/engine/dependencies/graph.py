@@ -163,5 +163,8 @@ def is_about_to_stop(view: NodeView, unit: UnitName, asked_at: Usec) -> bool:
     observed = view.observed(unit)
     is_expected = view.is_shutting_down and view.now < asked_at + SHUTDOWN_JOB_USEC
     return not observed.is_still and (
-        observed.job in DOWN_JOBS or view.jobs.is_being_stopped(unit) or is_expected
+        observed.job in DOWN_JOBS
+        or view.jobs.is_being_stopped(unit)
+        or is_expected
+        or any(part.job in DOWN_JOBS for part in observed.parts)
     )

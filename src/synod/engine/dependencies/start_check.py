@@ -140,6 +140,8 @@ class StartCheck:
             return False
         if self._view.row(unit).lacks and not self._view.is_without_hold(unit):
             return False
+        if not is_running and (unit in self._view.errors or self._is_apart(spec)):
+            return False
         if not is_running and (self._awaits_stop_cause(unit) or self.has_conflict(unit)):
             return False
 
@@ -154,6 +156,19 @@ class StartCheck:
         if spec.requires_any and not any(map(serves, spec.requires_any)):
             return False
         return not self.pending(unit) and (is_running or pending_stop(self._view, unit) is None)
+
+    def _is_apart(self, spec: UnitSpec) -> bool:
+        """Whether an exclusive unit of ColocateWith= is not placed on this node (docs/safety.md, 5.8)."""
+        view = self._view
+        for row in map(view.row, spec.colocate_with if spec.is_exclusive else ()):
+            if row.spec is None or not row.spec.is_exclusive or row.is_done or view.me in row.found:
+                continue
+            grant, holders = row.grant_on(view.me), self._readiness.holders(row.unit)
+            # The report that the unit is up on another node may arrive before the log entries of its move.
+            has_moved = row.spec.instances == 1 and bool(holders) and view.me not in holders
+            if grant is None or grant.is_revoked or (has_moved and not row.spec.starts_first):
+                return True
+        return False
 
     def _serves(self, name: UnitName, spec: UnitSpec | None, *, is_sure: bool) -> bool:
         has_barrier = self._barriers.is_raised(name) or self._barriers.is_served(name)
@@ -172,6 +187,7 @@ class StartCheck:
             found |= {name: None for name in index.get(unit, ()) if self._matters(unit, name)}
         for index in (edges.after_any, edges.stopped_with, edges.conflicts, edges.serialized):
             found |= dict.fromkeys(index.get(unit, ()))
+        found |= dict.fromkeys(edges.followed_by.get(unit, ()))
         if self._view.row(unit).desired is Desired.STOPPED:
             found |= {
                 name: None for name in edges.after.get(unit, ()) if not self._view.open_gates.get(name)
@@ -351,6 +367,8 @@ class StartCheck:
         if not self._view.state.cluster_id:
             return CheckResult(Outlook.WAITING, "waiting for the cluster's log")
         obstacle, row = stands_in_the_way(self._view.state, unit), self._view.row(unit)
+        if not row.reports:
+            obstacle = self._view.errors.get(unit, obstacle)
         is_overruled = row.desired is Desired.STOPPED and row.revision == overruled and not row.lacks
         if obstacle and not is_overruled:
             return CheckResult(Outlook.UNSATISFIABLE, obstacle)
@@ -505,6 +523,8 @@ class StartCheck:
         """Return the result for a per-node unit that is not up on any node."""
         unit, failed = row.unit, [name for name, state in sorted(row.observed.items()) if state == "failed"]
         known = self._failed.pop(unit, None)
+        if row.errors and not self.eligibility.may_run_on(row.offered_by, spec):
+            return CheckResult(Outlook.UNSATISFIABLE, row.errors[min(row.errors)])
         if not self.eligibility.may_run_on(row.reports, spec):
             return CheckResult(Outlook.WAITING, f"{unit} may not run on any available node")
         if self.eligibility.may_start_elsewhere(row, spec):

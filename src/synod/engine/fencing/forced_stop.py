@@ -35,7 +35,7 @@ class ForcedStops:
         self._lease = lease
         self._granted = granted
         self._stopping: dict[UnitName, None] = {}
-        """The exclusive units that were running at some time since the stop age."""
+        """The exclusive units and their parts that were running at some time since the stop age."""
         self._incomplete: dict[UnitName, None] = {}
         self._overdue: Final[dict[UnitName, None]] = {}
         view.share_overdue(self._overdue)
@@ -86,6 +86,8 @@ class ForcedStops:
         for unit in view.live_units:
             if unit in granted or (unit in view.specs and view.is_exclusive(unit)):
                 self._stopping[unit] = None
+                parts = view.observed(unit).parts
+                self._stopping |= {part.unit: None for part in parts if not part.is_still}
         for unit in self._stopping:
             if view.observed(unit).is_stop_incomplete and unit not in self._incomplete:
                 self._incomplete[unit] = None

@@ -95,13 +95,22 @@ class StopFailures:
         view = self._view
         for unit in [unit for unit, check_at in self._check_at.items() if check_at <= view.now]:
             self._check_at[unit] = Usec(view.now + TIMEOUT_USEC)
-            if view.observed(unit).is_down:
-                self._escalate(unit, "processes remain in its control group")
+            if (seen := view.observed(unit)).is_down:
+                self._check_remains(seen)
             elif unit in self._stop_failed:
                 del self._stop_failed[unit]
                 view.outbox.enqueue([unit])
             elif view.observed(unit).is_up and not view.jobs.is_being_stopped(unit):
                 self._forget(unit)  # its stop is no longer wanted
+
+    def _check_remains(self, seen: LocalUnit) -> None:
+        """Escalate for a unit that is down, unless PID 1 is stopping its parts within their own timeouts."""
+        left = [part.unit for part in seen.parts if not part.is_still]
+        if left:
+            self._view.outbox.enqueue([seen.unit])  # the controller repeats a failed stop of a part
+        if not seen.has_busy_part:
+            problem = f"its part {left[0]} remains" if left else "processes remain in its control group"
+            self._escalate(seen.unit, problem)
 
     def _escalate(self, unit: UnitName, problem: str) -> None:
         view, row = self._view, self._view.row(unit)

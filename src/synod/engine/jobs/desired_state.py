@@ -273,7 +273,7 @@ class DesiredStateProposer:
         """Request this node's instance of a per-node unit. Usually only its providers need entries."""
         unit, row, state = gate.unit, self._view.row(gate.unit), self._view.state
         here = state.nodes.get(self._view.me)
-        reason = barred(spec, here) if here is not None else ""
+        reason = self._view.errors.get(unit) or (barred(spec, here) if here is not None else "")
         if row.lacks:
             reason = f"it needs {lack(row, state.tickets)}"
         if reason:

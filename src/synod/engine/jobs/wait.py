@@ -134,7 +134,7 @@ class StartWait:
         holders, nodes = self._readiness.holders(row.unit), self._view.state.nodes
         return [
             name
-            for name in sorted(row.reports)
+            for name in sorted(row.offered_by)
             if nodes[name].may_be_granted and not barred(row.spec, nodes[name]) and name not in holders
         ]
 

@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Events: the inputs of a node's state machine. The host passes each event to ``Node.step()``."""
 
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 from typing import Final
 
 from synod.base.ids import Index, NodeName, UnitName
@@ -183,6 +184,8 @@ class SpecsLoaded:
 
     specs: tuple[UnitSpec, ...]
     units: tuple[LocalUnit, ...]
+    errors: Mapping[UnitName, str] = field(default_factory=dict)
+    """An error of ``synodctl verify`` for each unit that must not start here. It may have no spec."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

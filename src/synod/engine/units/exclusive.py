@@ -11,6 +11,7 @@ The controller keeps three invariants:
 
 - The gate of an exclusive unit is open only while this node holds its grant and the unit may start now.
 - A grant is released only after its gate is closed and no process of the unit is left (docs/safety.md, 2.2).
+  A part of the unit that is not down counts as such a process (docs/safety.md, 2.6).
 - If a unit has failed or finished by itself, or an administrator has stopped it, the controller does not
   start it again on its own. It releases the grant and reports the reason to the log.
 """
@@ -85,6 +86,21 @@ class ExclusiveController:
         else:
             self._reconcile_annotated(unit)
             self._save(unit)
+        if unit in self._runs and not self.is_open(unit):
+            self._stop_parts(self._view.observed(unit))
+
+    def _stop_parts(self, seen: LocalUnit) -> None:
+        """Stop the parts of a unit that is down behind a closed gate.
+
+        PID 1 stops them with the unit's stop job, but not when the unit fails, finishes or is skipped.
+        """
+        view = self._view
+        for part in seen.parts if seen.is_down else ():
+            # A part that is deactivating may already have the start job of the unit's next start.
+            is_stopping = part.job in DOWN_JOBS or part.active == "deactivating"
+            is_handled = view.jobs.is_being_stopped(part.unit) or part.unit in view.stop_failed
+            if not (part.is_down or is_stopping or is_handled):
+                view.jobs.stop(part.unit)
 
     def is_pending(self, unit: UnitName) -> bool:
         """Whether the unit should run, its grant here is not revoked, and the lease does not stop it."""
@@ -182,10 +198,12 @@ class ExclusiveController:
     def _why_unusable(self, unit: UnitName) -> str:
         """Return the reason to release a grant without starting the unit; empty if the grant is usable.
 
-        There are two reasons. The instance limit may have been lowered while the grant was being committed.
-        Or the cluster lacks a ticket that the unit needs (model/tickets.py). The unit may have been allowed
-        to keep running without the ticket, but once it is down, it must wait for the ticket without a grant.
+        The unit's files may have an error. The instance limit may have been lowered while the grant was
+        being committed. Or the cluster lacks a ticket that the unit needs (model/tickets.py). The unit may
+        have been allowed to keep running without the ticket, but once it is down, it waits without a grant.
         """
+        if error := self._view.row(unit).errors.get(self._view.me):
+            return error
         if self._is_in_conflict(unit):
             return "more instances were granted than Instances= allows"
         return "it lacks a ticket" if self._view.row(unit).lacks else ""
@@ -238,9 +256,15 @@ class ExclusiveController:
         """
         if seen.is_unclear:
             return  # it may be stopping: leave the gate as it is until PID 1 replies
+        if seen.failed_part and not run.has_job and not self._view.row(unit).is_left_alone:
+            self._stop(unit, run, seen)
+            run.attempt.note_failure(f"its part {seen.failed_part} has failed")
+            return
         run.note_activity(seen)
         is_going_down = seen.job == "stop" or (seen.is_down and not seen.job and not run.has_job)
-        if is_going_down or run.is_stopping:
+        # During the boot no job waits at the gate, so PID 1 may have skipped the parts of this start.
+        is_incomplete = seen.parts and self._view.is_booting and seen.is_down and not self.is_open(unit)
+        if is_going_down or run.is_stopping or is_incomplete:
             # The next start waits at the gate until this run has no process left.
             self._gates.close(unit)
         else:

@@ -154,7 +154,7 @@ class Attempt:
     is_inherited: bool = False
     """An earlier agent opened the gate, and this agent has observed no start."""
     failure: str = ""
-    """Why the agent's last job failed; empty if it did not."""
+    """Why the agent's last job failed, or why it stopped the unit as failed; otherwise empty."""
     was_up: bool = False
     """The unit was up in this attempt or in an earlier attempt under the same grant."""
     was_in_transition: bool = False
@@ -173,6 +173,10 @@ class Attempt:
     def note_unsure(self, *, is_unsure: bool) -> None:
         """Record whether the loss of the next or the last job would go unnoticed."""
         self.is_unsure = is_unsure
+
+    def note_failure(self, reason: str) -> None:
+        """Record that the unit has failed, although PID 1 will report a clean stop."""
+        self.failure, self.was_up = reason, True
 
     def note_up(self) -> None:
         """Record that the unit is up, or was up under an earlier agent."""

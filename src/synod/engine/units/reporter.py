@@ -170,7 +170,11 @@ class Reporter:
             unit: row.reports[view.me] for unit, row in view.state.rows.items() if view.me in row.reports
         }
         index = view.state.specs
-        changed = [unit for unit, spec in view.specs.items() if not index.is_same(known.get(unit, ""), spec)]
+        changed = [
+            unit for unit, spec in view.specs.items()
+            if not index.is_same(known.get(unit, ""), spec)
+            or view.row(unit).errors.get(view.me) != view.errors.get(unit)
+        ]  # fmt: skip
         # An annotation with a key that some member does not know waits for that member's upgrade.
         changed = [unit for unit in changed if not view.level_obstacle(view.specs[unit])]
         gone = [unit for unit in known if unit not in view.specs]
@@ -188,7 +192,12 @@ class Reporter:
             self._is_reporting, self._compared = False, None
 
         reports = tuple(
-            SpecReport(unit=unit, spec=view.specs.get(unit), is_running=self._is_running(unit))
+            SpecReport(
+                unit=unit,
+                spec=view.specs.get(unit),
+                is_running=self._is_running(unit),
+                error=view.errors.get(unit, ""),
+            )
             for unit in first_piece(to_report, view.specs)
         )
         self._proposals.put(_fitting(ReportSpecs(node=view.me, reports=reports)), settled)
@@ -281,7 +290,9 @@ class Reporter:
         is_awaited = has_run or unit in (claims if unit in edges.conflicts else edges.before)
         if is_awaited and seen.is_still and seen.is_called and not self._view.is_exclusive(unit):
             return "activating"
-        return "deactivating" if seen.is_down and seen.is_populated else seen.active
+        if seen.is_down and seen.is_populated:
+            return "activating" if seen.has_busy_part and seen.job == "start" else "deactivating"
+        return seen.active
 
     def stays_down(self, unit: UnitName) -> None:
         """Report a per-node instance that will not come up here, if the log waits for its state.

@@ -56,7 +56,8 @@ class RogueInstances:
         view, row = self._view, self._view.row(unit)
         if seen.is_unclear:
             return
-        if seen.is_down or not view.is_current or not self._is_known(row):
+        is_down = seen.is_down and not any(part.is_up for part in seen.parts)
+        if is_down or not view.is_current or not self._is_known(row):
             self._rogues.pop(unit, None)
         elif view.me in row.found:
             if view.must_stop_for_lease(unit) or self._is_stopped(row):

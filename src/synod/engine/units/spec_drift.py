@@ -2,8 +2,8 @@
 """Reports disagreements between nodes about a unit: differing annotations, and too many instances.
 
 A node whose annotation differs from the adopted annotation writes that to its own journal. Only the leader
-raises the alarm about too many instances, so that the log gets a single entry. This module starts and stops
-nothing.
+raises the alarm about too many instances, so that the log gets a single entry. A node also raises an alarm
+when an error in a unit's files keeps the unit from starting there. This module starts and stops nothing.
 """
 
 from synod.base.ids import UnitName
@@ -22,6 +22,7 @@ class SpecDrift:
         self._proposals = proposals
         self._differing: dict[UnitName, tuple[str, object]] = {}
         self._conflicts: dict[UnitName, str] = {}
+        self._errors: dict[UnitName, str] = {}
 
     def became_leader(self) -> None:
         """Check the pre-existing instances for conflicts, without repeating the alarms in the log."""
@@ -30,11 +31,23 @@ class SpecDrift:
 
     def reconcile(self, unit: UnitName) -> None:
         """Check a unit whose row or local state has changed."""
+        self._check_error(unit)
         row = self._view.state.rows.get(unit)
         if row is not None:
             self._check_own_annotation(row)
             if self._view.is_leading:
                 self._check_instance_count(row)
+
+    def _check_error(self, unit: UnitName) -> None:
+        """Raise an alarm if the cluster cannot manage the unit here, or loses a node for its recovery."""
+        view, error = self._view, self._view.errors.get(unit)
+        if error is None:
+            self._errors.pop(unit, None)
+        elif self._errors.get(unit) != error and (unit not in view.specs or view.row(unit).is_wanted):
+            self._errors[unit] = error
+            text = f"'{unit}' will not start on {view.me}: {error}"
+            if all(known.text != text for _, known in view.state.alarms):
+                alarm(view, self._proposals, MessageId.GENERATOR_PROBLEM, text, unit)
 
     def _check_own_annotation(self, row: Row) -> None:
         unit, spec, mine = row.unit, row.spec, row.reports.get(self._view.me)

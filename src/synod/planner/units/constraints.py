@@ -101,6 +101,8 @@ def _unfit(node: NodeRow) -> str:
 def _unlike(state: ClusterState, row: Row, spec: UnitSpec, node: NodeName) -> str:
     if node not in row.reports:
         return "the unit is missing on the node, or has no [X-Synod] section there"
+    if node in row.errors:
+        return row.errors[node]
     is_same = state.specs.is_same(row.reports[node], spec)
     return "" if is_same else "the node's annotation differs from the adopted one"
 
@@ -151,18 +153,19 @@ def is_done_for(state: ClusterState, other: UnitName, unit: UnitName, node: Node
 
 
 def is_at(state: ClusterState, unit: UnitName, node: NodeName, placed: Placed) -> bool:
-    """Whether an instance of a unit is on a node, or will be.
+    """Whether an instance of a unit is on a node and is not leaving it, or will be there.
 
     A per-node unit has no grants. It counts as present on an allowed node if it is up there, or if it should
     run and has not been reported down there since its start was requested.
     """
     row = state.rows.get(unit)
     if row is None or row.spec is None or row.spec.is_exclusive:
-        return node in placed.get(unit, ())
+        grant = row.grant_on(node) if row is not None else None
+        return node in placed.get(unit, ()) and not (grant is not None and grant.is_revoked)
     if node not in row.reports or barred(row.spec, state.nodes[node]):
         return False
     active = row.observed.get(node)
-    return active in UP_STATES or (row.is_due and active not in DOWN_STATES)
+    return active in UP_STATES or (row.is_due and active not in DOWN_STATES and node not in row.errors)
 
 
 def has_left(state: ClusterState, row: Row, node: NodeName, placed: Placed) -> bool:

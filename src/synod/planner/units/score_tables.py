@@ -93,6 +93,7 @@ class ScoreTables:
             return self._nodes
         taken = chain.from_iterable(placed.get(name, ()) for name in (row.unit, *separated_units))
         special = dict.fromkeys((*row.fail_counts, *row.homes.values(), row.awaited, *taken, *self.kept))
+        special |= dict.fromkeys(row.errors)
         if self._affinities.concern(row):
             special |= dict.fromkeys(name for name in self._nodes if any(
                 self._affinities.reasons(row, name, _suppose(row, name, placed, along))

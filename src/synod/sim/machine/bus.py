@@ -25,9 +25,11 @@ from synod.model.unit_state import (
     pending_of,
     subject_of,
     unclear,
+    with_parts,
 )
 from synod.sim.core.clock import Rng, Timekeeper
 from synod.sim.machine.pid1 import ServiceManager
+from synod.sim.machine.unit_files import UnitFiles
 
 RECHECK_USEC: Final = 50 * USEC_PER_MSEC
 """The interval between two attempts to read a unit."""
@@ -43,6 +45,7 @@ class Host(Protocol):
     """The machine of a PID 1."""
 
     services: ServiceManager
+    files: UnitFiles
     news_usec: int
     """The longest delay of an update from PID 1 to the agent; the shortest is a tenth of it."""
     is_reexecuting: bool
@@ -118,8 +121,8 @@ class Bus:
         self._watched = self._wanted()
         names = dict.fromkeys((*self._host.services.loaded(), *self._tracked_units, *self._told))
         units = [self._look(unit) for unit in names if unit in self._watched]
-        specs = tuple(self._host.specs.values())
-        self.hear(events.SpecsLoaded(specs=specs, units=tuple(filter(None, units))))
+        specs, errors = tuple(self._host.specs.values()), dict(self._host.files.errors)
+        self.hear(events.SpecsLoaded(specs=specs, units=tuple(filter(None, units)), errors=errors))
 
     def keep_watch(self) -> None:
         """Periodically start watching the units for which this node is responsible, annotated or not."""
@@ -132,6 +135,9 @@ class Bus:
         """Handle PID 1's signal that a unit has changed, by reading the unit a moment later."""
         if unit not in self._watched or self._host.is_reexecuting:
             return
+        for owner, parts in self._host.files.parts.items():
+            if unit in parts:
+                self.glance(owner)
         known, told = self._host.services.show(unit), self._told.get(unit)
         self._tally(unit).changed(known.active, is_restarting=known.sub == AUTO_RESTART)
         if told is not None and told.active == "inactive" and known.job:
@@ -180,6 +186,7 @@ class Bus:
         wanted: dict[UnitName, None] = {}
         for unit, spec in self._host.specs.items():
             wanted |= dict.fromkeys((unit, hold_of(unit), pending_of(unit), mirror_of(unit), bound_of(unit)))
+            wanted |= dict.fromkeys(self._host.files.parts.get(unit, ()))
             for provider in spec.mirrored:
                 wanted |= dict.fromkeys((mirror_of(provider), bound_of(provider)))
         for unit in self._tracked_units:
@@ -196,7 +203,10 @@ class Bus:
 
     def _show(self, unit: UnitName) -> LocalUnit:
         """Return a unit's state. The result of an inactive unit's last job is known only from signals."""
-        known, tally = self._host.services.show(unit), self._tally(unit)
+        services, tally = self._host.services, self._tally(unit)
+        known = services.show(unit)
+        if parts := self._host.files.parts.get(unit):
+            known = with_parts(known, tuple(map(services.show, parts)), is_umbrella=True)
         tally.read(known.active)
         if known.job == "start" and known.is_down:
             tally.waits()

@@ -5,7 +5,7 @@ This module has to be kept in step with generators/synod-generator and units/ by
 below /run/synod.
 """
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 from synod.base.ids import Epoch, NodeName, UnitName
@@ -112,6 +112,17 @@ def annotated(spec: UnitSpec, *, remote: set[UnitName], passes_reload: bool = Fa
     )
 
 
+def part_of(unit: UnitName, owner: UnitName) -> UnitFile:
+    """Return a part of an exclusive unit with the generator's drop-in; it starts before that unit."""
+    return UnitFile(
+        unit=unit,
+        part_of=(owner,),
+        after=(gate_of(owner),),
+        before=(owner, hold_of(owner), DRAIN),
+        needs=(GRANT + owner, LEASE),
+    )
+
+
 def of_synod(unit: UnitName) -> UnitFile | None:
     """Return one of Synod's own units."""
     prefix, _, rest = unit.partition("@")
@@ -152,6 +163,10 @@ class UnitFiles:
     plain: dict[UnitName, None] = field(default_factory=dict)
     """Units that have a file whether they are annotated or not."""
     masked: dict[UnitName, None] = field(default_factory=dict)
+    errors: dict[UnitName, str] = field(default_factory=dict)
+    """The errors that ``synodctl verify`` would find."""
+    parts: dict[UnitName, tuple[UnitName, ...]] = field(default_factory=dict)
+    """Umbrella units, each with the parts that it wants. A change takes effect with the next load()."""
     reading_usec: int = 0
     """Extra time that a new agent takes to read the units. A thousand real units take ten seconds."""
     _loaded: dict[UnitName, UnitFile] = field(default_factory=dict)
@@ -167,6 +182,11 @@ class UnitFiles:
         remote = {unit for unit, spec in specs.items() if spec.nodes and self.node not in spec.nodes}
         for spec in specs.values():
             self._loaded[spec.unit] = annotated(spec, remote=remote, passes_reload=spec.unit in listened_to)
+        for owner, parts in self.parts.items():
+            if owner in specs:
+                file = self._loaded[owner]
+                self._loaded[owner] = replace(file, wants=(*file.wants, *parts))
+                self._loaded.update({part: part_of(part, owner) for part in parts})
 
     def mask(self, unit: UnitName) -> None:
         """Remove a unit's annotation and dependencies, as masking it and reloading does."""

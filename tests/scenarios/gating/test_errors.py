@@ -1,0 +1,50 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""An error of ``synodctl verify`` keeps a unit from starting on its node (docs/safety.md, 7.10)."""
+
+import pytest
+
+from synod.sim.world import World
+from tests.scenarios.helpers import SEC, becomes, cluster, gate_text, spec, state, systemctl, u, where
+
+ERROR = "/etc/systemd/system/db.service:3: db.service: error: KillMode=process [kill-mode]"
+
+
+def set_error(world: World, nodes: str, error: str = ERROR) -> None:
+    for name in nodes:
+        world[name].files.errors = {u("db"): error} if error else {}
+        world[name].reload(world[name].specs)
+
+
+@pytest.mark.parametrize("instances", [1, None], ids=["exclusive", "per-node"])
+def test_the_start_fails_with_the_error(instances: int | None) -> None:
+    world = cluster(spec("db", instances=instances))
+    set_error(world, "abc")
+    world.run(3 * SEC)
+    assert systemctl(world, "b", "start", "db").status != 0
+    assert ERROR in gate_text(world["b"], "db")[-1]
+    world.run(5 * SEC)
+    assert where(world, "db") == ""
+    set_error(world, "b", "")
+    world.run(SEC)
+    assert systemctl(world, "b", "start", "db").status == 0
+    assert where(world, "db") == "b"
+
+
+def test_a_start_at_the_moment_of_the_reload_goes_to_another_node() -> None:
+    world = cluster(spec("db", prefer="b:10 c:5"))
+    world.run(3 * SEC)
+    set_error(world, "b")
+    assert systemctl(world, "a", "start", "db").status == 0
+    assert where(world, "db") == "c"
+
+
+def test_a_running_unit_keeps_running_and_is_recovered_elsewhere() -> None:
+    world = cluster(spec("db", prefer="b:10 c:5"))
+    world.run(3 * SEC)
+    systemctl(world, "a", "start", "db")
+    set_error(world, "b")
+    world.run(10 * SEC)
+    assert (where(world, "db"), world["b"].services.runs(u("db"))) == ("b", 1)
+    assert [alarm.text for _, alarm in state(world).alarms] == [f"'db.service' will not start on b: {ERROR}"]
+    world["b"].services.crash(u("db"))
+    becomes(world, lambda: where(world, "db") == "c", "it runs on a node without the error")
