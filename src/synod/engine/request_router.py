@@ -71,6 +71,7 @@ from synod.model.commands import (
     SetTicket,
 )
 from synod.model.state import Change
+from synod.planner.units.groups import why_split
 from synod.planner.units.move_check import stranded
 
 TIMEOUT_USEC: Final = Usec(10 * USEC_PER_SEC)
@@ -228,6 +229,9 @@ class RequestRouter:
         elif obstacle:
             text = f"'{request.unit}' may not run on '{request.node}': {obstacle}"
             self._reply(client, ExitStatus.REFUSED, text)
+        elif split := self._why_split(request):
+            text = f"'{request.unit}' cannot move to '{request.node}' because of ColocateWith=: {split}"
+            self._reply(client, ExitStatus.REFUSED, text)
         elif row.grant_on(request.node) is None and (lack := stranded(self._view.state, request.unit)):
             dependent, provider = lack
             text = (
@@ -237,6 +241,13 @@ class RequestRouter:
             self._reply(client, ExitStatus.REFUSED, text)
         else:
             self._commit(client, MoveUnit(unit=request.unit, node=request.node))
+
+    def _why_split(self, request: MoveTo) -> str:
+        state, row = self._view.state, self._view.row(request.unit)
+        node = state.nodes.get(request.node)
+        is_move = row.spec is not None and row.grant_on(request.node) is None
+        is_member = node is not None and node.state is not NodeState.LEFT
+        return why_split(state, request.unit, request.node) if is_move and is_member else ""
 
     def _remove(self, client: int, request: Remove) -> None:
         row = self._view.state.nodes.get(request.node)

@@ -134,7 +134,7 @@ def divergence(world: World) -> list[str]:
         _divergence_of(world, node, unit) or _log_mismatch(world, row)
         for unit, row in node.state.rows.items()
     )
-    return [reason for reason in reasons if reason]
+    return [*filter(None, reasons), *world.colocations.left_behind()]
 
 
 def _needs_watchdog(node: Node) -> bool:

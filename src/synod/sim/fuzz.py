@@ -219,7 +219,7 @@ def draw_specs(rng: Rng, names: tuple[NodeName, ...]) -> list[UnitSpec]:
                 requires=chosen["requires"],
                 binds_to=chosen["binds_to"],
                 wants=chosen["wants"],
-                colocate_with=(units[place - 1],) if place and rng.chance(0.08) else (),
+                colocate_with=draw_partners(rng, unit, units[:place]),
                 separate_from=(units[place - 1],) if place > 1 and rng.chance(0.08) else (),
                 nodes=tuple(name for name in names if rng.chance(0.7)) if rng.chance(0.4) else (),
                 instances=rng.pick((1, 1, 1, 1, 1, 2, None)),
@@ -241,6 +241,12 @@ def draw_specs(rng: Rng, names: tuple[NodeName, ...]) -> list[UnitSpec]:
             )
         )
     return with_rare_keys(rng, specs, names)
+
+
+def draw_partners(rng: Rng, unit: UnitName, earlier: list[UnitName]) -> tuple[UnitName, ...]:
+    """Draw ColocateWith=: rarely the previous unit, and as rarely the two previous units."""
+    count = 1 if earlier and rng.chance(0.08) else 0
+    return tuple(earlier[-2:] if rng.fork("group", unit).chance(0.08) else earlier[len(earlier) - count :])
 
 
 def draw_rare_dependency(rng: Rng, earlier: list[UnitName]) -> dict[str, Any]:

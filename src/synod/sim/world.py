@@ -20,6 +20,7 @@ from synod.model.commands import RequestedRole
 from synod.model.spec import UnitSpec
 from synod.sim.checks.base import Checker, CopiesChecker, LogChecker, OrderChecker, is_active
 from synod.sim.checks.binds_to import BindsToChecker
+from synod.sim.checks.colocation import ColocationChecker
 from synod.sim.checks.grants import GrantChecker
 from synod.sim.checks.lease import LeaseChecker
 from synod.sim.checks.ordering import SequenceChecker
@@ -79,6 +80,7 @@ class World:
         self.log = LogChecker(self.machines)
         self.grants = GrantChecker(self.machines, self.log)
         self.originals = OriginalsChecker(self.grants)
+        self.colocations = ColocationChecker(self.grants)
         self.floods = RateChecker(self.clock)
         self._checkers: tuple[Checker, ...] = (
             self.log,
@@ -89,6 +91,7 @@ class World:
             BindsToChecker(self.machines, self.clock),
             self.grants,
             self.originals,
+            self.colocations,
             LeaseChecker(self.machines, self.clock),
             self.floods,
         )

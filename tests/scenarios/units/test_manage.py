@@ -89,13 +89,13 @@ def test_it_makes_no_room() -> None:
     assert where(world, "web") == "abc".replace(home, "")
 
 
-def test_it_does_not_follow_a_colocated_unit() -> None:
+def test_it_is_not_left_behind_by_a_colocated_unit() -> None:
     world, home = running(spec("db"), spec("web", colocate_with="db", is_managed=False))
     systemctl(world, "a", "start", "web")
     assert where(world, "web") == home
     target = "abc".replace(home, "")[0]
     synodctl(world, "a", MoveTo(unit=u("db"), node=NodeName(target)))
-    becomes(world, lambda: (where(world, "db"), where(world, "web")) == (target, home), "db has moved")
+    becomes(world, lambda: (where(world, "db"), where(world, "web")) == (target, target), "both have moved")
 
 
 def test_it_runs_on_when_nobody_needs_it() -> None:

@@ -23,6 +23,7 @@ def stranded(state: ClusterState, unit: UnitName) -> tuple[UnitName, UnitName] |
         if name == unit and row.spec.starts_first:
             break  # with MoveMode=start-first its dependents keep running
         along = {**state.edges.needed_by.get(name, {}), **state.edges.stopped_with.get(name, {})}
+        along |= state.edges.followed_by.get(name, {})
         queue += [one for one in along if one not in found]
         found |= dict.fromkeys(along)
     return None

@@ -73,6 +73,11 @@ class Placer:
         """How many instances are on each node."""
         return self._draft.load
 
+    @property
+    def nodes(self) -> list[NodeName]:
+        """The members of the cluster, sorted by name."""
+        return self._nodes
+
     def place(self, row: Row) -> NodeName | None:
         """Choose a node for another instance and record it there; return None if no node is eligible."""
         node = NodeName(self._candidate(row, self.placed).assign("", stops=True))
@@ -137,6 +142,17 @@ class Placer:
     def lacks(self, row: Row, node: NodeName) -> list[Use | Spread]:
         """List the Uses= and Spread= terms that another instance would violate on a node."""
         return lacks(self._draft, row, node)
+
+    def excess(self, rows: list[Row], node: NodeName) -> list[UnitName]:
+        """List the units that would not fit on a node if these units came there, one after the other."""
+        found = []
+        for row in rows:
+            if self.lacks(row, node):
+                found.append(row.unit)
+            self._claim(row, node)
+        for row in rows:
+            self._claim(row, node, -1)
+        return found
 
     def refusals(self, row: Row) -> dict[NodeName, str]:
         """Return for each node why it may not run another instance; "" if it may, or if room can be made."""

@@ -6,14 +6,15 @@ A running unit stays on its node, even if another node has a better score. The p
 - for a drain or a move;
 - because a ticket that the unit needs was revoked;
 - to make room for a unit that has no other node;
-- for ColocateWith=. A follower moves with the unit that it names, or to another instance of that unit when
-  the instance on its node has ended. The named unit moves if it would keep a follower on a node where the
-  follower has failed too often;
+- for ColocateWith=. A follower leaves a node with the unit that it names, even if it has no other node. The
+  named unit moves if it would keep a follower on a node where the follower has failed too often, or apart
+  from another unit that the follower names (see groups.py);
 - with Failback=yes, to a node with a higher Prefer= score, once after a node has returned, unless a unit
   would stay down as a result (see move_check.py).
 
-With Manage=no, only a move revokes a grant. A unit that is frozen for lack of a ticket also stays. With
-MoveMode=start-first, a drain, a move or a failback revokes the grant only after the new instance is up.
+With Manage=no, only a move revokes a grant, be it of the unit or of a unit that it follows. The same holds
+for a unit that is frozen for lack of a ticket. With MoveMode=start-first, a drain, a move or a failback
+revokes the grant only after the new instance is up.
 
 Units are placed by Priority=, then by name, with three exceptions. A unit precedes its followers. At equal
 priority, the target of an affinity precedes the unit that has the affinity. A unit comes after all units for
@@ -40,9 +41,17 @@ from synod.model.tickets import lack
 from synod.model.transaction import Transaction
 from synod.model.unit_state import UP_STATES
 from synod.planner.units.capacity import sized, waiting
-from synod.planner.units.constraints import Placed, has_left, is_heard, makes_room, preference_score
+from synod.planner.units.constraints import (
+    Placed,
+    has_left,
+    is_at,
+    is_heard,
+    makes_room,
+    preference_score,
+)
+from synod.planner.units.groups import common_node, members
 from synod.planner.units.move_check import stranded
-from synod.planner.units.placer import Placer, followers, importance, in_turn
+from synod.planner.units.placer import Placer, importance, in_turn
 from synod.planner.units.score import Table
 
 
@@ -68,6 +77,8 @@ class Withdrawal:
     unit: UnitName
     grant: Grant
     reason: str
+    to: NodeName | None = None
+    """The only node on which the unit may be placed next, if any."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -98,7 +109,7 @@ def as_command(state: ClusterState, decisions: Sequence[Decision]) -> Plan | Non
         if isinstance(one, Placement | InPlace) and one.node is not None
     )
     revokes = tuple(
-        Revocation(unit=one.unit, instance=one.grant.instance, epoch=one.grant.epoch)
+        Revocation(unit=one.unit, instance=one.grant.instance, epoch=one.grant.epoch, to=one.to)
         for one in decisions
         if isinstance(one, Withdrawal)
     )
@@ -289,11 +300,21 @@ class _Draft:
         return [row.unit for row in sorted(found, key=importance)]
 
     def _take_back(self, row: Row, grant: Grant, reason: str) -> None:
-        if self._stays(row, grant):
-            return
-        if not grant.is_revoked and (row.unit, grant.instance) not in self._leaving:
-            self._leaving[row.unit, grant.instance] = None
-            self.decisions.append(Withdrawal(unit=row.unit, grant=grant, reason=reason))
+        if not self._stays(row, grant):
+            self._revoke(row, grant, reason)
+
+    def _revoke(self, row: Row, grant: Grant, reason: str, to: NodeName | None = None) -> None:
+        """Revoke a grant, and the grants of the unit's followers on that node."""
+        if not self._is_leaving(row, grant):
+            self._withdraw(Withdrawal(unit=row.unit, grant=grant, reason=reason, to=to))
+            self._take_along(row)
+
+    def _withdraw(self, decision: Withdrawal) -> None:
+        self._leaving[decision.unit, decision.grant.instance] = None
+        self.decisions.append(decision)
+
+    def _is_leaving(self, row: Row, grant: Grant) -> bool:
+        return grant.is_revoked or (row.unit, grant.instance) in self._leaving
 
     def _grant_in_place(self, row: Row) -> int:
         """Grant the pre-existing instances of a unit, and return their number."""
@@ -322,6 +343,7 @@ class _Draft:
                 node = self._rearrange(row)
             if node is None:
                 self._call_away(row)
+                self._gather(row)
                 return
 
     def _make_room(self, row: Row) -> bool:
@@ -357,32 +379,56 @@ class _Draft:
                 return
 
     def _take_along(self, row: Row) -> None:
-        """Revoke the grants of followers on nodes that the unit has left, if they can run elsewhere.
+        """Revoke the grants of followers on nodes that the unit leaves or has left (safety rule 5.8)."""
+        for partner in (queue := [row]):
+            names = self._state.edges.followed_by.get(partner.unit, ())
+            for follower in sorted((self._state.rows[name] for name in names), key=importance):
+                for grant in follower.grants.values():
+                    if how := self._departure(partner, follower, grant):
+                        reason = f"ColocateWith={partner.unit}, which {how}"
+                        self._withdraw(Withdrawal(unit=follower.unit, grant=grant, reason=reason))
+                        queue.append(follower)
 
-        A follower that cannot run without the unit may lose its grant even if it has no other node.
-        """
+    def _departure(self, row: Row, follower: Row, grant: Grant) -> str:
+        """Return what a unit does that makes a follower leave its node; "" if the follower may stay."""
+        spec, node, own = row.spec, grant.node, row.grant_on(grant.node)
+        if spec is None or follower.spec is None or self._is_leaving(follower, grant):
+            return ""
+        if own is not None and row.is_wanted and not self._is_leaving(row, own):
+            return ""  # the common case, which needs no placer
+        is_there = own is not None or node in row.found or is_at(self._state, row.unit, node, self._placed)
+        # A follower may have been on another node before it got its annotation. It leaves when it is down.
+        has_gone = has_left(self._state, row, node, self._placed) or (
+            not is_there and spec.is_exclusive and not row.is_done and follower.has_ended_on(node)
+        )
+        others = [name for name in self._placed.get(row.unit, ()) if name != node]
+        if spec.instances == 1 and own is not None and self._is_leaving(row, own) and row.is_wanted:
+            return "leaves the node" if follower.is_wanted else ""
+        if spec.instances == 1 and has_gone and others:
+            return f"moves to {others[0]}"
+        if not follower.is_due or self._stays(follower, grant):
+            return ""
         if row.desired is Desired.STOPPED:
-            return  # its dependents stop too, and later return to their nodes
-        for follower in followers(self._state, row.unit):
-            for grant in follower.grants.values():
-                if not has_left(self._state, row, grant.node, self._placed):
-                    continue
-                nodes = self._placer.open_nodes(follower, self._without(follower.unit, grant.node))
-                if nodes:
-                    verb = "moves to" if row.spec is not None and row.spec.instances == 1 else "is on"
-                    where = f"which {verb} {', '.join(nodes)}"
-                    self._take_back(follower, grant, f"ColocateWith={row.unit}, {where}")
-                elif self._is_useless(follower, row):
-                    self._take_back(follower, grant, f"ColocateWith={row.unit}, which has ended there")
+            # A follower that needs the unit stops with it, and keeps its node until the unit is placed.
+            is_affected = (own is not None or has_gone) and row.unit not in follower.spec.needed
+            return "is stopped" if is_affected else ""
+        if own is not None and self._is_leaving(row, own):
+            return "leaves the node"
+        return "has ended there" if has_gone else ""
 
-    def _is_useless(self, follower: Row, row: Row) -> bool:
-        """Whether a follower requires a unit that has lost its local instance but runs on other nodes.
-
-        Once the follower has no grant, it can make other units leave those nodes.
-        """
-        if row.spec is None or row.spec.instances == 1 or not self._placed.get(row.unit):
-            return False
-        return follower.spec is not None and row.unit in follower.spec.needed
+    def _gather(self, row: Row) -> None:
+        """Bring the units that an unplaced follower names to one node, if the whole group can run there."""
+        spec = row.spec
+        if spec is None or spec.instances != 1 or len(spec.colocate_with) < 2 or not spec.has_influence:
+            return
+        group = members(self._state, row.unit)
+        grants = [(other, grant) for other in group for grant in other.grants.values()]
+        if any(self._is_leaving(other, grant) for other, grant in grants):
+            return  # the group is planned again when that unit has been placed
+        node = common_node(self._state, self._placer, row, group)
+        for other, grant in grants:
+            if node not in (None, grant.node):  # a follower in the group may be leaving by now
+                self._revoke(other, grant, f"{row.unit} needs it on {node} (ColocateWith=)", node)
 
     def _call_away(self, row: Row) -> None:
         """Move the unit that this follower is colocated with off a node where the follower keeps failing."""
@@ -416,10 +462,6 @@ class _Draft:
         rows, row = self._state.rows, self._state.rows.get(unit)
         names = row.spec.colocate_with if row is not None and row.spec is not None else ()
         return tuple(name for name in names if row and name in rows and is_heard(row, rows[name]))
-
-    def _without(self, unit: UnitName, node: NodeName) -> dict[UnitName, tuple[NodeName, ...]]:
-        """Return the current placement without a unit's instance on a node."""
-        return {**self._placed, unit: tuple(name for name in self._placed.get(unit, ()) if name != node)}
 
 
 def start_with_grants(state: ClusterState, unit: UnitName, node: NodeName) -> SetDesired:

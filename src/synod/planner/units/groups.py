@@ -1,0 +1,80 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Groups: the placed single-instance units that ColocateWith= ties together, directly or through others.
+
+A follower goes where the unit that it names goes. If it names several units, and one of them goes to another
+node, the others have to go there too, or the follower cannot run. This module finds a node for the group.
+"""
+
+from collections.abc import Container, Iterator
+
+from synod.base.ids import NodeName, UnitName
+from synod.model.rows import Row
+from synod.model.state import ClusterState
+from synod.planner.units.constraints import obstacles
+from synod.planner.units.placer import Placer
+
+
+def members(state: ClusterState, unit: UnitName) -> list[Row]:
+    """List the other units of a unit's group. A follower with Influence=no does not belong to it."""
+    found = {unit: state.rows[unit]}
+    for row in (queue := [state.rows[unit]]):
+        named = row.spec.colocate_with if row.spec is not None else ()
+        for name in (*named, *sorted(state.edges.followed_by.get(row.unit, ()))):
+            other = state.rows.get(name)
+            if other is None or other.spec is None or name in found or not _is_settled(other):
+                continue
+            if name in named or other.spec.has_influence:
+                found[name] = other
+                queue.append(other)
+    return queue[1:]
+
+
+def _is_settled(row: Row) -> bool:
+    """Whether a unit should run, and has its single instance on a node that it is not leaving."""
+    is_single = row.spec is not None and row.spec.instances == 1 and len(row.grants) == 1
+    return is_single and row.is_wanted and not any(grant.is_revoked for grant in row.grants.values())
+
+
+def common_node(state: ClusterState, placer: Placer, row: Row, group: list[Row]) -> NodeName | None:
+    """Return a node for an unplaced follower and its group, which is spread over several nodes; else None.
+
+    The node of the latest grant is tried first, so that the group follows a move and does not undo it.
+    """
+    grants = sorted((one for other in group for one in other.grants.values()), key=lambda one: -one.epoch)
+    nodes = dict.fromkeys(grant.node for grant in grants)
+    if len(nodes) < 2:
+        return None
+    nodes |= dict.fromkeys(placer.nodes)
+    return next((node for node in nodes if not any(_refusals(state, placer, [row, *group], node))), None)
+
+
+def why_split(state: ClusterState, unit: UnitName, node: NodeName) -> str:
+    """Return why a move of a unit to a node would leave a unit of its group without a node, or ""."""
+    placed = {name: tuple(grant.node for grant in row.grants.values()) for name, row in state.rows.items()}
+    taken_along = {unit: None}
+    for name in (queue := [unit]):
+        queue += [one for one in state.edges.followed_by.get(name, ()) if one not in taken_along]
+        taken_along |= dict.fromkeys(queue)
+    group = [state.rows[unit], *members(state, unit)]
+    refusals = _refusals(state, Placer(state, placed), group, node, taken_along)
+    return next((f"'{name}' would have to move too: {text}" for name, text in refusals if name != unit), "")
+
+
+def _refusals(
+    state: ClusterState, placer: Placer, group: list[Row], node: NodeName, ordered: Container[UnitName] = ()
+) -> Iterator[tuple[UnitName, str]]:
+    """Yield (unit, reason) for the units that could not come to a node if all others were there.
+
+    The units in ``ordered`` move on an administrator's order, and so even if they are left alone.
+    """
+    coming = [row for row in group if row.grant_on(node) is None]
+    supposed = {**placer.placed, **{row.unit: (node,) for row in coming}}
+    for row in coming:
+        supposed[row.unit] = ()
+        yield from ((row.unit, one.text) for one in obstacles(state, row, state.nodes[node], supposed))
+        supposed[row.unit] = (node,)
+        if row.is_frozen:
+            yield row.unit, "it lacks a ticket, and would not start again"
+        elif row.grants and row.is_left_alone and row.unit not in ordered:
+            yield row.unit, "the cluster is paused" if row.is_paused else "it has Manage=no"
+    yield from ((unit, "the node lacks the capacity") for unit in placer.excess(coming, node))
