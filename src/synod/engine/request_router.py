@@ -286,7 +286,7 @@ class RequestRouter:
         row = view.state.nodes.get(name)
         if row is None:
             self._reply(client, ExitStatus.NO_SUCH_UNIT, f"'{name}' is not a node of this cluster")
-        elif (name == view.me or name in view.connected) and not row.has_rival:
+        elif (name == view.me or name in view.connected) and not row.has_copy:
             self._reply(client, ExitStatus.REFUSED, f"'{name}' is not off: this node is connected to it")
         else:
             text = f"an administrator ran synodctl confirm-off on {view.me}"

@@ -382,7 +382,7 @@ class NodeRow:
         return self.state is NodeState.ONLINE or self.newcomer == self.hardware
 
     @property
-    def has_rival(self) -> bool:
+    def has_copy(self) -> bool:
         """Whether another machine has connected as this node, so that a connection is no sign of life."""
         return self.newcomer not in (None, self.hardware)
 

@@ -113,7 +113,7 @@ class StreamPool:
         self._process = secrets.token_bytes(PROCESS_BYTES)
         self._answered: dict[NodeName, bytes] = {}
         """The process that last answered a knock at each node's address."""
-        self._rivals: dict[NodeName, tuple[bytes, float]] = {}
+        self._newcomers: dict[NodeName, tuple[bytes, float]] = {}
         """For each peer, the last process other than the connected process, and when it first connected."""
         self._own_check: asyncio.Task[None] | None = None
         self._checking: asyncio.Handle | None = None
@@ -231,7 +231,7 @@ class StreamPool:
             self._finish_knock(link)
             return
         if not link.is_outgoing:
-            if self._is_rival(link) or not self._is_at_its_address(link):
+            if self._is_taken(link) or not self._is_at_its_address(link):
                 link.close(f"the machine at {link.address} may be a copy of '{link.peer}'")
                 return
             link.send(HEARTBEAT, self._process)
@@ -253,10 +253,10 @@ class StreamPool:
         elif is_copy:
             self._events.on_copy(self.node, link.address)
         elif not link.is_outgoing and link.peer in self._dialers:
-            self._is_rival(link)
+            self._is_taken(link)
             self._dialers[link.peer].call_now()
 
-    def _is_rival(self, link: PeerLink) -> bool:
+    def _is_taken(self, link: PeerLink) -> bool:
         """Return whether another process of the link's peer is connected, and may still be running.
 
         That process may have just died. So a copy is reported only if it is heard after the newcomer.
@@ -264,9 +264,9 @@ class StreamPool:
         current = self._links.get(link.peer)
         if current is None or current.process == link.process:
             return False
-        process, since = self._rivals.get(link.peer, (None, 0.0))
+        process, since = self._newcomers.get(link.peer, (None, 0.0))
         if process != link.process:
-            self._rivals[link.peer] = link.process, link.heard
+            self._newcomers[link.peer] = link.process, link.heard
         elif current.heard > since + HEARD_SEC:
             self._events.on_copy(link.peer, link.address)
         return link.heard - current.heard < HEARD_SEC

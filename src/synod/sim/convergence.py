@@ -62,7 +62,7 @@ def bring_up_nodes(world: World) -> None:
         for name, node in state.nodes.items():
             if node.is_drained:
                 world.synodctl(leader.name, Drain(node=name, is_drained=False))
-            if node.has_rival and not node.has_watchdog:
+            if node.has_copy and not node.has_watchdog:
                 _confirm_original_off(world, name)
         for row in state.rows.values():
             resolve_conflicts(world, state, row)

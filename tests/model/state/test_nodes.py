@@ -75,7 +75,7 @@ def test_a_new_boot_id_alone_only_makes_a_holder_lost(log: Log) -> None:
     log.grant(DB, B)
     log.add(SetNode(node=B, state=NodeState.ONLINE, boot="b2", origin=Origin(hardware="other", ended="b0")))
     row = log.state.nodes[B]
-    assert (row.state, row.boot, row.has_rival) == (NodeState.LOST, "b1", True)
+    assert (row.state, row.boot, row.has_copy) == (NodeState.LOST, "b1", True)
     assert log.state.rows[DB].grant_on(B) is not None
     log.add(SetNode(node=B, state=NodeState.ONLINE, boot="b1"))
     assert row.newcomer is None

@@ -369,5 +369,5 @@ class FailureDetector:
             if row.newcomer is not None:
                 reason = "it has booted again, and the lease of its previous boot has expired"
             self._fencing.proved(name, row, Proof.LEASE, reason)
-        elif row.has_rival or (name != self._view.me and name not in self._view.connected):
+        elif row.has_copy or (name != self._view.me and name not in self._view.connected):
             self._fencing.fence(name, row)

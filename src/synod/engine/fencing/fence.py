@@ -193,7 +193,7 @@ class Fencing:
     def receive_request(self, peer: NodeName, order: FenceOrder) -> None:
         """Run this node's fence device, unless the target is connected or is a new incarnation."""
         row = self._view.state.nodes.get(order.target)
-        is_back = order.target in self._view.connected and not (row is not None and row.has_rival)
+        is_back = order.target in self._view.connected and not (row is not None and row.has_copy)
         if row is None or row.boot != order.boot or is_back:
             self._send_result(peer, order, is_confirmed=False, text="the node has returned")
             return
