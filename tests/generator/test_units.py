@@ -38,6 +38,7 @@ def test_the_set_is_complete():
         "synod-hold@.service",
         "synod-mirror@.target",
         "synod-pending@.target",
+        "synod-pre.target",
         "synod-watchdog.service",
         "synod.service",
         "synod.target",
@@ -74,7 +75,8 @@ def test_the_agent_does_not_pull_in_what_pulls_it_in():
     wanted = {
         n for key in ("Wants", "Requires", "BindsTo", "Upholds") for n, _, _ in unit.names("Unit", key, HOST)
     }
-    assert {name for name in wanted if name.startswith("synod")} == {"synod-watchdog.service"}
+    own = {name for name in wanted if name.startswith("synod")}
+    assert own == {"synod-pre.target", "synod-watchdog.service"}
 
 
 @pytest.mark.parametrize("name", ["synod-await@.service", "synod-gate@.service"])
@@ -87,7 +89,8 @@ def test_the_agent_outlives_the_network_on_the_way_down():
     assert {
         "dbus.service", "dbus.socket", "network.target", "systemd-networkd.service", "nftables.service",
         "systemd-logind.service",
-    } <= ordered_after(load("synod.service"))  # fmt: skip
+    } <= ordered_after(load("synod-pre.target"))  # fmt: skip
+    assert ordered_after(load("synod.service")) == {"synod-pre.target"}, "a restart would wait for others"
 
 
 def test_a_hold_is_part_of_its_unit_and_not_bound_to_it():

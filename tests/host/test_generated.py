@@ -219,3 +219,15 @@ def test_the_fallback_of_a_part_names_the_grant_of_its_owner(tmp_path):
     texts = [(paths.local_units / f"a@{name}.service.d" / FALLBACK).read_text() for name in ("", "own")]
     assert texts[0].endswith("[Unit]\nConditionPathExists=/run/synod/grant/b@%i.service\n")
     assert texts[1].endswith("[Unit]\n")
+
+
+def test_the_fallbacks_of_a_member_stay_while_the_generator_fails(tmp_path):
+    paths, unit = Paths(root=tmp_path), "db.service"
+    generated = Generated(paths)
+    generated.set_fallbacks({unit: (unit,)})
+    paths.configuration.mkdir(parents=True)
+    (paths.configuration / "member").touch()
+    assert generated.set_fallbacks({}).removed == ()
+    paths.generator_output.mkdir(parents=True)
+    (paths.generator_output / "synod-units").touch()
+    assert generated.set_fallbacks({}).removed == (unit,)

@@ -83,6 +83,10 @@ class Generated:
         rows = map(str.split, _lines(self._paths.generator_output / PARTS_FILE) or ())
         return {UnitName(part): tuple(owners) for part, *owners in rows if is_unit_name(part)}
 
+    def saved_units(self) -> tuple[UnitName, ...]:
+        """Return the units that have a copy of their drop-in from the generator's last complete run."""
+        return tuple(_copies(self._paths.last_generated))
+
     def problems(self) -> tuple[str, ...]:
         """Return the problems that the generator reported, each as ``FILE:LINE: UNIT: reason``."""
         return _lines(self._paths.generator_output / PROBLEMS_FILE) or ()
@@ -125,6 +129,9 @@ class Generated:
         disk; call this in a separate thread.
         """
         with self._writing:
+            if self.units() is None and (self._paths.configuration / "member").exists():
+                # The generator has failed, so the existing fallback drop-ins may be the only gates.
+                return FallbackChange(written=(), removed=())
             return self._set_fallbacks(grants)
 
     def _set_fallbacks(self, grants: Mapping[UnitName, Sequence[str]]) -> FallbackChange:

@@ -10,6 +10,7 @@ from types import SimpleNamespace
 import pytest
 
 from synod.agent.local import unit_monitor
+from synod.base.errors import StorageError
 from synod.base.ids import UnitName
 from synod.engine.protocol.events import Event, GateQueued, SpecsLoaded
 from synod.model.unit_state import LocalUnit
@@ -97,3 +98,18 @@ async def test_only_drop_ins_that_had_a_copy_are_reported_as_restored() -> None:
     restored, ungated = texts
     assert "left web.service without a gate; the last good drop-ins were restored" in restored
     assert "left new.service without a gate; there are no saved drop-ins" in ungated
+
+
+async def test_the_units_are_reported_although_no_drop_in_can_be_written() -> None:
+    class Full(Generated):
+        def check(self, *_: object) -> SimpleNamespace:
+            raise StorageError("No space left on device")
+
+        set_fallbacks = check
+
+    texts, events = list[str](), list[Event]()
+    journal = SimpleNamespace(send=lambda text, **_: texts.append(text))
+    monitor = unit_monitor.UnitMonitor(Bus(), Full(), None, journal, events.append, {})
+    await monitor._read_all()
+    assert [type(event) for event in events] == [SpecsLoaded]
+    assert texts == ["Cannot update the drop-ins, retrying: No space left on device"]

@@ -15,6 +15,8 @@ pytestmark = pytest.mark.system
 NODE = "node2"
 WEB = "web.service"
 SETTINGS = "/run/synod/synod.conf.d/wrong.conf"
+LISTS = ("PartOf", "Conflicts", "OnFailure")
+"""Keys that add nothing to the generated drop-in."""
 
 TAKE_PORT = f"""
 import signal, socket, time
@@ -204,3 +206,23 @@ def test_the_bus_delivers_no_signal_of_another_user(cluster: Cluster, node: str)
     """On Debian 13, node2 has dbus-broker."""
     assert f"PID={cluster.agent(node)}" in cluster.ok(node, "busctl", "status", "org.synod1").splitlines()
     assert cluster.ok(node, "python3", "-c", LISTENER) == "root"
+
+
+@ONE_RELEASE
+def test_a_running_unit_whose_annotation_becomes_unusable_stays_the_only_copy(cluster: Cluster) -> None:
+    name, drop_in = "single.service", "single.service.d/large.conf"
+    lists = "".join(f"{key}={'x' * 200}{n}.service\n" for key in LISTS for n in range(1000))
+    with cluster.units({name: "[X-Synod]\n[Service]\nExecStart=/bin/sleep infinity\n"}):
+        cluster.ok("node1", "systemctl", "start", name)
+        (home,) = cluster.active(name)
+        before, agent = cluster.invocation(home, name), cluster.agent(home)
+        cluster.write_units({drop_in: f"[X-Synod]\n{lists}"}, [home])
+        cluster.wait(lambda: "[too-large]" in cluster.journal(home, "-u", "synod.service"), "the finding")
+        cluster.wait(lambda: not cluster.is_reported(name, [home]), "the log knows")
+        other = next(node for node in cluster.members if node != home)
+        cluster.systemctl(other, "start", "--no-block", name)
+        cluster.ok(other, "systemctl", "start", "db.service")
+        assert cluster.active(name) == [home]
+        assert (cluster.invocation(home, name), cluster.agent(home)) == (before, agent)
+        assert cluster.show(name)["placed_on"] == [home]
+        cluster.write_units({drop_in: ""}, [home])

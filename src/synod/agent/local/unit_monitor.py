@@ -16,14 +16,14 @@ from typing import Any, Final, TypeVar
 from synod.agent.local.activation import ActivationFilter
 from synod.agent.local.jobs import JobRunner
 from synod.agent.local.linter import lint
-from synod.base.errors import IndefiniteError, SynodError
+from synod.base.errors import IndefiniteError, StorageError, SynodError
 from synod.base.ids import UnitName
 from synod.base.messages import MessageId
 from synod.config.load import LoadedUnit, host_below, parse_unit
 from synod.config.specifiers import Host, split_name
 from synod.config.verify.linter import errors as find_errors
 from synod.engine.protocol.events import BootOver, Event, GateQueued, JobDropped, ShutdownBegun, SpecsLoaded
-from synod.host.generated import Generated
+from synod.host.generated import Check, FallbackChange, Generated
 from synod.host.journal import Journal, Priority
 from synod.host.runtime_files import GateFiles
 from synod.host.systemd.activation import Activation
@@ -45,6 +45,11 @@ ERROR_CHARACTERS_MAX: Final = 500
 """How much of an error goes into the log. The text of a cycle names all of its units."""
 MENTION_ROUNDS_MAX: Final = 8
 """The maximum depth to which template instances name further instances. The chain could be endless."""
+WRITE_RETRY_SEC: Final = 10.0
+"""The interval between attempts to write drop-ins to a full file system. Each reads all annotations."""
+
+_UNCHECKED: Final = Check(has_run=False, restored=(), ungated=(), needs_reload=False)
+_UNCHANGED: Final = FallbackChange(written=(), removed=())
 
 _ReadT = TypeVar("_ReadT")
 _logger = logging.getLogger(__name__)
@@ -79,6 +84,7 @@ class UnitMonitor:
         """Whether annotations are being read. The set of watched units is updated afterwards."""
         self._reading = asyncio.Lock()
         self._reread = asyncio.Event()
+        self._retry: asyncio.TimerHandle | None = None
         self._problems: dict[str, None] = {}
         self.called_off = asyncio.Event()
         """Set when a shutdown that had begun is canceled."""
@@ -200,7 +206,7 @@ class UnitMonitor:
 
     async def _read_in_turn(self) -> None:
         self._is_about_to_watch = True
-        check = await asyncio.to_thread(self._generated.check)
+        check = await self._write(self._generated.check, _UNCHECKED)
         self._complain((text, None) for text in self._generated.problems())
         for names, result in (
             (check.restored, "the last good drop-ins were restored"),
@@ -216,17 +222,34 @@ class UnitMonitor:
         self._complain((str(found), unit) for unit, found in errors.items())
         # A unit that the generator could not gate gets its only start condition from the fallback drop-in.
         ungated = [unit for unit in errors if unit not in units]
-        exclusive = [*(spec.unit for spec in specs if spec.is_exclusive), *ungated]
+        unusable = [name for name, unit in units.items() if _spec_of(unit) is None]
+        exclusive = [*(spec.unit for spec in specs if spec.is_exclusive), *ungated, *unusable]
         grants = {**parts, **{unit: (unit,) for unit in exclusive}}
         # For 1,000 new units the writes take seconds. In the loop, they would let the lease expire.
-        fallbacks = await asyncio.to_thread(self._generated.set_fallbacks, grants)
+        fallbacks = await self._write(lambda: self._generated.set_fallbacks(grants), _UNCHANGED)
         self._complain((f"Cannot update a fallback drop-in: {text}", None) for text in fallbacks.problems)
+        if fallbacks.problems:
+            self._retry_later()
         if check.needs_reload or fallbacks.removed or any(unit in fallbacks.written for unit in ungated):
             await self.manager.daemon_reload()
         self.jobs.parts.load(parts, {name for name, unit in units.items() if unit.is_umbrella})
         self._watch(specs)
         texts = {unit: str(found)[:ERROR_CHARACTERS_MAX] for unit, found in errors.items()}
         self._feed(SpecsLoaded(specs=tuple(specs), units=await self._read_units(), errors=texts))
+
+    async def _write(self, change: Callable[[], _ReadT], instead: _ReadT) -> _ReadT:
+        """Change drop-ins in a thread. If that fails, retry later: the engine needs the units meanwhile."""
+        try:
+            return await asyncio.to_thread(change)
+        except StorageError as error:
+            self._complain([(f"Cannot update the drop-ins, retrying: {error}", None)])
+            self._retry_later()
+            return instead
+
+    def _retry_later(self) -> None:
+        if self._retry is not None:
+            self._retry.cancel()
+        self._retry = asyncio.get_running_loop().call_later(WRITE_RETRY_SEC, self._reread.set)
 
     async def _load_all(self, host: Host) -> dict[UnitName, LoadedUnit]:
         """Read all annotations, including those of the template instances that they name."""
@@ -244,7 +267,9 @@ class UnitMonitor:
 
     async def _annotated(self) -> list[UnitName]:
         """List the units that the generator gated; for a template, its loaded or mentioned instances."""
-        names = self._generated.units() or ()
+        names = self._generated.units()
+        if names is None:  # the generator has failed, or is running again
+            names = self._generated.saved_units()
         templates = [name for name in names if "@." in name]
         patterns = [name.replace("@.", "@*.") for name in templates]
         loaded = [row.unit for row in await self.manager.list_units(patterns)] if patterns else []

@@ -69,8 +69,8 @@ def verify(
         )
     view = _view(units, index, host)
     for name in subjects:
-        findings += _check(view, units[name])
-    findings += circles(view, subjects)
+        findings += _confined(_check(view, units[name]), name)
+    findings += _confined(circles(view, subjects))
     if stop_usec is not None and not has_device(view, load_fence(root)):
         findings += (found for name in subjects for found in slow_stop(units[name], stop_usec))
     if files is None:
@@ -88,14 +88,18 @@ def errors(units: Mapping[UnitName, LoadedUnit], root: Path, host: Host) -> dict
     """
     run = generator_run(root)
     view = _view(units, scan(root), host)
-    found: list[Finding] = []
-    for unit in units.values():
-        try:
-            found += _check_strictly(view, unit)
-        except Exception as error:  # noqa: BLE001 (docs/safety.md, 4.12)
-            found.append(defect(error, unit=unit.name))
-    found += (*circles(view, units), *_not_gated(view.index, host, run))
-    return {UnitName(one.unit): one for one in reversed(found) if one.severity is Severity.ERROR}
+    found = [one for unit in units.values() for one in _confined(_check_strictly(view, unit), unit.name)]
+    found += (*_confined(circles(view, units)), *_not_gated(view.index, host, run))
+    serious = (one for one in reversed(found) if one.unit and one.severity is Severity.ERROR)
+    return {UnitName(one.unit): one for one in serious}
+
+
+def _confined(check: Iterator[Finding], unit: str = "") -> Iterator[Finding]:
+    """Run a check. An unexpected error becomes a finding, so that other units are not affected."""
+    try:
+        yield from check
+    except Exception as error:  # noqa: BLE001 (docs/safety.md, 4.12)
+        yield defect(error, unit=unit)
 
 
 def _not_gated(index: UnitIndex, host: Host, run: int | None) -> list[Finding]:
