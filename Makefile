@@ -22,7 +22,7 @@ NODE_PACKAGES := \
 	systemd-container
 IS_ROOT := $(filter 0,$(shell id -u))
 
-.PHONY: help demo check check-fast soak soak-scenarios deb setup bench-generator bench-compaction bench-failover bench-log bench-ordering bench-planner conformance faults faults-crowd faults-log faults-phases clean
+.PHONY: help demo check check-fast soak soak-scenarios deb setup bench-generator bench-compaction bench-failover bench-log bench-ordering bench-planner conformance faults faults-crowd faults-log faults-phases faults-survival clean
 
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 20
@@ -146,6 +146,11 @@ LEASE :=
 faults-crowd: host deb ## inject reloads, agent crashes and a power loss while UNITS units run on three real nodes (6 minutes)
 	@PYTHONPATH=src:tools $(PYTHON) -B -m faults.scale --units $(UNITS) --load $(LOAD) --lease "$(LEASE)" \
 		--deb $(BUILD)/synod_*_all.deb --output $(BUILD)/faults-crowd
+
+faults-survival: host deb ## inject 37 faults at the default settings, and count those that stop nothing (25 minutes)
+	@tools/host-setup libfaketime
+	@PYTHONPATH=src:tools $(PYTHON) -B -m faults.survival --kinds "$(KINDS)" --deb $(BUILD)/synod_*_all.deb \
+		--output $(BUILD)/faults-survival
 
 TRIALS := 20
 faults-tolerance: host deb ## check on real nodes that short outages, pauses and hung agents stop nothing by default (9 minutes)

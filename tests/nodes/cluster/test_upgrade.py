@@ -1,9 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Nodes that run different versions, which are made by editing the installed files of the working tree.
-
-In the two consecutive releases, the older lacks the command SetProperty, and the newer has added it at the
-next feature level, as HACKING.md prescribes.
-"""
+"""Nodes that run different versions of Synod (harness.builds)."""
 
 import os
 import re
@@ -11,29 +7,14 @@ from collections.abc import Iterator, Mapping
 
 import pytest
 
+from harness.builds import NEWER, NEXT, OLDER, STATE, Build, use
 from harness.cluster import NODES, Cluster, boot, join_all
 from harness.witness.stamps import copies, install, overlaps
 from synod.base.exits import ExitStatus
-from synod.model.replicas.levels import SUPPORTED_LEVEL
 from tests.nodes.conftest import LABS, RELEASES, deb
-from tests.paths import SRC
 
 pytestmark = pytest.mark.system
 
-PACKAGE = "/usr/lib/python3/dist-packages/synod"
-COMMANDS, LEVELS, STATE = "model/commands.py", "model/replicas/levels.py", "model/state.py"
-NEXT = SUPPORTED_LEVEL + 1
-
-Build = Mapping[str, Mapping[str, str]]
-"""For each edited file, the patterns of lines and their replacements."""
-
-OLDER: Build = {COMMANDS: {r" +\d+: SetProperty,": ""}, LEVELS: {r" +commands\.SetProperty: \d+,": ""}}
-NEWER: Build = {
-    LEVELS: {
-        r"SUPPORTED_LEVEL: Final = \d+": f"SUPPORTED_LEVEL: Final = {NEXT}",
-        r" +commands\.SetProperty: \d+,": f"    commands.SetProperty: {NEXT},",
-    }
-}
 CARELESS: Build = {}
 """A successor of OLDER that has added the command without raising the level."""
 DEFECTIVE: Build = {STATE: {r"( +self\.properties\[command\.name\] =) command\.value": r"\1 'minimal'"}}
@@ -41,17 +22,6 @@ DEFECTIVE: Build = {STATE: {r"( +self\.properties\[command\.name\] =) command\.v
 
 DB = "[X-Synod]\nPrefer=node2:100\n[Service]\nType=notify\nExecStart=/usr/local/bin/copy db 0\n"
 SET_PROPERTY = ("synodctl", "set-property", "Strategy=balanced")
-
-
-def use(cluster: Cluster, node: str, build: Build) -> None:
-    """Replace the files and restart the agent, as an upgrade of the package does."""
-    for name in (COMMANDS, LEVELS, STATE):
-        text = (SRC / "synod" / name).read_text()
-        for pattern, replacement in build.get(name, {}).items():
-            text, count = re.subn(f"^{pattern}$", replacement, text, flags=re.MULTILINE)
-            assert count == 1, pattern
-        cluster.lab.write(node, f"{PACKAGE}/{name}", text)
-    cluster.ok(node, "systemctl", "restart", "synod.service")
 
 
 def form(cluster: Cluster, builds: Mapping[str, Build]) -> None:
