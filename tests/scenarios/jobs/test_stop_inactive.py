@@ -6,6 +6,7 @@ import pytest
 from synod.base.messages import MessageId
 from synod.engine.cluster.departure import Departure
 from synod.engine.jobs.stop_inactive import WAIT_USEC
+from synod.engine.protocol.events import ShutdownBegun
 from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.model.spec import UnitSpec
 from synod.model.unit_state import pending_of
@@ -323,6 +324,9 @@ def test_nor_is_a_shutdown_that_cancels_it(monkeypatch: pytest.MonkeyPatch) -> N
     world = at_the_gate(1)
     monkeypatch.setattr(Departure, "shutdown_begun", lambda _: None)
     world["c"].services.shut_down(lambda: None)
+    world.run(SEC)
+    monkeypatch.undo()
+    world["c"].agent.step(ShutdownBegun())
     world.run(3 * SEC)
     assert row(world, "web").is_wanted
 

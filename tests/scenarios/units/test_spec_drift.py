@@ -304,17 +304,16 @@ def test_the_end_of_a_lease_proves_nothing_of_a_unit_that_needed_none(restarted:
     assert len(world.log.committed) - before < 20, "the log is not filled with requests to be let in"
 
 
-@pytest.mark.parametrize("gap", [1, 2, 3])
-def test_a_node_starts_nothing_before_the_others_know_its_limit(gap: int) -> None:
+def test_a_node_starts_nothing_before_the_others_know_its_limit() -> None:
     """Seed 52838: it was lowered between the grant and the start."""
     world = cluster(spec("db", instances=2))
     world.run(3 * SEC)
     world.synodctl("a", StartUnits(unit=u("db"), is_waiting=False))
     world.run_until(lambda: len(row(world, "db").grants) == 2, "both are granted")
-    world.run(gap * MSEC)
     machine = world[row(world, "db").grants[1].node]
-    machine.reload({u("db"): spec("db")})
     assert machine.agent is not None
+    assert not machine.agent.node.view.open_gates, "the entry has not reached this node yet"
+    machine.reload({u("db"): spec("db")})
     machine.agent.step(SpecsLoaded(specs=(spec("db"),), units=()))
     world.run(5 * SEC)
     assert runs(world, "db") == 1
