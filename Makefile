@@ -140,8 +140,8 @@ faults: host deb ## inject FAULTS faults into real nodes, and check for duplicat
 		--release $(RELEASE) --deb $(BUILD)/synod_*_all.deb --output $(BUILD)/faults
 
 UNITS := 1000
-# make faults-crowd LOAD=4 LEASE=15 adds four busy loops and sets LeaseSec=15. Under that load, a
-# daemon-reload is too slow for the shortest lease, which the nodes have otherwise.
+# make faults-crowd LOAD=4 LEASE=15 adds four busy loops and sets LeaseSec=15. Without LEASE=, the
+# nodes have the shortest lease, of 5 s.
 LEASE :=
 faults-crowd: host deb ## inject reloads, agent crashes and a power loss while UNITS units run on three real nodes (6 minutes)
 	@PYTHONPATH=src:tools $(PYTHON) -B -m faults.scale --units $(UNITS) --load $(LOAD) --lease "$(LEASE)" \

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A planned loss of the majority resets no node, nor does synodctl poweroff (docs/safety.md, 4.8)."""
+"""A planned loss of the quorum resets no node, nor does synodctl poweroff (docs/safety.md, 4.8)."""
 
 from itertools import permutations
 

@@ -3,8 +3,8 @@
 
 A device is used for a node only if host/fence/rules.py accepts it, and if it has passed a *check*: it has
 reported that node as on while the node was online. The node may then run without a watchdog (docs/safety.md,
-3.4). A passed check is saved with the digest of the device's file, because an agent that starts while the
-node is offline cannot repeat it.
+3.4 and 3.8). A passed check is saved with the digest of the device's file, because an agent that starts
+while the node is offline cannot repeat it.
 
 A device's result is reported to the engine first. With Action=reboot, the target is switched on again only
 after the engine has received the confirmation that it is off.

@@ -379,7 +379,7 @@ class _Draft:
                 return
 
     def _take_along(self, row: Row) -> None:
-        """Revoke the grants of followers on nodes that the unit leaves or has left (safety rule 5.8)."""
+        """Revoke the grants of followers on nodes that the unit leaves or has left (docs/safety.md, 5.8)."""
         for partner in (queue := [row]):
             names = self._state.edges.followed_by.get(partner.unit, ())
             for follower in sorted((self._state.rows[name] for name in names), key=importance):
