@@ -188,6 +188,15 @@ def test_a_request_not_signed_by_its_key_is_refused() -> None:
         issue(OURS, NODE1, damaged)
 
 
+def test_a_request_whose_key_cannot_be_read_is_refused() -> None:
+    request, encoding = x509.load_pem_x509_csr(REQUEST), serialization.Encoding.DER
+    key = request.public_key().public_bytes(encoding, serialization.PublicFormat.SubjectPublicKeyInfo)
+    off_the_curve = key[:-1] + bytes([key[-1] ^ 1])
+    damaged = x509.load_der_x509_csr(request.public_bytes(encoding).replace(key, off_the_curve))
+    with pytest.raises(RefusedError, match="cannot be read"):
+        issue(OURS, NODE1, damaged.public_bytes(serialization.Encoding.PEM))
+
+
 @pytest.mark.parametrize("address", ["", "a b", "-x", "é", "*.example.org", "http://x", "x" * 300])
 def test_an_address_that_is_none_is_refused(address: str) -> None:
     with pytest.raises(RefusedError, match="neither an IP address nor a host name"):
