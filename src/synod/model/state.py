@@ -16,7 +16,7 @@ proportion to the size of the cluster.
 from dataclasses import dataclass, field
 from hmac import compare_digest
 
-from synod.base.ids import NodeName, UnitName
+from synod.base.ids import NodeName, UnitName, is_unit_name
 from synod.model import adoption
 from synod.model.commands import (
     AddToken,
@@ -141,6 +141,9 @@ class ClusterState:
                 )
             case ReportSpecs() if any(one.spec and one.spec.unit != one.unit for one in command.reports):
                 return "a report contains the annotation of another unit"
+            case ReportSpecs() if not all(one.spec or is_unit_name(one.unit) for one in command.reports):
+                # Rows are never removed, and every agent passes the names of template instances to PID 1.
+                return "a report contains an invalid unit name"
             case _:
                 return ""
 

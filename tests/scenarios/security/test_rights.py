@@ -8,9 +8,10 @@ from dataclasses import replace
 import pytest
 
 from synod.base.exits import ExitStatus
-from synod.base.ids import Index, NodeName, Term
+from synod.base.ids import Index, NodeName, Term, UnitName
 from synod.base.messages import MessageId
 from synod.base.usec import Usec
+from synod.engine.context.rights import denial, required
 from synod.engine.protocol import messages, requests
 from synod.engine.protocol.codec import encode_message
 from synod.engine.protocol.events import DevicesLoaded
@@ -210,6 +211,29 @@ def test_a_satellite_starts_and_stops_units_and_maintains_itself() -> None:
     assert synodctl(world, "s", requests.AttributeRequest(node=S, name="site", value="x")).status == 0
     assert synodctl(world, "s", requests.Leave()).status == 0
     assert [refusals(world, name) for name in "abc"] == [0, 0, 0]
+
+
+def test_the_last_administrator_leaves_after_the_witness() -> None:
+    world = with_witness()
+    assert synodctl(world, "b", requests.Leave()).status == 0
+    call = synodctl(world, "a", requests.Leave())
+    assert (call.status, state(world).nodes[A].state) == (ExitStatus.REFUSED, NodeState.ONLINE)
+    assert "only satellites and witnesses would remain" in call.answer
+    assert synodctl(world, "w", requests.Leave()).status == 0
+    assert synodctl(world, "a", requests.Leave()).status == 0
+
+
+def test_a_report_cannot_add_a_row_with_an_invalid_name() -> None:
+    world = formed()
+    applied, report = state(world).applied, commands.SpecReport(unit=UnitName("db@a b.service"), spec=None)
+    forward(world, S, encode_command(commands.ReportSpecs(node=S, reports=(report,))))
+    assert (state(world).applied, sorted(state(world).rows)) == (applied + 1, [DB, WEB])
+
+
+def test_a_satellite_that_leads_a_log_in_etcd_may_report_that_fencing_fails() -> None:
+    right = required(commands.Alarm(node=C, unit=DB, text="cannot be fenced"), S)
+    assert denial(right, S, RequestedRole.SATELLITE, is_leader=False)
+    assert not denial(right, S, RequestedRole.SATELLITE, is_leader=True)
 
 
 def test_the_refusal_of_the_leader_is_final_and_leaves_nothing_pending() -> None:

@@ -26,7 +26,7 @@ _BYTES_MAX: Final = 1 << 20
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Member:
-    """A node's name, address and certificate fingerprint, and the role with which it joined."""
+    """A node's name and address, the fingerprint of its key, and the role with which it joined."""
 
     name: NodeName
     address: str

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Admits joining nodes. A request that the local state would refuse never reaches the log.
+"""Admits joining nodes. A request without a valid token never reaches the log.
 
 Anybody can send a join request, so the token is compared with the local state first. That state may lag
 behind the entry that made the token. So a request is refused only if it still fails after a read barrier,

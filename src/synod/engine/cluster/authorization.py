@@ -87,8 +87,7 @@ class Authorization:
                 return self._relay_denial(peer, message)
             case _:
                 assert_never(message)
-        is_leader = peer == self._log_core.leader
-        return "" if is_leader else denial(right, peer, self._peers.role(peer))
+        return denial(right, peer, self._peers.role(peer), is_leader=peer == self._log_core.leader)
 
     def _may_fence_without_leading(self, peer: NodeName, order: messages.FenceOrder) -> bool:
         """Whether the peer breaks the tie between two voters, or may lead without this node knowing yet.

@@ -330,12 +330,19 @@ class Departure:
         """Stop this node's units, leave the cluster permanently, and reply.
 
         A forced leave commits nothing, so the other nodes still list this node. The reply is NOT_CONFIGURED
-        if this node is not a member, TIMEOUT after LEAVE_USEC, REFUSED if the log refuses ``left``, and
-        OUTCOME_UNKNOWN if ``left`` was proposed and its commit was not observed.
+        if this node is not a member, TIMEOUT after LEAVE_USEC, REFUSED if no administrator would remain or
+        the log refuses ``left``, and OUTCOME_UNKNOWN if ``left`` was proposed and its commit was not seen.
         """
         view = self._view
         if not is_forced and not view.is_member:
             self._reply(client, ExitStatus.NOT_CONFIGURED, "this node is not a member of a cluster")
+            return
+        if not is_forced and self._state is DepartureState.STAYING and self._is_last_administrator():
+            text = (
+                "this node has not left the cluster: only satellites and witnesses would remain, and they "
+                "cannot admit or remove a node; let them leave first, or join another node"
+            )
+            self._reply(client, ExitStatus.REFUSED, text)
             return
         self._leave_clients[client] = Usec(view.now + LEAVE_USEC)
         if is_forced:
@@ -420,6 +427,12 @@ class Departure:
             name == self._view.me or node.state is NodeState.LEFT
             for name, node in self._view.state.nodes.items()
         )
+
+    def _is_last_administrator(self) -> bool:
+        """Whether this node is the only member that may administer the cluster, but not the only member."""
+        members = (row for row in self._view.state.nodes.values() if row.state is not NodeState.LEFT)
+        administrators = [row.name for row in members if row.role.may_administer]
+        return administrators == [self._view.me] and not self._is_last()
 
     def _has_successor(self) -> bool:
         """Whether another node is online that can vote in place of this node."""

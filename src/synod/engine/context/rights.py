@@ -20,7 +20,7 @@ class Right(Enum):
     MEMBER = auto()
     """Every member."""
     VOTER = auto()
-    """Every member that may become a voter: all but the satellites."""
+    """Every member but the satellites, which never vote. With etcd, also a satellite that leads."""
     ADMINISTRATOR = auto()
     """Every member that joined neither as a satellite nor as a witness."""
     LEADER = auto()
@@ -87,7 +87,7 @@ def required(command: Command, sender: NodeName) -> Right:  # noqa: C901 (a tabl
 def denial(right: Right, sender: NodeName, role: RequestedRole, *, is_leader: bool = False) -> str:
     """Return why a node that joined with ``role`` lacks a right, as one line; "" if it has the right."""
     match right:
-        case Right.VOTER if role is RequestedRole.SATELLITE:
+        case Right.VOTER if role is RequestedRole.SATELLITE and not is_leader:
             return f"'{sender}' joined as a satellite, and takes no part in elections or in fencing"
         case Right.ADMINISTRATOR if not role.may_administer:
             return (
