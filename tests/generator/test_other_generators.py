@@ -73,6 +73,32 @@ def test_mounts_in_the_file_system_are_parts(tmp_path: Path) -> None:
     assert wanted == ["Wants=srv-data-log.mount"]
 
 
+def test_an_fstab_entry_that_is_a_part_of_a_service_is_detached_too(tmp_path: Path) -> None:
+    files = {
+        "etc/fstab": "data /srv/data tmpfs defaults 0 0\nlog /srv/data/log tmpfs defaults 0 0\n",
+        "etc/systemd/system/db.service": "[X-Synod]\n",
+        "etc/systemd/system/srv-data.mount.d/db.conf": (
+            "[Unit]\nPartOf=db.service\nRequires=systemd-fsck@dev-sdx.service\n"
+        ),
+    }
+    normal, early = generate(tmp_path, files)
+    for mount in "srv-data.mount", "srv-data-log.mount":
+        assert "local-fs.target" not in (early / mount).read_text()
+        assert (early / "local-fs.target.requires" / mount).is_symlink()
+        assert f"Wants={mount}" in lines(normal, "db.service")
+    assert f"{GRANT}db.service" in lines(normal, "systemd-fsck@dev-sdx.service")
+
+
+def test_an_instance_that_wants_a_part_keeps_the_gate_of_its_template(tmp_path: Path) -> None:
+    files = {
+        "etc/systemd/system/db@.service": "[X-Synod]\n[Service]\nRestart=always\n",
+        "etc/systemd/system/srv.mount": "[Unit]\nPartOf=db@a.service\n",
+        "etc/systemd/system/local-fs.target.wants/srv.mount": "",
+    }
+    normal, _ = generate(tmp_path, files)
+    assert set(lines(normal, "db@a.service")) == {*lines(normal, "db@.service"), "Wants=srv.mount"}
+
+
 def test_the_mount_of_an_annotated_automount_is_a_part(tmp_path: Path) -> None:
     fstab = "data /srv/data tmpfs x-systemd.automount 0 0\n"
     normal, early = generate(tmp_path, {"etc/fstab": fstab, **annotation("srv-data.automount")})
