@@ -1,8 +1,11 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 import json
+import shutil
 from pathlib import Path
 
+from synod.config.verify.linter import verify
 from tests.cli.scripted_agent import Synodctl
+from tests.paths import ROOT
 
 
 def write(path: Path, text: str) -> Path:
@@ -49,8 +52,19 @@ def test_a_member_warns_of_a_stop_that_may_outlast_its_lease(root: Path, synodct
     settings = write(root / "etc/synod/synod.conf", "[Cluster]\nLeaseSec=65\n")
     assert synodctl("verify").out == ""
     settings.unlink()
-    write(root / "etc/synod/fence.d/host.fence", "[Device]\nAgent=fence_virsh\nNodes=node*\n").chmod(0o600)
-    assert "slow-stop" not in synodctl("verify").out
+    for agent, keeps_watchdog in ("fence_apc", False), ("fence_virsh", True), ("fence_sbd", True):
+        write(root / "etc/synod/fence.d/a.fence", f"[Device]\nAgent={agent}\nNodes=node*\n").chmod(0o600)
+        assert ("slow-stop" in synodctl("verify").out) == keeps_watchdog, agent
+
+
+def test_the_shipped_units_cause_no_finding(root: Path, synodctl: Synodctl) -> None:
+    shutil.copytree(ROOT / "units", root / "usr/lib/systemd/system", dirs_exist_ok=True)
+    write(root / "etc/synod/member", "")
+    assert verify(root, virtualization="kvm") == []
+    write(root / "etc/systemd/system/multi-user.target.wants/synod-address@192.0.2.1-24.service", "")
+    assert synodctl("verify").out == ""
+    write(root / "etc/systemd/system/synod-address@.service.d/a.conf", "[Service]\nTimeoutStopSec=1h\n")
+    assert "slow-stop: synod-address@192.0.2.1-24.service" in synodctl("verify").out
 
 
 def test_a_remark_about_many_units_is_one_line(root: Path, synodctl: Synodctl) -> None:

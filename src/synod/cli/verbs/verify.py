@@ -20,6 +20,7 @@ from synod.config.settings import load_host, load_settings
 from synod.config.verify.linter import has_errors
 from synod.config.verify.linter import verify as find
 from synod.engine.fencing.lease import ETCD_STOP_AGE_USEC, STOP_AGE_USEC, LeaseTiming
+from synod.host.fence.agent import FenceCommand
 from synod.host.fence.registry import FenceRegistry
 from synod.host.paths import Paths
 from synod.host.virtualization import virtualization
@@ -36,12 +37,20 @@ def verify(session: Session, files: tuple[Path, ...]) -> int:
     paths = Paths.from_environment()
     root = paths.root
     units = [path for path in files if path.suffix != SUFFIX]
+    node = NodeName(load_host(root).host_name.partition(".")[0].lower())
+    installed = load_fence(root)
+    registry = FenceRegistry(installed)
+    # The devices are judged as the agent judges them, but of the members only this node is known here.
+    reviewed = asyncio.run(registry.review([node]))
     findings: list[Finding] = []
     if units or not files:
         machine = virtualization() if root == Path("/") else ""
-        findings += find(root, units or None, virtualization=machine, stop_usec=_stop_usec(paths))
-    devices = read_devices(path for path in files if path.suffix == SUFFIX) if files else load_fence(root)
-    findings += _review(devices, root)
+        stop_usec = _stop_usec(paths) if _needs_watchdog(installed, registry.find(node)) else None
+        findings += find(root, units or None, virtualization=machine, stop_usec=stop_usec)
+    if files:
+        given = read_devices(path for path in files if path.suffix == SUFFIX)
+        reviewed = asyncio.run(FenceRegistry(given).review([node]))
+    findings += reviewed
     if session.output.is_json:
         session.output.data([asdict(found) for found in findings])
     else:
@@ -50,10 +59,12 @@ def verify(session: Session, files: tuple[Path, ...]) -> int:
     return ExitStatus.FAILURE if has_errors(findings) else ExitStatus.SUCCESS
 
 
-def _review(devices: FenceConfig, root: Path) -> list[Finding]:
-    """Judge the fence devices as the agent does. Of the members, only this node is known here."""
-    node = NodeName(load_host(root).host_name.partition(".")[0].lower())
-    return asyncio.run(FenceRegistry(devices).review([node]))
+def _needs_watchdog(installed: FenceConfig, device: FenceCommand | str) -> bool:
+    """Return whether it is certain that no fence device replaces this node's watchdog."""
+    if isinstance(device, FenceCommand):
+        return device.usage.is_auxiliary
+    # A file that this user may not read is only a warning, and might name this node.
+    return all(found.severity is Severity.ERROR for found in installed.problems)
 
 
 def _stop_usec(paths: Paths) -> Usec | None:

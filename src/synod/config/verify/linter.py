@@ -24,6 +24,7 @@ from synod.config.settings import load_host
 from synod.config.specifiers import Host, split_name
 from synod.config.verify.dependencies import aliases, circles, edges
 from synod.config.verify.files import (
+    DROPIN,
     gate_removed,
     generator_run,
     ignored_files,
@@ -35,8 +36,8 @@ from synod.config.verify.files import (
 )
 from synod.config.verify.local import local_dependencies, loose_services
 from synod.config.verify.placement import placement
-from synod.config.verify.settings import has_device, pausable, provider, settings
-from synod.config.verify.stop import slow_stop
+from synod.config.verify.settings import pausable, provider, settings
+from synod.config.verify.stop import ADDRESS_TEMPLATE, slow_stop
 from synod.config.verify.triggers import triggers
 from synod.config.verify.view import View, at_annotation
 
@@ -55,8 +56,8 @@ def verify(
 
     With ``files``, findings about other units are omitted, except for cycles that include a unit of the
     files. ``virtualization`` is the output of systemd-detect-virt --vm, or empty if unknown.
-    ``stop_usec`` is the time that this node's lease leaves for a stop, or None if it has no lease. The
-    findings are sorted by file and line.
+    ``stop_usec`` is the time that this node's lease leaves for a stop, or None if it needs no watchdog.
+    The findings are sorted by file and line.
     """
     host, run = load_host(root), generator_run(root)
     index = scan(root)
@@ -71,7 +72,7 @@ def verify(
     for name in subjects:
         findings += _confined(_check(view, units[name]), name)
     findings += _confined(circles(view, subjects))
-    if stop_usec is not None and not has_device(view, load_fence(root)):
+    if stop_usec is not None:
         findings += (found for name in subjects for found in slow_stop(units[name], stop_usec))
     if files is None:
         findings += (*type_wide(index), *ignored_files(index), *_not_gated(index, host, run))
@@ -124,13 +125,20 @@ def _load_all(index: UnitIndex, host: Host) -> dict[UnitName, LoadedUnit]:
         if parts.instance == "":
             del names[name]
             begin, end = f"{parts.prefix}@", f".{parts.suffix}"
-            if not any(other.startswith(begin) and other.endswith(end) and other != name for other in names):
+            is_used = any(other.startswith(begin) and other.endswith(end) for other in names)
+            is_as_shipped = name == ADDRESS_TEMPLATE and not _has_own_dropins(index, name)
+            if not is_used and not is_as_shipped:
                 names[f"{parts.prefix}@{SAMPLE_INSTANCE}.{parts.suffix}"] = None
     loaded = (load_unit(index, name, host) for name in sorted(names))
     units = {unit.name: unit for unit in loaded}
     while named := [name for name in _instances_named_by(units.values(), index) if name not in units]:
         units |= {name: load_unit(index, name, host) for name in named}
     return units
+
+
+def _has_own_dropins(index: UnitIndex, name: str) -> bool:
+    """Return whether a unit has drop-ins other than those that the generator and the agent write."""
+    return any(not path.name.startswith(DROPIN.removesuffix(".conf")) for path in index.find(name).dropins)
 
 
 def _instances_named_by(units: Iterable[LoadedUnit], index: UnitIndex) -> Iterator[UnitName]:

@@ -36,7 +36,7 @@ def settings(view: View, unit: LoadedUnit, annotation: Annotation) -> Iterator[F
         yield at_annotation(annotation, "accept-socket", message)
 
 
-def has_device(view: View, fence: FenceConfig) -> bool:
+def _has_device(view: View, fence: FenceConfig) -> bool:
     """Return whether a fence device may cover this node."""
     # A file that cannot be read, for example by an ordinary user, might name this node.
     return bool(fence.problems) or any(device.covers(NodeName(view.node)) for device in fence.devices)
@@ -47,7 +47,7 @@ def pausable(view: View, virtualization: str, fence: FenceConfig) -> Iterator[Fi
     specs = ((name, view.spec(name)) for name in sorted(view.units))
     exclusive = next((name for name, spec in specs if spec is not None and spec.is_exclusive), None)
     annotation = view.annotation(exclusive) if exclusive is not None else None
-    if virtualization not in ("", "none") and annotation is not None and not has_device(view, fence):
+    if virtualization not in ("", "none") and annotation is not None and not _has_device(view, fence):
         message = f"this node is a virtual machine ({virtualization}), and a lease does not cover its pauses"
         yield at_annotation(annotation, "pausable-node", message, hint="give the node a fence device")
 
