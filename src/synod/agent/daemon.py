@@ -224,7 +224,8 @@ class Daemon:
         self.degraded_mode = DegradedMode(reason, self._gate_files, self._watchdog, manager, self.jobs)
         self._unit_monitor.reread()
         self._has_begun.set()
-        await self.degraded_mode.yield_lease(has_valid_grants=not isinstance(error, DivergedError))
+        has_void_grants = isinstance(error, DivergedError) or kind is MessageId.NODE_COPIED
+        await self.degraded_mode.yield_lease(has_valid_grants=not has_void_grants)
 
     def warnings(self) -> list[str]:
         """Return the problems of this machine that will keep the agent from working."""
@@ -308,7 +309,7 @@ class Daemon:
                 await asyncio.sleep(RETRY_SEC)
 
     def reload(self) -> None:
-        """Read the annotations again. Settings are only read when the agent starts."""
+        """Read the annotations again. Settings take effect only when the agent starts."""
         self._unit_monitor.reread()
 
     async def _feed_watchdog(self) -> None:

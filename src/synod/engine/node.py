@@ -21,7 +21,8 @@ Invariants:
 - The node does not know which backend (Raft or etcd) keeps its log. It proposes commands, and applies the
   committed entries in order.
 - Each agent *registers* when it starts: it proposes an entry that lists its node as online. Until that entry
-  is applied, the entries are a *replay* of the past, and the node does not act on them.
+  is applied, the entries are a *replay* of the past, and the node does not act on them, except
+  that it stops its exclusive units if an armed watchdog would otherwise reset the machine.
 """
 
 from collections.abc import Mapping
@@ -422,6 +423,9 @@ class Node:
                 components.reporter.recheck(unit)
                 if components.per_node.is_handled(unit):
                     components.reporter.stays_down(unit)
+        elif self.view.must_stop_exclusive and self.view.are_units_read and components.watchdog.may_fire:
+            for unit in around:
+                components.exclusive.stop_for_lease(unit)
 
     # Effects of the log (the Consumer protocol of cluster/log_adapter.py)
 

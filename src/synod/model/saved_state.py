@@ -32,6 +32,8 @@ class SavedExclusiveRun:
     """The grant under which the unit is activating, deactivating, or active behind a closed gate."""
     release: Release | None = None
     """The entry that reports the unit's exit, until the log has it."""
+    unannotated_epoch: Epoch = _NO_EPOCH
+    """The grant under which the unit may run, although this node's annotation does not make it exclusive."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -17,6 +17,7 @@ from synod.host.runtime_files import GateFiles, Grant
 from synod.host.systemd.manager import Manager
 from synod.host.watchdog import WatchdogFiles
 from synod.log.runtime.clock import now
+from synod.model.saved_state import SavedExclusiveRun
 from synod.model.spec import UnitSpec
 from synod.model.unit_state import LocalUnit
 
@@ -107,3 +108,30 @@ async def test_units_are_killed_before_the_deadline(
     await asyncio.wait_for(degraded_mode.yield_lease(), 30)
     assert (pid1.units[DB].active, pid1.units[ALL].active) == ("failed", "active")
     assert (pid1.watchdog.deadline is not None) is is_stop_incomplete
+
+
+async def test_a_granted_unit_stops_although_it_has_neither_annotation_nor_grant_file(
+    files: GateFiles, tmp_path: Path
+) -> None:
+    files.remove_grant(OLD)
+    files.write_saved_state(OLD, SavedExclusiveRun(unannotated_epoch=Epoch(1)))
+    degraded_mode, pid1 = stand_by(files, tmp_path, Usec(now() + 10**9))
+    await degraded_mode.yield_lease()
+    assert pid1.units[OLD].is_gone
+
+
+class FailingPartPid1(Pid1):
+    """Units with a part whose stop command fails."""
+
+    async def read_retrying(self, unit: UnitName) -> LocalUnit:
+        seen = self.units[unit]
+        active = "failed" if seen.is_down else "active"
+        part = LocalUnit(unit=UnitName("role.service"), active=active, is_stop_incomplete=seen.is_down)
+        return replace(seen, parts=(part,))
+
+
+async def test_the_failed_stop_of_a_part_keeps_the_watchdog_armed(files: GateFiles, tmp_path: Path) -> None:
+    degraded_mode, pid1 = stand_by(files, tmp_path, Usec(now() + 10**9), FailingPartPid1)
+    await degraded_mode.yield_lease()
+    assert pid1.units[DB].is_gone
+    assert pid1.watchdog.deadline is not None

@@ -6,7 +6,9 @@ import pytest
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.model.commands import NodeState
+from synod.model.saved_state import SavedExclusiveRun, non_default_fields
 from synod.model.spec import UnitSpec
+from synod.sim.machine.unit_files import saved_states_of
 from synod.sim.world import World
 from tests.scenarios.helpers import (
     MSEC,
@@ -167,3 +169,48 @@ def test_a_long_daemon_reexec_resets_nothing() -> None:
     world["b"].reexecute(12 * SEC)
     world.run(15 * SEC)
     assert (where(world, "db"), world["b"].boots) == ("b", 1)
+
+
+@pytest.mark.parametrize("stop_sec", [1, 90])
+@pytest.mark.parametrize("is_healed_early", [False, True])
+def test_an_agent_that_restarts_without_a_quorum_prevents_the_reset(
+    stop_sec: int, is_healed_early: bool
+) -> None:
+    world = running(DB, lease=11 * SEC)
+    behave(world, "db", "b", stop_usec=stop_sec * SEC)
+    cut_off(world)
+    world.run(SEC)
+    world["b"].kill_agent()
+    world.run_until(lambda: not world["b"].watchdog.is_armed, "the watchdog is disarmed")
+    assert (world["b"].is_on, where(world, "db")) == (True, "")
+    world.run(0 if is_healed_early else 10 * SEC)
+    world.network.heal_all()
+    world.run(10 * SEC)
+    assert (world["b"].boots, len(where(world, "db")), row(world, "db").fail_counts) == (1, 1, {})
+
+
+def test_a_restarted_agent_does_not_forget_a_failed_stop_command() -> None:
+    world = running(DB, lease=11 * SEC)
+    behave(world, "db", "b", has_stop_command=True, is_unclean=True)
+    cut_off(world)
+    world["b"].kill_agent()
+    world.run_until(lambda: not world["b"].is_on, "b is reset", 11_200 * MSEC)
+
+
+def test_a_unit_without_its_annotation_is_recorded_for_the_next_agent() -> None:
+    world = running(DB, lease=11 * SEC)
+    world["b"].reload({})
+    world.run(SEC)
+    assert non_default_fields(saved_states_of(world["b"].run)[DB.unit]).get("unannotated_epoch")
+    systemctl(world, "b", "stop", "db")
+    world.run(SEC)
+    assert saved_states_of(world["b"].run).get(DB.unit, SavedExclusiveRun()) == SavedExclusiveRun()
+
+
+def test_a_shutdown_without_a_quorum_leaves_no_armed_watchdog() -> None:
+    """The agent exits before the lease reaches the stop age. A reset would turn the poweroff into a boot."""
+    world = running(DB, lease=11 * SEC)
+    cut_off(world)
+    world["b"].shut_down(is_reboot=False)
+    world.run_until(lambda: not world["b"].watchdog.is_armed or not world["b"].is_on, "b is down")
+    assert (world["b"].is_on, where(world, "db")) == (True, "")

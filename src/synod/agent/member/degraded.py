@@ -2,15 +2,16 @@
 """Degraded mode: an agent that cannot work, but keeps its machine from being reset (docs/safety.md, 4.11).
 
 The causes are a log or keys that cannot be used, an invalid synod.conf, a port that is in use, a full /run,
-a crash loop, and a log that this node cannot follow. The agent opens no log and no stream. To the other
-nodes it looks like a node whose agent is not running. The daemon keeps trying to leave this mode.
+a crash loop, a log that this node cannot follow, and a machine that is a copy of a member. The agent opens
+no log and no stream. To the other nodes it looks like a node whose agent is not running. Except on a copy,
+the daemon keeps trying to leave this mode.
 
 Invariant 1: no exclusive unit starts on this node, not even by Restart=.
 Invariant 2: if the watchdog is armed, exclusive units are stopped in order before it resets the machine,
     because nothing renews the lease. Without a watchdog they keep running: the other nodes know that the
-    node is unmanaged, or have a fence device for it. Units whose grants came from a wrong state always stop.
-    As in engine/fencing/forced_stop.py, units are killed shortly before the deadline, and the watchdog stays
-    armed if a required stop command has not succeeded.
+    node is unmanaged, or have a fence device for it. Units whose grants came from a wrong state, and the
+    units of a copy, always stop. As in engine/fencing/forced_stop.py, units and their parts are killed
+    shortly before the deadline, and the watchdog stays armed if a required stop command has not succeeded.
 """
 
 import asyncio
@@ -30,6 +31,7 @@ from synod.host.runtime_files import GateFiles
 from synod.host.systemd.manager import Manager
 from synod.host.watchdog import WatchdogFiles
 from synod.log.runtime.clock import now
+from synod.model.saved_state import SavedExclusiveRun
 
 STOP_SEC: Final = 300.0
 """How long units may take to stop before ``leave`` gives up. A working member has the same limit."""
@@ -89,6 +91,9 @@ class DegradedMode:
         await self._has_read.wait()
         # A grant file without an annotation belongs to a unit that was annotated when it started.
         units = {**dict.fromkeys(self._gate_files.grants(), True), **self._exclusive}
+        for unit, saved in self._gate_files.saved_states().items():
+            if isinstance(saved, SavedExclusiveRun) and saved.unannotated_epoch:
+                units[unit] = True
         try:
             async with asyncio.timeout(STOP_SEC), asyncio.TaskGroup() as tasks:
                 for unit in [unit for unit, is_exclusive in units.items() if is_exclusive]:
@@ -103,9 +108,9 @@ class DegradedMode:
         """Close the gate, then stop the unit until it has no job and no process (docs/safety.md, 2.2)."""
         self._gate_files.remove_grant(unit)
         seen = await self._jobs.read_retrying(unit)
-        was_live = not seen.is_still
+        live = [one.unit for one in (seen, *seen.parts) if not one.is_still]
         async with asyncio.TaskGroup() as tasks:
-            killing = tasks.create_task(self._kill_when_overdue(unit))
+            killing = tasks.create_task(self._kill_when_overdue(live or [unit]))
             while not seen.is_gone:
                 if not seen.is_still:
                     with suppress(SynodError):  # the unit is read again, whatever the job's result
@@ -113,10 +118,12 @@ class DegradedMode:
                 await asyncio.sleep(RECHECK_SEC)
                 seen = await self._jobs.read_retrying(unit)
             killing.cancel()
-        if was_live and seen.is_stop_incomplete:
-            self._incomplete[unit] = None
+        for one in (seen, *seen.parts):
+            if one.unit in live and one.is_stop_incomplete:
+                self._incomplete[one.unit] = None
 
-    async def _kill_when_overdue(self, unit: UnitName) -> None:
+    async def _kill_when_overdue(self, units: list[UnitName]) -> None:
         while (deadline := self._watchdog.deadline) is not None:
             await asyncio.sleep(max(deadline - KILL_USEC - now(), REPEAT_USEC) / USEC_PER_SEC)
-            self._jobs.kill(unit)
+            for unit in units:
+                self._jobs.kill(unit)

@@ -30,7 +30,15 @@ REPEAT_USEC: Final = Usec(150 * USEC_PER_MSEC)
 class ForcedStops:
     """Follows the units that stop for the lease, and owns ``view.overdue``."""
 
-    def __init__(self, view: NodeView, lease: Lease, granted: Callable[[], Iterable[UnitName]]) -> None:
+    def __init__(
+        self,
+        view: NodeView,
+        lease: Lease,
+        granted: Callable[[], Iterable[UnitName]],
+        reset_at: Callable[[], Usec | None],
+    ) -> None:
+        """``reset_at`` returns the watchdog's deadline, which an earlier agent may have set, or None."""
+        self._reset_at = reset_at
         self._view = view
         self._lease = lease
         self._granted = granted
@@ -49,11 +57,10 @@ class ForcedStops:
     @property
     def deadline(self) -> Usec | None:
         """When the units that are left are killed next."""
-        view = self._view
-        # Before its registration the agent cannot disarm the watchdog, so a kill would prevent no reset.
-        if not self._stopping or not view.is_registered or not self._left() or self._lease.age is None:
+        if not self._stopping or not self._left() or (reset_at := self._reset_at()) is None:
             return None
-        return Usec(max(view.now - self._lease.age + self._lease.timing.kill_at, self._repeat_at))
+        timing = self._lease.timing
+        return Usec(max(reset_at - (timing.lease - timing.spare - timing.kill_at), self._repeat_at))
 
     def _left(self) -> list[UnitName]:
         return [unit for unit in self._stopping if unit in self._view.live_units]
@@ -83,11 +90,13 @@ class ForcedStops:
             self._incomplete.clear()
             return
         granted = dict.fromkeys(self._granted())
-        for unit in view.live_units:
+        # An agent that has never renewed the lease cannot know which units its predecessor has stopped.
+        is_inherited = self._lease.age is None and self._reset_at() is not None
+        for unit in view.observed_units if is_inherited else view.live_units:
             if unit in granted or (unit in view.specs and view.is_exclusive(unit)):
                 self._stopping[unit] = None
                 parts = view.observed(unit).parts
-                self._stopping |= {part.unit: None for part in parts if not part.is_still}
+                self._stopping |= {part.unit: None for part in parts if is_inherited or not part.is_still}
         for unit in self._stopping:
             if view.observed(unit).is_stop_incomplete and unit not in self._incomplete:
                 self._incomplete[unit] = None

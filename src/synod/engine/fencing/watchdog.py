@@ -65,7 +65,7 @@ class WatchdogControl:
         self._lease = lease
         self._units = units
         self._until = until
-        self.forced_stops: Final = ForcedStops(view, lease, units.granted)
+        self.forced_stops: Final = ForcedStops(view, lease, units.granted, lambda: self._until)
         self._has_lease_file: bool | None = None
         """None until the first reconcile(): an earlier agent may have left the file behind."""
 
@@ -182,13 +182,15 @@ class WatchdogControl:
 
     def _reconcile_watchdog(self, *, may_run_any: bool) -> None:
         view, is_fresh = self._view, self._lease.is_fresh
-        has_purpose = may_run_any or view.is_self_fencing or (is_fresh and any(self._units.granted()))
+        # No gate opens during a shutdown, and the agent may exit before the lease has reached the stop age.
+        may_start = is_fresh and not view.is_shutting_down and any(self._units.granted())
+        has_purpose = may_run_any or view.is_self_fencing or may_start
         is_needed = has_purpose and self._needs_lease and self._needs_watchdog
         if is_needed and is_fresh and not self.may_fire:
             self._set_deadline(self._lease.watchdog_deadline)
-        elif not is_needed and view.is_registered:
-            # Until the agent is registered it replays the log. It may not have seen the announcement yet,
-            # nor the grant of a unit that runs here and has lost its annotation.
+        elif not is_needed and (view.is_registered or view.must_stop_exclusive):
+            # Until the agent is registered it replays the log, and may not have seen the announcement yet.
+            # So it disarms only because every exclusive unit has stopped, never because of an entry.
             self._set_deadline(None)
 
     def _set_deadline(self, until: Usec | None) -> None:

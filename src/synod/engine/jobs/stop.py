@@ -160,7 +160,8 @@ class StopRequests:
     def handle(self, client: int, request: HoldRequest) -> None:
         """Accept a hold's request."""
         is_ours = self._is_ours(request.unit) and not self._origin.is_before_ours(request)
-        if self._view.can_classify_stops:
+        is_urgent = is_ours and self._view.must_stop_exclusive and self._view.are_units_read
+        if self._view.can_classify_stops or is_urgent:
             self._classify(client, request, is_ours=is_ours)
         else:
             self._early[client] = (request, Usec(self._view.now + COMMIT_USEC), is_ours)

@@ -38,6 +38,8 @@ from synod.model.rows import Grant
 from synod.model.saved_state import SavedExclusiveRun
 from synod.model.unit_state import AUTO_RESTART, DOWN_JOBS, UP_STATES, LocalUnit, hold_of
 
+_NO_RUN: Final = SavedExclusiveRun()
+
 
 class ExclusiveController:
     """Keeps an ExclusiveRun for each grant of this node, and supplies the inputs of its state machine."""
@@ -89,6 +91,16 @@ class ExclusiveController:
         if unit in self._runs and not self.is_open(unit):
             self._stop_parts(self._view.observed(unit))
 
+    def stop_for_lease(self, unit: UnitName) -> None:
+        """Stop a unit whose lease is expiring while the log is not current, so that no grant is known."""
+        run, seen = self._runs.get(unit), self._view.observed(unit)
+        if run is None or run.state is RunState.RELEASING:
+            return
+        self._save(unit)  # before the gate closes
+        self._stop(unit, run, seen)
+        self._save(unit)
+        self._stop_parts(seen)
+
     def _stop_parts(self, seen: LocalUnit) -> None:
         """Stop the parts of a unit that is down behind a closed gate.
 
@@ -119,14 +131,18 @@ class ExclusiveController:
         is_pending = run.attempt.is_unsure if run is not None else unit in self._per_node.pending
         begun = run.epoch if run is not None and run.attempt.has_begun else EPOCH_NONE
         release = run.exit_report if run is not None else None
-        progress = (known.begun_epoch, known.release) if isinstance(known, SavedExclusiveRun) else (0, None)
-        if (stopped_by, is_pending, begun, release) != (known.stopped_by, known.is_start_pending, *progress):
+        own = self._view.specs.get(unit)
+        unannotated = EPOCH_NONE if run is None or (own is not None and own.is_exclusive) else run.epoch
+        last = known if isinstance(known, SavedExclusiveRun) else _NO_RUN
+        saved = known.stopped_by, known.is_start_pending, last.begun_epoch, last.release
+        if (stopped_by, is_pending, begun, release) != saved or unannotated != last.unannotated_epoch:
             record = SavedExclusiveRun(
                 handled_revision=known.handled_revision,
                 stopped_by=stopped_by,
                 is_start_pending=is_pending,
                 begun_epoch=begun,
                 release=release,
+                unannotated_epoch=unannotated,
             )
             self._saved.save(unit, record)
 
@@ -138,12 +154,15 @@ class ExclusiveController:
         view = self._view
         if not view.are_units_read:
             return
-        self._gates.close(unit)
         grant = view.grant(unit)
         if grant is None:
-            self._runs.pop(unit, None)
+            self._gates.close(unit)
+            if self._runs.pop(unit, None) is not None:
+                self._save(unit)
             return
         run = self._run(unit, grant.epoch)
+        self._save(unit)  # without its grant file, only this record shows that the unit needs the watchdog
+        self._gates.close(unit)
         if run.state is RunState.RELEASING or unit not in view.observed_units:
             return
         if view.must_stop_exclusive:

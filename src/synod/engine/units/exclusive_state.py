@@ -366,6 +366,8 @@ def restore_runs(
         begun = record.begun_epoch if isinstance(record, SavedExclusiveRun) else EPOCH_NONE
         if begun and gates.get(unit, begun) == begun:
             runs[unit] = _started_earlier(begun, Attempt(is_inherited=True, has_begun=True))
+        if isinstance(record, SavedExclusiveRun) and record.unannotated_epoch and unit not in runs:
+            runs[unit] = ExclusiveRun(record.unannotated_epoch)
         if record.is_start_pending and unit in runs:
             runs[unit].attempt.note_unsure(is_unsure=True)
         exit_report = record.release if isinstance(record, SavedExclusiveRun) else None
