@@ -24,7 +24,7 @@ from synod.agent.member.degraded import DegradedMode
 from synod.agent.member.enrollment import (
     FOUNDER_NOTE,
     UNHEARD_NOTE,
-    ask_in,
+    Joiner,
     found,
     note_of_join,
     own_address,
@@ -112,6 +112,7 @@ class Daemon:
         self.control = ControlServer(
             paths.agent_socket, self._answers.ask_waiter, self._answers.ask_method, self._answers.gone
         )
+        self._joiner = Joiner(self.files)
         self._enrolling = asyncio.Lock()
         self._has_left = asyncio.Event()
         self._is_copy = asyncio.Event()
@@ -382,8 +383,8 @@ class Daemon:
                 return {"cluster": self.member.membership.cluster, "already": True}
             node, own_port = _own_name(), self._settings.port
             address = address or self._settings.address or own_address(host)
-            membership = await ask_in(
-                self.files, node, host, port or own_port, token, role, address, own_port, self._settings.log
+            membership = await self._joiner.join(
+                node, host, port or own_port, token, role, address, own_port, self._settings.log
             )
             try:
                 await self._start(membership, is_new=True)

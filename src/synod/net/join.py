@@ -12,8 +12,9 @@ whether a node may join, and spends the token through the log.
 3. Only now does the node send the token's secret, its name and its certificate signing request.
 4. The member replies with the certificate and the list of members, or with the reason for a refusal.
 
-A node that loses the connection after step 3 cannot know whether the token is spent, and repeats the request
-with the same key. ``authorize`` must give the same reply to the same request with the same key.
+A node that loses the connection after step 3 cannot know whether the token is spent, and its user repeats
+the command. The node then sends the same request, and ``authorize`` accepts it again. Both ends remember the
+request only in memory, so that works with the same member, and until either agent restarts.
 
 Limit: a removed node still has its certificate and could act as a man in the middle, because a joining node
 cannot consult the log. Tokens therefore expire, and are spent by their first use.
@@ -60,7 +61,7 @@ class Greeting:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class JoinRequest:
-    """A node's request to join. Repeating it with the same key must be harmless."""
+    """A node's request to join. Repeating it unchanged must be harmless."""
 
     token_id: str
     secret: str = field(repr=False)

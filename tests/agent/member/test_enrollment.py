@@ -7,17 +7,19 @@ from pathlib import Path
 
 import pytest
 
-from synod.agent.member.enrollment import PENALTY_SEC, JoinAuthorizer, found, wall_clock_usec
-from synod.agent.member.membership import Member, MembershipFiles
-from synod.base.errors import RefusedError, UsageError
+from synod.agent.member import enrollment
+from synod.agent.member.enrollment import PENALTY_SEC, JoinAuthorizer, Joiner, found, wall_clock_usec
+from synod.agent.member.membership import Member, Membership, MembershipFiles
+from synod.base.errors import IndefiniteError, RefusedError, UsageError
 from synod.base.ids import NodeName
 from synod.engine.protocol.requests import Admit
 from synod.host.paths import Paths
 from synod.model.commands import AddToken, Join, RequestedRole
 from synod.model.state import ClusterState
-from synod.net.authority import create_key, create_request
-from synod.net.join import JoinRequest
-from synod.net.tokens import LIFETIME_USEC, hash_secret, new_token
+from synod.net.authority import create_key, create_request, matches_key
+from synod.net.join import JoinParameters, JoinReply, JoinRequest
+from synod.net.keys import load_identity
+from synod.net.tokens import LIFETIME_USEC, Token, hash_secret, new_token
 
 B = NodeName("b")
 OTHER_SECRET = "a" * 26
@@ -33,13 +35,17 @@ class LocalAdmitter:
         membership = found(files, "test", NodeName("a"), "192.0.2.1", 8470, "embedded")
         self.authorize = JoinAuthorizer(files, membership, self).authorize
 
-    def request(self, role: RequestedRole = RequestedRole.AUTOMATIC) -> JoinRequest:
-        """Return a request with a new token for that role."""
+    def token(self, role: RequestedRole = RequestedRole.AUTOMATIC) -> Token:
         token = new_token("0" * 64)
         self.state.tokens[token.id] = AddToken(
             token=token.id, secret_hash=hash_secret(token.secret), role=role,
             expires_usec=wall_clock_usec() + LIFETIME_USEC,
         )  # fmt: skip
+        return token
+
+    def request(self, role: RequestedRole = RequestedRole.AUTOMATIC) -> JoinRequest:
+        """Return a request with a new token for that role."""
+        token = self.token(role)
         return JoinRequest(
             token_id=token.id, secret=token.secret, node=B, request_pem=create_request(B, create_key()),
             address="192.0.2.2", port=8470,
@@ -92,6 +98,7 @@ async def test_malformed_fields_do_not_reach_the_engine(member: LocalAdmitter) -
     requests = (
         replace(good, token_id=long), replace(good, secret=""), replace(good, role=long),
         replace(good, log=long), replace(good, address=long), replace(good, level=0),
+        replace(good, address="b.example"), replace(good, address=f"fe80::1%{long}"),
     )  # fmt: skip
     errors = await asyncio.gather(*map(member.authorize, requests), return_exceptions=True)
     assert all(isinstance(error, UsageError) and len(str(error)) < 200 for error in errors), errors
@@ -106,3 +113,56 @@ async def test_a_reply_is_repeated_only_with_the_secret_and_to_a_member(member: 
     del member.state.nodes[B]
     with pytest.raises(RefusedError, match="the token is unknown"):
         await member.authorize(request)
+
+
+async def test_a_repeated_command_completes_a_join_whose_reply_was_lost(
+    member: LocalAdmitter, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    sent: list[JoinParameters] = []
+
+    async def lose_first_reply(_host: str, _port: int, parameters: JoinParameters) -> JoinReply:
+        sent.append(parameters)
+        reply = await member.authorize(parameters.request)
+        if len(sent) == 1:
+            raise IndefiniteError("no reply")
+        return reply
+
+    monkeypatch.setattr(enrollment, "join", lose_first_reply)
+    files, token = MembershipFiles(Paths(root=tmp_path / "b")), member.token().text
+    joiner = Joiner(files)
+
+    async def command() -> Membership:
+        return await joiner.join(B, "a", 8470, token, "automatic", "192.0.2.2", 8470, "embedded")
+
+    with pytest.raises(IndefiniteError):
+        await command()
+    assert (await command()).node == B
+    identity = load_identity(files.keys)
+    assert matches_key(identity.certificate_pem, identity.key_pem)
+    with pytest.raises(RefusedError, match="already used"):  # the join has ended
+        await command()
+
+
+async def test_a_request_that_is_committed_after_its_timeout_can_be_repeated(
+    member: LocalAdmitter, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    request, admit = member.request(), member.admit
+
+    async def never_confirm(asked: Admit) -> None:
+        await admit(asked)
+        if not asked.is_trial:
+            raise asyncio.CancelledError
+
+    monkeypatch.setattr(member, "admit", never_confirm)
+    with pytest.raises(asyncio.CancelledError):
+        await member.authorize(request)
+    assert [one.name for one in (await member.authorize(request)).members] == [B]
+
+
+async def test_a_host_name_is_refused_as_the_address_of_a_node(tmp_path: Path) -> None:
+    files, token = MembershipFiles(Paths(root=tmp_path)), new_token("0" * 64).text
+    with pytest.raises(UsageError, match="'b' is not an IP address"):
+        found(files, "test", B, "b", 8470, "embedded")
+    with pytest.raises(UsageError, match="'b' is not an IP address"):
+        await Joiner(files).join(B, "127.0.0.1", 1, token, "automatic", "b", 8470, "embedded")
+    assert not files.keys.exists()

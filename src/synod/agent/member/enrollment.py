@@ -6,6 +6,8 @@ join warn the administrator about the cluster's current limits.
 """
 
 import asyncio
+import contextlib
+import ipaddress
 import socket
 import time
 from dataclasses import replace
@@ -36,13 +38,13 @@ from synod.net.keys import TlsIdentity, load_authority, save_authority_key, save
 from synod.net.tokens import hash_secret, is_token_id, is_token_secret, parse_token
 
 CLUSTER_NAME_LENGTH_MAX: Final = 40
-ADDRESS_LENGTH_MAX: Final = 254
-"""The length of the longest host name (RFC 1035, 2.3.4)."""
+ADDRESS_LENGTH_MAX: Final = 61
+"""The length of the longest IPv6 address with the name of an interface as its zone."""
 PENALTY_SEC: Final = 1.0
-"""The delay before a request without a valid token is refused.
+"""The delay before a request is refused.
 
 The request keeps its place among the server's unauthenticated connections meanwhile, which limits the rate
-of such requests, and never locks out a valid token from the same address.
+of requests without a valid token, and never locks out a valid token from the same address.
 """
 _ROLES: Final = {"": RequestedRole.AUTOMATIC, "automatic": RequestedRole.AUTOMATIC,
                  "voter": RequestedRole.VOTER,
@@ -72,6 +74,7 @@ def found(
     """Create and save the keys of a new cluster. The caller must save the returned membership."""
     if not is_node_name(cluster) or len(cluster) > CLUSTER_NAME_LENGTH_MAX:
         raise UsageError(f"'{cluster}' is not a cluster name; use letters, digits and hyphens")
+    address = _ip_address(address)
     authority = create_authority(cluster)
     key = create_key()
     certificate = issue(authority, node, create_request(node, key), (address,))
@@ -87,20 +90,44 @@ def found(
     )  # fmt: skip
 
 
-async def ask_in(
-    files: MembershipFiles, node: NodeName, host: str, port: int, token_text: str, role: str,
-    address: str, own_port: int, log: str,
-) -> Membership:  # fmt: skip
-    """Send a join request to a member, save the keys in its reply, and return the membership."""
-    token = parse_token(token_text)
-    key = create_key()
-    request = JoinRequest(
-        token_id=token.id, secret=token.secret, node=node, request_pem=create_request(node, key),
-        address=address, port=own_port, role="" if role == "automatic" else role, log=log,
-        level=SUPPORTED_LEVEL,
-    )  # fmt: skip
-    reply = await join(host, port, JoinParameters(token=token, request=request, key_pem=key))
-    return _keep(files, node, reply, key, own_port, log)
+class Joiner:
+    """Sends this machine's join requests.
+
+    The key and the signing request are kept until a member has replied with a certificate, so that a
+    repeated command sends the same request. They are not kept longer, because a node that has begun to
+    follow the log must not return under the same key with an empty log.
+    """
+
+    def __init__(self, files: MembershipFiles) -> None:
+        self._files = files
+        self._pending: dict[tuple[NodeName, str], tuple[bytes, bytes]] = {}
+        """The key and the signing request, in PEM, for each node name and token id that was tried."""
+
+    async def join(
+        self, node: NodeName, host: str, port: int, token_text: str, role: str,
+        address: str, own_port: int, log: str,
+    ) -> Membership:  # fmt: skip
+        """Send a join request to a member, save the keys in its reply, and return the membership."""
+        token, address = parse_token(token_text), _ip_address(address)
+        if (node, token.id) not in self._pending:
+            key = create_key()
+            self._pending[node, token.id] = (key, create_request(node, key))
+        key, request_pem = self._pending[node, token.id]
+        request = JoinRequest(
+            token_id=token.id, secret=token.secret, node=node, request_pem=request_pem, address=address,
+            port=own_port, role="" if role == "automatic" else role, log=log, level=SUPPORTED_LEVEL,
+        )  # fmt: skip
+        reply = await join(host, port, JoinParameters(token=token, request=request, key_pem=key))
+        self._pending.clear()
+        return _keep(self._files, node, reply, key, own_port, log)
+
+
+def _ip_address(text: str) -> str:
+    """Return a node's address in canonical form. Raises UsageError for a host name: gossip resolves none."""
+    with contextlib.suppress(ValueError):
+        if len(text) <= ADDRESS_LENGTH_MAX:
+            return str(ipaddress.ip_address(text))
+    raise UsageError(f"'{text:.80}' is not an IP address; give this node's IP address with --address")
 
 
 def _keep(
@@ -151,61 +178,72 @@ class JoinAuthorizer:
         self._files = files
         self._membership = membership
         self._admit = admit
-        self._admitted: dict[NodeName, tuple[JoinRequest, JoinReply]] = {}
-        """The last successful request of each node, with the hash of its secret, and the reply."""
+        self._issued: dict[str, tuple[JoinRequest, bytes]] = {}
+        """For each token id, the last signed request, with its secret hashed, and the certificate."""
 
     async def authorize(self, request: JoinRequest) -> JoinReply:
-        """Reply to a join request. A retry gets the same reply, as the first may have been lost.
+        """Reply to a join request. A request that has made its node a member may be repeated.
 
         Without a valid token, nothing is signed and nothing is written to the log.
         """
         try:
-            admit = _checked(request)
-            hashed = replace(request, secret=admit.secret_hash.hex())
-            earlier, reply = self._admitted.get(request.node, (None, None))
-            if reply is not None and earlier == hashed and self._member(admit.node, reply.certificate_pem):
-                return reply
-            await self._admit.admit(replace(admit, is_trial=True))
+            await self._enroll(request)
         except SynodError:
+            if (reply := self._reply(request)) is not None:
+                return reply  # an earlier attempt has spent the token
             await asyncio.sleep(PENALTY_SEC)
             raise
-        reply = await self._issue(request, admit)
-        self._admitted[request.node] = (hashed, reply)
+        if (reply := self._reply(request)) is None:
+            raise RefusedError(f"'{request.node}' was removed while it joined; try again with a new token")
         return reply
 
-    def _member(self, name: NodeName, certificate: bytes) -> Member | None:
-        wanted = (name, fingerprint(certificate))
-        return next((one for one in self._admit.members() if (one.name, one.fingerprint) == wanted), None)
-
-    async def _issue(self, request: JoinRequest, admit: Admit) -> JoinReply:
+    async def _enroll(self, request: JoinRequest) -> None:
+        admit = _checked(request)
+        await self._admit.admit(replace(admit, is_trial=True))
         if request.log != self._membership.log:
             raise RefusedError(
                 f"the cluster '{self._membership.cluster}' has Log={self._membership.log}, "
                 f"and '{request.node}' has Log={request.log}: change its synod.conf and restart its agent"
             )
+        certificate = issue(self._authority(), request.node, request.request_pem, (admit.address,))
+        # Recorded first, because the entry may be committed after this call has failed or was cancelled.
+        self._issued[request.token_id] = (_hashed(request), certificate)
+        await self._admit.admit(replace(admit, fingerprint=fingerprint(certificate)))
+
+    def _authority(self) -> Authority:
         authority = load_authority(self._files.keys)
         if authority is None:
             raise RefusedError(
                 "this node cannot issue certificates; join through a node that is neither a satellite nor "
                 "a witness"
             )
-        certificate = issue(authority, request.node, request.request_pem, (request.address,))
-        await self._admit.admit(replace(admit, fingerprint=fingerprint(certificate)))
-        member = self._member(request.node, certificate)
+        return authority
+
+    def _reply(self, request: JoinRequest) -> JoinReply | None:
+        """Return the reply if this node has signed exactly this request, and its key is a member's."""
+        signed, certificate = self._issued.get(request.token_id, (None, b""))
+        if not is_token_secret(request.secret) or signed != _hashed(request):
+            return None
+        members, wanted = self._admit.members(), (request.node, fingerprint(certificate))
+        member = next((one for one in members if (one.name, one.fingerprint) == wanted), None)
         if member is None:
-            raise RefusedError(f"'{request.node}' was removed while it joined; try again with a new token")
+            return None
+        authority = self._authority()
         return JoinReply(
             certificate_pem=certificate, authority_pem=authority.certificate_pem,
             authority_key_pem=authority.key_pem if member.role.may_administer else None,
-            role=member.role.value, members=tuple(map(_wire, self._admit.members())),
-            log_moves=self._membership.moves,
+            role=member.role.value, members=tuple(map(_wire, members)), log_moves=self._membership.moves,
         )  # fmt: skip
+
+
+def _hashed(request: JoinRequest) -> JoinRequest:
+    return replace(request, secret=hash_secret(request.secret).hex())
 
 
 def _checked(request: JoinRequest) -> Admit:
     """Return the request for the engine, without a fingerprint. Raises UsageError for a malformed field.
 
-    JoinService has checked the name and the port. issue() checks the signing request and the address.
+    JoinService has checked the name and the port. issue() checks the signing request.
     """
     if not is_token_id(request.token_id) or not is_token_secret(request.secret):
         raise UsageError("invalid join token; run 'synodctl token' on a member and copy the whole line")
@@ -213,14 +251,12 @@ def _checked(request: JoinRequest) -> Admit:
         raise UsageError(f"'{request.role:.80}' is not a role; use voter, satellite or witness")
     if request.log not in (EMBEDDED, ETCD):
         raise UsageError(f"'{request.log:.80}' is not a value of Log=; use {EMBEDDED} or {ETCD}")
-    if len(request.address) > ADDRESS_LENGTH_MAX:
-        raise UsageError(f"'{request.address:.80}' is too long for an address")
     if request.level < 1:
         raise UsageError(f"{request.level} is not a feature level")
     return Admit(
         token=request.token_id, secret_hash=hash_secret(request.secret), node=request.node,
-        address=request.address, port=request.port, fingerprint="", role=_ROLES[request.role],
-        level=request.level, at_usec=wall_clock_usec(),
+        address=_ip_address(request.address), port=request.port, fingerprint="",
+        role=_ROLES[request.role], level=request.level, at_usec=wall_clock_usec(),
     )  # fmt: skip
 
 

@@ -28,7 +28,7 @@ NODE_COLUMNS = ("NODE", "ADDRESS", "ROLE", "STATE", "LEADER")
 
 _address_option = click.option(
     "--address", type=Address(), metavar="ADDR", default=None,
-    help="Address at which other nodes reach this node. Detected by default.")
+    help="IP address at which other nodes reach this node. Detected by default.")
 
 
 @click.command()
