@@ -72,6 +72,8 @@ from synod.model.transaction import Transaction, is_needed
 
 ALARMS_MAX = 100
 """The number of alarms kept for ``synodctl status``. Older alarms are in the journal."""
+ALARM_LENGTH_MAX = 1000
+"""The most characters in each field of an alarm. The journal of its author has the whole text."""
 _MOVING = "the cluster's log is being migrated; try again in a moment"
 
 
@@ -134,11 +136,10 @@ class ClusterState:
                 | Observe()
             ) if command.node not in self.nodes:  # fmt: skip
                 return f"'{command.node}' is not a node of this cluster"
-            case Join() | SetNode() if command.level is not None and command.level < self.level:
-                return (
-                    f"'{command.node}' supports feature level {command.level}, but the cluster has level "
-                    f"{self.level}; upgrade Synod on {command.node}"
-                )
+            case SetNode():
+                return self._level_refusal(command)
+            case Alarm() if max(map(len, (command.node, command.unit, command.text))) > ALARM_LENGTH_MAX:
+                return "the alarm is too long"
             case ReportSpecs() if any(one.spec and one.spec.unit != one.unit for one in command.reports):
                 return "a report contains the annotation of another unit"
             case ReportSpecs() if not all(one.spec or is_unit_name(one.unit) for one in command.reports):
@@ -146,6 +147,14 @@ class ClusterState:
                 return "a report contains an invalid unit name"
             case _:
                 return ""
+
+    def _level_refusal(self, command: Join | SetNode) -> str:
+        if command.level is None or command.level >= self.level:
+            return ""
+        return (
+            f"'{command.node}' supports feature level {command.level}, but the cluster has level "
+            f"{self.level}; upgrade Synod on {command.node}"
+        )
 
     def _dispatch(self, command: Command, index: int) -> Change:  # noqa: C901 (a table of one line per command)
         match command:
@@ -260,7 +269,7 @@ class ClusterState:
                 f"the name '{command.node}' is taken by another node of the cluster; "
                 f"give this machine another host name, or free the name with: synodctl remove {command.node}"
             )
-        return ""
+        return self._level_refusal(command)
 
     def _join(self, command: Join) -> Change:
         if refusal := self.join_refusal(command):

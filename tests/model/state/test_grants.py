@@ -35,7 +35,7 @@ from synod.model.commands import (
 )
 from synod.model.rows import FailCount, Failure, Grant
 from synod.model.spec import UnitSpec
-from synod.model.state import ALARMS_MAX, ClusterState
+from synod.model.state import ALARM_LENGTH_MAX, ALARMS_MAX, ClusterState
 from tests.model.state.helpers import APP, DB, DB_SPEC, SECRET, WEB, WEB_SPEC, A, B, Log, found, join
 
 # Plans and proofs
@@ -241,6 +241,14 @@ def test_only_the_last_alarms_are_kept(log: Log) -> None:
         log.add(Alarm(node=A, unit=DB, text=str(number)))
     assert len(log.state.alarms) == ALARMS_MAX
     assert log.state.alarms[-1] == (log.index, Alarm(node=A, unit=DB, text=str(ALARMS_MAX + 4)))
+
+
+def test_an_alarm_with_a_long_field_is_refused(log: Log) -> None:
+    long = "x" * (ALARM_LENGTH_MAX + 1)
+    for node, unit, text in ((NodeName(long), DB, "t"), (A, UnitName(long), "t"), (A, DB, long)):
+        assert log.add(Alarm(node=node, unit=unit, text=text)).refusal
+    assert not log.add(Alarm(node=A, unit=DB, text=long[1:])).refusal
+    assert len(log.state.alarms) == 1
 
 
 # Invariants

@@ -57,3 +57,11 @@ def test_a_token_ends_when_its_node_is_removed(log: Log) -> None:
     log.add(SetNode(node=B, state=NodeState.FENCED))
     assert not log.add(RemoveNode(node=B)).refusal
     assert list(log.state.tokens) == ["u"]
+
+
+def test_the_check_before_a_join_includes_the_feature_level(log: Log) -> None:
+    log.add(TOKEN)
+    log.state.level = 2
+    assert "upgrade Synod on c" in log.state.join_refusal(replace(join(C, "u"), level=1))
+    assert "is unknown" in log.state.join_refusal(replace(join(C, "u", b"guess"), level=1))
+    assert not log.state.join_refusal(replace(join(C, "u"), level=2))

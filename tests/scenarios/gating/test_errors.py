@@ -3,6 +3,7 @@
 
 import pytest
 
+from synod.model.state import ALARM_LENGTH_MAX
 from synod.sim.world import World
 from tests.scenarios.helpers import SEC, becomes, cluster, gate_text, spec, state, systemctl, u, where
 
@@ -48,3 +49,14 @@ def test_a_running_unit_keeps_running_and_is_recovered_elsewhere() -> None:
     assert [alarm.text for _, alarm in state(world).alarms] == [f"'db.service' will not start on b: {ERROR}"]
     world["b"].services.crash(u("db"))
     becomes(world, lambda: where(world, "db") == "c", "it runs on a node without the error")
+
+
+def test_the_alarm_about_a_long_error_is_shortened_and_not_repeated() -> None:
+    world = cluster(spec("db", prefer="b:10 c:5"))
+    world.run(3 * SEC)
+    systemctl(world, "a", "start", "db")
+    for error in ("x" * ALARM_LENGTH_MAX, "", "x" * ALARM_LENGTH_MAX):
+        set_error(world, "b", error)
+        world.run(SEC)
+    ((_, alarm),) = state(world).alarms
+    assert (len(alarm.text), alarm.text[-4:]) == (ALARM_LENGTH_MAX, "x...")

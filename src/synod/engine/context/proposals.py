@@ -23,7 +23,7 @@ from synod.engine.context.rights import Right, denial, required
 from synod.engine.context.view import NO_UNIT, NodeView
 from synod.log.protocol.entries import ReqId
 from synod.model.commands import Alarm, Command, Desired, RequestedRole, SetDesired, encode_command
-from synod.model.state import Change
+from synod.model.state import ALARM_LENGTH_MAX, Change
 
 RETRY_USEC: Final = Usec(500 * USEC_PER_MSEC)
 """The retry interval: longer than a commit, shorter than an election."""
@@ -149,9 +149,14 @@ def alarm(
     node: NodeName | None = None,
     priority: int = PRIORITY_ERROR,
 ) -> None:
-    """Write a journal record here, and propose the same text as an alarm that every node can show.
+    """Write a journal record here, and propose its text, shortened, as an alarm that every node can show.
 
     The alarm is about ``unit``, if given, on ``node``, which defaults to this node.
     """
     view.outbox.report(message_id, priority, text, unit or None)
-    proposals.put(Alarm(node=node or view.me, unit=unit, text=text), lambda _: None)
+    proposals.put(Alarm(node=node or view.me, unit=unit, text=shortened(text)), lambda _: None)
+
+
+def shortened(text: str) -> str:
+    """Return a text as an alarm holds it: with at most ALARM_LENGTH_MAX characters."""
+    return text if len(text) <= ALARM_LENGTH_MAX else f"{text[: ALARM_LENGTH_MAX - 3]}..."

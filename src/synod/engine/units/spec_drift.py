@@ -8,7 +8,7 @@ when an error in a unit's files keeps the unit from starting there. This module 
 
 from synod.base.ids import UnitName
 from synod.base.messages import PRIORITY_WARNING, MessageId
-from synod.engine.context.proposals import Proposals, alarm
+from synod.engine.context.proposals import Proposals, alarm, shortened
 from synod.engine.context.view import NodeView
 from synod.model import adoption
 from synod.model.rows import Row
@@ -46,7 +46,7 @@ class SpecDrift:
         elif self._errors.get(unit) != error and (unit not in view.specs or view.row(unit).is_wanted):
             self._errors[unit] = error
             text = f"'{unit}' will not start on {view.me}: {error}"
-            if all(known.text != text for _, known in view.state.alarms):
+            if all(known.text != shortened(text) for _, known in view.state.alarms):
                 alarm(view, self._proposals, MessageId.GENERATOR_PROBLEM, text, unit)
 
     def _check_own_annotation(self, row: Row) -> None:
@@ -67,6 +67,6 @@ class SpecDrift:
         text = adoption.conflict(row, state.nodes, state.specs)
         if not text:
             self._conflicts.pop(row.unit, None)
-        elif self._conflicts.get(row.unit) != text:
-            self._conflicts[row.unit] = text
+        elif self._conflicts.get(row.unit) != shortened(text):
+            self._conflicts[row.unit] = shortened(text)
             alarm(self._view, self._proposals, MessageId.UNIT_CONFLICT, text, row.unit)
