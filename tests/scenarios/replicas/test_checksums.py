@@ -8,10 +8,13 @@ import pytest
 
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
+from synod.base.usec import Usec
 from synod.engine import status
 from synod.engine.cluster.log_adapter import ROWS_MAX
-from synod.engine.cluster.replica import BUSY_ENTRIES, SLICE_USEC, Replica
+from synod.engine.cluster.replica import BUSY_ENTRIES, REPORT_USEC, SLICE_USEC, Replica
 from synod.engine.context.view import NodeView
+from synod.engine.protocol.effects import Report
+from synod.engine.protocol.messages import StateChecksum
 from synod.engine.protocol.requests import AttributeRequest
 from synod.model.commands import RequestedRole
 from synod.model.rows import Row
@@ -120,3 +123,17 @@ def test_a_large_state_is_encoded_in_several_steps() -> None:
     assert (replica.deadline, view.outbox.take()) == (SLICE_USEC, ())
     replica.tick()
     assert (replica.deadline, len(view.outbox.take())) == (None, 1)
+
+
+def test_a_peer_whose_checksum_keeps_changing_is_logged_once_in_an_interval() -> None:
+    view = NodeView(me=NodeName("a"), boot="b", agent=1, is_booting=False)
+    replica = Replica(view, lambda: None)
+    replica.tick()
+    early = REPORT_USEC - 1
+    for now, peer, lines in ((0, "b", 1), (early, "b", 0), (early, "c", 1), (REPORT_USEC, "b", 1)):
+        view.now = Usec(now)
+        for _ in range(3):
+            replica.receive(NodeName(peer), replica._checksums[view.me])
+            replica.receive(NodeName(peer), StateChecksum(index=0, digest=b"other"))
+        assert sum(isinstance(effect, Report) for effect in view.outbox.take()) == lines
+    assert len(replica.warnings) == 2

@@ -35,6 +35,8 @@ BUSY_ENTRIES: Final = 1024
 """The interval between comparisons in a log that is never idle. These encode all rows in a single step."""
 SLICE_USEC: Final = Usec(10 * USEC_PER_MSEC)
 """The pause after encoding ROWS_MAX rows, in which the agent reads its messages."""
+REPORT_USEC: Final = Usec(60 * USEC_PER_SEC)
+"""The least time between two journal records about a peer, which chooses how often its checksum changes."""
 
 _UPGRADE: Final = "this node applies no later entry; upgrade Synod on it"
 
@@ -68,6 +70,8 @@ class Replica:
         """The last checksum of this node and of each peer."""
         self._differing: dict[NodeName, int] = {}
         """The peers whose last comparable checksum differed, each with the index of the first difference."""
+        self._quiet_until: dict[NodeName, Usec] = {}
+        """For each peer whose difference was logged, when the next one may be logged."""
         self.deadline: Usec | None = None
         """When the computation of the next checksum begins or continues; None until the next entry."""
 
@@ -124,7 +128,7 @@ class Replica:
         self._compare()
 
     def _compare(self) -> None:
-        view, own = self._view, self._checksums.get(self._view.me)
+        own = self._checksums.get(self._view.me)
         if own is None:
             return
         digests = {name: one.digest for name, one in self._checksums.items() if one.index == own.index}
@@ -138,8 +142,14 @@ class Replica:
                 self._differing.pop(name, None)
             elif name not in self._differing:
                 self._differing[name] = own.index
-                text = f"The cluster state on '{name}' differs from this node's at entry {own.index}."
-                view.outbox.report(MessageId.STATE_DIFFERS, PRIORITY_ERROR, text)
+                self._report(name, own.index)
+
+    def _report(self, peer: NodeName, index: int) -> None:
+        view = self._view
+        if view.now >= self._quiet_until.get(peer, view.now):
+            self._quiet_until[peer] = Usec(view.now + REPORT_USEC)
+            text = f"The cluster state on '{peer}' differs from this node's at entry {index}."
+            view.outbox.report(MessageId.STATE_DIFFERS, PRIORITY_ERROR, text)
 
     def _majority(self, digests: dict[NodeName, bytes]) -> list[NodeName]:
         """List the members that agree, if they are more than half, or half and include the leader.
