@@ -49,9 +49,9 @@ def _node(node: Node, row: NodeRow) -> Json:
 
 
 def _role(node: Node, row: NodeRow) -> str:
-    if row.role is RequestedRole.WITNESS:
-        return "witness"
-    return "voter" if row.name in node.log_core.voters else "satellite"
+    if row.role in (RequestedRole.WITNESS, RequestedRole.SATELLITE):
+        return row.role.value
+    return "voter" if row.name in node.log_core.voters else "learner"
 
 
 def _node_state(node: Node, row: NodeRow) -> str:

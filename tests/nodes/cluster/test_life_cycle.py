@@ -414,7 +414,7 @@ def test_of_two_nodes_the_second_does_not_vote(booted: Cluster) -> None:
     rows = booted.ok("node5", "synodctl", "list-nodes", "--no-legend").splitlines()
     assert [row.split()[0] for row in rows] == ["node4", "node5"]
     roles = {row["name"]: row["role"] for row in booted.ask("node5", "list-nodes")[1]}
-    assert roles == {"node4": "voter", "node5": "satellite"}
+    assert roles == {"node4": "voter", "node5": "learner"}
     booted.ok("node5", "synodctl", "leave")
     booted.ok("node4", "synodctl", "leave")
     assert booted.ask("node4", "status")[0] == booted.ask("node5", "status")[0] == 6

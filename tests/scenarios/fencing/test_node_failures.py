@@ -411,7 +411,7 @@ def test_an_agent_that_reads_an_old_log_leaves_the_watchdog_alone() -> None:
     world.run(3 * SEC)
     with_devices(world, "b", "works", "a")
     systemctl(world, "a", "start", "db")
-    # The satellite's disk is slow: the log goes on without it.
+    # The learner's disk is slow: the log goes on without it.
     world["b"].disk.delay_usec = 60 * SEC
     assert world["a"].agent is not None
     world["a"].devices.clear()

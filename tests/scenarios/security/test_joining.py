@@ -77,3 +77,12 @@ def test_tokens_are_listed_until_they_expire_or_are_revoked(world: World) -> Non
     assert status.list_tokens(node, 10) == []
     assert synodctl(world, "b", DropToken(token="t")).status == 0
     assert status.list_tokens(node, 9) == []
+
+
+def test_only_a_node_that_joined_as_a_satellite_is_listed_as_one() -> None:
+    world = World(0, "abs")
+    world.form("b")
+    world.join("s", "a", RequestedRole.SATELLITE)
+    world.run(SEC)
+    rows = status.list_nodes(node_of(world, "a"))
+    assert [row["role"] for row in rows if isinstance(row, dict)] == ["voter", "learner", "satellite"]
