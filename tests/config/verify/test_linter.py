@@ -313,11 +313,7 @@ def test_a_virtual_machine(tmp_path):
     assert found(tmp_path, virtualization="none") == []
     assert found(tmp_path, virtualization="kvm") == [("pausable-node", "b.service", "b.service", 3)]
     assert found(tmp_path, virtualization="kvm", files=[tmp_path / ETC / "b.service"]) == []
-    device = tmp_path / "etc/synod/fence.d/host.fence"
-    device.parent.mkdir(parents=True)
-    device.write_text("[Device]\nAgent=fence_virsh\nNodes=node*\n")
-    device.chmod(0o600)
-    assert found(tmp_path, virtualization="kvm") == []
+    assert found(tmp_path, virtualization="kvm", needs_watchdog=False) == []
 
 
 def test_a_circle_through_local_ordering(tmp_path):
@@ -346,6 +342,34 @@ def test_a_unit_that_the_agent_waits_for(tmp_path):
         },
     )
     assert [entry[:2] for entry in found(tmp_path)] == [("local-cycle", "net.service")]
+
+
+AGENT = {
+    "synod.target": "[Unit]\nAfter=synod.service\n",
+    "synod.service": "[Unit]\nAfter=network.target local-fs.target\n" + RUN,
+    "basic.target": "[Unit]\nAfter=sockets.target\n",
+}
+
+
+@pytest.mark.parametrize(("keys", "is_cycle"), [("", True), ("Instances=all", False)])
+def test_a_part_that_the_agent_waits_for(tmp_path, keys, is_cycle):
+    units = {
+        "db.service": annotated(keys),
+        "db.socket": "[Unit]\nPartOf=db.service\n[Socket]\nService=other.service\n",
+        "srv.mount": "[Unit]\nPartOf=db.service\n",
+        "net.service": "[Unit]\nBindsTo=db.socket\nBefore=network.target\n" + RUN,
+    }
+    put(tmp_path, **AGENT, **units)
+    assert found(tmp_path, "local-cycle") == [("local-cycle", "net.service", "net.service", 2)] * is_cycle
+
+
+def test_a_part_that_only_the_generator_knows(tmp_path):
+    check = "systemd-fsck@dev-sdx.service"
+    put(tmp_path, **AGENT, **{"pool.mount": f"[Unit]\nAfter={check}\n"})
+    dropin = tmp_path / f"run/systemd/generator/{check}.d/zzzz-synod.conf"
+    dropin.parent.mkdir(parents=True)
+    dropin.write_text("[Unit]\nAfter=synod.target\n")
+    assert [entry[:2] for entry in found(tmp_path)] == [("local-cycle", check)]
 
 
 def test_a_local_requires_by_directory(tmp_path):

@@ -45,8 +45,11 @@ def verify(session: Session, files: tuple[Path, ...]) -> int:
     findings: list[Finding] = []
     if units or not files:
         machine = virtualization() if root == Path("/") else ""
-        stop_usec = _stop_usec(paths) if _needs_watchdog(installed, registry.find(node)) else None
-        findings += find(root, units or None, virtualization=machine, stop_usec=stop_usec)
+        needs_watchdog = _needs_watchdog(installed, registry.find(node))
+        stop_usec = _stop_usec(paths) if needs_watchdog else None
+        findings += find(
+            root, units or None, virtualization=machine, needs_watchdog=needs_watchdog, stop_usec=stop_usec
+        )
     if files:
         given = read_devices(path for path in files if path.suffix == SUFFIX)
         reviewed = asyncio.run(FenceRegistry(given).review([node]))

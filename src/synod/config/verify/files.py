@@ -95,23 +95,28 @@ def generator_run(root: Path) -> int | None:
         return None
 
 
-def not_gated(index: UnitIndex, host: Host) -> Iterator[Finding]:
-    """Report the units that another generator has annotated, and that have no generated drop-in."""
+def generated_units(index: UnitIndex) -> list[str]:
+    """List the units for which another generator has written a file."""
     written = [name for name, path in index.fragments.items() if path is not None and is_generated(path)]
     written += [
         stem for (directory, stem), files in index.dropin_files.items()
         if is_generated(directory) and is_unit_name(stem) and DROPIN not in files
     ]  # fmt: skip
-    for unit in (load_unit(index, name, host) for name in dict.fromkeys(written)):
-        annotation = unit.annotation
-        # The drop-in of a part has no gate, and so does not count.
-        pulled = (line.value for _, line in unit.assignments("Unit", "Requires"))
-        if annotation and is_generated(annotation.file) and not any("synod-gate@" in one for one in pulled):
-            message = "another generator wrote this section, so the unit has no gate"
-            hint = f"put the section into /etc/systemd/system/{unit.name}.d/cluster.conf"
-            yield finding(
-                "not-gated", message, file=annotation.file, line=annotation.line, unit=unit.name, hint=hint
-            )
+    return list(dict.fromkeys(written))
+
+
+def not_gated(index: UnitIndex, name: str, host: Host) -> Iterator[Finding]:
+    """Report a unit that another generator has annotated, and that has no generated drop-in."""
+    unit = load_unit(index, name, host)
+    annotation = unit.annotation
+    # The drop-in of a part has no gate, and so does not count.
+    pulled = (line.value for _, line in unit.assignments("Unit", "Requires"))
+    if annotation and is_generated(annotation.file) and not any("synod-gate@" in one for one in pulled):
+        message = "another generator wrote this section, so the unit has no gate"
+        hint = f"put the section into /etc/systemd/system/{unit.name}.d/cluster.conf"
+        yield finding(
+            "not-gated", message, file=annotation.file, line=annotation.line, unit=unit.name, hint=hint
+        )
 
 
 def type_wide(index: UnitIndex) -> Iterator[Finding]:

@@ -3,24 +3,26 @@
 
 The graph includes the implicit orderings of systemd.unit(5), systemd.target(5), systemd.service(5) and
 related pages, because an annotated unit waits for the agent, which waits for the basic system. A cycle is
-reported only if an annotation is part of it; systemd breaks other cycles itself.
+reported only if an annotation causes one of its orderings; systemd breaks other cycles itself.
 
 Source for the strongly connected components: Tarjan, Depth-first search and linear graph algorithms, 1972.
 """
 
 from collections import deque
-from collections.abc import Iterator, Mapping
+from collections.abc import Container, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final
 
 from synod.base.ids import UnitName
+from synod.config.annotation import is_own_unit
 from synod.config.dropins import is_generated
 from synod.config.load import LoadedUnit
 from synod.config.specifiers import Host, split_name
 from synod.config.values import parse_boolean
+from synod.config.verify.files import DROPIN
 
 ANCHOR: Final = UnitName("synod.target")
-"""Every annotated unit is ordered after this target, and the target is ordered after the agent."""
+"""Every annotated unit and every part is ordered after this target, and the target after the agent."""
 
 _IMPLICIT_AFTER: Final[Mapping[str, tuple[str, ...]]] = {
     "service": ("sysinit.target", "basic.target"),
@@ -37,7 +39,7 @@ _IMPLICIT_BEFORE: Final[Mapping[str, tuple[str, ...]]] = {
 }
 STORAGE_TYPES: Final = ("mount", "automount", "swap")
 STORAGE_TARGETS: Final = ("local-fs.target", "remote-fs.target", "swap.target")
-"""The generator detaches annotated units of the storage types from these targets."""
+"""The generator detaches gated units of the storage types from these targets."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -54,9 +56,12 @@ class Edge:
 def order(units: Mapping[UnitName, LoadedUnit], host: Host) -> list[Edge]:
     """Return every ordering between the units, in order of their names."""
     found: dict[tuple[str, str], Edge] = {}
+    parts = _parts(units, host)
+    gated = {*parts, *(name for name, unit in units.items() if unit.annotation is not None)}
     for name in sorted(units):
         unit = units[name]
-        for edge in (*_annotated(unit), *_written(unit, host), *_implicit(unit, units, host)):
+        own = (parts[name],) if name in parts else _annotated(unit)
+        for edge in (*own, *_written(unit, gated, host), *_implicit(unit, units, gated, host)):
             kept = found.get((edge.later, edge.earlier))
             if edge.later != edge.earlier and (
                 kept is None or (edge.is_annotated and not kept.is_annotated)
@@ -97,17 +102,46 @@ def _annotated(unit: LoadedUnit) -> Iterator[Edge]:
         )
 
 
-def _written(unit: LoadedUnit, host: Host) -> Iterator[Edge]:
-    for name, file, assignment in unit.names("Unit", "After", host):
-        yield Edge(later=unit.name, earlier=name, file=file.path, line=assignment.line)
-    for name, file, assignment in unit.names("Unit", "Before", host):
-        # The next reload replaces an annotated unit from /etc/fstab with a copy that lacks this ordering.
-        if not (unit.annotation and name in STORAGE_TARGETS and is_generated(file.path)):
-            yield Edge(later=name, earlier=unit.name, file=file.path, line=assignment.line)
+def _parts(units: Mapping[UnitName, LoadedUnit], host: Host) -> dict[str, Edge]:
+    """Map each part of an exclusive unit (docs/safety.md, 2.6) to its ordering after the agent.
+
+    A part whose files do not name its owner is known only from the drop-in of the generator's last run.
+    """
+    tied: dict[str, list[Edge]] = {}
+    generated: dict[str, Edge] = {}
+    for unit in (unit for unit in units.values() if unit.annotation is None and not is_own_unit(unit.name)):
+        for key in ("PartOf", "BindsTo", "After"):
+            for name, file, assignment in unit.names("Unit", key, host):
+                edge = Edge(
+                    later=unit.name, earlier=ANCHOR, file=file.path, line=assignment.line, is_annotated=True
+                )
+                if key != "After":
+                    tied.setdefault(name, []).append(edge)
+                elif name == ANCHOR and file.path.endswith(f"/{DROPIN}"):
+                    generated[unit.name] = edge
+    specs = ((name, unit.annotation.spec) for name, unit in units.items() if unit.annotation is not None)
+    owners: list[str] = [name for name, spec in specs if spec is not None and spec.is_exclusive]
+    found: dict[str, Edge] = {}
+    for owner in owners:
+        new = {edge.later: edge for edge in tied.get(owner, ()) if edge.later not in found}
+        found |= new
+        owners += new
+    return generated | found
 
 
-def _implicit(unit: LoadedUnit, units: Mapping[UnitName, LoadedUnit], host: Host) -> Iterator[Edge]:
-    if not has_default_dependencies(unit):
+def _written(unit: LoadedUnit, gated: Container[str], host: Host) -> Iterator[Edge]:
+    for key in ("After", "Before"):
+        for name, file, assignment in unit.names("Unit", key, host):
+            later, earlier = (unit.name, name) if key == "After" else (name, unit.name)
+            # The next reload replaces a file made from /etc/fstab with a copy that lacks this ordering.
+            if not (earlier in gated and later in STORAGE_TARGETS and is_generated(file.path)):
+                yield Edge(later=later, earlier=earlier, file=file.path, line=assignment.line)
+
+
+def _implicit(
+    unit: LoadedUnit, units: Mapping[UnitName, LoadedUnit], gated: Container[str], host: Host
+) -> Iterator[Edge]:
+    if not _has_default_dependencies(unit, gated):
         return
     kind = split_name(unit.name).suffix
     for name in _IMPLICIT_AFTER.get(kind, ()):
@@ -122,7 +156,7 @@ def _implicit(unit: LoadedUnit, units: Mapping[UnitName, LoadedUnit], host: Host
         other = units.get(UnitName(name))
         # As in systemd: not if either unit has DefaultDependencies=no, or the opposite order is given.
         is_opposite = name in later or (other and unit.name in _names(other, "After", host))
-        if other and not is_opposite and has_default_dependencies(other):
+        if other and not is_opposite and _has_default_dependencies(other, gated):
             yield Edge(later=unit.name, earlier=name)
 
 
@@ -130,12 +164,12 @@ def _names(unit: LoadedUnit, key: str, host: Host) -> tuple[str, ...]:
     return tuple(name for name, _, _ in unit.names("Unit", key, host))
 
 
-def has_default_dependencies(unit: LoadedUnit) -> bool:
+def _has_default_dependencies(unit: LoadedUnit, gated: Container[str]) -> bool:
     """Return whether systemd adds its default dependencies to the unit.
 
-    The generator turns them off for annotated units of the types that the boot would otherwise wait for.
+    The generator turns them off for gated units of the types that the boot would otherwise wait for.
     """
-    if unit.annotation is not None and split_name(unit.name).suffix in ("socket", "path", *STORAGE_TYPES):
+    if unit.name in gated and split_name(unit.name).suffix in ("socket", "path", *STORAGE_TYPES):
         return False
     return parse_boolean(unit.value("Unit", "DefaultDependencies")) is not False
 

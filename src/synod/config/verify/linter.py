@@ -16,7 +16,6 @@ from synod.base.ids import UnitName, is_unit_name
 from synod.base.usec import Usec
 from synod.config.annotation import Mention, defect
 from synod.config.dropins import UnitIndex, scan
-from synod.config.fence import load_fence
 from synod.config.finding import Finding, Severity, finding
 from synod.config.keys import UNIT_KEYS
 from synod.config.load import LoadedUnit, load_unit, parse_unit
@@ -26,6 +25,7 @@ from synod.config.verify.dependencies import aliases, circles, edges
 from synod.config.verify.files import (
     DROPIN,
     gate_removed,
+    generated_units,
     generator_run,
     ignored_files,
     misplaced_keys,
@@ -50,20 +50,21 @@ def verify(
     files: Sequence[Path] | None = None,
     *,
     virtualization: str = "",
+    needs_watchdog: bool = True,
     stop_usec: Usec | None = None,
 ) -> list[Finding]:
     """Check all units below a root, or only the given files in the context of those units.
 
     With ``files``, findings about other units are omitted, except for cycles that include a unit of the
     files. ``virtualization`` is the output of systemd-detect-virt --vm, or empty if unknown.
+    ``needs_watchdog`` is false if a fence device replaces this node's watchdog, or may do so.
     ``stop_usec`` is the time that this node's lease leaves for a stop, or None if it needs no watchdog.
     The findings are sorted by file and line.
     """
     host, run = load_host(root), generator_run(root)
-    index = scan(root)
+    index, findings = _scan(root)
     units = _load_all(index, host)
     subjects = dict.fromkeys(units)
-    findings: list[Finding] = []
     if files is not None:
         subjects = dict.fromkeys(
             name for path in files for name in _insert(path, index, units, host, findings)
@@ -73,10 +74,12 @@ def verify(
         findings += _confined(_check(view, units[name]), name)
     findings += _confined(circles(view, subjects))
     if stop_usec is not None:
-        findings += (found for name in subjects for found in slow_stop(units[name], stop_usec))
+        findings += (one for name in subjects for one in _confined(slow_stop(units[name], stop_usec)))
     if files is None:
-        findings += (*type_wide(index), *ignored_files(index), *_not_gated(index, host, run))
-        findings += pausable(view, virtualization, load_fence(root))
+        findings += (*_confined(type_wide(index)), *_confined(ignored_files(index)))
+        findings += _not_gated(index, host, run)
+        if needs_watchdog:
+            findings += _confined(pausable(view, virtualization))
     return sorted(
         dict.fromkeys(findings), key=lambda found: (found.file, found.line, found.unit, found.code)
     )
@@ -88,7 +91,7 @@ def errors(units: Mapping[UnitName, LoadedUnit], root: Path, host: Host) -> dict
     ``units`` are the units that the generator has gated. The result includes those that it could not gate.
     """
     run = generator_run(root)
-    view = _view(units, scan(root), host)
+    view = _view(units, _scan(root)[0], host)
     found = [one for unit in units.values() for one in _confined(_check_strictly(view, unit), unit.name)]
     found += (*_confined(circles(view, units)), *_not_gated(view.index, host, run))
     serious = (one for one in reversed(found) if one.unit and one.severity is Severity.ERROR)
@@ -103,9 +106,20 @@ def _confined(check: Iterator[Finding], unit: str = "") -> Iterator[Finding]:
         yield defect(error, unit=unit)
 
 
+def _scan(root: Path) -> tuple[UnitIndex, list[Finding]]:
+    """Index the unit directories. After an unexpected error, return an empty index and a finding.
+
+    The error concerns no particular unit, so the agent goes on with the checks that need no index.
+    """
+    try:
+        return scan(root), []
+    except Exception as error:  # noqa: BLE001 (docs/safety.md, 4.12)
+        return UnitIndex(root.absolute(), ()), [defect(error, unit="")]
+
+
 def _not_gated(index: UnitIndex, host: Host, run: int | None) -> list[Finding]:
     """Return the findings of not_gated(), unless a daemon-reload was rewriting the generated files."""
-    found = list(not_gated(index, host))
+    found = [one for name in generated_units(index) for one in _confined(not_gated(index, name, host))]
     return found if run is not None and run == generator_run(index.root) else []
 
 

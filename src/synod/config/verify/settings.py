@@ -7,9 +7,8 @@ Source: systemd.unit(5), systemd.service(5), systemd.socket(5).
 from collections.abc import Iterator
 from typing import Final
 
-from synod.base.ids import NodeName, UnitName
+from synod.base.ids import UnitName
 from synod.config.annotation import SECTION, Annotation
-from synod.config.fence import FenceConfig
 from synod.config.finding import Finding
 from synod.config.load import LoadedUnit, load_unit
 from synod.config.specifiers import split_name
@@ -36,18 +35,12 @@ def settings(view: View, unit: LoadedUnit, annotation: Annotation) -> Iterator[F
         yield at_annotation(annotation, "accept-socket", message)
 
 
-def _has_device(view: View, fence: FenceConfig) -> bool:
-    """Return whether a fence device may cover this node."""
-    # A file that cannot be read, for example by an ordinary user, might name this node.
-    return bool(fence.problems) or any(device.covers(NodeName(view.node)) for device in fence.devices)
-
-
-def pausable(view: View, virtualization: str, fence: FenceConfig) -> Iterator[Finding]:
-    """Warn once if this node is a virtual machine with exclusive units and without a fence device."""
+def pausable(view: View, virtualization: str) -> Iterator[Finding]:
+    """Warn once if this node, which relies on its watchdog, is a virtual machine with exclusive units."""
     specs = ((name, view.spec(name)) for name in sorted(view.units))
     exclusive = next((name for name, spec in specs if spec is not None and spec.is_exclusive), None)
     annotation = view.annotation(exclusive) if exclusive is not None else None
-    if virtualization not in ("", "none") and annotation is not None and not _has_device(view, fence):
+    if virtualization not in ("", "none") and annotation is not None:
         message = f"this node is a virtual machine ({virtualization}), and a lease does not cover its pauses"
         yield at_annotation(annotation, "pausable-node", message, hint="give the node a fence device")
 
