@@ -7,7 +7,9 @@ from types import ModuleType
 
 import pytest
 
-from synod.config.verify import linter
+from synod.config.specifiers import Host
+from synod.config.verify import files, linter
+from tests.config.units import load_units
 
 UNITS = ("a.service", "b.service", "odd.service", "z.service")
 
@@ -45,6 +47,52 @@ def test_the_generator_closes_its_gate(
     assert "Exists=/run/synod/grant/%n" in (output / "odd.service.d/zzzz-synod.conf").read_text()
     (problem,) = (output / "synod-problems").read_text().splitlines()
     assert "odd.service: internal error: KeyError('defect')" in problem
+
+
+@pytest.mark.parametrize("method", ["read", "lines"])
+def test_its_parts_do_not_start_either(
+    root: Path, generator: ModuleType, monkeypatch: pytest.MonkeyPatch, method: str
+) -> None:
+    units = root / "etc/systemd/system"
+    (units / "srv.mount").write_text("[Unit]\nPartOf=odd.service\n")
+    (units / "local-fs.target.wants").mkdir()
+    (units / "local-fs.target.wants/srv.mount").touch()
+    failing = failing_for_odd(getattr(generator.Annotation, method), lambda unit, *_: unit.namer.name)
+    monkeypatch.setattr(generator.Annotation, method, failing)
+    planned = generator.plan_others(*generator.read_tree(str(root), str(root)))
+    assert "ConditionPathExists=/run/synod/grant/odd.service" in planned.outputs["srv.mount"]
+    assert (planned.parts, "odd.service" in planned.units) == (["srv.mount odd.service"], False)
+
+
+def test_a_defect_in_the_search_for_its_parts_spares_the_others(
+    root: Path, generator: ModuleType, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    conditions = failing_for_odd(generator.Annotation.conditions, lambda _, name: name)
+    monkeypatch.setattr(generator.Annotation, "conditions", conditions)
+    (root / "etc/systemd/system/part.service").write_text("[Unit]\nPartOf=odd.service\n")
+    planned = generator.plan_others(*generator.read_tree(str(root), str(root)))
+    assert planned.units == ["a.service", "b.service", "z.service"]
+
+
+def test_a_defect_in_the_scan_ends_neither_verify_nor_the_agent(
+    root: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (root / "etc/systemd/system/a.service").write_text("[Unit]\nRefuseManualStop=yes\n[X-Synod]\n")
+    units = load_units(root)
+    monkeypatch.setattr(linter, "scan", failing_for_odd(linter.scan, lambda _: "odd.service"))
+    assert [one.code for one in linter.verify(root)] == ["internal"]
+    assert list(linter.errors(units, root, Host())) == ["a.service"]
+
+
+def test_a_defect_about_a_generated_unit_hides_no_other(root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    output = root / "run/systemd/generator"
+    output.mkdir(parents=True)
+    (root / "etc/systemd/system/odd.service").rename(output / "odd.service")
+    (output / "other.service").write_text("[X-Synod]\n")
+    (output / "synod-units").touch()
+    monkeypatch.setattr(files, "load_unit", failing_for_odd(files.load_unit, lambda _, name, __: name))
+    assert list(linter.errors({}, root, Host())) == ["other.service"]
+    assert "internal" in {one.code for one in linter.verify(root)}
 
 
 def test_verify_reports_it_and_checks_the_others(root: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,8 +1,11 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Units that other generators write: mounts from /etc/fstab, and Quadlet's services."""
 
+import re
 import subprocess
 from pathlib import Path
+
+import pytest
 
 from tests.paths import ROOT
 
@@ -19,7 +22,8 @@ def generate(tmp_path: Path, files: dict[str, str]) -> tuple[Path, Path]:
         (root / name).write_text(text)
         (root / name).chmod(0o755)
     (root / GENERATORS).mkdir(parents=True, exist_ok=True)
-    (root / GENERATORS / "systemd-fstab-generator").symlink_to(f"/{GENERATORS}/systemd-fstab-generator")
+    if f"{GENERATORS}/systemd-fstab-generator" not in files:
+        (root / GENERATORS / "systemd-fstab-generator").symlink_to(f"/{GENERATORS}/systemd-fstab-generator")
     normal.mkdir()
     early.mkdir()
     command = [ROOT / "generators/synod-generator", normal, early, early]
@@ -120,6 +124,45 @@ def test_a_passive_node_neither_checks_nor_formats_the_device(tmp_path: Path) ->
         assert {GRANT + unit, f"PartOf={unit}"} <= set(lines(normal, f"systemd-{service}.service"))
     assert "DefaultDependencies=no" in lines(normal, "dev-sdy.swap")
     assert (early / "swap.target.wants/dev-sdy.swap").is_symlink()
+
+
+@pytest.mark.parametrize("is_enabled", [True, False])
+def test_a_check_that_an_ungated_mount_needs_at_boot_is_no_part(tmp_path: Path, is_enabled: bool) -> None:
+    check = "[Unit]\nRequires=systemd-fsck@dev-sdx.service\n"
+    files = {"etc/systemd/system/srv.mount": f"{check}[X-Synod]\n", "etc/systemd/system/home.mount": check}
+    if is_enabled:
+        files["etc/systemd/system/local-fs.target.requires/home.mount"] = ""
+    normal, _ = generate(tmp_path, files)
+    assert (normal / "systemd-fsck@dev-sdx.service.d").exists() != is_enabled
+
+
+def test_the_boot_does_not_wait_for_the_growth_of_a_gated_file_system(tmp_path: Path) -> None:
+    files = {
+        "etc/fstab": "data /srv ext4 x-systemd.growfs 0 0\n",
+        "usr/lib/systemd/system/systemd-growfs@.service": "[Unit]\nBindsTo=%i.mount\n",
+    }
+    normal, early = generate(tmp_path, {**files, **annotation("srv.mount")})
+    assert f"{GRANT}srv.mount" in lines(normal, "systemd-growfs@srv.service")
+    preview = normal / "synod-preview"
+    for path in (*preview.glob("systemd-growfs@*.service"), *preview.glob("local-fs.target.d/*growfs*")):
+        copy = (early / path.relative_to(preview)).read_text()
+        assert not re.search("^(Before=.*local-fs|After=.*growfs)", copy, re.MULTILINE)
+        assert ("Before=shutdown.target" in copy) == (path.suffix == ".service")
+
+
+def test_an_ordering_in_a_drop_in_of_the_target_is_removed(tmp_path: Path) -> None:
+    """A script stands in for a newer systemd-fstab-generator, which instantiates templates for quotas."""
+    script = (
+        '#!/bin/sh\n/bin/mkdir "$1/local-fs.target.d"\nfor n in srv home; do\n'
+        'printf "[Unit]\\nAfter=quotaon@$n.service\\n" >"$1/local-fs.target.d/$n.conf"\ndone\n'
+    )
+    files = {
+        f"{GENERATORS}/systemd-fstab-generator": script,
+        "usr/lib/systemd/system/quotaon@.service": "[Unit]\nBindsTo=%i.mount\n",
+    }
+    _, early = generate(tmp_path, {**files, **annotation("srv.mount")})
+    copies = {path.name: path.read_text() for path in early.glob("local-fs.target.d/*")}
+    assert copies == {"srv.conf": "[Unit]\n"}
 
 
 def test_the_output_of_quadlet_is_gated(tmp_path: Path) -> None:
