@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 import synod.config
+import synod.host.fence
 from synod.config.finding import CODES, Severity, finding
 
 
@@ -26,7 +27,8 @@ def test_an_unlisted_code_is_a_bug():
 def test_every_code_is_used_and_described():
     source = "".join(
         path.read_text()
-        for path in Path(synod.config.__file__).parent.rglob("*.py")
+        for package in (synod.config, synod.host.fence)
+        for path in Path(package.__file__).parent.rglob("*.py")
         if path.name != "finding.py"
     )
     texts = [node.value for node in ast.walk(ast.parse(source)) if isinstance(node, ast.Constant)]

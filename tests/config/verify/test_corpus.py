@@ -77,5 +77,6 @@ def test_what_is_wrong_is_found_and_nothing_else(case: Path, tmp_path: Path) -> 
 def test_every_code_is_in_the_corpus(tmp_path: Path) -> None:
     codes = {code for number, case in enumerate(CASES)
              for _, _, code, _ in expected(plant(case, tmp_path / str(number)))}  # fmt: skip
-    # Other tests have these: names and lists that are too long, a defect, and a file in /run.
-    assert codes == set(CODES) - {"name-too-long", "too-large", "internal", "not-gated"}
+    # Other tests have these: names and lists that are too long, a defect, a file in /run, and fence devices.
+    devices = {code for code in CODES if code.endswith("-fence-device")}
+    assert codes == set(CODES) - {"name-too-long", "too-large", "internal", "not-gated"} - devices
