@@ -28,6 +28,7 @@ from synod.model.commands import (
     NodeState,
     Observation,
     Observe,
+    Origin,
     Pause,
     Release,
     ReportSpecs,
@@ -123,7 +124,9 @@ EVENTS: dict[str, Callable[..., Command | None]] = {
     "drain": lambda stage, node: DrainNode(node=node, is_drained=True),
     "undrain": lambda stage, node: DrainNode(node=node, is_drained=False),
     "lost": lambda stage, node: SetNode(node=node, state=NodeState.LOST),
-    "online": lambda stage, node: SetNode(node=node, state=NodeState.ONLINE, boot="2"),
+    "online": lambda stage, node: SetNode(
+        node=node, state=NodeState.ONLINE, boot="2", origin=Origin(ended="1")
+    ),
     "set": _set,
     "up": _see("active"),
     "down": _see("failed"),
