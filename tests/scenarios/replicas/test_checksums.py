@@ -59,6 +59,19 @@ def test_the_node_that_differs_gives_up_even_if_it_leads(is_leader: bool) -> Non
     world.run(2 * SEC)
 
 
+def test_the_node_that_differs_sends_its_checksum_before_it_gives_up() -> None:
+    world = settled()
+    wrong = next(name for name in "abc" if name != leader(world))
+    damage(world, wrong)
+    append(world)
+    world.run(SEC // 2)
+    node_of(world, wrong).replica.state_changed()  # so that its checksum is the last
+    with pytest.raises(ViolationError):
+        world.run(2 * SEC)
+    world[wrong].kill_agent()
+    assert said(world[leader(world)], MessageId.STATE_DIFFERS)
+
+
 def test_of_two_nodes_the_follower_gives_up() -> None:
     world = settled("ab")
     assert voters(world) == ("a",)
@@ -122,7 +135,7 @@ def test_a_large_state_is_encoded_in_several_steps() -> None:
     replica.tick()
     assert (replica.deadline, view.outbox.take()) == (SLICE_USEC, ())
     replica.tick()
-    assert (replica.deadline, len(view.outbox.take())) == (None, 1)
+    assert (replica.deadline, len(view.outbox.take())) == (SLICE_USEC, 1), "only the comparison is left"
 
 
 def test_a_peer_whose_checksum_keeps_changing_is_logged_once_in_an_interval() -> None:

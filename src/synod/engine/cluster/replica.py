@@ -20,7 +20,7 @@ from synod.base.codec import MalformedError
 from synod.base.errors import DivergedError, ReplicaError
 from synod.base.ids import NodeName
 from synod.base.messages import PRIORITY_ERROR, MessageId
-from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
+from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec, sooner
 from synod.engine.cluster.log_adapter import ROWS_MAX
 from synod.engine.context.view import NodeView
 from synod.engine.protocol.messages import StateChecksum
@@ -72,8 +72,15 @@ class Replica:
         """The peers whose last comparable checksum differed, each with the index of the first difference."""
         self._quiet_until: dict[NodeName, Usec] = {}
         """For each peer whose difference was logged, when the next one may be logged."""
-        self.deadline: Usec | None = None
+        self._encode_at: Usec | None = None
         """When the computation of the next checksum begins or continues; None until the next entry."""
+        self._compare_at: Usec | None = None
+        """When this node's new checksum is compared with those that arrived before it."""
+
+    @property
+    def deadline(self) -> Usec | None:
+        """When tick() is due."""
+        return sooner(self._encode_at, self._compare_at)
 
     @property
     def warnings(self) -> list[str]:
@@ -92,19 +99,22 @@ class Replica:
                 f"{view.level}; {_UPGRADE}"
             )
         before, self._applied = self._applied, state.applied
-        self._encoder, self.deadline = SnapshotEncoder(), Usec(view.now + IDLE_USEC)
+        self._encoder, self._encode_at = SnapshotEncoder(), Usec(view.now + IDLE_USEC)
         for peer in [peer for peer in self._differing if peer not in state.nodes]:
             del self._differing[peer]
         if view.is_registered and before // BUSY_ENTRIES != state.applied // BUSY_ENTRIES:
             self._publish()
 
     def tick(self) -> None:
-        """Encode the next rows, and send the checksum when all are done. May raise DivergedError."""
-        if self._encoder.prepare(self._view.state, ROWS_MAX):
-            self.deadline = None
+        """Compare the last checksum, or encode the next rows of a new one. May raise DivergedError."""
+        if self._compare_at is not None and self._compare_at <= self._view.now:
+            self._compare_at = None
+            self._compare()
+        elif self._encoder.prepare(self._view.state, ROWS_MAX):
+            self._encode_at = None
             self._publish()
         else:
-            self.deadline = Usec(self._view.now + SLICE_USEC)
+            self._encode_at = Usec(self._view.now + SLICE_USEC)
 
     def connected(self, peer: NodeName) -> None:
         """Send the last checksum on a new stream, and forget that of the peer's earlier agent."""
@@ -125,7 +135,8 @@ class Replica:
         own = self._checksums[view.me] = StateChecksum(index=view.state.applied, digest=digest)
         for peer in view.connected:
             view.outbox.send(peer, own)
-        self._compare()
+        # Compare in a later step. A step that raises sends nothing, so no peer could report the difference.
+        self._compare_at = Usec(view.now + SLICE_USEC)
 
     def _compare(self) -> None:
         own = self._checksums.get(self._view.me)
