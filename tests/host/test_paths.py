@@ -27,6 +27,7 @@ def test_these_names_are_what_units_and_the_generator_use():
         "agent_socket": "/run/synod/agent.sock",
         "state": "/var/lib/synod",
         "log": "/var/lib/synod/log",
+        "fence_checks": "/var/lib/synod/fence-checks.json",
         "record": "/var/lib/synod/etcd",
         "configuration": "/etc/synod",
         "generator_output": "/run/systemd/generator",

@@ -59,6 +59,9 @@ class Sleeper:
         self.asked: list[UnitName] = []
         self.woken = asyncio.Event()
 
+    def last_state(self, unit: UnitName) -> None:
+        return None
+
     async def restart_delay(self, unit: UnitName) -> int:
         self.asked.append(unit)
         return 1000
