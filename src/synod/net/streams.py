@@ -19,7 +19,7 @@ Invariants:
 - A copy of a peer's disk has the peer's certificate (docs/safety.md, 4.7). So the first frame, also of a
   knock, identifies the sender's process. A connection is refused while another process of the peer is heard.
   A connection from an address other than the peer's is refused until a knock at the peer's address has
-  reached the same process, as it does if the peer has several addresses or is behind NAT.
+  reached the same process, as it does if the peer has several addresses or a forwarded port.
 - A peer gets a connection only if ``is_allowed`` accepts its name and certificate. ``set_peers`` checks all
   connections again.
 """

@@ -57,8 +57,9 @@ def test_mounts_from_fstab_disturb_neither_the_shutdown_nor_the_boot(cluster: Cl
         cluster.ok("node3", "systemctl", "start", "srv-vault.mount")
         cluster.wait(lambda: list(map(cluster.active, mounts)) == [["node1"]] * 2, "both are mounted")
         cluster.run("node1", "systemctl", "poweroff")
-        cluster.wait(lambda: list(map(cluster.active, mounts)) == [["node2"]] * 2, "both have moved")
+        # First wait for the end: a query of a node in its last moments can hang.
         cluster.wait(lambda: not cluster.lab.is_on("node1"), "node1 is off")
+        cluster.wait(lambda: list(map(cluster.active, mounts)) == [["node2"]] * 2, "both have moved")
         cluster.power_on(["node1"])
         assert cluster.ok("node1", "systemctl", "is-system-running", "--wait").strip() == "running"
         cluster.ok("node1", "systemctl", "is-active", "local-fs.target", "systemd-tmpfiles-setup.service")
