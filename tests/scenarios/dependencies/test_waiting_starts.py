@@ -168,7 +168,7 @@ def test_a_start_is_canceled_while_it_waits_for_its_provider(key: str) -> None:
     assert places(world) == ("a", "")
 
 
-@pytest.mark.parametrize("later_usec", range(0, 12 * MSEC, 2 * MSEC))
+@pytest.mark.parametrize("later_usec", range(0, 6 * MSEC, MSEC))
 def test_a_start_is_canceled_while_it_waits_for_the_start_lock(later_usec: int) -> None:
     """Its gate may have been open for a moment, before anybody had asked for the other unit."""
     world = cluster(on("db", "a"), on("web", "b", after="db"))

@@ -8,6 +8,7 @@ and, as the last line, one JSON object.
 """
 
 import argparse
+import os
 import sys
 import time
 from collections import Counter
@@ -80,7 +81,7 @@ def _inject_all(kinds: Sequence[Kind], options: argparse.Namespace) -> Iterator[
         for kind in kinds:
             if bed is None or bed.setup is not kind.setup:
                 stack.close()
-                lab = boot("survival", len(NODES) + 1, release=options.release, deb=options.deb)
+                lab = boot(f"surv{os.getpid()}", len(NODES) + 1, release=options.release, deb=options.deb)
                 bed = Testbed(stack.enter_context(lab), kind.setup)
             run = _inject(bed, kind)
             is_harmed = run.outcome not in (None, Outcome.SURVIVED)

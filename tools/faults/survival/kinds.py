@@ -56,7 +56,7 @@ class Kind:
     inject: Callable[[Testbed], None]
     setup: Setup = Setup.DEFAULT
     may_stop: bool = False
-    """Whether the fault outlasts the lease's stop age on nodes without a fence device. Units must stop."""
+    """Whether no lease is renewed until the stop age, on nodes without a fence device. Units must stop."""
     may_reset: bool = False
     """Whether no agent can act for as long as the lease lasts, so that only a reset ends the units."""
     changes_nodes: bool = False
@@ -141,8 +141,10 @@ def exhaust_memory(bed: Testbed) -> None:
     group = _MEMORY / f"synod-lab-{lab.name}"
     group.mkdir(exist_ok=True)
     try:
-        (group / "memory.move_charge_at_immigrate").write_text("3")
         _move(cgroup.members(f"{machine.group(lab.name, 'node2')}/machine"), group)
+        # Memory stays charged to the group in which it was allocated.
+        bed.cluster.ok("node2", "systemctl", "restart", "synod.service")
+        bed.cluster.settle()
         (group / "memory.swappiness").write_text("0")
         (group / "memory.limit_in_bytes").write_text(str(_MEMORY_BYTES))
         for _ in range(4):
@@ -282,7 +284,7 @@ KINDS: Final = tuple(map(_named, (
     Kind(name="disk-all", text="all disks frozen", inject=partial(freeze_disks, which="all")),
     Kind(name="disk-one-kill", text="the leader's agent killed, a follower's disk frozen",
          inject=partial(freeze_disks, which="follower", kills_leader=True)),
-    Kind(name="disk-all-kill", text="the leader's agent killed, all disks frozen", may_reset=True,
+    Kind(name="disk-all-kill", text="the leader's agent killed, all disks frozen", may_stop=True,
          inject=partial(freeze_disks, which="all", kills_leader=True)),
     Kind(name="stop-all", text="all agents stopped for 10 s", inject=stop_agents),
     replace(_PAUSE_ALL, may_reset=True),
