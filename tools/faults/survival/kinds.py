@@ -231,7 +231,11 @@ def advance_clocks(bed: Testbed) -> None:
         cluster.write_units({"synod.service.d/future.conf": _FUTURE}, [node])
         cluster.ok(node, "systemctl", "restart", "synod.service")
         cluster.settle()
-    time.sleep(10)  # for the renewal of the certificates
+    then = (time.time() + 4 * 365 * 86400) * 1e6
+    cluster.wait(
+        lambda: all(cluster.status(node).get("certificate_expires", 0) > then for node in NODES),
+        "all certificates are renewed",
+    )
     cluster.ok(NEWCOMER, "synodctl", "join", "node1", "--token", cluster.ok("node1", "synodctl", "token"))
 
 
