@@ -118,7 +118,7 @@ class ClusterState:
 
     def apply(self, command: Command, index: int) -> Change:
         """Apply the entry at ``index``. A refused command changes nothing but ``applied``."""
-        refusal = _MOVING if self.successor else self._misfit(command)
+        refusal = _MOVING if self.successor else self._inconsistency(command)
         change = Change(refusal=refusal) if refusal else self._dispatch(command, index)
         self.applied = index
         if not change.refusal and not isinstance(command, Observe | Alarm | AddToken | RevokeToken | NoOp):
@@ -128,7 +128,7 @@ class ClusterState:
             self.level = max(self.level, min(levels, default=1))
         return change
 
-    def _misfit(self, command: Command) -> str:
+    def _inconsistency(self, command: Command) -> str:
         """Return why a command names something that the state lacks, or contradicts itself; else ""."""
         match command:
             case (

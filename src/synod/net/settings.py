@@ -19,7 +19,7 @@ DIAL_USEC: Final = Usec(2 * USEC_PER_SEC)
 """Allows for one lost SYN, which Linux retransmits after 1 s."""
 REDIAL_USEC: Final = Usec(230 * USEC_PER_MSEC)
 """No divisor of TCP's 1 s: a retransmitted SYN and a new SYN would open two connections at the same time."""
-HURRY_USEC: Final = Usec(15 * USEC_PER_SEC)
+FAST_REDIAL_USEC: Final = Usec(15 * USEC_PER_SEC)
 """Longer than the default lease. After that, the peer is probably off."""
 HANDSHAKE_USEC: Final = Usec(5 * USEC_PER_SEC)
 JOIN_USEC: Final = Usec(30 * USEC_PER_SEC)
@@ -48,7 +48,7 @@ class StreamSettings:
     """The timeout for connecting and the handshake together."""
     redial_usec: Usec = REDIAL_USEC
     """The longest time between two SYNs soon after a stream was lost. An outage lasts that much longer."""
-    hurry_usec: Usec = HURRY_USEC
+    fast_redial_usec: Usec = FAST_REDIAL_USEC
     """For how long after the loss of a stream ``redial_usec`` applies."""
     handshake_usec: Usec = HANDSHAKE_USEC
     """The timeout for the handshake of an incoming connection."""

@@ -400,7 +400,7 @@ class _Dialer:
         self._knocked = asyncio.Event()
         self._closed = asyncio.Event()
         self._was_confirmed = False
-        self._hurry_until = -math.inf
+        self._fast_redial_until = -math.inf
         self._task = spawn(self._run())
 
     def call_now(self) -> None:
@@ -412,14 +412,14 @@ class _Dialer:
         self.problem = reason
         self._was_confirmed = was_confirmed
         if was_confirmed:
-            hurry = self._pool.settings.hurry_usec / USEC_PER_SEC
-            self._hurry_until = asyncio.get_running_loop().time() + hurry
+            span = self._pool.settings.fast_redial_usec / USEC_PER_SEC
+            self._fast_redial_until = asyncio.get_running_loop().time() + span
         self._closed.set()
 
     @property
-    def _is_in_a_hurry(self) -> bool:
+    def _redials_fast(self) -> bool:
         """Whether a stream was lost recently: the network may return at any moment, and leases are aging."""
-        return asyncio.get_running_loop().time() < self._hurry_until
+        return asyncio.get_running_loop().time() < self._fast_redial_until
 
     def cancel(self) -> None:
         self._task.cancel()
@@ -444,7 +444,7 @@ class _Dialer:
                 await self._closed.wait()
                 if self._was_confirmed:
                     delay = shortest
-            await self._wait(min(delay, max(redial, shortest)) if self._is_in_a_hurry else delay)
+            await self._wait(min(delay, max(redial, shortest)) if self._redials_fast else delay)
             delay = min(2 * delay, longest)
 
     async def _wait(self, delay: float) -> None:
@@ -454,7 +454,7 @@ class _Dialer:
 
     async def _attempt(self) -> None:
         settings = self._pool.settings
-        redial = settings.redial_usec if self._is_in_a_hurry else Usec(2 * settings.dial_usec)  # never
+        redial = settings.redial_usec if self._redials_fast else Usec(2 * settings.dial_usec)  # never
         try:
             await self._pool.dial(self._peer, self.address, redial)
         except TimeoutError:

@@ -185,7 +185,7 @@ class Departure:
         view = self._view
         view.set_quorum_ending(is_ending=self._is_quorum_ending())
         if view.state.poweroff and not view.is_shutting_down:
-            self._obey_poweroff()
+            self._power_off_if_requested()
         if self._shutdown_clients and view.is_departure_committed and not self._is_awaited():
             self._reply_all(self._shutdown_clients)
         if self._final_clients and self._is_done() and not self._is_awaited() and not self._must_stay():
@@ -238,7 +238,7 @@ class Departure:
             # Retry indefinitely: the planner uses this node as long as the log lists it as online.
             self._propose(NodeState.LEAVING, FOR_EVER)
 
-    def _obey_poweroff(self) -> None:
+    def _power_off_if_requested(self) -> None:
         """Power this machine off if the last entry about this node is that of ``synodctl poweroff``."""
         view = self._view
         if view.is_current and view.state.nodes[view.me].since == view.state.poweroff:

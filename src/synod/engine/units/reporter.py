@@ -200,7 +200,7 @@ class Reporter:
             )
             for unit in first_piece(to_report, view.specs)
         )
-        self._proposals.put(_fitting(ReportSpecs(node=view.me, reports=reports)), settled)
+        self._proposals.put(_limit_size(ReportSpecs(node=view.me, reports=reports)), settled)
 
     def _is_running(self, unit: UnitName) -> bool:
         """Whether the unit runs here, and is annotated here or was adopted as a per-node unit.
@@ -382,7 +382,7 @@ class Reporter:
             self._releasing_claims.clear()
 
 
-def _fitting(command: ReportSpecs) -> ReportSpecs:
+def _limit_size(command: ReportSpecs) -> ReportSpecs:
     """Leave reports for the next entry until the command fits into one. A single annotation always fits."""
     while len(command.reports) > 1:
         try:
