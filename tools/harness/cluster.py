@@ -15,7 +15,8 @@ import subprocess
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from itertools import permutations
 from pathlib import Path
 from typing import Any, Final, NoReturn, TypeVar
 
@@ -23,7 +24,7 @@ from harness.witness import journal
 from harness.witness.copies import Event, Interval, Loss, intervals
 from synod.base.errors import SynodError, TimedOutError
 from synod.base.exits import ExitStatus
-from synod.lab import process, remains
+from synod.lab import cgroup, machine, network, process, remains
 from synod.lab.cluster import Lab
 from synod.lab.process import LabError
 
@@ -178,6 +179,26 @@ class Cluster:
             self.lab.boot(node, wait=False)
         for node in nodes:
             self.lab.wait_booted(node)
+
+    @contextlib.contextmanager
+    def isolated(self, nodes: Sequence[str]) -> Iterator[None]:
+        """Cut these members off from all others for the time of a block, in one change of the bridge."""
+        state = self.lab.state
+        cuts = tuple(pair for pair in permutations(self.members, 2) if set(pair) & set(nodes))
+        network.apply_cuts(replace(state, cuts=cuts))
+        try:
+            yield
+        finally:
+            network.apply_cuts(state)
+
+    def pause(self, nodes: Sequence[str], seconds: float) -> None:
+        """Freeze machines. Their traffic is dropped too, because the kernel of a container keeps running."""
+        with self.isolated(nodes), contextlib.ExitStack() as stack:
+            for node in nodes:
+                group = f"{machine.group(self.lab.name, node)}/machine"
+                cgroup.freeze(group, is_frozen=True)
+                stack.callback(cgroup.freeze, group, is_frozen=False)
+            time.sleep(seconds)
 
     def use_dbus_broker(self, node: str) -> None:
         """Replace Debian's default message bus, which takes a reboot."""

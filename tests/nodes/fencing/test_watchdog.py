@@ -8,9 +8,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from harness.cluster import FAST_LEASE_SEC, NODES, Cluster, join_all
+from harness.cluster import FAST_LEASE_SEC, NODES, Cluster, boot, join_all
 from harness.witness.stamps import copies, install, overlaps
-from synod.lab.cluster import Lab
 from tests.nodes.conftest import LABS, RELEASES, deb
 
 pytestmark = pytest.mark.system
@@ -34,17 +33,12 @@ UNITS = {
 @pytest.fixture(scope="module")
 def booted() -> Iterator[Cluster]:
     """Three nodes that stay off after a reset."""
-    lab = Lab(f"{LABS}w{os.getpid()}")
-    lab.up(nodes=3, release=RELEASES[0], deb=deb(), on_reset="stay")
-    try:
-        cluster = Cluster(lab)
+    with boot(f"{LABS}w{os.getpid()}", release=RELEASES[0], deb=deb(), on_reset="stay") as cluster:
         join_all(cluster)
         for node in NODES:
-            install(lab, node)
+            install(cluster.lab, node)
         cluster.install(**{f"{name}_service": ANNOTATION + UNITS[name].format(name=name) for name in UNITS})
         yield cluster
-    finally:
-        lab.down()
 
 
 def start(cluster: Cluster, *names: str) -> None:

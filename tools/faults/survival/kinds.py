@@ -8,10 +8,9 @@ import shutil
 import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
-from itertools import permutations
 from pathlib import Path
 from typing import Final
 
@@ -19,7 +18,7 @@ from faults.survival.testbed import NEWCOMER, SPARE, STATE_DIRECTORY, Setup, Tes
 from harness import builds
 from harness.cluster import NODES, at_once
 from synod.base.errors import SynodError
-from synod.lab import cgroup, machine, network, process
+from synod.lab import cgroup, machine, process
 from synod.lab.state import namespace_file
 
 _MEMORY: Final = Path("/sys/fs/cgroup/memory")
@@ -63,18 +62,6 @@ class Kind:
     """Whether the next fault needs new nodes."""
 
 
-@contextmanager
-def _cut(bed: Testbed, nodes: Sequence[str]) -> Iterator[None]:
-    """Cut these nodes off from all others, in a single change of the bridge."""
-    state = bed.cluster.lab.state
-    cuts = tuple(pair for pair in permutations(NODES, 2) if set(pair) & set(nodes))
-    network.apply_cuts(replace(state, cuts=cuts))
-    try:
-        yield
-    finally:
-        network.apply_cuts(state)
-
-
 def _shell(bed: Testbed, script: str, nodes: Sequence[str] = NODES) -> None:
     """Run a script on those of the nodes that are on."""
     on = [node for node in nodes if bed.cluster.lab.is_on(node)]
@@ -90,14 +77,14 @@ def _write_entries(bed: Testbed, node: str, count: int = 1) -> None:
 
 def outage(bed: Testbed, seconds: float) -> None:
     """Drop all traffic."""
-    with _cut(bed, NODES):
+    with bed.cluster.isolated(NODES):
         time.sleep(seconds)
 
 
 def flap(bed: Testbed) -> None:
     """Cut node1 off 20 times, for 1.25 s each."""
     for _ in range(20):
-        with _cut(bed, ["node1"]):
+        with bed.cluster.isolated(["node1"]):
             time.sleep(1.25)
         time.sleep(2)
 
@@ -106,18 +93,13 @@ def impair(bed: Testbed, seconds: float, delay: float = 0.0, loss: float = 0.0) 
     """Delay every frame, and drop a share of them."""
     lan = f"--net={namespace_file(bed.cluster.lab.name, 'lan')}"
     relay = map(str, (sys.executable, "-I", Path(__file__).with_name("relay.py"), seconds, delay, loss))
-    with _cut(bed, NODES):
+    with bed.cluster.isolated(NODES):
         process.run(("nsenter", lan, *relay, *NODES), timeout=seconds + 30, what="relay the lab's traffic")
 
 
 def pause(bed: Testbed, seconds: float, nodes: Sequence[str] = NODES) -> None:
-    """Freeze machines. Their traffic is dropped too, because the kernel of a container keeps running."""
-    with _cut(bed, nodes), ExitStack() as stack:
-        for node in nodes:
-            group = f"{machine.group(bed.cluster.lab.name, node)}/machine"
-            cgroup.freeze(group, is_frozen=True)
-            stack.callback(cgroup.freeze, group, is_frozen=False)
-        time.sleep(seconds)
+    """Pause machines."""
+    bed.cluster.pause(nodes, seconds)
 
 
 def stop_agents(bed: Testbed, nodes: Sequence[str] = NODES, seconds: float = 10) -> None:

@@ -2,14 +2,13 @@
 """A cluster with the default settings, and the faults that it must tolerate (synod.conf(5), LeaseSec=)."""
 
 import time
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
-from itertools import permutations
+from collections.abc import Callable
+from dataclasses import dataclass
 from typing import Final
 
 from harness.cluster import Cluster, join_all
 from synod.base.errors import SynodError
-from synod.lab import cgroup, fence, machine, network
+from synod.lab import fence
 
 AGENT: Final = "synod.service"
 PAUSE_SEC: Final = 2.0
@@ -75,22 +74,8 @@ class Testbed:
 
     def outage(self) -> None:
         """Drop all traffic between the nodes."""
-        self._cut(self.cluster.members)
-        time.sleep(self._setup.outage_sec)
-        self._cut(())
-
-    def pause(self, nodes: Sequence[str]) -> None:
-        """Pause machines. Their traffic is dropped too, because the kernel of a container keeps running."""
-        groups = [f"{machine.group(self.cluster.lab.name, node)}/machine" for node in nodes]
-        self._cut(nodes)
-        try:
-            for group in groups:
-                cgroup.freeze(group, is_frozen=True)
-            time.sleep(PAUSE_SEC)
-        finally:
-            for group in groups:
-                cgroup.freeze(group, is_frozen=False)
-        self._cut(())
+        with self.cluster.isolated(self.cluster.members):
+            time.sleep(self._setup.outage_sec)
 
     def hang(self, node: str) -> None:
         """Stop a node's agent with SIGSTOP, and wait until systemd has replaced it."""
@@ -99,12 +84,6 @@ class Testbed:
         self.cluster.wait(
             lambda: self._invocation(node, AGENT) not in ("", hung), "the agent is restarted", _RESTART_SEC
         )
-
-    def _cut(self, nodes: Sequence[str]) -> None:
-        """Cut exactly these nodes off from all others, in a single change of the bridge."""
-        pairs = permutations(self.cluster.members, 2)
-        cuts = tuple((source, target) for source, target in pairs if source in nodes or target in nodes)
-        network.apply_cuts(replace(self.cluster.lab.state, cuts=cuts))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -118,9 +97,9 @@ class Fault:
 
 FAULTS: Final = (
     Fault(name="outage", inject=lambda bed, _: bed.outage()),
-    Fault(name="pause-leader", inject=lambda bed, _: bed.pause([bed.cluster.leader()])),
-    Fault(name="pause-follower", inject=lambda bed, _: bed.pause([bed.follower()])),
-    Fault(name="pause-all", inject=lambda bed, _: bed.pause(bed.cluster.members)),
+    Fault(name="pause-leader", inject=lambda bed, _: bed.cluster.pause([bed.cluster.leader()], PAUSE_SEC)),
+    Fault(name="pause-follower", inject=lambda bed, _: bed.cluster.pause([bed.follower()], PAUSE_SEC)),
+    Fault(name="pause-all", inject=lambda bed, _: bed.cluster.pause(bed.cluster.members, PAUSE_SEC)),
     Fault(
         name="hung-agent",
         inject=lambda bed, trial: bed.hang(bed.follower() if trial % 2 else bed.cluster.leader()),
