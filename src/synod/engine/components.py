@@ -111,7 +111,7 @@ class Components:
         )  # fmt: skip
         self.remote_jobs: Final = RemoteJobs(view, self.readiness)
         self.reporter: Final = Reporter(view, self.proposals, self.per_node, lease.asked)
-        self.lease: Final = Lease(view, lease, log.confirm)
+        self.lease: Final = Lease(view, lease, log.confirm, watchdog_deadline)
         self.watchdog: Final = WatchdogControl(view, self.lease, self.exclusive, watchdog_deadline)
         self.departure: Final = self._departure(view, log_core, log)
         self.stop_failures: Final = StopFailures(view, self.lease, self.proposals, lambda: log_core.voters)

@@ -214,3 +214,28 @@ def test_a_shutdown_without_a_quorum_leaves_no_armed_watchdog() -> None:
     world["b"].shut_down(is_reboot=False)
     world.run_until(lambda: not world["b"].watchdog.is_armed or not world["b"].is_on, "b is down")
     assert (world["b"].is_on, where(world, "db")) == (True, "")
+
+
+@pytest.mark.parametrize(("hang_sec", "stop_msec"), [(4, 2500), (8, 300)], ids=["early", "late"])
+def test_the_successor_of_a_hung_agent_stops_the_units_in_time(hang_sec: int, stop_msec: int) -> None:
+    world = running(DB, lease=11 * SEC)
+    behave(world, "db", "b", has_stop_command=True, stop_usec=stop_msec * MSEC)
+    world["b"].freeze_agent(60 * SEC)
+    cut_off(world)
+    world.run(hang_sec * SEC)
+    world["b"].kill_agent()
+    becomes(world, lambda: where(world, "db") == "c", "c takes over")
+    assert (world["b"].boots, world["b"].is_on) == (1, True)
+
+
+def test_an_armed_watchdog_stops_the_units_although_it_is_not_announced() -> None:
+    world = running(DB)
+    world["b"].set_watchdog_running(is_running=False)
+    world.run(SEC)
+    cut_off(world)
+    world["b"].set_watchdog_running(is_running=True)
+    premise(not state(world).nodes[NodeName("b")].has_watchdog, "the announcement is withdrawn")
+    world.run(8 * SEC)
+    assert (world["b"].boots, world["b"].is_on, where(world, "db")) == (1, True, "")
+    world.network.heal_all()
+    becomes(world, lambda: where(world, "db") == "b", "db runs again")

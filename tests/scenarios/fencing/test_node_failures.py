@@ -406,7 +406,7 @@ def test_a_watchdog_announcement_does_not_outlive_its_agent() -> None:
     assert where(world, "db") == "b"
 
 
-def test_an_agent_that_reads_an_old_log_leaves_the_watchdog_alone() -> None:
+def test_an_agent_that_reads_an_old_log_disarms_only_after_the_stops() -> None:
     world = cluster(on("db", "b"), nodes="ab")
     world.run(3 * SEC)
     with_devices(world, "b", "works", "a")
@@ -425,3 +425,5 @@ def test_an_agent_that_reads_an_old_log_leaves_the_watchdog_alone() -> None:
     premise(agent.node.view.may_withdraw_watchdog, "its log still names the device")
     world.run(SEC)
     assert world["b"].watchdog.is_armed
+    world.run(8 * SEC)
+    assert (where(world, "db"), world["b"].boots, world["b"].watchdog.is_armed) == ("", 1, False)

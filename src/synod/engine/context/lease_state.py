@@ -21,7 +21,7 @@ class LeaseState(Enum):
     EXPIRING = auto()
     """The lease is too old, but a takeover needs other proof. Only units with OnQuorumLoss=stop stop."""
     EXPIRING_MUST_STOP = auto()
-    """The lease is too old, and its expiry permits a takeover. All exclusive units stop."""
+    """The lease is too old, and its expiry permits a takeover or a reset. All exclusive units stop."""
 
 
 class LeaseInput(Enum):
@@ -37,10 +37,10 @@ class LeaseInput(Enum):
     """The lease is below that age again: it was renewed, or the log has made it longer."""
     NOT_REQUIRED = auto()
     """The log lists this node as leaving, left or unmanaged, or does not list it."""
-    WATCHDOG_ANNOUNCED = auto()
-    """The log records that this node has a watchdog."""
-    WATCHDOG_WITHDRAWN = auto()
-    """The log no longer records that this node has a watchdog."""
+    WATCHDOG_IN_USE = auto()
+    """The watchdog is armed, or the log records that this node has a watchdog."""
+    WATCHDOG_UNUSED = auto()
+    """The watchdog is disarmed, and the log does not record it."""
 
 
 LEASE_TRANSITIONS: Final = Transitions({
@@ -53,12 +53,12 @@ LEASE_TRANSITIONS: Final = Transitions({
         LeaseInput.STOP_AGE_REACHED: LeaseState.EXPIRING,
     },
     LeaseState.EXPIRING: {
-        LeaseInput.WATCHDOG_ANNOUNCED: LeaseState.EXPIRING_MUST_STOP,
+        LeaseInput.WATCHDOG_IN_USE: LeaseState.EXPIRING_MUST_STOP,
         LeaseInput.EXTENDED: LeaseState.NONE,
         LeaseInput.NOT_REQUIRED: LeaseState.NONE,
     },
     LeaseState.EXPIRING_MUST_STOP: {
-        LeaseInput.WATCHDOG_WITHDRAWN: LeaseState.EXPIRING,
+        LeaseInput.WATCHDOG_UNUSED: LeaseState.EXPIRING,
         LeaseInput.EXTENDED: LeaseState.NONE,
         LeaseInput.NOT_REQUIRED: LeaseState.NONE,
     },

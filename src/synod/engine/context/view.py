@@ -271,7 +271,7 @@ class NodeView:
 
     @property
     def must_stop_exclusive(self) -> bool:
-        """Whether all exclusive units must stop, because other nodes take over when the lease expires."""
+        """Whether all exclusive units must stop, because an expired lease means a takeover or a reset."""
         return self.lease_state is LeaseState.EXPIRING_MUST_STOP
 
     @property

@@ -97,7 +97,7 @@ class Fencing:
             self._failed(name, attempts, f"'{attempts.fencer}', which runs the fence device, {problem}")
         if attempts.until is not None and attempts.until > view.now:
             return
-        fencers = _fencers(view.state, name)
+        fencers = fencers_of(view.state, name)
         reachable = [node for node in fencers if node == view.me or node in view.connected]
         untried = [node for node in reachable if node not in attempts.tried]
         if untried:
@@ -217,7 +217,7 @@ class Fencing:
             self._view.outbox.send(peer, done)
 
 
-def _fencers(state: ClusterState, target: NodeName) -> list[NodeName]:
+def fencers_of(state: ClusterState, target: NodeName) -> list[NodeName]:
     """List the other online nodes that have a fence device for the target, sorted by name."""
     return sorted(
         name

@@ -148,8 +148,17 @@ class LeaseTiming:
 class Lease:
     """Renews this node's lease and, while this node is the leader, grants the leases of all nodes."""
 
-    def __init__(self, view: NodeView, timing: LeaseTiming, confirm: Callable[[int], None]) -> None:
-        """``confirm`` starts a confirmation round with a token; the result arrives through confirmed()."""
+    def __init__(
+        self,
+        view: NodeView,
+        timing: LeaseTiming,
+        confirm: Callable[[int], None],
+        inherited_deadline: Usec | None = None,
+    ) -> None:
+        """``confirm`` starts a confirmation round with a token; the result arrives through confirmed().
+
+        ``inherited_deadline`` is the watchdog's deadline that an earlier agent has left, if any.
+        """
         self._view = view
         self._confirm = confirm
         self.usual: Final = timing
@@ -166,6 +175,7 @@ class Lease:
         self._renew_at: Usec | None = None
         self._is_urgent = False
         self._begun_at: Usec | None = None
+        self._inherited_deadline: Final = inherited_deadline
         self.is_abandoned = False
         """Whether this node has stopped renewing its lease. Only a new agent resumes."""
 
@@ -197,10 +207,29 @@ class Lease:
     @property
     def deadline(self) -> Usec | None:
         """When the next request is sent or the lease reaches the stop age, whichever is first."""
-        since = self._base if self._base is not None else self._begun_at
-        if since is not None and (stop := since + self.timing.stop_at) > self._view.now:
-            return sooner(self._renew_at, Usec(stop))
+        if (stop := self._stops_begin_at) is not None and stop > self._view.now:
+            return sooner(self._renew_at, stop)
         return self._renew_at
+
+    @property
+    def _stops_begin_at(self) -> Usec | None:
+        """When the lease reaches the stop age; None before begin().
+
+        Before the first renewal, the age follows from the inherited deadline. Stops then begin no earlier
+        than ``stop_at_min`` after begin(), so that the agent can reach the leader, but at the kill age at
+        the latest.
+        """
+        timing = self.timing
+        if self._base is not None:
+            return Usec(self._base + timing.stop_at)
+        if self._begun_at is None:
+            return None
+        latest = self._begun_at + timing.stop_at
+        if self._inherited_deadline is None:
+            return Usec(latest)
+        renewed_at = self._inherited_deadline - (timing.lease - timing.spare)
+        wanted = max(renewed_at + timing.stop_at, self._begun_at + timing.stop_at_min)
+        return Usec(min(wanted, renewed_at + timing.kill_at, latest))
 
     @property
     def asked(self) -> int:
@@ -223,9 +252,9 @@ class Lease:
 
     @property
     def is_expiring(self) -> bool:
-        """Whether the stop age is reached. Before the first renewal, the age counts from begin()."""
-        since = self._base if self._base is not None else self._begun_at
-        return since is not None and self._view.now - since >= self.timing.stop_at
+        """Whether the stop age is reached. A new agent's lease is neither fresh nor expiring at first."""
+        stop = self._stops_begin_at
+        return stop is not None and stop <= self._view.now
 
     @property
     def watchdog_deadline(self) -> Usec:

@@ -113,8 +113,8 @@ class WatchdogControl:
         view.set_may_announce_watchdog(is_safe=is_safe)
 
     def _report_lease_lost(self) -> None:
-        text = "The lease could not be renewed: stopping exclusive units before other nodes take them over."
-        if not self._is_announced:
+        text = "The lease could not be renewed: stopping exclusive units before it expires."
+        if not self._is_in_use:
             text = (
                 "The lease could not be renewed: exclusive units cannot start on this node. Running units "
                 "continue, except those with OnQuorumLoss=stop."
@@ -133,6 +133,11 @@ class WatchdogControl:
         """Whether the log records that this node has a watchdog."""
         row = self._view.state.nodes.get(self._view.me)
         return row is not None and row.has_watchdog
+
+    @property
+    def _is_in_use(self) -> bool:
+        """Whether the end of the lease permits a takeover, or resets this machine."""
+        return self._is_announced or self.may_fire
 
     @property
     def _needs_watchdog(self) -> bool:
@@ -175,8 +180,8 @@ class WatchdogControl:
         if not needs_lease or not lease.is_expiring:
             return LeaseInput.EXTENDED if needs_lease else LeaseInput.NOT_REQUIRED
         if state is LeaseState.EXPIRING:
-            return LeaseInput.WATCHDOG_ANNOUNCED if self._is_announced else None
-        return None if self._is_announced else LeaseInput.WATCHDOG_WITHDRAWN
+            return LeaseInput.WATCHDOG_IN_USE if self._is_in_use else None
+        return None if self._is_in_use else LeaseInput.WATCHDOG_UNUSED
 
     # The deadline (invariant 2)
 
@@ -188,7 +193,7 @@ class WatchdogControl:
         is_needed = has_purpose and self._needs_lease and self._needs_watchdog
         if is_needed and is_fresh and not self.may_fire:
             self._set_deadline(self._lease.watchdog_deadline)
-        elif not is_needed and (view.is_registered or view.must_stop_exclusive):
+        elif not is_needed and (view.is_registered or (view.must_stop_exclusive and not has_purpose)):
             # Until the agent is registered it replays the log, and may not have seen the announcement yet.
             # So it disarms only because every exclusive unit has stopped, never because of an entry.
             self._set_deadline(None)
