@@ -40,6 +40,7 @@ from synod.base.errors import (
     NotConfiguredError,
     RefusedError,
     ReplicaError,
+    StorageError,
     SynodError,
     UsageError,
 )
@@ -135,13 +136,13 @@ class Daemon:
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._bus.run(), name="bus")
             tasks.create_task(self._unit_monitor.manager.run(), name="manager")
-            tasks.create_task(self._feed_watchdog(), name="watchdog")
-            tasks.create_task(self._keep_leaving(), name="leaving")
-            tasks.create_task(self._keep_up_with_log(), name="log")
-            tasks.create_task(self._keep_staying(), name="staying")
+            tasks.create_task(self._ping_service_manager(), name="watchdog")
+            tasks.create_task(self._clean_up_after_leave(), name="leaving")
+            tasks.create_task(self._reexecute_after_migration(), name="log")
+            tasks.create_task(self._reexecute_after_canceled_shutdown(), name="staying")
             tasks.create_task(self._unit_monitor.power_off_on_request(), name="poweroff")
             tasks.create_task(self._yield_to_original(), name="copy")
-            tasks.create_task(self._keep_writing(), name="writing")
+            tasks.create_task(self._reexecute_after_disk_recovery(), name="writing")
             tasks.create_task(self._keep_trying(), name="start")
             await self.begun()
             tasks.create_task(self._unit_monitor.keep_read(), name="annotations")
@@ -188,14 +189,30 @@ class Daemon:
         self._startup.check_replica()
         if self.degraded_mode is None:
             self._notifier.ready("reading the log")
-        self._reserves.require_runtime()
         try:
+            await self._require_runtime(membership)
             await self._start(membership)
         except NotConfiguredError:
             raise LostError(f"the keys in '{self.files.keys}' are missing; {REJOIN_HINT}") from None
         self.require_member().check_own_address(self._is_copy.set)
         if text := contradiction(self._settings, membership):
             _logger.warning("%s", text)
+
+    async def _require_runtime(self, membership: Membership) -> None:
+        """Raise StorageError if /run is full, after an attempt to keep this node from being fenced for that.
+
+        The log does not need /run. An engine that has not read its units yet writes only empty files there.
+        """
+        try:
+            self._reserves.require_runtime()
+        except StorageError:
+            if self.degraded_mode is None:
+                await self._start(membership)
+                member = self.require_member()
+                await member.avoid_fencing()
+                await member.stop()
+                self.member = None
+            raise
 
     async def _yield_to_original(self) -> None:
         """Wait until this machine turns out to be a copy of a member, then enter degraded mode."""
@@ -259,7 +276,7 @@ class Daemon:
             node.feed(event)
 
     async def _start(self, membership: Membership, *, is_new: bool = False) -> None:
-        soft_reboots, is_booting = await self._look_around()
+        soft_reboots, is_booting = await self._query_boot_state()
         if not is_booting:
             self._gate_files.mark_booted()
         settings, files = self._settings, self.files
@@ -295,7 +312,7 @@ class Daemon:
             self.feed(BootOver())
         self._unit_monitor.reread()
 
-    async def _look_around(self) -> tuple[int, bool]:
+    async def _query_boot_state(self) -> tuple[int, bool]:
         """Query PID 1 for the number of soft-reboots, and whether the machine is still booting.
 
         Retry until PID 1 answers: a wrong incarnation would void the grants of running units.
@@ -313,7 +330,7 @@ class Daemon:
         """Read the annotations again. Settings take effect only when the agent starts."""
         self._unit_monitor.reread()
 
-    async def _feed_watchdog(self) -> None:
+    async def _ping_service_manager(self) -> None:
         """Ping PID 1, and shorten WatchdogSec= so that a hung agent is restarted before its lease ends.
 
         The unit's own value applies until the node has registered, because reading the log may take long.
@@ -442,7 +459,7 @@ class Daemon:
         self._has_write_failed.clear()
         self.files.forget()
 
-    async def _keep_up_with_log(self) -> None:
+    async def _reexecute_after_migration(self) -> None:
         """Wait for a log migration, then re-execute the agent with the new log, as after an upgrade."""
         membership = await self._moved.get()
         _logger.info("The cluster's log was migrated and is now kept %s.", PLACES[membership.log])
@@ -451,7 +468,7 @@ class Daemon:
         self.files.save(membership)
         self._reexecute()
 
-    async def _keep_staying(self) -> None:
+    async def _reexecute_after_canceled_shutdown(self) -> None:
         """Wait until a shutdown is canceled, then re-execute the agent, so that it registers again."""
         await self._unit_monitor.called_off.wait()
         _logger.warning("The shutdown was canceled: this node stays in the cluster.")
@@ -464,16 +481,20 @@ class Daemon:
         await self._stop()
         self._reexecute()
 
-    async def _keep_writing(self) -> None:
+    async def _reexecute_after_disk_recovery(self) -> None:
         """Wait until a write to the log has failed. Begin anew from the disk as soon as it works again.
 
         Meanwhile the engine keeps its streams, so that no device fences this node, and stops the units that
-        depend on the lease. A new agent would interrupt those stops, so wait until the watchdog is disarmed.
+        depend on the lease. To interrupt no stop, re-execute only while the lease is fresh or the watchdog
+        is disarmed. The first case also requires a registered agent: otherwise one new agent after another
+        could renew the lease although every write fails.
         """
         while await self._has_write_failed.wait():
             await asyncio.sleep(RETRY_SEC)
-            if self._watchdog.deadline is None and await self._reserves.can_write_log():
-                break
+            if await self._reserves.can_write_log() and self.member is not None:
+                node = self.member.node
+                if self._watchdog.deadline is None or (node.view.is_registered and node.lease.is_fresh):
+                    break
         _logger.info("The disk accepts writes again, reading the log anew.")
         await self._stop()
         self._reexecute()
@@ -488,7 +509,7 @@ class Daemon:
         if self.member is not None:
             await self.member.stop()
 
-    async def _keep_leaving(self) -> None:
+    async def _clean_up_after_leave(self) -> None:
         """Delete the membership after the node has left. Its annotated units become ordinary units."""
         while True:
             await self._has_left.wait()

@@ -2,6 +2,7 @@
 """The main function of synodd(8), which runs until a signal arrives. Its start and exit affect no unit."""
 
 import asyncio
+import errno
 import logging
 import os
 import signal
@@ -85,7 +86,7 @@ def _end(startup: Startup, journal: Journal, error: BaseException) -> NoReturn:
         text = str(error) if isinstance(error, SynodError) else f"internal error: {error!r}"
         if isinstance(error, ReplicaError):
             startup.halted(error)
-        else:
+        elif getattr(error.__cause__, "errno", None) != errno.ENOSPC:  # the next agent waits for space
             startup.failed(text)
         details = "" if isinstance(error, SynodError) else "\n" + "".join(traceback.format_exception(error))
         journal.send(f"Exiting: {text}{details}", priority=Priority.ERR, message_id=MessageId.AGENT_FAILED)

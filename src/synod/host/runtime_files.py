@@ -174,10 +174,10 @@ class GateFiles:
         still in progress.
         """
         for path in _list(self._paths.environments).values():
-            lines = (_text(path) or "").splitlines(keepends=True)
-            left = [line for line in lines if not line.startswith(_SOURCE)]
-            if left != lines:
-                self._replace(path, "".join(left))
+            before, found, _ = (_text(path) or "").partition(_SOURCE)
+            if found:
+                with _refused("write", path):
+                    os.truncate(path, len(before.encode()))  # it is the last line, and this needs no space
         self._known = {path: _Written(_text(Path(path)) or "", mark) for path, mark in self._present()}
 
     def repair(self) -> tuple[str, ...]:

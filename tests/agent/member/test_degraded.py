@@ -135,3 +135,15 @@ async def test_the_failed_stop_of_a_part_keeps_the_watchdog_armed(files: GateFil
     await degraded_mode.yield_lease()
     assert pid1.units[DB].is_gone
     assert pid1.watchdog.deadline is not None
+
+
+@pytest.mark.parametrize("was_lease_fresh", [False, True])
+async def test_a_stop_that_failed_under_the_previous_agent_counts_if_it_was_for_the_lease(
+    files: GateFiles, tmp_path: Path, was_lease_fresh: bool
+) -> None:
+    if not was_lease_fresh:
+        files.remove_lease()
+    degraded_mode, pid1 = stand_by(files, tmp_path, Usec(now() + 10**9))
+    pid1.units[DB] = LocalUnit(unit=DB, active="failed", is_stop_incomplete=True)
+    await degraded_mode.yield_lease()
+    assert (pid1.watchdog.deadline is None) is was_lease_fresh

@@ -2,6 +2,8 @@
 """The agent's own errors cost no machine, and the node recovers by itself (docs/safety.md, 4.10 to 4.13)."""
 
 from collections.abc import Iterator
+from contextlib import contextmanager
+from itertools import count
 
 import pytest
 
@@ -79,6 +81,45 @@ def crash(cluster: Cluster) -> None:
     cluster.settle()
 
 
+@contextmanager
+def small_file_system(cluster: Cluster, directory: str) -> Iterator[None]:
+    """Move one of the agent's directories to a file system of 8 MiB."""
+
+    def move(command: str) -> None:
+        script = (
+            'systemctl stop synod.service; find "$0" -name fill -delete -o -name reserve -delete; '
+            f'cp -a "$0" /run/copy; {command}; cp -a /run/copy/. "$0"; rm -r /run/copy; '
+            "systemctl start synod.service"
+        )
+        cluster.ok(NODE, "sh", "-ec", script, directory)
+        cluster.settle()
+
+    move('mount -t tmpfs -o size=8m tmpfs "$0"')
+    try:
+        yield
+    finally:
+        move('umount "$0"; rm -r "$0"/*')
+
+
+def fill(cluster: Cluster, directory: str) -> None:
+    """Fill a directory's file system, including the space of the agent's reserve."""
+    script = 'rm "$0/reserve"; cat /dev/zero >>"$0/fill"; '
+    cluster.run(NODE, "sh", "-c", 2 * script, directory)  # twice, as the agent may refill its reserve
+
+
+def fail_log_write(cluster: Cluster) -> None:
+    """Fill the log's file system, and commit entries until the log needs another page."""
+    cluster.elect("node1", "node3")
+    cursor, numbers = cluster.cursor(NODE), count()
+    fill(cluster, "/var/lib/synod/log")
+
+    def has_failed() -> bool:
+        cluster.ok("node1", "synodctl", "set-attribute", "node1", "filler", f"{next(numbers):0120}")
+        return "a write failed" in cluster.since(NODE, cursor)
+
+    cluster.wait(has_failed, "a write to the log fails", timeout=60)
+
+
 def recovers(cluster: Cluster) -> None:
     cluster.settle()
     cluster.wait(lambda: cluster.active(WEB) == [NODE], "web runs again")
@@ -133,28 +174,19 @@ def test_a_restart_does_not_wait_for_a_slow_service(armed: Cluster) -> None:
 @ONE_RELEASE
 def test_a_full_run_uses_the_reserve_and_then_costs_only_units(armed: Cluster) -> None:
     armed.stop(WEB)
-    # A file system of its own, because PID 1 and journald need /run as well.
-    small = "cp -a /run/synod /run/copy; mount -t tmpfs -o size=8m,mode=755 tmpfs /run/synod; "
-    restore = "cp -a /run/copy/. /run/synod; rm -r /run/copy; systemctl start synod.service"
-    armed.ok(NODE, "sh", "-ec", f"systemctl stop synod.service; {small}{restore}")
-    fill = "cat /dev/zero >>/run/synod/fill"
-    try:
-        armed.settle()
-        armed.run(NODE, "sh", "-c", fill)
+    with small_file_system(armed, "/run/synod"):  # not all of /run, which PID 1 and journald need as well
+        armed.run(NODE, "sh", "-c", "cat /dev/zero >/run/synod/fill")
         assert "'/run/synod' has only 0 KiB left" in warnings(armed)
         armed.ok("node3", "systemctl", "start", WEB)
         assert armed.active(WEB) == [NODE]
         armed.stop(WEB)
-        armed.run(NODE, "sh", "-c", f"rm /run/synod/reserve; {fill}")
+        fill(armed, "/run/synod")
         armed.ok("node3", "synodctl", "start", WEB)
         armed.wait(lambda: "No space left on device" in trouble(armed), "degraded mode")
         armed.wait(lambda: NODE not in armed.armed(), "the watchdog is disarmed")
         armed.ok(NODE, "rm", "/run/synod/fill")
         recovers(armed)
         armed.stop(WEB)
-    finally:
-        back = "rm -f /run/synod/fill; cp -a /run/synod /run/copy; umount /run/synod; rm -r /run/synod/*; "
-        armed.ok(NODE, "sh", "-ec", f"systemctl stop synod.service; {back}{restore}")
 
 
 @ONE_RELEASE

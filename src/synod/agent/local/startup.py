@@ -91,7 +91,10 @@ class Startup:
         return Settings(**defaults)
 
     def check(self) -> bool:
-        """Raise SynodError while this agent must not work. Return False if a new agent must take over."""
+        """Raise SynodError while synod.conf is invalid, or the pause after a crash loop lasts.
+
+        Returns False if the agent must re-execute itself to load a corrected synod.conf.
+        """
         if not self._is_configured:
             load_settings(self._paths.root)
             self.worked()

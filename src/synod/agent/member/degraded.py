@@ -56,9 +56,10 @@ class DegradedMode:
         self._jobs = jobs
         self._exclusive: dict[UnitName, bool] = {}
         self._incomplete: dict[UnitName, None] = {}
-        """The units that this agent has stopped without the success of a required stop command."""
+        """The units that have stopped for the lease without the success of a required stop command."""
         self._has_read = asyncio.Event()
-        gate_files.remove_lease()
+        self._had_lease_file = gate_files.remove_lease()
+        """If False, an earlier agent may have begun the stops, so a unit that is already down counts too."""
 
     def feed(self, event: Event) -> None:
         """Record which units are exclusive, and ignore all other events."""
@@ -81,7 +82,7 @@ class DegradedMode:
         try:
             await self.clear()
         except SynodError as error:
-            _logger.warning("The watchdog will reset this machine: %s", error)
+            _logger.warning("An armed watchdog will reset this machine: %s", error)
 
     async def clear(self) -> None:
         """Stop all exclusive units, then disarm the watchdog.
@@ -119,7 +120,7 @@ class DegradedMode:
                 seen = await self._jobs.read_retrying(unit)
             killing.cancel()
         for one in (seen, *seen.parts):
-            if one.unit in live and one.is_stop_incomplete:
+            if one.is_stop_incomplete and (one.unit in live or not self._had_lease_file):
                 self._incomplete[one.unit] = None
 
     async def _kill_when_overdue(self, units: list[UnitName]) -> None:

@@ -26,11 +26,12 @@ from synod.base.errors import IndefiniteError, NotQuorateError, RefusedError, St
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
 from synod.base.refusals import Refusals
-from synod.base.usec import Usec
+from synod.base.usec import USEC_PER_SEC, Usec
+from synod.engine.fencing.fence import fencers_of
 from synod.engine.node import Node
 from synod.engine.protocol.effects import Effect
 from synod.engine.protocol.events import ClientGone, Event, Forged, RequestReceived, Tick
-from synod.engine.protocol.requests import Admit, Request
+from synod.engine.protocol.requests import Admit, Request, Unmanage
 from synod.host.journal import Journal
 from synod.host.runtime_files import GateFiles
 from synod.host.systemd.logind import SleepInhibitor
@@ -48,6 +49,8 @@ GUARD_SEC: Final = 0.5
 """The interval between checks of the gate files. A start in between is detected as a rogue instance."""
 REFRESH_SEC: Final = 2.0
 """The interval between checks that the member list on disk matches the log."""
+UNMANAGE_SEC: Final = 10.0
+"""How long avoid_fencing() waits for its two commits. Enough for several elections."""
 
 _logger = logging.getLogger(__name__)
 
@@ -197,6 +200,22 @@ class RunningMember:
         with contextlib.suppress(TimeoutError):
             await asyncio.wait_for(self._registered.wait(), seconds)
         return self._registered.is_set()
+
+    async def avoid_fencing(self) -> None:
+        """Commit ``unmanaged`` if a fence device would otherwise power this node off when the agent stops.
+
+        Also commit it if no watchdog is announced, because the expiry of the lease then permits no takeover.
+        Gives up without a quorum, and leaves at least half of an armed watchdog's time for stopping units.
+        """
+        seconds, deadline = UNMANAGE_SEC, self._watchdog.deadline
+        if deadline is not None:
+            seconds = min(seconds, (deadline - now()) / USEC_PER_SEC / 2)
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                await self._registered.wait()
+                state, me = self.node.state, self.membership.node
+                if fencers_of(state, me) or not state.nodes[me].has_watchdog:
+                    await self.ask(Unmanage())
 
     async def require_ready_to_move(self) -> str:
         """Return the backend to migrate to. Raises RefusedError with the first obstacle to a migration."""

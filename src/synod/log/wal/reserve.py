@@ -62,7 +62,7 @@ def shortage(directory: Path, size_bytes: int) -> str:
         return ""
     return (
         f"the file system of '{directory}' has only {available >> 10} KiB left, besides the agent's reserve "
-        f"of {_size(directory) >> 10} KiB; free some space, or this node will stop its exclusive units"
+        f"of {_size(directory) >> 10} KiB; free some space, or exclusive units may stop or not start"
     )
 
 
