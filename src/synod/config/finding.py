@@ -112,6 +112,10 @@ CODES: Final[dict[str, tuple[Severity, str]]] = {
         Severity.WARNING,
         "Restart= of an exclusive service never reaches the start limit, so no other node is tried.",
     ),
+    "fstab-auto": (
+        Severity.WARNING,
+        "An exclusive unit from /etc/fstab lacks noauto, so mount -a or swapon -a bypasses its gate.",
+    ),
     "refuse-manual": (
         Severity.ERROR,
         "RefuseManualStart= or RefuseManualStop=: the agent's own jobs are refused.",

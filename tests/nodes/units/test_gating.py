@@ -53,7 +53,8 @@ def test_mounts_from_fstab_disturb_neither_the_shutdown_nor_the_boot(cluster: Cl
         "/etc/systemd/system/srv-far.mount.d/cluster.conf": "[X-Synod]\nNodes=node3\n",
     }
     with files(cluster, texts, "srv-vault.mount", "srv-far.mount"):
-        assert cluster.run("node1", "synodctl", "verify", "--quiet").stdout.count("srv-") == 0
+        findings = cluster.run("node1", "synodctl", "verify", "--quiet").stdout.splitlines()
+        assert ["fstab-auto" in line for line in findings if "srv-" in line] == [True, True]
         cluster.ok("node3", "systemctl", "start", "srv-vault.mount")
         cluster.wait(lambda: list(map(cluster.active, mounts)) == [["node1"]] * 2, "both are mounted")
         cluster.run("node1", "systemctl", "poweroff")
@@ -72,6 +73,26 @@ def test_mounts_from_fstab_disturb_neither_the_shutdown_nor_the_boot(cluster: Cl
         cluster.wait(lambda: list(map(cluster.active, mounts)) == [["node1"]] * 2, "both are back")
         cluster.ok("node2", "systemctl", "is-active", "local-fs.target")
     cluster.everywhere("sh", "-c", "touch /etc/fstab; systemctl reset-failed")
+
+
+def test_a_file_system_that_is_mounted_by_hand_is_a_rogue_instance(cluster: Cluster) -> None:
+    """systemd sends no PropertiesChanged if it has to load the unit for the new mount."""
+    name = "srv-manual.mount"
+    texts = {
+        "/etc/fstab": "manual /srv/manual tmpfs noauto 0 0\n",
+        f"/etc/systemd/system/{name}.d/cluster.conf": HOME,
+    }
+    with files(cluster, texts, name):
+        cluster.ok("node1", "systemctl", "start", name)
+        for verb in ("list-jobs", "daemon-reload", "daemon-reexec"):
+            cluster.ok("node3", "systemctl", verb)
+            cluster.settle()
+            cluster.ok("node3", "mount", "--mkdir", "/srv/manual")
+            cluster.wait(lambda: "/srv/manual" not in cluster.ok("node3", "mount"), "it is unmounted")
+        assert f"'{name}' runs on node3 without a grant" in cluster.ok("node1", "synodctl", "status")
+        assert cluster.active(name) == ["node1"]
+    cluster.everywhere("touch", "/etc/fstab")
+    cluster.wait(lambda: name not in cluster.ok("node3", "systemctl", "--all"), "the agent lets it unload")
 
 
 def test_the_part_of_an_umbrella_runs_only_under_its_grant(cluster: Cluster) -> None:

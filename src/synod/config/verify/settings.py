@@ -22,6 +22,7 @@ def settings(view: View, unit: LoadedUnit, annotation: Annotation) -> Iterator[F
     """Report settings that keep the cluster from controlling the unit."""
     if annotation.spec and annotation.spec.is_exclusive:
         yield from endings(unit, annotation)
+        yield from _fstab_entry(view, unit, annotation)
     for key in ("RefuseManualStart", "RefuseManualStop"):
         if unit.is_true("Unit", key):
             yield at_assignment(unit, "refuse-manual", "Unit", key, "systemd would refuse the agent's jobs")
@@ -33,6 +34,19 @@ def settings(view: View, unit: LoadedUnit, annotation: Annotation) -> Iterator[F
     if socket:
         message = f"{socket} starts an instance for each connection; such instances cannot be placed"
         yield at_annotation(annotation, "accept-socket", message)
+
+
+def _fstab_entry(view: View, unit: LoadedUnit, annotation: Annotation) -> Iterator[Finding]:
+    """Warn of an entry that ``mount -a`` or ``swapon -a`` would activate. Neither program asks systemd."""
+    stem, _, kind = unit.name.rpartition(".")
+    if unit.value("Unit", "SourcePath") != "/etc/fstab":
+        return
+    if kind == "automount":
+        unit = load_unit(view.index, UnitName(f"{stem}.mount"), view.host)
+    section, program = ("Swap", "swapon") if kind == "swap" else ("Mount", "mount")
+    if "noauto" not in unit.value(section, "Options").split(","):
+        message = f"'{program} -a' would activate this unit on a node that has no grant for it"
+        yield at_annotation(annotation, "fstab-auto", message, hint="add the option noauto in /etc/fstab")
 
 
 def pausable(view: View, virtualization: str) -> Iterator[Finding]:

@@ -11,6 +11,7 @@ forged signal. Source: org.freedesktop.systemd1(5).
 import asyncio
 import logging
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from signal import SIGKILL
 from typing import Any, Final
 
@@ -39,6 +40,8 @@ DEFAULT_TARGET: Final = UnitName("default.target")
 
 _TEMPLATES: Final = ("synod-hold@", "synod-mirror@", "synod-bound@", "synod-pending@")
 """Synod's own templates, which are always installed and have no aliases."""
+_KERNEL_TYPES: Final = (".mount", ".swap")
+"""The types of unit that become active without a job, by mount(8) or swapon(8)."""
 
 _logger = logging.getLogger(__name__)
 
@@ -54,6 +57,8 @@ class Manager:
         self._watches = Watches(self._watched_state, observer.on_unit_changed)
         self._proper: set[UnitName] = set()
         """Units known to have a fragment of their own name, so no load is needed to rule out an alias."""
+        self._referenced: set[UnitName] = set()
+        """The units that this connection keeps loaded; see _keep_loaded()."""
         self._owner = ""
         self._recheck = asyncio.Event()
         self._needs_resync = False
@@ -232,6 +237,25 @@ class Manager:
         """Undo watch()."""
         self._watches.remove(unit)
         self._proper.discard(unit)
+        if unit in self._referenced:
+            self._recheck.set()
+
+    async def _keep_loaded(self, unit: UnitName) -> None:
+        """Reference a watched unit that can become active without a job.
+
+        If PID 1 has to load a unit for a new entry of the kernel's mount table, it sends only UnitNew, and
+        no PropertiesChanged (systemd 252 and 257). UnitNew is of no use, because reading a unit causes it.
+        """
+        if unit.endswith(_KERNEL_TYPES) and unit not in self._referenced:
+            with suppress(CallError):  # the unit does not exist or is masked
+                await self.ref_unit(unit)
+                self._referenced.add(unit)
+
+    async def _release_unwatched(self) -> None:
+        while unwatched := [unit for unit in self._referenced if unit not in self._watches]:
+            self._referenced.remove(unit := min(unwatched))
+            with suppress(CallError):
+                await self.unref_unit(unit)
 
     def last_state(self, unit: UnitName) -> UnitState | None:
         """Return the last reported state of a watched unit, or None."""
@@ -243,6 +267,7 @@ class Manager:
         PID 1 unloads inactive units. Loading a unit again also loads its dependencies, recursively. That
         takes 10 to 100 ms for a chain of 20 units, during which PID 1 starts nothing.
         """
+        await self._keep_loaded(unit)
         last = self._watches.last(unit)
         group = last.control_group if last is not None else ""
         # The first read has to load a unit that may be an alias. A masked unit may have been unmasked.
@@ -349,6 +374,7 @@ class Manager:
     def lost(self) -> None:
         """Fail all awaited jobs, and report the disconnect."""
         was_known, self._owner = bool(self._owner), ""
+        self._referenced.clear()
         self._jobs.keep_only((), "the connection to the service manager was lost before the job ended")
         if was_known:
             self._observer.on_disconnected()
@@ -413,6 +439,7 @@ class Manager:
                     self._recheck.set()
 
     async def _check(self) -> None:
+        await self._release_unwatched()
         await self.boot_is_over()
         was_stopping, self._is_stopping = self._is_stopping, await self.is_stopping()
         if self._is_stopping and not was_stopping:

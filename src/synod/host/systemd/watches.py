@@ -63,6 +63,9 @@ class Watches:
         self._units_by_path: dict[str, list[UnitName]] = {}
         self._queue: asyncio.Queue[_Watch] = asyncio.Queue()
 
+    def __contains__(self, unit: UnitName) -> bool:
+        return unit in self._watches
+
     def add(self, unit: UnitName) -> None:
         """Watch a unit, loaded or not, and report its state soon. An alias is followed."""
         if unit not in self._watches:
