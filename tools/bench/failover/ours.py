@@ -70,4 +70,9 @@ class OursFast(Ours):
 def _is_steady(status: dict[str, Any]) -> bool:
     if len(status.get("voters", ())) != len(NODES):
         return False
-    return all(copy["state"] == "active" for row in status["units"] for copy in row["instances"])
+    # A unit that was killed at the end of a lease stays failed on its former node.
+    return all(
+        copy["state"] == ("active" if copy["node"] in row["placed_on"] else "failed")
+        for row in status["units"]
+        for copy in row["instances"]
+    )
