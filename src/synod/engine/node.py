@@ -353,6 +353,8 @@ class Node:
 
     def _observe(self, unit: LocalUnit) -> None:
         was_stopping = self.view.observed(unit.unit).job == "stop"
+        if unit.failed_teardown and self.view.is_exclusive(unit.unit):
+            unit = replace(unit, is_populated=True)  # a role or a volume may remain, like a process
         self.view.set_observed(unit)
         is_over = self.view.jobs.unmark_if_stop_ended(unit) and was_stopping and unit.is_up
         # If the unit's hold is still stopping, the unit's stop job was canceled before it could run. That is

@@ -43,7 +43,10 @@ class LocalUnit:
     result: str = "success"
     """The Result property of the last run, such as exit-code or timeout. It shows why a unit failed."""
     is_populated: bool = False
-    """Whether the unit's cgroup still holds a process, or a part of the unit is not down and empty."""
+    """Whether the unit's cgroup still holds a process, or a part of the unit is not down and empty.
+
+    The engine also sets this for an exclusive unit with a ``failed_teardown``.
+    """
     was_skipped: bool = False
     """Whether the unit's last start was skipped because its own condition failed."""
     has_worked: bool = False
@@ -54,6 +57,8 @@ class LocalUnit:
     """For a unit that is not down: whether its previous run ended in a failure."""
     is_stop_incomplete: bool = False
     """Whether the unit has failed, and a stop command that must succeed has not (docs/safety.md, 3.7)."""
+    has_failed_teardown: bool = False
+    """Whether the unit is a oneshot that was active, and whose stop commands have failed or timed out."""
     parts: "tuple[LocalUnit, ...]" = ()
     """The unannotated units that run under this unit's grant (docs/safety.md, 2.6)."""
     failed_part: str = ""
@@ -97,6 +102,12 @@ class LocalUnit:
     def is_gone(self) -> bool:
         """Whether the unit is down, with no process and no job: a clean stop (docs/safety.md, 2.2)."""
         return self.is_still and not self.job
+
+    @property
+    def failed_teardown(self) -> UnitName | None:
+        """For a unit that is down: itself or a part, if that has a failed teardown (docs/safety.md, 2.2)."""
+        failed = [one.unit for one in (self, *self.parts) if one.has_failed_teardown]
+        return failed[0] if failed and self.is_down else None
 
     @property
     def has_busy_part(self) -> bool:

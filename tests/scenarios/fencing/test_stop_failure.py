@@ -414,3 +414,20 @@ def test_a_restart_whose_stop_fails_does_not_hold_up_the_earlier_unit_that_goes_
     assert not any(machine.services.is_busy() for machine in world.machines.values())
     assert (where(world, "db"), where(world, "web")) == (node, "a")
     assert node_of(world, "c").readiness.is_up(u("web"))
+
+
+@pytest.mark.parametrize("is_fenced", [False, True], ids=["block", "fence"])
+def test_a_failed_teardown_keeps_the_grant_until_the_node_is_reset(is_fenced: bool) -> None:
+    world = running(on("db", "b", "c", fences_when_stuck=is_fenced))
+    behave(world, "db", "b", needs_teardown=True, is_unclean=True)
+    synodctl(world, "a", Drain(node=NodeName("b"), is_drained=True))
+    world.run(SEC)
+    world["b"].kill_agent()
+    if not is_fenced:
+        world.run(60 * SEC)
+        assert (where(world, "db"), world["b"].boots) == ("", 1)
+        world.network.isolate(lambda name: name == "b", tuple(world.machines))
+    world.run_until(lambda: not world["b"].is_on, "b is reset")
+    assert where(world, "db") == ""
+    becomes(world, lambda: where(world, "db") == "c", "c takes over")
+    assert "systemctl reset-failed db.service" in alarms(world)[0]

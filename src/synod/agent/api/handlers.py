@@ -270,7 +270,7 @@ class Handlers:
                     "log": member.membership.log,
                     "log_moves": member.membership.moves,
                 }
-                report = views.status(node, *troubles, member.certificate.warning)
+                report = views.status(node, *troubles, *member.warnings)
                 client.answer(views.exit_of_health(node), data=report | more)
             case "list-nodes":
                 client.answer(0, data=views.list_nodes(node))

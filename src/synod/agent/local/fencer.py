@@ -78,6 +78,15 @@ class Fencer:
         """The reviews, checks, writes and orders that are in progress."""
         return (*self._background.values(), *self._checks.values(), *self._orders)
 
+    @property
+    def warnings(self) -> list[str]:
+        """A line for each online member whose device has failed its last check."""
+        return [
+            f"the fence device for '{name}' does not work from this node: {problem}"
+            for name, problem in sorted(self._problems.items())
+            if problem and self._members.get(name)
+        ]
+
     def members_are(self, members: Mapping[NodeName, bool]) -> None:
         """Start the work that is due, and report changes in the members that can be fenced.
 

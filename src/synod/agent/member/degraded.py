@@ -56,7 +56,7 @@ class DegradedMode:
         self._jobs = jobs
         self._exclusive: dict[UnitName, bool] = {}
         self._incomplete: dict[UnitName, None] = {}
-        """The units that have stopped for the lease without the success of a required stop command."""
+        """The units that have stopped without the success of a required stop command."""
         self._has_read = asyncio.Event()
         self._had_lease_file = gate_files.remove_lease()
         """If False, an earlier agent may have begun the stops, so a unit that is already down counts too."""
@@ -120,7 +120,8 @@ class DegradedMode:
                 seen = await self._jobs.read_retrying(unit)
             killing.cancel()
         for one in (seen, *seen.parts):
-            if one.is_stop_incomplete and (one.unit in live or not self._had_lease_file):
+            was_stopped_for_lease = one.unit in live or not self._had_lease_file
+            if one.has_failed_teardown or (one.is_stop_incomplete and was_stopped_for_lease):
                 self._incomplete[one.unit] = None
 
     async def _kill_when_overdue(self, units: list[UnitName]) -> None:

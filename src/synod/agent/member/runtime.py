@@ -264,6 +264,11 @@ class RunningMember:
         return self._gossip_service.figures
 
     @property
+    def warnings(self) -> list[str]:
+        """The problems of the certificate and of the fence devices, for ``synodctl status``."""
+        return [*filter(None, [self.certificate.warning]), *self._fencer.warnings]
+
+    @property
     def refused(self) -> dict[str, int]:
         """The numbers of refusals since this agent started, for ``synodctl status``."""
         return {

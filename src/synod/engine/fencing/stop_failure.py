@@ -110,6 +110,8 @@ class StopFailures:
             self._view.outbox.enqueue([seen.unit])  # the controller repeats a failed stop of a part
         if not seen.has_busy_part:
             problem = f"its part {left[0]} remains" if left else "processes remain in its control group"
+            if failed := seen.failed_teardown:
+                problem = f"a stop command failed; clean up, then run 'systemctl reset-failed {failed}'"
             self._escalate(seen.unit, problem)
 
     def _escalate(self, unit: UnitName, problem: str) -> None:

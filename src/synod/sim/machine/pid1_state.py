@@ -105,4 +105,5 @@ class Unit:
             was_skipped=self.was_skipped,
             has_worked=self.has_worked,
             is_stop_incomplete=self.active == "failed" and self.behaviour.has_stop_command,
+            has_failed_teardown=self.active == "failed" and self.behaviour.needs_teardown,
         )

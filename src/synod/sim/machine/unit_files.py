@@ -72,6 +72,8 @@ class Behaviour:
     """Whether a stop leaves the unit failed, as after exit status 143 or a killed ExecStartPre=."""
     has_stop_command: bool = False
     """Whether it has an ExecStop= that must succeed. The command has not if the unit ends as failed."""
+    needs_teardown: bool = False
+    """Whether it counts as a oneshot whose ExecStop= has failed if it ends as failed."""
     is_skipped: bool = False
     """Whether a condition of its own keeps it from starting."""
     is_brief: bool = False
