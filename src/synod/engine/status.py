@@ -246,6 +246,8 @@ def _warnings(node: Node) -> list[Json]:
         return [node.trouble]
     if not node.log_core.quorate and (tie := _tie(node)):
         return [tie]
+    if not node.log_core.quorate and node.view.is_quorum_ending:
+        return ["no quorum, because voters were shut down or their agents were stopped; start them again"]
     if not node.log_core.quorate and not node.view.connected and len(nodes) > 1:
         return [
             "no other member can be reached; check the network and this node's address, or, if this "

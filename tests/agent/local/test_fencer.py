@@ -147,6 +147,7 @@ async def test_a_device_is_dropped_only_if_its_node_outlives_a_failed_check(benc
     assert bench.told == [DevicesLoaded(targets=(A,))]
     await bench.look({A: is_online})
     assert bench.told[1:] == ([NONE] if is_online else [])
+    assert ["for 'a' does not work" in line for line in bench.fencer.warnings] == [True] * is_online
     bench.restart()
     assert (await bench.fence(A)).is_confirmed is not is_online
 

@@ -8,7 +8,8 @@ import pytest
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
-from synod.engine.protocol.requests import PowerOffAll, StartUnits, StopUnits
+from synod.engine.protocol.requests import Leave, PowerOffAll, StartUnits, StopUnits
+from synod.engine.status import status
 from synod.model.commands import NodeState
 from synod.sim.world import World
 from tests.scenarios.helpers import (
@@ -18,6 +19,7 @@ from tests.scenarios.helpers import (
     becomes,
     behave,
     cluster,
+    node_of,
     on,
     said,
     spec,
@@ -219,3 +221,24 @@ def test_poweroff_ends_although_a_stop_leaves_a_process() -> None:
     assert world["b"].ended == ""
     boot_all(world)
     becomes(world, lambda: where(world, "db") != "", "db is back")
+
+
+@pytest.mark.parametrize("order", [*ORDERS, "bcade"])
+def test_a_voter_leaves_only_if_the_others_keep_their_quorum(order: str) -> None:
+    off, leaver, holder, *more = order
+    world = slow_db(holder, "".join(sorted(order)))
+    power_off(world, off)
+    world.run(3 * SEC)
+    call = synodctl(world, leaver, Leave())
+    assert call.status == (ExitStatus.SUCCESS if more else ExitStatus.REFUSED)
+    assert more or call.answer.endswith(f"first bring back or remove: {off}")
+    world.run(10 * SEC)
+    assert (node_of(world, holder).log_core.quorate, where(world, "db")) == (True, holder)
+
+
+def test_the_status_of_the_last_node_names_the_shutdowns() -> None:
+    world = slow_db("a")
+    for name in "bc":
+        power_off(world, name)
+    world.run(5 * SEC)
+    assert "because voters were shut down" in str(status(node_of(world, "a"))["warnings"])

@@ -330,19 +330,16 @@ class Departure:
         """Stop this node's units, leave the cluster permanently, and reply.
 
         A forced leave commits nothing, so the other nodes still list this node. The reply is NOT_CONFIGURED
-        if this node is not a member, TIMEOUT after LEAVE_USEC, REFUSED if no administrator would remain or
-        the log refuses ``left``, and OUTCOME_UNKNOWN if ``left`` was proposed and its commit was not seen.
+        if this node is not a member, TIMEOUT after LEAVE_USEC, REFUSED if no administrator or no quorum
+        would remain or the log refuses ``left``, and OUTCOME_UNKNOWN if ``left`` was proposed and its commit
+        was not seen.
         """
         view = self._view
         if not is_forced and not view.is_member:
             self._reply(client, ExitStatus.NOT_CONFIGURED, "this node is not a member of a cluster")
             return
-        if not is_forced and self._state is DepartureState.STAYING and self._is_last_administrator():
-            text = (
-                "this node has not left the cluster: only satellites and witnesses would remain, and they "
-                "cannot admit or remove a node; let them leave first, or join another node"
-            )
-            self._reply(client, ExitStatus.REFUSED, text)
+        if not is_forced and self._state is DepartureState.STAYING and (reason := self._leave_refusal()):
+            self._reply(client, ExitStatus.REFUSED, f"this node has not left the cluster: {reason}")
             return
         self._leave_clients[client] = Usec(view.now + LEAVE_USEC)
         if is_forced:
@@ -353,6 +350,20 @@ class Departure:
             self._apply(DepartureInput.LEAVE)
             view.outbox.enqueue(view.specs)
             self._propose(NodeState.LEAVING, LEAVE_USEC)
+
+    def _leave_refusal(self) -> str:
+        """Return why the other nodes could not work without this node, or an empty string."""
+        if self._is_last_administrator():
+            return (
+                "only satellites and witnesses would remain, and they cannot admit or remove a node; "
+                "let them leave first, or join another node"
+            )
+        view, others = self._view, [name for name in self._voters() if name != self._view.me]
+        absent = [name for name in others if name not in view.connected]
+        would_lose_quorum = absent and len(others) - len(absent) < majority(len(others))
+        if would_lose_quorum and self._is_voter() and self._is_quorate():
+            return f"the other voters would have no quorum; first bring back or remove: {', '.join(absent)}"
+        return ""
 
     def _apply(self, cause: DepartureInput) -> None:
         self._state = DEPARTURE_TRANSITIONS.next(self._state, cause)
