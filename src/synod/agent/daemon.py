@@ -458,6 +458,7 @@ class Daemon:
         self._reserves.forget()
         self._has_write_failed.clear()
         self.files.forget()
+        self._gate_files.allow_soft_reboot()
 
     async def _reexecute_after_migration(self) -> None:
         """Wait for a log migration, then re-execute the agent with the new log, as after an upgrade."""

@@ -74,6 +74,11 @@ class Paths:
         return self.runtime / "incarnation"
 
     @property
+    def may_run_units(self) -> Path:
+        """Exists on a member until a shutdown has stopped all exclusive units."""
+        return self.runtime / "may-run-units"
+
+    @property
     def booted(self) -> Path:
         """Exists once the boot transaction of this boot has finished."""
         return self.runtime / "booted"

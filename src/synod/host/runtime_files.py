@@ -237,6 +237,15 @@ class GateFiles:
         self._known.pop(str(path), None)
         return _unlink(path)
 
+    def forbid_soft_reboot(self) -> None:
+        """Turn a soft-reboot into a reboot, because exclusive units may run (docs/safety.md, 2.3)."""
+        if not self._paths.may_run_units.exists():
+            self._replace(self._paths.may_run_units, "")
+
+    def allow_soft_reboot(self) -> None:
+        """Undo forbid_soft_reboot()."""
+        _unlink(self._paths.may_run_units)
+
     def mark_booted(self) -> None:
         """Record that the boot transaction has finished, so that a restarted agent knows it too."""
         if not self.is_booted:

@@ -134,6 +134,7 @@ class RunningMember:
             if one is None or one.incarnation != boot:
                 gate_files.remove_grant(unit)
         gate_files.take_over()
+        gate_files.forbid_soft_reboot()
         return Node(
             name=self.membership.node,
             boot=boot,
@@ -164,6 +165,7 @@ class RunningMember:
         """If a shutdown has stopped all exclusive units, record that for the next boot."""
         if self.node.has_ended:
             try:
+                self._gate_files.allow_soft_reboot()
                 self._files.save_ended_incarnation(self.node.view.boot)
             except StorageError as error:
                 _logger.warning("The next boot may have to wait for the end of the lease: %s", error)

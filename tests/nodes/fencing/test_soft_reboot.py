@@ -1,0 +1,42 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""A mount survives a soft-reboot (systemd 257), which therefore needs a clean stop (docs/safety.md, 2.3)."""
+
+import os
+from collections.abc import Iterator
+
+import pytest
+
+from harness.cluster import Cluster, boot, join_all
+from synod.lab import machine
+from tests.nodes.conftest import LABS, RELEASES, deb
+from tests.nodes.units.test_busy_mount import MOUNT, mount
+
+pytestmark = pytest.mark.system
+
+
+@pytest.fixture(scope="module")
+def machines() -> Iterator[Cluster]:
+    with boot(f"{LABS}r{os.getpid()}", release=RELEASES[-1], deb=deb(), on_reset="boot") as cluster:
+        join_all(cluster, is_fast=False)
+        cluster.write_units({MOUNT: mount("Nodes=node1 node2")})
+        cluster.wait_reported([MOUNT])
+        cluster.ok("node3", "systemctl", "start", MOUNT)
+        yield cluster
+
+
+@pytest.mark.parametrize("is_busy", [False, True])
+def test_the_kernel_is_rebooted_only_if_a_unit_has_not_stopped(machines: Cluster, is_busy: bool) -> None:
+    (holder,) = machines.active(MOUNT)
+    before, grants = machines.lab.pid(holder), machines.show(MOUNT)["instances"]
+    if is_busy:
+        keep = ("DefaultDependencies=no", "SurviveFinalKillSignal=yes", "IgnoreOnIsolate=yes")
+        user = ("--service-type=forking", "sh", "-c", "cd /mnt/busy && (sleep 300 &)")
+        machines.ok(holder, "systemd-run", *(f"--property={one}" for one in keep), *user)
+    machines.run(holder, "systemctl", "soft-reboot")
+    if is_busy:
+        machines.wait(lambda: machine.leader(machines.lab.name, holder) not in (None, before), "a reboot")
+    else:
+        machines.wait(lambda: machines.show(MOUNT)["instances"] != grants, "the mount moves")
+    machines.wait(lambda: machines.states()[holder] == "online", "the node is back", timeout=60)
+    machines.wait(lambda: len(machines.active(MOUNT)) == 1, "it is mounted once")
+    assert (machines.lab.pid(holder) != before) is is_busy
