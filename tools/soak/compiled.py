@@ -32,6 +32,7 @@ IMPLEMENTATIONS: Final = {
         "engine.dependencies.recheck.Rechecks",
         "engine.dependencies.remote_jobs.RemoteJobs",
         "engine.dependencies.stop_barrier.StopBarriers",
+        "engine.fencing.forced_stop.ForcedStops",
         "engine.fencing.lease.Lease",
         "engine.fencing.stop_failure.StopFailures",
         "engine.jobs.start.StartRequests",
@@ -43,7 +44,7 @@ IMPLEMENTATIONS: Final = {
     "log.protocol.interface.LogCore": ["log.raft.machine.Raft"],
     "sim.core.clock.Timekeeper": ["sim.core.clock.Clock", "sim.core.clock.DriftingClock"],
     "sim.machine.agent.Machine": ["sim.machine.machine.Machine"],
-    "sim.machine.machine.Watch": ["sim.world.World"],
+    "sim.machine.machine.Watch": ["sim.world.World", "sim.checks.originals.Unchecked"],
     "sim.machine.network.Endpoint": ["sim.machine.agent.Agent"],
 }
 """The classes that implement each protocol in a fuzz run. mypyc refuses the copy if a class is missing."""
