@@ -205,6 +205,7 @@ def status(node: Node, *troubles: str) -> dict[str, Json]:
         for index, alarm in node.state.alarms
     ]
     voters: list[Json] = list(node.log_core.voters)
+    troubles += _failed_teardowns(node)
     return {
         "cluster": node.state.cluster,
         "cluster_id": node.state.cluster_id,
@@ -224,6 +225,16 @@ def status(node: Node, *troubles: str) -> dict[str, Json]:
         "feature_level": node.state.level,
         "applied_index": node.state.applied,
     }
+
+
+def _failed_teardowns(node: Node) -> tuple[str, ...]:
+    """Name this node's failed teardowns. No alarm is raised for those without a grant."""
+    failed = (node.view.observed(unit).failed_teardown for unit in node.view.live_units)
+    return tuple(
+        f"a stop command of '{unit}' has failed, so the unit counts as running on this node; clean up, "
+        f"then run: systemctl reset-failed {unit}"
+        for unit in sorted(set(filter(None, failed)))
+    )
 
 
 def _newcomers(node: Node) -> list[Json]:

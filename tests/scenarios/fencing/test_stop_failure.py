@@ -426,6 +426,7 @@ def test_a_failed_teardown_keeps_the_grant_until_the_node_is_reset(is_fenced: bo
     if not is_fenced:
         world.run(60 * SEC)
         assert (where(world, "db"), world["b"].boots) == ("", 1)
+        assert "reset-failed db.service" in str(status.status(node_of(world, "b"))["warnings"])
         world.network.isolate(lambda name: name == "b", tuple(world.machines))
     world.run_until(lambda: not world["b"].is_on, "b is reset")
     assert where(world, "db") == ""

@@ -460,7 +460,7 @@ class Departure:
         if not self._is_forced and not self._view.is_departure_committed:
             return "this node has not left the cluster: the request was not committed; see: synodctl status"
         if self._is_forced or self._holds_grants():
-            return "this node has not left the cluster: its units did not stop in time"
+            return "this node has not left the cluster: its units did not stop in time; see: synodctl status"
         return "this node has not left the cluster: no other node is online to replace it as a voter"
 
     # Proposals and replies
