@@ -36,7 +36,7 @@ def run(parser: argparse.ArgumentParser, work: Callable[[argparse.Namespace], in
     """Parse the arguments, create the output directory, call ``work``; return the exit status.
 
     SIGINT and SIGTERM raise SystemExit, so that ``with`` blocks remove their labs. A SynodError is printed
-    as one line and gives the exit status of synodctl(1).
+    as one line and gives the exit status of synodctl(1). Its notes are saved in the output directory.
     """
     options = parser.parse_args()
     for number in (signal.SIGINT, signal.SIGTERM):
@@ -48,6 +48,9 @@ def run(parser: argparse.ArgumentParser, work: Callable[[argparse.Namespace], in
         return work(options)
     except SynodError as error:
         print(f"{parser.prog.removeprefix('make ')}: {error}", file=sys.stderr)
+        if notes := getattr(error, "__notes__", ()):
+            (path := options.output / "diagnostics.txt").write_text("\n".join(notes), encoding="utf-8")
+            print(f"the nodes' status and journals: {path}", file=sys.stderr)
         return int(error.exit_status)
 
 
