@@ -26,6 +26,7 @@ class LeavingNode:
         """With ``other`` not online there is no successor, so ``left`` is not proposed yet."""
         self.view = NodeView(me=A, boot="1", agent=1, is_booting=False)
         self.view.set_units_read()
+        self.view.share_peers({B: None}, {})
         for name, state in ((A, NodeState.LEAVING), (B, other)):
             self.view.state.nodes[name] = NodeRow(name=name, address="", port=0, fingerprint="", state=state)
         self.requests: list[ReqId] = []
