@@ -9,7 +9,19 @@ from synod.model.spec import UnitSpec
 from synod.planner.units import plan
 from synod.sim.core.violation import ViolationError
 from synod.sim.world import World
-from tests.scenarios.helpers import SEC, Order, becomes, behave, cluster, spec, synodctl, systemctl, u, where
+from tests.scenarios.helpers import (
+    SEC,
+    Order,
+    becomes,
+    behave,
+    cluster,
+    spec,
+    state,
+    synodctl,
+    systemctl,
+    u,
+    where,
+)
 
 DISK = spec("disk", prefer="a:20 b:10", failure_limit=1)
 IP = spec("ip")
@@ -110,3 +122,15 @@ def test_the_checker_notices_a_follower_that_is_left_behind(monkeypatch: pytest.
     synodctl(world, "a", MoveTo(unit=u("disk"), node="c"))
     with pytest.raises(ViolationError, match="I9 colocation"):
         world.run(5 * SEC)
+
+
+def test_a_follower_is_not_placed_beside_a_unit_that_is_being_stopped() -> None:
+    """Each such grant would be revoked at once, for as long as the stop takes."""
+    world = group(DISK, spec("app", colocate_with="disk"))
+    behave(world, "disk", stop_usec=8 * SEC)
+    before = state(world).applied
+    synodctl(world, "a", StopUnits(unit=u("disk"), is_waiting=False))
+    becomes(world, lambda: not world["a"].services.runs(u("disk")), "disk has stopped")
+    assert state(world).applied - before < 20
+    assert systemctl(world, "a", "start", "disk").status == 0
+    becomes(world, lambda: places(world) == "aa", "both run again")

@@ -161,7 +161,8 @@ def is_at(state: ClusterState, unit: UnitName, node: NodeName, placed: Placed) -
     row = state.rows.get(unit)
     if row is None or row.spec is None or row.spec.is_exclusive:
         grant = row.grant_on(node) if row is not None else None
-        return node in placed.get(unit, ()) and not (grant is not None and grant.is_revoked)
+        is_stopped = row is not None and row.desired is Desired.STOPPED
+        return node in placed.get(unit, ()) and not (grant is not None and (grant.is_revoked or is_stopped))
     if node not in row.reports or barred(row.spec, state.nodes[node]):
         return False
     active = row.observed.get(node)
