@@ -18,6 +18,7 @@ def test_these_names_are_what_units_and_the_generator_use():
         "stops": "/run/synod/stop",
         "lease": "/run/synod/lease",
         "incarnation": "/run/synod/incarnation",
+        "may_run_units": "/run/synod/may-run-units",
         "booted": "/run/synod/booted",
         "starts": "/run/synod/starts",
         "diverged": "/var/lib/synod/log/diverged",
