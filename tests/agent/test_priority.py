@@ -41,3 +41,15 @@ def test_the_imports_are_ahead_of_services_but_less_than_the_agent() -> None:
     argv = (sys.executable, "-B", "-c", START)
     said = subprocess.check_output(argv, env=source, start_new_session=True, text=True, timeout=60)
     assert said.splitlines()[:2] == ["-8 False True", "-15 True True"]
+
+
+@pytest.mark.root
+@pytest.mark.skipif(not priority.AUTOGROUP.exists(), reason="the kernel has no autogroups")
+def test_a_second_change_succeeds_despite_the_rate_limit_of_the_kernel() -> None:
+    script = (
+        "from synod.agent.priority import *; os.nice(-40); "
+        "share_nice_value(5); share_nice_value(6); print(AUTOGROUP.read_text())"
+    )
+    source = f"PYTHONPATH={Path(priority.__file__).parents[2]}"
+    argv = ("setpriv", "--bounding-set=-sys_admin", "env", source, sys.executable, "-B", "-c", script)
+    assert subprocess.check_output(argv, start_new_session=True, text=True, timeout=60).split()[-1] == "6"

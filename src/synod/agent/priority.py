@@ -6,14 +6,17 @@ nice value only ranks the threads within a session. Each service is a session, s
 same share as each of hundreds of waiters. Source: sched(7), "The autogroup feature".
 """
 
-import contextlib
 import ctypes
 import os
 import resource
+import time
 from pathlib import Path
 from typing import Final
 
 AUTOGROUP: Final = Path("/proc/self/autogroup")
+RETRY_SEC: Final = 0.025
+ATTEMPTS_MAX: Final = 16
+"""Without CAP_SYS_ADMIN, Linux allows one change of an autogroup in 0.1 s, for all containers together."""
 MCL_CURRENT_FUTURE_ONFAULT: Final = (0x7, 0xE000)
 """The flags of mlockall(2). The second value is that of PowerPC, SPARC and Alpha, which reject the first."""
 
@@ -35,6 +38,14 @@ def share_nice_value(lowest: int = -20) -> None:
 
     ``lowest`` is the lowest nice value to set, from -20 (the highest priority) to 19.
     """
-    if os.getsid(0) == os.getpid():
-        with contextlib.suppress(OSError):  # the kernel has no autogroups, or permission is denied
+    if os.getsid(0) != os.getpid():
+        return
+    for _ in range(ATTEMPTS_MAX):
+        try:
             AUTOGROUP.write_text(str(max(lowest, os.getpriority(os.PRIO_PROCESS, 0))), encoding="ascii")
+        except BlockingIOError:
+            time.sleep(RETRY_SEC)
+        except OSError:
+            return  # the kernel has no autogroups, or permission is denied
+        else:
+            return
