@@ -130,7 +130,7 @@ def test_a_follower_is_not_placed_beside_a_unit_that_is_being_stopped() -> None:
     behave(world, "disk", stop_usec=8 * SEC)
     before = state(world).applied
     synodctl(world, "a", StopUnits(unit=u("disk"), is_waiting=False))
-    becomes(world, lambda: not world["a"].services.runs(u("disk")), "disk has stopped")
+    becomes(world, lambda: world["a"].services.show(u("disk")).is_gone, "disk has stopped")
     assert state(world).applied - before < 20
     assert systemctl(world, "a", "start", "disk").status == 0
     becomes(world, lambda: places(world) == "aa", "both run again")
