@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 import asyncio
 from pathlib import Path
+from signal import SIGCONT, SIGSTOP
 from typing import Any
 
 import pytest
@@ -17,6 +18,7 @@ from synod.host.systemd.bus import (
     Signal,
 )
 from synod.host.systemd.names import MANAGER, NAME, PATH
+from synod.host.systemd.shim import Connection, Message
 
 
 class Counter:
@@ -213,3 +215,22 @@ async def test_cancelling_run_fails_pending_calls(daemon, systemd, eventually):
     with pytest.raises(IndefiniteError):
         await call
     assert not bus.is_connected
+
+
+async def test_a_full_send_buffer_does_not_end_the_connection(tmp_path: Path) -> None:
+    """Both libraries disconnect at EAGAIN (findings/dbus-fast-full-socket-disconnects.sh)."""
+    argv = ("dbus-daemon", "--session", "--print-address", f"--address=unix:dir={tmp_path.parent}")
+    daemon = await asyncio.create_subprocess_exec(*argv, stdout=asyncio.subprocess.PIPE)
+    try:
+        assert daemon.stdout is not None
+        connection = Connection((await daemon.stdout.readline()).decode().strip(), needs_unix_fds=False)
+        await connection.connect()
+        daemon.send_signal(SIGSTOP)
+        sent = [connection.send(Message.new_signal("/", "org.example.Test", "Tick")) for _ in range(2000)]
+        await sent[0]
+        daemon.send_signal(SIGCONT)
+        await asyncio.gather(*sent)
+        connection.close()
+    finally:
+        daemon.kill()
+        await daemon.communicate()

@@ -119,6 +119,24 @@ class _Frames:
         return message
 
 
+class _SendingSocket:
+    """A socket for the library's writer, which waits after a short write but disconnects at EAGAIN.
+
+    Seen in dbus-fast 1.84 and dbus-next 0.2.3 (findings/dbus-fast-full-socket-disconnects.sh).
+    """
+
+    def __init__(self, connection: socket.socket) -> None:
+        self._connection = connection
+        self.sendmsg = connection.sendmsg
+
+    def send(self, data: memoryview) -> int:
+        """Return the number of bytes written, which is 0 if the send buffer is full."""
+        try:
+            return self._connection.send(data)
+        except BlockingIOError:
+            return 0
+
+
 class Connection(MessageBus):
     """A message bus connection that limits what it decodes, and detects a close during authentication.
 
@@ -159,6 +177,8 @@ class Connection(MessageBus):
     async def _authenticate(self) -> None:
         library: Any = super()
         await library._authenticate()
+        writer: Any = self._writer
+        writer.sock = _SendingSocket(self._sock)
         # The library adds its reader next. Replace that reader before the loop polls the socket.
         self._loop.call_soon(self._replace_reader)
 
