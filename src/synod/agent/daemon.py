@@ -199,7 +199,7 @@ class Daemon:
             _logger.warning("%s", text)
 
     async def _require_runtime(self, membership: Membership) -> None:
-        """Raise StorageError if /run is full, after an attempt to keep this node from being fenced for that.
+        """Raise StorageError if /run is full. Before that, try to commit ``unmanaged`` to avoid fencing.
 
         The log does not need /run. An engine that has not read its units yet writes only empty files there.
         """
@@ -486,9 +486,9 @@ class Daemon:
         """Wait until a write to the log has failed. Begin anew from the disk as soon as it works again.
 
         Meanwhile the engine keeps its streams, so that no device fences this node, and stops the units that
-        depend on the lease. To interrupt no stop, re-execute only while the lease is fresh or the watchdog
-        is disarmed. The first case also requires a registered agent: otherwise one new agent after another
-        could renew the lease although every write fails.
+        depend on the lease. A restart would interrupt those stops, so re-execute only while the lease is
+        fresh or the watchdog is disarmed. The first case also requires a registered agent: otherwise
+        repeated restarts could renew the lease although every write fails.
         """
         while await self._has_write_failed.wait():
             await asyncio.sleep(RETRY_SEC)

@@ -243,8 +243,8 @@ class Manager:
     async def _keep_loaded(self, unit: UnitName) -> None:
         """Reference a watched unit that can become active without a job.
 
-        If PID 1 has to load a unit for a new entry of the kernel's mount table, it sends only UnitNew, and
-        no PropertiesChanged (systemd 252 and 257). UnitNew is of no use, because reading a unit causes it.
+        Without the reference, the agent did not notice mount(8) of such a unit (systemd 252 and 257).
+        PID 1 announces a unit that it has just loaded with UnitNew, which every read of it causes too.
         """
         if unit.endswith(_KERNEL_TYPES) and unit not in self._referenced:
             with suppress(CallError):  # the unit does not exist or is masked
