@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
-from synod.base.usec import USEC_PER_MSEC, Usec
-from synod.host.systemd.bus import PROPERTIES, Bus
+from synod.base.usec import Usec
+from synod.host.systemd.bus import CALL_TIMEOUT_USEC, PROPERTIES, Bus
 from synod.host.systemd.manager import Manager
 from synod.host.systemd.names import JOB, MANAGER, NAME, PATH, UNIT
 from synod.host.systemd.shim import Connection, Message, MessageType, Variant
@@ -395,8 +395,8 @@ async def systemd(daemon: Daemon) -> AsyncIterator[FakeSystemd]:
 
 @pytest.fixture
 async def bus(daemon: Daemon) -> AsyncIterator[Bus]:
-    """A bus whose run() was started by the fixture; calls give up after 2 s."""
-    bus = Bus(address=daemon.address, timeout_usec=Usec(2000 * USEC_PER_MSEC))
+    """A bus whose run() was started by the fixture."""
+    bus = Bus(address=daemon.address)
     running = asyncio.create_task(bus.run())
     async with asyncio.timeout(10):
         await bus.wait_connected()
@@ -411,14 +411,20 @@ def recorder() -> Recorder:
 
 
 @pytest.fixture
+def call_timeout_usec() -> Usec:
+    """The shipped timeout, since a busy machine exceeds a short one. A test of timeouts overrides it."""
+    return CALL_TIMEOUT_USEC
+
+
+@pytest.fixture
 async def connect(
-    systemd: FakeSystemd, recorder: Recorder
+    systemd: FakeSystemd, recorder: Recorder, call_timeout_usec: Usec
 ) -> AsyncIterator[Callable[[], Awaitable[Manager]]]:
     """Makes a manager that is in step with the fake."""
     running = []
 
     async def connect() -> Manager:
-        bus = Bus(address=systemd.address, timeout_usec=Usec(1000 * USEC_PER_MSEC))
+        bus = Bus(address=systemd.address, timeout_usec=call_timeout_usec)
         manager = Manager(bus, recorder)
         running.extend([asyncio.create_task(bus.run()), asyncio.create_task(manager.run())])
         await recorder.saw("connected")

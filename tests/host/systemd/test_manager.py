@@ -4,7 +4,7 @@ import asyncio
 import pytest
 
 from synod.base.errors import IndefiniteError, TimedOutError
-from synod.base.usec import Usec
+from synod.base.usec import USEC_PER_SEC, Usec
 from synod.host.systemd.bus import CallError, NoSuchUnitError, NotConnectedError
 from synod.host.systemd.jobs import JOBS_OUTSTANDING_MAX
 from synod.host.systemd.names import MANAGER, PATH
@@ -105,6 +105,7 @@ async def test_a_job_does_not_wait_for_hundreds_that_are_slow(manager, systemd, 
     assert all(result.is_done for result in await asyncio.gather(*slow))
 
 
+@pytest.mark.parametrize("call_timeout_usec", [USEC_PER_SEC])
 async def test_a_start_that_is_not_answered_is_unknown(manager, systemd):
     systemd.add("db.service")
     systemd.silent.add("StartUnit")
@@ -385,6 +386,7 @@ async def test_an_alias_follows_the_unit_behind_it(manager, systemd, recorder):
     await recorder.saw("unit", "alias.service", "active", "running")
 
 
+@pytest.mark.parametrize("call_timeout_usec", [USEC_PER_SEC])
 async def test_a_state_is_read_again_when_the_manager_was_too_slow(manager, systemd, recorder, eventually):
     systemd.add("db.service", active="active", sub="running")
     systemd.silent.add("ListUnitsByNames")
