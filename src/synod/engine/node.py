@@ -147,6 +147,10 @@ class Node:
         """Return the state of an exclusive unit on this node; None unless this node holds its grant."""
         return self._components.exclusive.run_state(unit)
 
+    def awaits_dependents(self, unit: UnitName) -> bool:
+        """Whether the stop of a local unit waits for the units that depend on it."""
+        return self._components.barriers.is_awaited(unit)
+
     @property
     def lease(self) -> Lease:
         """This node's lease."""

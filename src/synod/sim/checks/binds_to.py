@@ -2,8 +2,8 @@
 """I8: a BindsTo= unit outlives its provider by at most BOUND_USEC, provided that its node has the log.
 
 A unit is an orphan while it is active and its provider is up nowhere, because the provider stopped, crashed
-or lost its machine. The time counts from the start of that period, or from when the node's agent last caught
-up with the log, whichever is later.
+or lost its machine. The time counts from the latest of: the start of that period, when the node's agent last
+caught up with the log, and when the unit's stop last waited for its own dependents.
 """
 
 from dataclasses import dataclass
@@ -79,6 +79,9 @@ class BindsToChecker(Checker):
             is_here = binding.node == name and binding.boot == machine.boots
             if is_here and not self._is_bound(machine, binding):
                 del self._orphans[binding]
+            elif is_here and agent.node.awaits_dependents(binding.unit):
+                # The stop has begun. If the unit has no hold, its stop job follows only after this wait.
+                self._orphans[binding] = now
             elif is_here and max(since, self._knowing_since[name]) + BOUND_USEC < now:
                 self._require_stop_job(machine, binding)
 
