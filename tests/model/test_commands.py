@@ -12,7 +12,6 @@ from synod.base.ids import Epoch, NodeName, UnitName
 from synod.model.attributes import Condition, Operator, Preference
 from synod.model.commands import (
     COMMAND_BYTES_MAX,
-    COMMANDS,
     AddToken,
     AdoptSpec,
     Alarm,
@@ -54,9 +53,8 @@ from synod.model.commands import (
     StopReason,
     TicketVerb,
     UnitExited,
-    decode_command,
-    encode_command,
 )
+from synod.model.replicas.encoding import COMMANDS, decode_command, encode_command
 from synod.model.spec import UnitSpec
 
 A, B = NodeName("a"), NodeName("b")

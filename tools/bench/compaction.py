@@ -42,7 +42,7 @@ from synod.log.wal import snapshots
 from synod.log.wal.frames import Identity
 from synod.log.wal.wal import FILE, Wal, create
 from synod.model import commands
-from synod.model.commands import decode_command, encode_command
+from synod.model.replicas.encoding import decode_command, encode_command
 from synod.model.snapshot import decode_state
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState

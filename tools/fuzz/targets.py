@@ -32,7 +32,8 @@ from synod.log.protocol.messages import Message
 from synod.log.protocol.snapshot import Snapshot, decode_snapshot, encode_snapshot
 from synod.log.wal import frames as wal
 from synod.log.wal.replay import read_log
-from synod.model.commands import Command, decode_command, encode_command
+from synod.model.commands import Command
+from synod.model.replicas.encoding import decode_command, encode_command
 from synod.model.saved_state import SavedState, format_saved_state, parse_saved_state
 from synod.model.snapshot import decode_state, encode_state
 from synod.net import authority, join

@@ -15,13 +15,13 @@ from synod.base.errors import SynodError
 from synod.model.replicas.levels import SUPPORTED_LEVEL
 
 PACKAGE = "/usr/lib/python3/dist-packages/synod"
-COMMANDS, LEVELS, STATE = "model/commands.py", "model/replicas/levels.py", "model/state.py"
+COMMANDS, LEVELS, STATE = "model/replicas/encoding.py", "model/replicas/levels.py", "model/state.py"
 NEXT = SUPPORTED_LEVEL + 1
 
 Build = Mapping[str, Mapping[str, str]]
 """For each edited file, the patterns of lines and their replacements."""
 
-OLDER: Build = {COMMANDS: {r" +\d+: SetProperty,": ""}, LEVELS: {r" +commands\.SetProperty: \d+,": ""}}
+OLDER: Build = {COMMANDS: {r" +\d+: \S+SetProperty,": ""}, LEVELS: {r" +commands\.SetProperty: \d+,": ""}}
 NEWER: Build = {
     LEVELS: {
         r"SUPPORTED_LEVEL: Final = \d+": f"SUPPORTED_LEVEL: Final = {NEXT}",

@@ -48,7 +48,7 @@ IMPLEMENTATIONS: Final = {
     "sim.machine.network.Endpoint": ["sim.machine.agent.Agent"],
 }
 """The classes that implement each protocol in a fuzz run. mypyc refuses the copy if a class is missing."""
-REMEMBERED: Final = ("model.commands.decode_command", "model.spec.digest")
+REMEMBERED: Final = ("model.replicas.encoding.decode_command", "model.spec.digest")
 """Pure functions to cache: every node calls them with the same arguments, and again after each restart."""
 
 _SETUP: Final = """

@@ -33,11 +33,11 @@ LATER: Final[Mapping[str, tuple[str, str]]] = {
         "Explain why a unit runs where it does, or why it is not running, node by node.",
     ),
     "plan": (
-        "synod.cli.verbs.plan:plan",
+        "synod.cli.verbs.files.plan:plan",
         "Show which units would start, stop or move if the unit files were installed.",
     ),
     "apply": (
-        "synod.cli.verbs.apply:apply",
+        "synod.cli.verbs.files.apply:apply",
         "Install unit files on this node and reload systemd.",
     ),
     "ticket": (
@@ -54,14 +54,17 @@ LATER: Final[Mapping[str, tuple[str, str]]] = {
         "List the tokens with which a node can still join.",
     ),
     "revoke-token": ("synod.cli.verbs.tokens:revoke_token", "Make a token invalid before it is used."),
-    "verify": ("synod.cli.verbs.verify:verify", "Check annotations and fence devices, without the agent."),
+    "verify": (
+        "synod.cli.verbs.files.verify:verify",
+        "Check annotations and fence devices, without the agent.",
+    ),
     "cat-config": (
-        "synod.cli.verbs.settings:cat_config",
+        "synod.cli.verbs.files.settings:cat_config",
         "Print the settings of this node and their origin.",
     ),
     "log": ("synod.cli.verbs.log:log", "Inspect the cluster's log, or migrate it to or from etcd."),
     "import": (
-        "synod.cli.verbs.imports:take_over",
+        "synod.cli.verbs.files.imports:take_over",
         "Import the configuration of another cluster manager.",
     ),
     "lab": ("synod.cli.verbs.lab:lab", "Manage test clusters of systemd containers on this machine."),

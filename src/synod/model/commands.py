@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The commands that the ordered log replicates, one frozen dataclass each, and their encoding as bytes.
+"""The commands that the ordered log replicates, one frozen dataclass each.
 
-Tags and field order are the format on disk and on the wire: add new fields last, with a default, and never
-reuse a tag. Every command also has a feature level, in replicas/levels.py, and needs a right, in
+The field order is the format on disk and on the wire: add new fields last, with a default. Every command
+also has a tag, in replicas/encoding.py, a feature level, in replicas/levels.py, and a right, in
 engine/context/rights.py.
 """
 
@@ -10,7 +10,6 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
-from synod.base.codec import Codec, MalformedError
 from synod.base.ids import Epoch, NodeName, UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.model.spec import UnitSpec
@@ -499,58 +498,3 @@ Command = (
     | NoOp
     | PowerOff
 )
-
-
-COMMANDS: Final = Codec(
-    {
-        1: InitCluster,
-        2: AddToken,
-        3: Join,
-        4: SetNode,
-        5: DrainNode,
-        6: RemoveNode,
-        7: ReportSpecs,
-        8: AdoptSpec,
-        9: SetDesired,
-        10: MoveUnit,
-        11: Plan,
-        12: Release,
-        13: Observe,
-        14: Alarm,
-        15: Fenced,
-        16: ReportDevices,
-        20: SetAttribute,
-        21: ForgetFailures,
-        22: CloseLog,
-        23: StartLock,
-        24: UnitExited,
-        25: SetTicket,
-        26: Pause,
-        27: SetProperty,
-        28: GiveUpWaiting,
-        29: NoOp,
-        32: PowerOff,
-        50: RevokeToken,
-        # Parts of the above.
-        64: SpecReport,
-        65: UnitSpec,
-        66: NewGrant,
-        67: Revocation,
-        68: Observation,
-    },
-    max_bytes=COMMAND_BYTES_MAX,
-    is_strict=True,
-)
-
-
-def encode_command(command: Command) -> bytes:
-    """Encode a command as the payload of a log entry."""
-    return COMMANDS.encode(command)
-
-
-def decode_command(payload: bytes) -> Command:
-    """Decode the payload of a log entry. Raises MalformedError if the payload is not a command."""
-    command = COMMANDS.decode(payload)
-    if not isinstance(command, Command):
-        raise MalformedError(f"a {type(command).__name__} is not a command, only a part of a command")
-    return command

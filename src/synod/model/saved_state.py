@@ -13,7 +13,8 @@ from typing import Final
 from synod.base.codec import MalformedError
 from synod.base.ids import Epoch, UnitName, is_unit_name
 from synod.base.usec import NEVER, Usec
-from synod.model.commands import Release, decode_command, encode_command
+from synod.model.commands import Release
+from synod.model.replicas.encoding import decode_command, encode_command
 
 _NO_EPOCH: Final = Epoch(0)
 

@@ -25,8 +25,8 @@ from synod.model.commands import (
     SetDesired,
     SetNode,
     SpecReport,
-    encode_command,
 )
+from synod.model.replicas.encoding import encode_command
 from synod.model.snapshot import encode_state
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState

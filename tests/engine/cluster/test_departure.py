@@ -11,7 +11,8 @@ from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
 from synod.engine.protocol.effects import Left, Reply
 from synod.log.protocol.entries import ReqId
-from synod.model.commands import NodeState, SetNode, decode_command
+from synod.model.commands import NodeState, SetNode
+from synod.model.replicas.encoding import decode_command
 from synod.model.rows import NodeRow
 from synod.model.state import Change
 

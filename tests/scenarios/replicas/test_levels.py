@@ -16,7 +16,8 @@ from synod.engine.node import Node
 from synod.engine.protocol.requests import PauseAll
 from synod.log.protocol.effects import Committed, Install
 from synod.log.protocol.entries import ReqId
-from synod.model.commands import Pause, RequestedRole, encode_command
+from synod.model.commands import Pause, RequestedRole
+from synod.model.replicas.encoding import encode_command
 from synod.model.replicas.levels import COMMAND_LEVELS
 from synod.model.spec import UnitSpec
 from synod.sim.core.violation import ViolationError

@@ -23,7 +23,8 @@ from synod.engine.protocol import messages
 from synod.engine.protocol.effects import Send
 from synod.log.protocol import messages as raft
 from synod.log.protocol.interface import LogCore
-from synod.model.commands import Desired, SetDesired, decode_command, encode_command
+from synod.model.commands import Desired, SetDesired
+from synod.model.replicas.encoding import decode_command, encode_command
 
 AnyMessage = raft.Message | messages.PeerMessage | messages.Relay
 

@@ -25,7 +25,8 @@ from synod.engine.cluster.log_adapter import ROWS_MAX
 from synod.engine.context.view import NodeView
 from synod.engine.protocol.messages import StateChecksum
 from synod.log.protocol.effects import Committed, Install
-from synod.model.commands import Command, NodeState, RequestedRole, decode_command
+from synod.model.commands import Command, NodeState, RequestedRole
+from synod.model.replicas.encoding import decode_command
 from synod.model.snapshot import SnapshotEncoder, decode_state
 from synod.model.state import ClusterState
 

@@ -22,7 +22,8 @@ from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.engine.context.rights import Right, denial, required
 from synod.engine.context.view import NO_UNIT, NodeView
 from synod.log.protocol.entries import ReqId
-from synod.model.commands import Alarm, Command, Desired, RequestedRole, SetDesired, encode_command
+from synod.model.commands import Alarm, Command, Desired, RequestedRole, SetDesired
+from synod.model.replicas.encoding import encode_command
 from synod.model.state import ALARM_LENGTH_MAX, Change
 
 RETRY_USEC: Final = Usec(500 * USEC_PER_MSEC)

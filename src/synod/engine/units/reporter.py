@@ -29,8 +29,8 @@ from synod.model.commands import (
     ReportSpecs,
     SetNode,
     SpecReport,
-    encode_command,
 )
+from synod.model.replicas.encoding import encode_command
 from synod.model.rows import Row
 from synod.model.spec import UnitSpec
 from synod.model.spec_index import first_piece

@@ -22,7 +22,8 @@ from synod.log.wal import snapshots
 from synod.log.wal.frames import Identity
 from synod.log.wal.replay import begin, read_log, unusable
 from synod.log.wal.times import entry_at
-from synod.model.commands import Command, decode_command
+from synod.model.commands import Command
+from synod.model.replicas.encoding import decode_command
 from synod.model.snapshot import decode_state
 from synod.model.state import ClusterState
 

@@ -66,7 +66,7 @@ def test_only_a_device_that_replaces_the_watchdog_covers_a_pause(
     def in_a_virtual_machine(*arguments, **keywords):
         return verify(*arguments, **keywords | {"virtualization": "kvm"})
 
-    monkeypatch.setattr(import_module("synod.cli.verbs.verify"), "find", in_a_virtual_machine)
+    monkeypatch.setattr(import_module("synod.cli.verbs.files.verify"), "find", in_a_virtual_machine)
     write(root / "etc/systemd/system/db.service", f"{SERVICE}[X-Synod]\n")
     write(root / "etc/hostname", "node1\n")
     for agent, is_pausable in ("fence_apc", False), ("fence_virsh", True), ("fence_sbd", True):

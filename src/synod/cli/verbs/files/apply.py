@@ -13,7 +13,7 @@ import click
 
 from synod.base.errors import RefusedError, StalePlanError, SynodError
 from synod.cli.common.options import Session, json_option, pass_session, request_options
-from synod.cli.verbs.plan import Proposal, propose
+from synod.cli.verbs.files.plan import Proposal, propose
 from synod.host.paths import Paths
 
 _MODE = 0o644

@@ -1,0 +1,63 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Encodes commands as the payloads of log entries. Tags are on disk and on the wire: never reuse one."""
+
+from typing import Final
+
+from synod.base.codec import Codec, MalformedError
+from synod.model import commands
+from synod.model.commands import COMMAND_BYTES_MAX, Command
+from synod.model.spec import UnitSpec
+
+COMMANDS: Final = Codec(
+    {
+        1: commands.InitCluster,
+        2: commands.AddToken,
+        3: commands.Join,
+        4: commands.SetNode,
+        5: commands.DrainNode,
+        6: commands.RemoveNode,
+        7: commands.ReportSpecs,
+        8: commands.AdoptSpec,
+        9: commands.SetDesired,
+        10: commands.MoveUnit,
+        11: commands.Plan,
+        12: commands.Release,
+        13: commands.Observe,
+        14: commands.Alarm,
+        15: commands.Fenced,
+        16: commands.ReportDevices,
+        20: commands.SetAttribute,
+        21: commands.ForgetFailures,
+        22: commands.CloseLog,
+        23: commands.StartLock,
+        24: commands.UnitExited,
+        25: commands.SetTicket,
+        26: commands.Pause,
+        27: commands.SetProperty,
+        28: commands.GiveUpWaiting,
+        29: commands.NoOp,
+        32: commands.PowerOff,
+        50: commands.RevokeToken,
+        # Parts of the above.
+        64: commands.SpecReport,
+        65: UnitSpec,
+        66: commands.NewGrant,
+        67: commands.Revocation,
+        68: commands.Observation,
+    },
+    max_bytes=COMMAND_BYTES_MAX,
+    is_strict=True,
+)
+
+
+def encode_command(command: Command) -> bytes:
+    """Encode a command as the payload of a log entry."""
+    return COMMANDS.encode(command)
+
+
+def decode_command(payload: bytes) -> Command:
+    """Decode the payload of a log entry. Raises MalformedError if the payload is not a command."""
+    command = COMMANDS.decode(payload)
+    if not isinstance(command, Command):
+        raise MalformedError(f"a {type(command).__name__} is not a command, only a part of a command")
+    return command
