@@ -54,6 +54,7 @@ from synod.model.commands import (
     TicketVerb,
     UnitExited,
 )
+from synod.model.files.store import FileChange, ReportFiles, SetFiles
 from synod.model.replicas.encoding import COMMANDS, decode_command, encode_command
 from synod.model.spec import UnitSpec
 
@@ -71,6 +72,9 @@ GOLDEN: list[tuple[Command, str]] = [
         "9702a174c4020102a161a77769746e6573730102",
     ),
     (RevokeToken(token="t"), "9232a174"),
+    (SetFiles(changes=(FileChange(name="a", content=b"x"), FileChange(name="b", content=None))),
+     "92279292a161c4017892a162c0"),
+    (ReportFiles(node=A, revision=3, differing=("b",), error="e"), "9628a1610391a162a165c2"),
     (
         Join(token="t", secret_hash=b"\x01\x02", node=B, address="10.0.0.2", port=7000, fingerprint="f1",
              role=RequestedRole.WITNESS, level=2, at_usec=3),

@@ -15,6 +15,7 @@ from typing import Final, NoReturn
 from synod.agent.api.handlers import Handlers
 from synod.agent.local.clock import boot_id
 from synod.agent.local.control_socket import Client, ControlServer, Json
+from synod.agent.local.installer import Installer
 from synod.agent.local.jobs import JobRunner
 from synod.agent.local.port import Port
 from synod.agent.local.reserves import Reserves
@@ -107,6 +108,7 @@ class Daemon:
             self.feed,
             settings.of_units,
         )
+        self._installer = Installer(paths, self._unit_monitor, is_refusing=settings.accept_files == "no")
         self.member: RunningMember | None = None
         self.degraded_mode: DegradedMode | None = None
         self._answers = Handlers(self)
@@ -277,6 +279,7 @@ class Daemon:
 
     async def _start(self, membership: Membership, *, is_new: bool = False) -> None:
         soft_reboots, is_booting = await self._query_boot_state()
+        await self._installer.roll_back()
         if not is_booting:
             self._gate_files.mark_booted()
         settings, files = self._settings, self.files
@@ -298,6 +301,7 @@ class Daemon:
                 gate_files=self._gate_files,
                 watchdog=self._watchdog,
                 unit_monitor=self._unit_monitor,
+                installer=self._installer,
                 journal=self._journal,
                 clients=self._answers,
                 left=self._has_left.set,

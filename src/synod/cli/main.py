@@ -38,8 +38,14 @@ LATER: Final[Mapping[str, tuple[str, str]]] = {
     ),
     "apply": (
         "synod.cli.verbs.files.apply:apply",
-        "Install unit files on this node and reload systemd.",
+        "Install unit files on this node or on all nodes, and reload systemd.",
     ),
+    "cat": ("synod.cli.verbs.files.edit:cat", "Print the unit files and drop-ins of units."),
+    "edit": (
+        "synod.cli.verbs.files.edit:edit",
+        "Edit a drop-in or a unit file, and install it on all nodes.",
+    ),
+    "revert": ("synod.cli.verbs.files.edit:revert", "Revert units to their vendor versions on all nodes."),
     "ticket": (
         "synod.cli.verbs.ticket:ticket",
         "Grant or revoke a ticket, which units with Ticket= need in order to run.",
@@ -77,7 +83,10 @@ GROUPS: Final = (
     ("Nodes", ("drain", "undrain", "set-attribute", "get-attribute", "confirm-off", "remove")),
     ("Membership", ("init", "token", "list-tokens", "revoke-token", "join", "leave")),
     ("Cluster", ("ticket", "pause", "resume", "poweroff", "set-property", "log")),
-    ("Files and testing", ("plan", "apply", "verify", "cat-config", "import", "lab")),
+    (
+        "Files and testing",
+        ("plan", "apply", "cat", "edit", "revert", "verify", "cat-config", "import", "lab"),
+    ),
 )
 """The sections of --help, in order. Every verb is in exactly one section."""
 

@@ -43,12 +43,6 @@ def subject(path: Path) -> str:
     return name
 
 
-def place(path: Path) -> Path:
-    """Return the path at which the file is installed, relative to /etc/systemd/system."""
-    name = subject(path)
-    return Path(path.name) if path.name == name else Path(f"{name}.d", path.name)
-
-
 def edits(root: Path, files: Sequence[Path], known: Iterable[UnitName], host: Host) -> list[Edit]:
     """Compare each affected unit with and without the files. ``known`` lists the cluster's units.
 

@@ -15,6 +15,7 @@ from synod.config.terms import parse_condition
 from synod.config.values import (
     choice,
     parse_address,
+    parse_boolean,
     parse_path,
     parse_port,
     parse_prefix,
@@ -83,6 +84,13 @@ def _conditions(text: str) -> str:
     for word in words(text):
         parse_condition(word)
     return text
+
+
+def _yes_or_no(text: str) -> str:
+    value = parse_boolean(text)
+    if value is None:
+        raise ValueError("write yes or no")
+    return "yes" if value else "no"
 
 
 def _lease(text: str) -> Usec:
@@ -178,6 +186,13 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         default="info",
     ),
     Setting(
+        section="Agent",
+        key="AcceptFiles",
+        field="accept_files",
+        parse=_yes_or_no,
+        default="yes",
+    ),
+    Setting(
         section=DEFAULTS,
         key="Where",
         field="where",
@@ -214,6 +229,7 @@ class Settings:
     key_file: str
     prefix: str
     log_level: str
+    accept_files: str
     where: str
     stickiness: str
     failure_limit: str

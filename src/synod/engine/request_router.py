@@ -31,6 +31,7 @@ from synod.engine.protocol.requests import (
     ConfirmOff,
     Drain,
     DropToken,
+    FilesRequest,
     GateRequest,
     HoldRequest,
     InitRequest,
@@ -163,6 +164,7 @@ class RequestRouter:
         | MoveTo
         | Drain
         | Adopt
+        | FilesRequest
         | Remove
         | ConfirmOff
         | AttributeRequest
@@ -181,6 +183,8 @@ class RequestRouter:
                 self._commit(client, token)
             case DropToken():
                 self._commit(client, RevokeToken(token=request.token))
+            case FilesRequest():
+                self._commit(client, request.command)
             case Admit():
                 self.admission.handle(client, request)
             case Drain():

@@ -124,6 +124,11 @@ class Paths:
         return self.state / "fence-checks.json"
 
     @property
+    def undo_record(self) -> Path:
+        """Lists the unit files that are being replaced, so that an interruption can be rolled back."""
+        return self.state / "files-undo.json"
+
+    @property
     def configuration(self) -> Path:
         """The administrator's files."""
         return self.root / "etc/synod"
@@ -142,3 +147,8 @@ class Paths:
     def local_units(self) -> Path:
         """The administrator's unit files and drop-ins."""
         return self.root / "etc/systemd/system"
+
+    @property
+    def quadlets(self) -> Path:
+        """The administrator's Quadlet files; see podman-systemd.unit(5)."""
+        return self.root / "etc/containers/systemd"

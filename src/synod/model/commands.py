@@ -12,6 +12,7 @@ from typing import Final
 
 from synod.base.ids import Epoch, NodeName, UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
+from synod.model.files.store import ReportFiles, SetFiles
 from synod.model.spec import UnitSpec
 
 COMMAND_BYTES_MAX: Final = 1 << 20
@@ -472,6 +473,8 @@ Command = (
     InitCluster
     | AddToken
     | RevokeToken
+    | SetFiles
+    | ReportFiles
     | Join
     | SetNode
     | DrainNode

@@ -365,6 +365,11 @@ class NodeRow:
             self.level = command.level
 
     @property
+    def is_worker(self) -> bool:
+        """Whether the node is neither a witness nor has left, so that its unit files matter."""
+        return self.role is not RequestedRole.WITNESS and self.state is not NodeState.LEFT
+
+    @property
     def may_be_granted(self) -> bool:
         """Whether new grants may go to this node."""
         return (

@@ -35,6 +35,7 @@ from synod.model.commands import (
     SetNode,
     StopReason,
 )
+from synod.model.files.store import FileStore, NodeFiles, ReportFiles
 from synod.model.placement import Affinity, Share, Spread, Use
 from synod.model.rows import FailCount, Failure, Grant, NodeRow, Row
 from synod.model.spec import AFFINITY_FIELDS, Reaction, UnitSpec
@@ -47,7 +48,7 @@ FORMAT: Final = 1
 
 _FACTS: Final = (
     "cluster", "cluster_id", "applied", "revision", "removal", "tokens", "successor", "tickets", "is_paused",
-    "properties", "level", "poweroff",
+    "properties", "level", "poweroff", "files",
 )  # fmt: skip
 """The fields of the state other than its rows, nodes and alarms."""
 
@@ -60,6 +61,9 @@ _FIELDS: Final[dict[type, tuple[str, ...]]] = {
         Condition,
         OneshotResult,
         Failure,
+        FileStore,
+        NodeFiles,
+        ReportFiles,
         Grant,
         NodeRow,
         Preference,
@@ -160,6 +164,7 @@ def _state(head: Any, rows: Any, known: Mapping[str, UnitSpec]) -> ClusterState:
     named = _named(_FACTS, facts)
     named["tickets"] = {name: _make(Ticket, ticket) for name, ticket in named.get("tickets", {}).items()}
     named["tokens"] = {name: _token_in(token) for name, token in named.get("tokens", {}).items()}
+    named["files"] = _files_in(named.get("files", ()))
     state = ClusterState(**named)
     state.nodes = {node.name: node for node in map(_node_in, nodes)}
     state.alarms = [(index, _make(Alarm, alarm)) for index, alarm in alarms]
@@ -182,6 +187,12 @@ def _named(names: tuple[str, ...], values: Any) -> dict[str, Any]:
 def _make(record: type[_Record], values: Any, **others: object) -> _Record:
     """Build a record. Missing fields get their defaults."""
     return record(**{**_named(_FIELDS[record], values), **others})
+
+
+def _files_in(values: Any) -> FileStore:
+    nodes = _named(_FIELDS[FileStore], values).get("nodes", {})
+    known = {name: _make(NodeFiles, one, report=_make(ReportFiles, one[1])) for name, one in nodes.items()}
+    return _make(FileStore, values, nodes=known)
 
 
 def _token_in(values: Any) -> AddToken:

@@ -56,6 +56,7 @@ from synod.model.commands import (
     StopReason,
     UnitExited,
 )
+from synod.model.files.store import FileStore, ReportFiles, SetFiles
 from synod.model.grants import carry_out, give, observe, release, take_or_end, void
 from synod.model.recovery import (
     ask_again,
@@ -113,6 +114,7 @@ class ClusterState:
     poweroff: int = 0
     """The index of the last PowerOff. It applies to a node until a later entry sets that node's state."""
     alarms: list[tuple[int, Alarm]] = field(default_factory=list)
+    files: FileStore = field(default_factory=FileStore)
     specs: SpecIndex = field(default_factory=SpecIndex)
     edges: Edges = field(default_factory=Edges)
 
@@ -168,6 +170,8 @@ class ClusterState:
                 return Change(units=observe(self.rows, self.nodes, self._transaction(index), command))
             case ReportSpecs():
                 return self._report(command, index)
+            case SetFiles() | ReportFiles():
+                return self._change_files(command, index)
             case AdoptSpec():
                 return self._adopt(command, index)
             case MoveUnit():
@@ -275,6 +279,7 @@ class ClusterState:
         if refusal := self.join_refusal(command):
             return Change(refusal=refusal)
         token = self.tokens.pop(command.token)
+        self.files.forget(command.node)
         role = command.role if token.role is RequestedRole.AUTOMATIC else token.role
         self.nodes[command.node] = NodeRow(
             name=command.node, address=command.address, port=command.port,
@@ -391,6 +396,11 @@ class ClusterState:
         return [*again, *transaction.touched]
 
     # Specs
+
+    def _change_files(self, command: SetFiles | ReportFiles, index: int) -> Change:
+        refusal = self.files.apply(command, [n for n, row in self.nodes.items() if row.is_worker], index)
+        nodes = (command.node,) if isinstance(command, ReportFiles) and not refusal else ()
+        return Change(refusal=refusal, nodes=nodes)
 
     def _report(self, command: ReportSpecs, index: int) -> Change:
         reports = {report.unit: report for report in command.reports}

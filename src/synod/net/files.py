@@ -31,7 +31,7 @@ def write_file(path: Path, data: bytes, mode: int = PRIVATE) -> None:
             file.flush()
             os.fsync(descriptor)
         partial.replace(path)
-        _sync_directory(path.parent)
+        sync_directory(path.parent)
     except OSError as error:
         raise StorageError(f"cannot write '{path}': {error.strerror}; is the disk full?") from error
 
@@ -59,12 +59,13 @@ def remove_file(path: Path) -> None:
     try:
         path.unlink(missing_ok=True)
         if path.parent.is_dir():
-            _sync_directory(path.parent)
+            sync_directory(path.parent)
     except OSError as error:
         raise StorageError(f"cannot remove '{path}': {error.strerror}") from error
 
 
-def _sync_directory(directory: Path) -> None:
+def sync_directory(directory: Path) -> None:
+    """Make the entries of a directory durable. Raises OSError."""
     descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         os.fsync(descriptor)

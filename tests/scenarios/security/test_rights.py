@@ -20,6 +20,7 @@ from synod.log.protocol.entries import ReqId
 from synod.log.protocol.timing import PENDING_PROPOSALS_MAX
 from synod.model import commands
 from synod.model.commands import Desired, NodeState, Proof, RequestedRole, StopReason
+from synod.model.files.store import FileChange, ReportFiles, SetFiles
 from synod.model.replicas.encoding import encode_command
 from synod.model.state import Change
 from synod.sim.world import World
@@ -148,6 +149,8 @@ def test_the_leader_keeps_a_satellite_from_administering() -> None:
     forbidden = [
         commands.AddToken(token="t", secret_hash=b"s", node=S),
         commands.RevokeToken(token="t"),
+        SetFiles(changes=(FileChange(name="a.service", content=b"[Unit]"),)),
+        ReportFiles(node=W, revision=0),
         commands.Join(
             token="t", secret_hash=b"s", node=W, address="w", port=1, fingerprint="f",
             role=RequestedRole.VOTER,

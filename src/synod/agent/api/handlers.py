@@ -7,6 +7,7 @@ from dataclasses import asdict, replace
 from typing import Final, Protocol
 
 from synod import __version__
+from synod.agent.api import files
 from synod.agent.api.gate_first import GateFirst
 from synod.agent.local.control_socket import Client, Json
 from synod.agent.local.jobs import JobRunner
@@ -195,7 +196,7 @@ class Handlers:
         else:
             raise NotConfiguredError(degraded_mode.reason)
 
-    async def _method(self, client: Client, method: str, params: Params) -> None:
+    async def _method(self, client: Client, method: str, params: Params) -> None:  # noqa: C901 (a table)
         match method:
             case "init":
                 port, address = _number(params, "port"), _optional(params, "address")
@@ -224,6 +225,8 @@ class Handlers:
                 await self._view(client, self._agent.require_member(), method, params)
             case "state" | "daemon-reload" | "times":
                 client.answer(0, data=await self._serve_plan(self._agent.require_member(), method, params))
+            case "files":
+                client.answer(0, data=files.query(self._agent.require_member().node, params))
             case "migrate-log":
                 member = self._agent.require_member()
                 move = requests.MoveLog(successor=await member.require_ready_to_move())
@@ -309,6 +312,8 @@ def _request(method: str, params: Params) -> requests.Request:  # noqa: C901 (a 
             return requests.Drain(node=_node(params), is_drained=method == "drain")
         case "adopt":
             return requests.Adopt(unit=_unit(params), node=_node(params))
+        case "set-files":
+            return files.request(params)
         case "confirm-off":
             return requests.ConfirmOff(node=_node(params))
         case "set-attribute":

@@ -109,6 +109,11 @@ class UnitMonitor:
         """Schedule another read of the annotations."""
         self._reread.set()
 
+    async def reload(self) -> None:
+        """Run a daemon-reload, and pass the new annotations to the engine. Raises SynodError."""
+        await self.manager.daemon_reload()
+        await self._read_all()
+
     def mention(self, units: Iterable[UnitName]) -> None:
         """Record the template instances among the log's units. Their template may be annotated here."""
         new = [unit for unit in units if split_name(unit).instance and unit not in self._mentioned]

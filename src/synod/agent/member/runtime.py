@@ -11,6 +11,7 @@ from typing import Final
 
 from synod.agent.local.clock import CoalescedTimer, hardware_id
 from synod.agent.local.fencer import Fencer
+from synod.agent.local.installer import Installer
 from synod.agent.local.unit_monitor import UnitMonitor
 from synod.agent.local.watchdog import WatchdogMonitor
 from synod.agent.member.certificate import CertificateRenewal
@@ -68,6 +69,7 @@ class RunningMember:
         gate_files: GateFiles,
         watchdog: WatchdogFiles,
         unit_monitor: UnitMonitor,
+        installer: Installer,
         journal: Journal,
         clients: Clients,
         left: Callable[[], None],
@@ -77,7 +79,7 @@ class RunningMember:
         """Build the components. ``log`` must deliver its events to feed()."""
         self.membership = membership
         self._files, self._gate_files, self._watchdog = files, gate_files, watchdog
-        self._clients, self._unit_monitor = clients, unit_monitor
+        self._clients, self._unit_monitor, self._installer = clients, unit_monitor, installer
         self._count, self._rows_seen, self._refused_joins = 0, 0, Refusals()
         self._asked: dict[int, asyncio.Future[tuple[int, str]]] = {}
         self._registered = asyncio.Event()
@@ -156,6 +158,7 @@ class RunningMember:
         self._streams.start("", self.membership.port, streams)
         work = (self._keep_members(), self._keep_files(), self._migration.run(), self._own_link.run())
         self._tasks = [spawn(one) for one in (*work, self.certificate.run())]
+        self._tasks.append(spawn(self._installer.run(self.node.view, self.ask)))
 
     def check_own_address(self, displaced: Callable[[], None]) -> None:
         """Call ``displaced`` if this machine turns out to be a copy of the member (docs/safety.md, 4.7)."""
@@ -185,6 +188,7 @@ class RunningMember:
         self._host.feed(event)
         self._files_timer.note_wakeup()
         self._members_timer.note_wakeup()
+        self._installer.notice(self.node.view)
         if self.node.view.is_registered:
             self._registered.set()
         rows = self.node.state.rows

@@ -69,6 +69,7 @@ def verify(
         subjects = dict.fromkeys(
             name for path in files for name in _insert(path, index, units, host, findings)
         )
+        _load_named_instances(units, index, host)
     view = _view(units, index, host)
     for name in subjects:
         findings += _confined(_check(view, units[name]), name)
@@ -145,9 +146,13 @@ def _load_all(index: UnitIndex, host: Host) -> dict[UnitName, LoadedUnit]:
                 names[f"{parts.prefix}@{SAMPLE_INSTANCE}.{parts.suffix}"] = None
     loaded = (load_unit(index, name, host) for name in sorted(names))
     units = {unit.name: unit for unit in loaded}
+    _load_named_instances(units, index, host)
+    return units
+
+
+def _load_named_instances(units: dict[UnitName, LoadedUnit], index: UnitIndex, host: Host) -> None:
     while named := [name for name in _instances_named_by(units.values(), index) if name not in units]:
         units |= {name: load_unit(index, name, host) for name in named}
-    return units
 
 
 def _has_own_dropins(index: UnitIndex, name: str) -> bool:

@@ -12,6 +12,7 @@ from typing import assert_never
 from synod.base.ids import NodeName
 from synod.model import commands
 from synod.model.commands import Command, NodeState, Proof, RequestedRole
+from synod.model.files.store import ReportFiles, SetFiles
 
 
 class Right(Enum):
@@ -50,6 +51,7 @@ def required(command: Command, sender: NodeName) -> Right:  # noqa: C901 (a tabl
             commands.SetNode()
             | commands.SetDesired()
             | commands.ReportSpecs()
+            | ReportFiles()
             | commands.Observe()
             | commands.Release()
             | commands.StartLock()
@@ -72,6 +74,7 @@ def required(command: Command, sender: NodeName) -> Right:  # noqa: C901 (a tabl
             | commands.Join()
             | commands.RemoveNode()
             | commands.AdoptSpec()
+            | SetFiles()
             | commands.MoveUnit()
             | commands.SetTicket()
             | commands.Pause()

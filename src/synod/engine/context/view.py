@@ -335,6 +335,12 @@ class NodeView:
         own, spec = self.specs.get(unit), self.spec(unit)
         return (spec is not None and spec.is_exclusive) or (own is not None and own.is_exclusive)
 
+    @property
+    def has_outdated_files(self) -> bool:
+        """Whether this node has yet to install files that were distributed while it was absent."""
+        row = self.state.nodes.get(self.me)
+        return row is not None and self.state.files.has_missed(self.me, row.since)
+
     def is_spec_committed(self, unit: UnitName) -> bool:
         """Whether the log has this node's current annotation of the unit, which may lower Instances=."""
         own, text = self.specs.get(unit), self.row(unit).reports.get(self.me, "")

@@ -140,7 +140,8 @@ class StartCheck:
             return False
         if self._view.row(unit).lacks and not self._view.is_without_hold(unit):
             return False
-        if not is_running and (unit in self._view.errors or self._is_apart(spec)):
+        has_bad_files = unit in self._view.errors or self._view.has_outdated_files
+        if not is_running and (has_bad_files or self._is_apart(spec)):
             return False
         if not is_running and (self._awaits_stop_cause(unit) or self.has_conflict(unit)):
             return False

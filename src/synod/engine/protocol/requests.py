@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import Usec
 from synod.model.commands import RequestedRole, TicketVerb
+from synod.model.files.store import ReportFiles, SetFiles
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -221,6 +222,13 @@ class PowerOffAll:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class FilesRequest:
+    """``synodctl apply --all-nodes``, or the agent's report on the files that it has installed."""
+
+    command: SetFiles | ReportFiles
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class PropertyRequest:
     """``synodctl set-property NAME=VALUE``; an empty value resets it."""
 
@@ -255,6 +263,7 @@ Request = (
     | MoveTo
     | Drain
     | Adopt
+    | FilesRequest
     | Leave
     | Remove
     | ConfirmOff

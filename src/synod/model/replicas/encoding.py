@@ -6,6 +6,7 @@ from typing import Final
 from synod.base.codec import Codec, MalformedError
 from synod.model import commands
 from synod.model.commands import COMMAND_BYTES_MAX, Command
+from synod.model.files.store import ReportFiles, SetFiles
 from synod.model.spec import UnitSpec
 
 COMMANDS: Final = Codec(
@@ -37,6 +38,8 @@ COMMANDS: Final = Codec(
         28: commands.GiveUpWaiting,
         29: commands.NoOp,
         32: commands.PowerOff,
+        39: SetFiles,
+        40: ReportFiles,
         50: commands.RevokeToken,
         # Parts of the above.
         64: commands.SpecReport,

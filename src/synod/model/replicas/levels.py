@@ -15,6 +15,7 @@ from typing import Final
 from synod.base.codec import LEVEL
 from synod.model import commands
 from synod.model.commands import NodeState
+from synod.model.files import store
 from synod.model.state import ClusterState
 
 SUPPORTED_LEVEL: Final = 1
@@ -40,10 +41,12 @@ COMMAND_LEVELS: Final[dict[type, int]] = {
     commands.Release: 1,
     commands.RemoveNode: 1,
     commands.ReportDevices: 1,
+    store.ReportFiles: 1,
     commands.ReportSpecs: 1,
     commands.RevokeToken: 1,
     commands.SetAttribute: 1,
     commands.SetDesired: 1,
+    store.SetFiles: 1,
     commands.SetNode: 1,
     commands.SetProperty: 1,
     commands.SetTicket: 1,

@@ -1,60 +1,157 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""``synodctl apply``: installs unit files on this node in one step, unless the given plan is stale.
+"""``synodctl apply``: checks unit files, and installs them on this node or on all nodes.
 
 PID 1 rereads unit files only at a daemon-reload, so a single reload makes all new files take effect
 together. If an earlier step fails, the old files are restored.
 """
 
-import os
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 import click
 
-from synod.base.errors import RefusedError, StalePlanError, SynodError
+from synod.base.errors import RefusedError, StalePlanError, SynodError, UsageError
+from synod.base.exits import ExitStatus
 from synod.cli.common.options import Session, json_option, pass_session, request_options
-from synod.cli.verbs.files.plan import Proposal, propose
+from synod.cli.verbs.files import checks, distribution
+from synod.cli.verbs.files.plan import Proposal, propose, show
+from synod.engine.context.rights import Right, denial
+from synod.host import unit_files
 from synod.host.paths import Paths
-
-_MODE = 0o644
-_DIRECTORY_MODE = 0o755
+from synod.model import adoption
+from synod.model.commands import NodeState
+from synod.model.files.store import change_problem
 
 
 @click.command()
 @click.argument("files", nargs=-1, required=True, metavar="FILE...", type=click.Path(path_type=Path))
+@click.option("--all-nodes", is_flag=True, help="Install the files on every node that runs units.")
+@click.option("--dry-run", is_flag=True, help="Change nothing; exit with 10 if something would change.")
 @click.option("--plan-id", metavar="ID", default=None, help="Refuse if the plan with this ID is stale.")
 @request_options
 @json_option
 @pass_session
-def apply(session: Session, files: tuple[Path, ...], plan_id: str | None) -> None:
-    """Install unit files on this node and reload systemd."""
-    found = propose(session, files)
-    directory = Paths.from_environment().local_units
-    new = {directory / path: data for path, data in found.files.items() if _read(directory / path) != data}
-    if new and plan_id not in (None, found.plan_id):
+def apply(
+    session: Session, files: tuple[Path, ...], plan_id: str | None, *, all_nodes: bool, dry_run: bool
+) -> int:
+    """Install unit files on this node or on all nodes, and reload systemd."""
+    install = apply_everywhere if all_nodes else _apply_here
+    is_change = install(session, files, plan_id, is_dry=dry_run)
+    return ExitStatus.CHANGES_PENDING if dry_run and is_change else ExitStatus.SUCCESS
+
+
+def apply_everywhere(
+    session: Session, files: Sequence[Path], plan_id: str | None = None, *, is_dry: bool = False
+) -> bool:
+    """Check, plan and distribute files. Return whether that changes, or would change, anything.
+
+    Raises ConfigError if a check fails, and then changes nothing. See distribute() for later errors.
+    """
+    contents = checks.read(files)
+    if problem := change_problem(contents):
+        raise UsageError(problem)
+    with checks.unit_files(files) as units:
+        warnings = [*checks.lint(units), *checks.load(units)]
+        found = propose(session, contents, units)
+    require_administrator(found)
+    changed = _to_distribute(found)
+    is_new = any(found.state.files.contents.get(name) != data for name, data in contents.items())
+    if changed:
+        _require_current(found, plan_id)
+        for warning in warnings:
+            session.output.note(warning)
+        if not session.output.is_json and (is_dry or not session.output.is_quiet):
+            show(session, found, has_id=is_dry)
+    if is_dry:
+        nodes = () if is_new else distribution.query(session, names=contents).nodes
+        distribution.report(session, contents, changed, nodes, is_dry=True)
+    else:
+        distribution.distribute(session, contents, changed)
+        _note_obstacles(session, found)
+    return bool(changed)
+
+
+def require_administrator(found: Proposal) -> None:
+    """Raise RefusedError if this node may not distribute files. The leader checks that too."""
+    row = found.state.nodes.get(found.here)
+    if row is not None and (reason := denial(Right.ADMINISTRATOR, row.name, row.role)):
+        raise RefusedError(reason)
+
+
+def _to_distribute(found: Proposal) -> list[str]:
+    """List the files that the cluster lacks, or that a node has modified or failed to install."""
+    store, paths = found.state.files, Paths.from_environment()
+    names = {name for name, data in found.files.items() if store.contents.get(name) != data}
+    for node, row in found.state.nodes.items():
+        known = store.on(node)
+        if not row.is_worker or known.report.is_refusing:
+            continue
+        differing: Sequence[str] = known.report.differing
+        if node == found.here:
+            differing = unit_files.differing(paths, found.files)
+            unit_files.require_replaceable(paths, differing)
+            differing += known.report.differing  # it was changed back, but without a reload
+        names |= set(differing) - set(known.pending)
+        if known.report.error and row.state is NodeState.ONLINE:
+            names |= set(known.pending)
+    return [name for name in found.files if name in names]
+
+
+def _note_obstacles(session: Session, found: Proposal) -> None:
+    """Name the online nodes whose other files keep the new annotations from working."""
+    state = propose(session, {}, ()).state
+    for row in (state.rows[one.unit] for one in found.edits if one.unit in state.rows):
+        online = [node for node in row.reports if state.nodes[node].state is NodeState.ONLINE]
+        for node in online:
+            if node in row.errors:
+                session.output.note(f"{row.unit} will not start on {node}: {row.errors[node]}")
+        if any(node in online for node in adoption.differing(row, state.specs)):
+            session.output.note(
+                f"The annotation of {row.unit} still differs between the nodes, because some have other "
+                f"files or defaults; compare the output of: systemctl cat {row.unit}"
+            )
+
+
+def _require_current(found: Proposal, plan_id: str | None) -> None:
+    if plan_id not in (None, found.plan_id):
         raise StalePlanError(
             "the plan is stale: the cluster or the files have changed since it was made; "
             "nothing was installed; make a new plan with: synodctl plan"
         )
-    links = [path for path in new if path.is_symlink()]
-    if links:
-        raise RefusedError(f"'{links[0]}' is a symbolic link, perhaps of a masked unit; remove it first")
+
+
+def _apply_here(
+    session: Session, files: Sequence[Path], plan_id: str | None = None, *, is_dry: bool = False
+) -> bool:
+    contents, paths = checks.read(files), Paths.from_environment()
+    with checks.unit_files(files) as units:
+        checks.lint(units)
+        found = propose(session, contents, units)
+    new = [str(unit_files.path_of(paths, name)) for name in unit_files.differing(paths, contents)]
     if new:
-        _install(session, new)
+        _require_current(found, plan_id)
+    if new and not is_dry:
+        old = unit_files.replace(paths, contents)
+        try:
+            session.change("daemon-reload", {})
+        except SynodError as error:
+            if error.is_definite:
+                unit_files.replace(paths, old)
+            raise
     differing = _differing(found)
     if session.output.is_json:
-        names = [str(path) for path in new]
-        session.output.data({"changed": bool(new), "files": names, "differing": differing})
-        return
+        session.output.data({"changed": bool(new), "files": new, "differing": differing})
+        return bool(new)
     for path in new:
-        session.output.line(f"Installed {path}.")
+        session.output.line(f"{'Would install' if is_dry else 'Installed'} {path}.")
     if not new:
         session.output.line("Nothing to do: the files are already installed.")
     for unit, nodes in differing.items():
         session.output.line(
-            f"{unit} has a different annotation on {', '.join(nodes)}; install the files there as well, "
+            f"{unit} has a different annotation on {', '.join(nodes)}; repeat this with --all-nodes, "
             f"or adopt this node's annotation with: synodctl adopt {unit} --from {found.here}"
         )
+    return bool(new)
 
 
 def _differing(found: Proposal) -> Mapping[str, Sequence[str]]:
@@ -67,49 +164,3 @@ def _differing(found: Proposal) -> Mapping[str, Sequence[str]]:
         if one.spec is not None and one.unit in state.rows
     }  # fmt: skip
     return {unit: names for unit, names in nodes.items() if names}
-
-
-def _install(session: Session, files: Mapping[Path, bytes]) -> None:
-    """Replace the files and reload PID 1. Restore the old files if the reload definitely did not happen."""
-    old = {path: _read(path) for path in files}
-    try:
-        for path, data in files.items():
-            path.parent.mkdir(mode=_DIRECTORY_MODE, parents=True, exist_ok=True)
-            _write(_beside(path), data)
-        for path in files:
-            _beside(path).replace(path)
-        session.change("daemon-reload", {})
-    except (OSError, SynodError) as error:
-        if isinstance(error, OSError) or error.is_definite:
-            for path, before in old.items():
-                _restore(path, before)
-        raise
-
-
-def _restore(path: Path, data: bytes | None) -> None:
-    _beside(path).unlink(missing_ok=True)
-    if data is None:
-        path.unlink(missing_ok=True)
-    elif _read(path) != data:
-        _write(_beside(path), data)
-        _beside(path).replace(path)
-
-
-def _beside(path: Path) -> Path:
-    """Return a temporary name next to the file, which systemd ignores."""
-    return path.with_name(f".{path.name}.new")
-
-
-def _write(path: Path, data: bytes) -> None:
-    with path.open("wb") as file:
-        os.fchmod(file.fileno(), _MODE)
-        file.write(data)
-        file.flush()
-        os.fsync(file.fileno())
-
-
-def _read(path: Path) -> bytes | None:
-    try:
-        return path.read_bytes()
-    except FileNotFoundError:
-        return None

@@ -16,8 +16,9 @@ from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC, Usec, format_span
 from synod.cli.common.client import BAD_REPLY, BadReplyError
 from synod.cli.common.options import Session, data_options, pass_session, request_options
+from synod.cli.verbs.files import checks
 from synod.cli.verbs.unit import an_object
-from synod.config.edits import Edit, edits, place, subject
+from synod.config.edits import Edit, edits, subject
 from synod.config.settings import load_host
 from synod.host.paths import Paths
 from synod.model.snapshot import decode_state
@@ -37,8 +38,8 @@ class Proposal:
     here: NodeName
     active: Sequence[UnitName]
     """The units of these files that are running on this node, whether annotated or not."""
-    files: Mapping[Path, bytes]
-    """The contents of the files, by path relative to /etc/systemd/system."""
+    files: Mapping[str, bytes]
+    """The contents of the files, by the name under which they are installed."""
     edits: Sequence[Edit]
 
     @property
@@ -50,9 +51,8 @@ class Proposal:
         return found.hexdigest()[:16]
 
 
-def propose(session: Session, files: Sequence[Path]) -> Proposal:
-    """Read the files, and query the agent for the replicated state."""
-    contents = {place(path): path.read_bytes() for path in files}
+def propose(session: Session, contents: Mapping[str, bytes], files: Sequence[Path]) -> Proposal:
+    """Query the agent for the replicated state. ``files`` is the result of checks.unit_files()."""
     answer = an_object(session.query("state", {"units": list(dict.fromkeys(map(subject, files)))}))
     image, here, active = answer.get("image"), answer.get("node"), answer.get("active")
     if not isinstance(image, str) or not isinstance(here, str) or not isinstance(active, list):
@@ -78,14 +78,21 @@ def propose(session: Session, files: Sequence[Path]) -> Proposal:
 @pass_session
 def plan(session: Session, files: tuple[Path, ...]) -> int:
     """Show which units would start, stop or move if the unit files were installed."""
-    found = propose(session, files)
-    plan_id = found.plan_id if files else None
+    contents = checks.read(files)
+    with checks.unit_files(files) as units:
+        found = propose(session, contents, units)
+    is_idle = all(one.action is Action.NOTHING for one in show(session, found))
+    return ExitStatus.SUCCESS if is_idle else ExitStatus.CHANGES_PENDING
+
+
+def show(session: Session, found: Proposal, *, has_id: bool = True) -> list[Outcome]:
+    """Print the plan for a proposal, and return its outcomes. This modifies ``found.state``."""
+    plan_id = found.plan_id if found.files and has_id else None
     annotations = {one.unit: one.spec for one in found.edits if one.spec is not None or one.was_annotated}
     outcomes = roll_out(found.state, annotations, found.here, found.active)
     downs = downtimes(found.state, outcomes, _times(session, outcomes))
     _print(session, outcomes, downs, found.edits, plan_id)
-    is_idle = all(one.action is Action.NOTHING for one in outcomes)
-    return ExitStatus.SUCCESS if is_idle else ExitStatus.CHANGES_PENDING
+    return outcomes
 
 
 def _times(session: Session, outcomes: Sequence[Outcome]) -> Mapping[UnitName, Times]:

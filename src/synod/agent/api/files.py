@@ -1,0 +1,68 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The methods for distributed files: ``set-files`` changes them, and ``files`` queries them.
+
+Contents are in base64, because a unit file need not be valid UTF-8.
+"""
+
+from base64 import b64decode, b64encode
+from collections.abc import Mapping, Set
+
+from synod.agent.local.control_socket import Json
+from synod.base.errors import UsageError
+from synod.engine.node import Node
+from synod.engine.protocol.requests import FilesRequest
+from synod.model.commands import NodeState
+from synod.model.files.names import stem_of
+from synod.model.files.store import FileChange, FileStore, SetFiles, change_problem
+from synod.model.rows import NodeRow
+
+
+def request(params: Mapping[str, Json]) -> FilesRequest:
+    """Build the request for ``{"files": {NAME: CONTENT or null}}``. Raises UsageError."""
+    given = params.get("files")
+    if not isinstance(given, dict) or not given:
+        raise UsageError("'files' is missing")
+    try:
+        files = {name: None if one is None else b64decode(one, validate=True) for name, one in given.items()}
+    except (ValueError, TypeError):
+        raise UsageError("the content of a file is not in base64") from None
+    if problem := change_problem(files):
+        raise UsageError(problem)
+    changes = tuple(FileChange(name=name, content=data) for name, data in files.items())
+    return FilesRequest(command=SetFiles(changes=changes))
+
+
+def query(node: Node, params: Mapping[str, Json]) -> Json:
+    """Return the stored files with the given ``names`` or ``stems``, and which version each node has."""
+    store, rows = node.state.files, sorted(node.state.nodes.items())
+    names, stems = (_texts(params.get(key)) for key in ("names", "stems"))
+    names |= {name for name in store.contents if stem_of(name) in stems}
+    return {
+        "contents": {name: b64encode(one).decode() for name, one in store.contents.items() if name in names},
+        "nodes": [progress(store, row, names) for _, row in rows if row.is_worker],
+    }
+
+
+def progress(store: FileStore, row: NodeRow, names: Set[str]) -> Mapping[str, str]:
+    """Return a node's ``node``, ``files``, ``state`` and ``reason``, as described in synodctl(1), apply."""
+    known = store.on(row.name)
+    report, is_pending = known.report, not names.isdisjoint(known.pending)
+    differing = ", ".join(name for name in report.differing if name in names)
+    if is_pending and row.state is not NodeState.ONLINE:
+        files = "old" if row.since < known.since else "unknown"
+        state, reason = "absent", "it gets the files when it is online again"
+    elif is_pending and store.is_due(row.name):
+        files, state, reason = "unknown", "installing", "it has not reported yet"
+    elif is_pending and report.error:
+        files, state, reason = "old" if differing else "unknown", "failed", report.error
+    elif differing and report.is_refusing:
+        files, state, reason = "old", "refused", f"it has AcceptFiles=no; change {differing} there"
+    elif differing:
+        files, state, reason = "other", "modified", f"{differing} was changed on that node"
+    else:
+        files, state, reason = "new", "installed", ""
+    return {"node": row.name, "files": files, "state": state, "reason": reason}
+
+
+def _texts(value: Json) -> set[str]:
+    return set(map(str, value)) if isinstance(value, list) else set()

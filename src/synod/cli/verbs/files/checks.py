@@ -1,0 +1,140 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Reads and checks the files that ``synodctl plan`` and ``apply`` are given, before anything is installed.
+
+Only Quadlet knows the service that a Quadlet file becomes, and only systemd knows whether it can load a
+unit. Both run on copies of the files in a temporary directory.
+"""
+
+import os
+import re
+import subprocess
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Final
+
+from synod.base.errors import ConfigError, SynodError, UsageError
+from synod.config import ini
+from synod.config.dropins import SEARCH_PATH, is_prefix_name
+from synod.config.edits import subject
+from synod.config.finding import Severity
+from synod.config.verify.linter import SAMPLE_INSTANCE, verify
+from synod.host.paths import Paths
+from synod.model.files.names import is_quadlet, name_problem, stem_of
+
+QUADLET: Final = "usr/lib/systemd/system-generators/podman-system-generator"
+PROGRAM_SEC: Final = 90
+"""How long Quadlet or systemd-analyze may take: as long as systemd allows its generators."""
+
+
+def name_of(path: Path) -> str:
+    """Return the name under which a file is installed: ``UNIT`` or ``UNIT.d/NAME.conf``."""
+    return f"{path.absolute().parent.name}/{path.name}" if path.suffix == ".conf" else path.name
+
+
+def read(files: Sequence[Path]) -> dict[str, bytes]:
+    """Return the contents by name. Raises UsageError for a missing file, or a bad or ambiguous name."""
+    contents: dict[str, bytes] = {}
+    for path in files:
+        if not path.is_file():
+            raise UsageError(f"'{path}' is not a file")
+        if problem := name_problem(name := name_of(path)):
+            raise UsageError(problem)
+        with path.open("rb") as file:
+            data = file.read(ini.FILE_BYTES_MAX + 1)
+        if contents.setdefault(name, data) != data:
+            raise UsageError(f"two different files would be installed as '{name}'; give only one")
+    return contents
+
+
+@contextmanager
+def unit_files(files: Sequence[Path]) -> Iterator[list[Path]]:
+    """Yield the files, with the generated service in place of each Quadlet file. Raises ConfigError."""
+    paths = Paths.from_environment()
+    quadlets = [path for path in files if is_quadlet(name_of(path))]
+    if not quadlets:
+        yield list(files)
+        return
+    if not (paths.root / QUADLET).exists():
+        raise ConfigError(f"{quadlets[0]}: cannot check a Quadlet file here; install Podman 4.4 or later")
+    with copies(read(quadlets)) as sources, copies({}) as output:
+        places = (sources, paths.quadlets, paths.root / "usr/share/containers/systemd")
+        said = _run([str(paths.root / QUADLET), "-no-kmsg-log", str(output)], "QUADLET_UNIT_DIRS", places)
+        services = {_source_of(one): one for one in sorted(output.glob("*.service")) if one.is_file()}
+        given = {stem_of(name_of(path)): path for path in quadlets}
+        for stem, path in given.items():
+            errors = [line.partition(": ")[2] for line in said if "error" in line and stem in line]
+            if errors or stem not in services:
+                reasons = errors or [line.partition(": ")[2] for line in said if stem in line]
+                raise ConfigError(f"{path}: {reasons[-1] if reasons else f'Quadlet finds no {stem}'}")
+        try:
+            yield [*(services[stem] for stem in given), *(path for path in files if path not in quadlets)]
+        except ConfigError as error:
+            text = str(error)
+            for stem, path in given.items():  # the lines of the generated file mean nothing to the user
+                text = str(path).join(re.split(rf"{re.escape(str(services[stem]))}(?::\d+)?", text))
+            raise ConfigError(text) from None
+
+
+def _source_of(service: Path) -> str:
+    lines = ini.parse(service.read_bytes(), str(service)).assignments
+    return next((Path(line.value).name for line in lines if line.key == "SourcePath"), "")
+
+
+def lint(files: Sequence[Path]) -> list[str]:
+    """Return the warnings of ``synodctl verify`` for unit files. Raises ConfigError with the first error."""
+    for path in files:
+        if not path.stat().st_size and path.suffix != ".conf":
+            raise ConfigError(f"{path}: an empty file would mask the unit; nothing was installed")
+        for problem in ini.parse(path.read_bytes(), str(path)).problems:
+            raise ConfigError(f"{path}:{problem.line}: {problem.message}; nothing was installed")
+    findings = verify(Paths.from_environment().root, files)
+    for found in findings:
+        if found.severity is Severity.ERROR:
+            raise ConfigError(f"{found}; nothing was installed")
+    return [str(found) for found in findings if found.severity is Severity.WARNING]
+
+
+def load(files: Sequence[Path]) -> list[str]:
+    """Return systemd's warnings about lines of unit files. Raises ConfigError if it cannot load a unit.
+
+    The exit status of systemd-analyze is not used: it also fails for a program that only other nodes have.
+    """
+    root = Paths.from_environment().root
+    stems = {subject(path).replace("@.", f"@{SAMPLE_INSTANCE}."): path for path in files}
+    units = [name for name in stems if not is_prefix_name(name)]
+    with copies(read(files)) as staged:
+        argv = ["systemd-analyze", "verify", "--man=no", "--", *units]
+        said = _run(argv, "SYSTEMD_UNIT_PATH", [staged, *(root / one for one in SEARCH_PATH)])
+    for path in files:
+        said = [line.replace(f"{staged / name_of(path)}:", f"{path}:") for line in said]
+    for unit in units:
+        if f"Unit {unit} has a bad unit file setting." in said:
+            own = dict.fromkeys(line for line in said if line.startswith((f"{stems[unit]}:", f"{unit}:")))
+            reason = "; ".join(line.rstrip(".") for line in own)
+            raise ConfigError(f"{stems[unit]}: systemd cannot load it ({reason}); nothing was installed")
+    given = set(map(str, files))
+    return list(dict.fromkeys(line for line in said if re.split(r":\d+: ", line)[0] in given))
+
+
+@contextmanager
+def copies(contents: Mapping[str, bytes]) -> Iterator[Path]:
+    """Yield a temporary directory that has these files."""
+    with TemporaryDirectory(prefix="synodctl-") as directory:
+        for name, data in contents.items():
+            Path(directory, name).parent.mkdir(exist_ok=True)
+            Path(directory, name).write_bytes(data)
+        yield Path(directory)
+
+
+def _run(argv: Sequence[str], variable: str, search_path: Sequence[Path]) -> list[str]:
+    """Run a program with a search path in an environment variable, and return its error output."""
+    environment = {"PATH": os.defpath, variable: ":".join(map(str, search_path))}
+    try:
+        done = subprocess.run(
+            argv, env=environment, cwd=search_path[0], capture_output=True, timeout=PROGRAM_SEC, check=False
+        )
+    except subprocess.TimeoutExpired:
+        raise SynodError(f"{argv[0]} has not ended within {PROGRAM_SEC} s; nothing was installed") from None
+    return done.stderr.decode(errors="replace").splitlines()

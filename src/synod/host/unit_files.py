@@ -1,0 +1,157 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Replaces several unit files in /etc as one transaction.
+
+First each new file, and a copy of each old file, is written under a hidden name, which systemd ignores. Then
+the *undo record* is written, the new files are renamed into place, and the record is deleted. If the record
+exists while no transaction runs, the last was interrupted, and roll_back() restores the old files.
+"""
+
+import contextlib
+import fcntl
+import json
+from collections.abc import Iterable, Iterator
+from hashlib import sha256
+from pathlib import Path
+from typing import Final
+
+from synod.base.errors import RefusedError, StorageError
+from synod.host.paths import Paths
+from synod.model.files.names import is_quadlet, name_problem
+from synod.model.files.store import Files
+from synod.net.files import remove_file, sync_directory, write_file
+
+_MODE: Final = 0o644
+_DIRECTORY_MODE: Final = 0o755
+
+
+def path_of(paths: Paths, name: str) -> Path:
+    """Return where a file is installed. Raises RefusedError for an invalid name (model/files/names.py)."""
+    if problem := name_problem(name):
+        raise RefusedError(problem)
+    return (paths.quadlets if is_quadlet(name) else paths.local_units) / name
+
+
+def differing(paths: Paths, files: Files) -> list[str]:
+    """List the names whose installed file is not as given, or cannot be read."""
+    return [name for name, data in files.items() if not _is_installed(path_of(paths, name), data)]
+
+
+def require_replaceable(paths: Paths, names: Iterable[str]) -> None:
+    """Raise RefusedError if replacing one of the files would destroy or follow a symbolic link."""
+    for name in names:
+        path = path_of(paths, name)
+        for link in filter(Path.is_symlink, (path, path.parent) if "/" in name else (path,)):
+            raise RefusedError(f"'{link}' is a symbolic link, perhaps of a masked unit; remove it first")
+
+
+def replace(paths: Paths, files: Files) -> Files:
+    """Install and remove files durably, and return the old contents of those that have changed.
+
+    Raises RefusedError or StorageError. The old files are then in place, or else the undo record remains.
+    """
+    with _locked(paths):
+        _roll_back(paths)
+        # A boot may come before the rollback. It must not find a unit without the drop-in that annotates it.
+        names = sorted(differing(paths, files), key=lambda name: ("/" in name) == (files[name] is None))
+        require_replaceable(paths, names)
+        old = {name: _read(path_of(paths, name)) for name in names}
+        try:
+            for name in names:
+                _stage(path_of(paths, name), old[name], files[name])
+            write_file(paths.undo_record, json.dumps({one: old[one] is not None for one in names}).encode())
+            for name in names:
+                path = path_of(paths, name)
+                _put(None if files[name] is None else _hidden(path, "new"), path)
+            remove_file(paths.undo_record)
+        finally:
+            _roll_back(paths)
+            _clean(paths, names)
+    return old
+
+
+def roll_back(paths: Paths) -> list[str]:
+    """Undo an interrupted transaction, if any, and return its names. Raises StorageError."""
+    if not paths.undo_record.exists():
+        return []
+    with _locked(paths):
+        return _roll_back(paths)
+
+
+def _roll_back(paths: Paths) -> list[str]:
+    record = _read(paths.undo_record)
+    if record is None:
+        return []
+    try:
+        existed: dict[str, bool] = dict(json.loads(record))
+    except (ValueError, TypeError):
+        raise StorageError(f"'{paths.undo_record}' is damaged; delete it, and repeat the apply") from None
+    for name in reversed(existed):
+        path = path_of(paths, name)
+        copy = _hidden(path, "old")
+        if not existed[name]:
+            _put(None, path)
+        elif _read(copy) not in (None, _read(path)):
+            _put(copy, path)
+    remove_file(paths.undo_record)
+    _clean(paths, existed)
+    return list(existed)
+
+
+@contextlib.contextmanager
+def _locked(paths: Paths) -> Iterator[None]:
+    """Keep the agent and synodctl from running two transactions at once, and translate OSError."""
+    try:
+        paths.state.mkdir(mode=0o700, parents=True, exist_ok=True)
+        with paths.undo_record.with_suffix(".lock").open("a") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            yield
+    except OSError as error:
+        path = error.filename2 or error.filename or paths.local_units
+        raise StorageError(f"cannot write '{path}': {error.strerror}") from error
+
+
+def _stage(path: Path, old: bytes | None, new: bytes | None) -> None:
+    if not path.parent.exists():
+        path.parent.mkdir(mode=_DIRECTORY_MODE, parents=True)
+        sync_directory(path.parent.parent)
+    mode = _MODE if old is None else path.stat().st_mode & 0o777  # the file may be private on purpose
+    for kind, data in ("old", old), ("new", new):
+        if data is not None:
+            write_file(_hidden(path, kind), data, mode)
+
+
+def _put(source: Path | None, path: Path) -> None:
+    if source is None:
+        remove_file(path)
+    else:
+        source.replace(path)
+        sync_directory(path.parent)
+
+
+def _clean(paths: Paths, names: Iterable[str]) -> None:
+    """Remove the hidden files, and drop-in directories that are empty. Leftovers do no harm."""
+    for name in names:
+        path = path_of(paths, name)
+        with contextlib.suppress(OSError):
+            for kind in "old", "new":
+                _hidden(path, kind).unlink(missing_ok=True)
+            if "/" in name:
+                path.parent.rmdir()
+
+
+def _hidden(path: Path, kind: str) -> Path:
+    # A hash, because a unit name may already be as long as a file name can be.
+    return path.with_name(f".synod-{kind}-{sha256(path.name.encode()).hexdigest()[:16]}")
+
+
+def _is_installed(path: Path, data: bytes | None) -> bool:
+    try:
+        if data is None and path.is_symlink():
+            return True  # a mask or an alias is not a file that was installed
+        return _read(path) == data
+    except OSError:
+        return False
+
+
+def _read(path: Path) -> bytes | None:
+    return path.read_bytes() if path.is_file() else None

@@ -1,0 +1,42 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The names of distributed files: ``UNIT`` or ``UNIT.d/NAME.conf``, and the same for Quadlet files.
+
+A name has no other directory, so the sender cannot choose where a node writes the file.
+Source: systemd.unit(5), podman-systemd.unit(5).
+"""
+
+import re
+from typing import Final
+
+from synod.base.ids import is_unit_name
+
+QUADLET_TYPES: Final = ("container", "pod", "kube", "volume", "network", "image", "build")
+
+_DROPIN: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.:@+-]{0,200}\.conf")
+_OWN: Final = re.compile(r"synod(?:-|-(?:mirror|bound|await|gate|hold|pending|drain|watchdog|pre))?[.@]")
+
+
+def stem_of(name: str) -> str:
+    """Return the unit, template, prefix or Quadlet file that a file belongs to."""
+    directory, slash, _ = name.partition("/")
+    return directory.removesuffix(".d") if slash else name
+
+
+def is_quadlet(name: str) -> bool:
+    """Whether a name is that of a Quadlet file or of one of its drop-ins."""
+    prefix, _, suffix = stem_of(name).rpartition(".")
+    return suffix in QUADLET_TYPES and is_unit_name(f"{prefix}.service")
+
+
+def name_problem(name: str) -> str:
+    """Return why no file may be installed under a name, as one line; "" if the name is valid."""
+    directory, slash, dropin = name.partition("/")
+    is_shaped = not slash or (directory.endswith(".d") and _DROPIN.fullmatch(dropin) is not None)
+    if not is_shaped or name.startswith(".") or not (is_unit_name(stem_of(name)) or is_quadlet(name)):
+        return f"{name[:300]!r} is not the name of a unit file, a Quadlet file or a drop-in UNIT.d/NAME.conf"
+    if dropin.startswith("zzzz-synod"):
+        return f"the name '{name}' is reserved for the drop-ins that Synod writes; rename the file"
+    if _OWN.match(name):
+        # A mistake in such a file could stop every agent, and with them the means to undo it.
+        return f"'{name}' changes Synod's own units; install it by hand, on one node at a time"
+    return ""

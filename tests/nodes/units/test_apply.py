@@ -1,0 +1,114 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""``synodctl apply --all-nodes``, ``cat``, ``edit`` and ``revert`` on two nodes, a witness and a spare."""
+
+import json
+import os
+from collections.abc import Iterator
+
+import pytest
+
+from harness.cluster import UNIT_DIRECTORY, Cluster, boot
+from tests.nodes.conftest import LABS, deb
+
+pytestmark = pytest.mark.system
+
+SLEEP = "[Service]\nExecStart=/bin/sleep infinity\n"
+ADDRESS = "synod-address@10.77.0.50-24.service"
+
+
+@pytest.fixture(scope="module")
+def trio() -> Iterator[Cluster]:
+    packages = ("podman", "postgresql")  # the root file system of test_gating.py
+    with boot(f"{LABS}a{os.getpid()}", 4, release="trixie", packages=packages, deb=deb()) as cluster:
+        cluster.ok("node1", "synodctl", "init", "--name", "files", "--address", "10.77.0.1")
+        join(cluster, "node2", "voter")
+        join(cluster, "node3", "witness")
+        cluster.wait(lambda: len(cluster.status("node1")["voters"]) == 3, "all nodes vote")
+        yield cluster
+        for node in cluster.members:
+            assert "Traceback" not in cluster.journal(node, "-u", "synod.service")
+
+
+def join(cluster: Cluster, node: str, role: str) -> None:
+    token = cluster.request("node1", "token", role=role)["token"]
+    cluster.ok(node, "synodctl", "join", "node1", "--token", token)
+
+
+def apply(cluster: Cluster, files: dict[str, str], *options: str, status: int = 0) -> dict[str, str]:
+    """Apply files on node1, and return "FILES STATE" by node."""
+    for name, text in files.items():
+        cluster.lab.write("node1", f"/root/{name}", text)
+    words = ("synodctl", "apply", "--all-nodes", "--json=short", *options)
+    ran = cluster.run("node1", *words, *(f"/root/{name}" for name in files))
+    assert ran.returncode == status, ran.stdout + ran.stderr + cluster.diagnostics()
+    nodes = json.loads(ran.stdout)["nodes"] if ran.stdout else ()
+    return {one["node"]: f"{one['files']} {one['state']}" for one in nodes}
+
+
+def has(cluster: Cluster, node: str, name: str) -> bool:
+    return cluster.path(node, f"{UNIT_DIRECTORY}/{name}").exists()
+
+
+def test_units_of_every_kind_start_right_after_the_command(trio: Cluster) -> None:
+    needs = "".join(f"{key}={ADDRESS} srv-a.mount\n" for key in ("Requires", "After", "ColocateWith"))
+    files = {
+        "app.service": f"{SLEEP}[X-Synod]\n{needs}Nodes=node2\n",
+        "srv-a.mount": "[Mount]\nWhat=tmpfs\nWhere=/srv/a\nType=tmpfs\n[X-Synod]\n",
+        f"{ADDRESS}.d/cluster.conf": "[X-Synod]\nPriority=1\n",
+        "job.service": "[Service]\nType=oneshot\nExecStart=/bin/true\n[X-Synod]\n",
+        "job.timer": "[Timer]\nOnCalendar=yearly\n",
+        "box.container": "[Container]\nImage=localhost/none\n[X-Synod]\nNodes=node2\n",
+        "box.service.d/plain.conf": f"[Service]\nType=exec\nExecStart=\nExecStop=\nExecStopPost=\n{SLEEP}",
+    }
+    apply(trio, files, "--dry-run", status=10)
+    assert not has(trio, "node1", "app.service")
+    assert apply(trio, files) == {"node1": "new installed", "node2": "new installed"}
+    trio.ok("node1", "systemctl", "start", "app", "box", "job.timer")
+    assert trio.active("app") == trio.active("box") == trio.active(ADDRESS) == ["node2"]
+    assert len(trio.active("job.timer")) == 1
+    assert not has(trio, "node3", "app.service")
+    apply(trio, files, "--dry-run")
+    apply(trio, {"box.container": "[Container]\nImgae=localhost/none\n"}, status=6)
+    assert trio.run("node1", "synodctl", "revert", "--full", "box.container").returncode == 12
+    for unit in ("app.service", "box.service", "job.timer", "srv-a.mount", ADDRESS):
+        trio.stop(unit)
+
+
+def test_edit_cat_and_revert(trio: Cluster) -> None:
+    trio.ok("node2", "env", "EDITOR=sed -i '1i [X-Synod]'", "synodctl", "edit", "fstrim")
+    assert trio.is_reported("fstrim.service", ["node1", "node2"])
+    assert trio.ok("node1", "synodctl", "cat", "fstrim") == trio.ok("node1", "systemctl", "cat", "fstrim")
+    assert "override.conf\n[X-Synod]" in trio.ok("node3", "synodctl", "cat", "fstrim")
+    assert trio.run("node3", "synodctl", "revert", "fstrim").returncode == 12
+    trio.ok("node1", "synodctl", "revert", "fstrim")
+    assert not has(trio, "node2", "fstrim.service.d")
+
+
+def test_a_node_that_cannot_install_one_file_installs_none(trio: Cluster) -> None:
+    files = {"one.service": SLEEP, "two.service": SLEEP}
+    trio.ok("node2", "systemctl", "mask", "two.service")
+    assert apply(trio, files, status=1) == {"node1": "new installed", "node2": "old failed"}
+    assert not has(trio, "node2", "one.service")
+    trio.ok("node2", "systemctl", "unmask", "two.service")
+    assert apply(trio, files)["node2"] == "new installed"
+    trio.write_units({"one.service": f"{SLEEP}Nice=1\n"}, ["node2"])
+    trio.wait(lambda: "modified" in str(trio.request("node1", "files", names=[*files])), "node2 reports it")
+    assert apply(trio, files, "--dry-run", status=10)["node2"] == "other modified"
+    apply(trio, files)
+    assert trio.property("node2", "one.service", "Nice") == "0"
+
+
+def test_absent_refusing_and_new_nodes(trio: Cluster) -> None:
+    setting, files = "/etc/synod/synod.conf", {"late.service": f"{SLEEP}[X-Synod]\nInstances=all\n"}
+    trio.ok("node2", "systemctl", "stop", "synod.service")
+    trio.wait(lambda: trio.is_quorate("node1"), "node1 has a quorum")
+    assert apply(trio, files)["node2"] == "old absent"
+    trio.lab.write("node2", setting, "[Agent]\nAcceptFiles=no\n")
+    trio.repair()
+    assert apply(trio, files, status=12)["node2"] == "old refused"
+    assert not has(trio, "node2", "late.service")
+    trio.ok("node1", "synodctl", "start", "late")
+    trio.ok("node2", "sh", "-c", f"rm {setting} && systemctl restart synod.service")
+    join(trio, "node4", "satellite")
+    for node in "node2", "node4":
+        trio.wait(lambda node=node: trio.systemctl(node, "is-active", "late") == 0, f"late runs on {node}")
