@@ -106,6 +106,8 @@ anything = st.one_of(
            boot=st.sampled_from(["", "b1", "b2"]), has_watchdog=st.sampled_from([None, True, False])),
     builds(commands.DrainNode, node=nodes, is_drained=st.booleans()),
     builds(commands.RemoveNode, node=nodes),
+    builds(commands.SetAddress, node=nodes, address=st.just("192.0.2.2"), serial=small),
+    builds(commands.RestoreDesired, started=st.tuples(units), stopped=st.tuples(units)),
     reports(),
     builds(commands.AdoptSpec, unit=units, node=nodes),
     builds(commands.SetDesired, unit=units, desired=st.sampled_from(Desired), node=nodes),

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from fuzz.values import NODES, UNITS, Builder, apply_commands, cluster, command_for
+from synod.agent.member.inquiry import REPORTS, Report
 from synod.base.codec import MalformedError
 from synod.base.errors import ConfigError, LostError, PeerError, RefusedError, UsageError
 from synod.base.ids import Index, Term
@@ -162,6 +163,7 @@ TARGETS: Final = {
     "datagrams": Target(
         _open_datagram, (), lambda: [Sealer(_KEYRING, NODES[1], new_session()).seal(NODES[0], b"x")]
     ),
+    "inquiry": _codec(REPORTS.decode, REPORTS.encode, Report),
     "join-request": _codec(join.NODE_CODEC.decode, join.NODE_CODEC.encode, join.JoinRequest),
     "join-reply": _codec(
         join.MEMBER_CODEC.decode, join.MEMBER_CODEC.encode, join.Greeting | join.JoinReply | join.JoinRefusal

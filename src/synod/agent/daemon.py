@@ -10,6 +10,7 @@ import contextlib
 import logging
 import os
 import sys
+from dataclasses import replace
 from typing import Final, NoReturn
 
 from synod.agent.api.handlers import Handlers
@@ -20,33 +21,36 @@ from synod.agent.local.jobs import JobRunner
 from synod.agent.local.port import Port
 from synod.agent.local.reserves import Reserves
 from synod.agent.local.startup import Startup
-from synod.agent.local.unit_monitor import UnitMonitor, host_name
-from synod.agent.member.degraded import DegradedMode
+from synod.agent.local.unit_monitor import UnitMonitor
+from synod.agent.member.degraded import DegradedMode, message_id_of
 from synod.agent.member.enrollment import (
     FOUNDER_NOTE,
     UNHEARD_NOTE,
     Joiner,
+    choose_address,
     found,
     note_of_join,
-    own_address,
+    own_name,
     wall_clock_usec,
 )
 from synod.agent.member.log_backend import PLACES, contradiction, open_log
 from synod.agent.member.log_migration import Migration
 from synod.agent.member.membership import Membership, MembershipFiles
 from synod.agent.member.runtime import RunningMember, as_error
+from synod.agent.recovery.generation import complete_generation
+from synod.agent.recovery.verbs import Recovery
 from synod.base.errors import (
+    CopyError,
     DivergedError,
     LostError,
     NotConfiguredError,
     RefusedError,
     ReplicaError,
     StorageError,
+    SupersededError,
     SynodError,
-    UsageError,
 )
-from synod.base.ids import NodeName, UnitName, is_node_name
-from synod.base.messages import MessageId
+from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_SEC
 from synod.config.schema import EMBEDDED
 from synod.engine.fencing.lease import PING_USEC
@@ -118,7 +122,8 @@ class Daemon:
         self._joiner = Joiner(self.files)
         self._enrolling = asyncio.Lock()
         self._has_left = asyncio.Event()
-        self._is_copy = asyncio.Event()
+        self._exclusions: asyncio.Queue[LostError] = asyncio.Queue()
+        self.recovery = Recovery(settings, self.files, self._watchdog, self._enrolling)
         self._moved: asyncio.Queue[Membership] = asyncio.Queue()
         self._has_begun = asyncio.Event()
         self._has_write_failed = asyncio.Event()
@@ -143,7 +148,8 @@ class Daemon:
             tasks.create_task(self._reexecute_after_migration(), name="log")
             tasks.create_task(self._reexecute_after_canceled_shutdown(), name="staying")
             tasks.create_task(self._unit_monitor.power_off_on_request(), name="poweroff")
-            tasks.create_task(self._yield_to_original(), name="copy")
+            tasks.create_task(self._degrade_when_excluded(), name="excluded")
+            tasks.create_task(self._reexecute_after_recovery(), name="recovery")
             tasks.create_task(self._reexecute_after_disk_recovery(), name="writing")
             tasks.create_task(self._keep_trying(), name="start")
             await self.begun()
@@ -184,6 +190,9 @@ class Daemon:
         if not self._startup.check():
             await self._stop()
             self._reexecute()
+        if self.files.recovery.exists():
+            await self._bus.wait_connected()
+            await complete_generation(self.files, self.daemon_reload)
         membership = self.files.load()
         if membership is None:
             self._notifier.ready("not a member of a cluster")
@@ -196,7 +205,7 @@ class Daemon:
             await self._start(membership)
         except NotConfiguredError:
             raise LostError(f"the keys in '{self.files.keys}' are missing; {REJOIN_HINT}") from None
-        self.require_member().check_own_address(self._is_copy.set)
+        self.require_member().discovery.check_own_address()
         if text := contradiction(self._settings, membership):
             _logger.warning("%s", text)
 
@@ -216,23 +225,24 @@ class Daemon:
                 self.member = None
             raise
 
-    async def _yield_to_original(self) -> None:
-        """Wait until this machine turns out to be a copy of a member, then enter degraded mode."""
-        await self._is_copy.wait()
-        member = self.require_member()
-        reason = (
-            f"this machine is a copy of '{member.membership.node}', which runs at "
-            f"{member.membership.address}; delete the copied membership with: synodctl leave --force"
-        )
-        await member.stop()
-        self.member = None
-        await self._degrade(LostError(reason), MessageId.NODE_COPIED)
+    async def _degrade_when_excluded(self) -> None:
+        """Enter degraded mode whenever this machine turns out to be a copy, or of an earlier generation."""
+        while True:
+            error = await self._exclusions.get()
+            if self.member is None:
+                continue  # several peers have reported the same
+            if isinstance(error, SupersededError):
+                with contextlib.suppress(StorageError):  # the next agent would inquire again
+                    self.files.mark_superseded(error)
+            await self.member.stop()
+            self.member = None
+            await self._degrade(error)
 
-    async def _degrade(self, error: SynodError, kind: MessageId | None = None) -> None:
+    async def _degrade(self, error: SynodError) -> None:
         """Report a new reason for degraded mode. On entering that mode, stop what depends on the lease."""
         reason = str(error)
         if self.degraded_mode is None or self.degraded_mode.reason != reason:
-            kind = kind or (MessageId.MEMORY_LOST if isinstance(error, LostError) else MessageId.DEGRADED)
+            kind = message_id_of(error)
             self._journal.send(reason, priority=Priority.ERR, message_id=kind, SYNOD_REASON=reason)
             self._notifier.ready(f"in degraded mode: {reason}")
         if isinstance(error, LostError | ReplicaError):
@@ -244,7 +254,7 @@ class Daemon:
         self.degraded_mode = DegradedMode(reason, self._gate_files, self._watchdog, manager, self.jobs)
         self._unit_monitor.reread()
         self._has_begun.set()
-        has_void_grants = isinstance(error, DivergedError) or kind is MessageId.NODE_COPIED
+        has_void_grants = isinstance(error, DivergedError | CopyError | SupersededError)
         await self.degraded_mode.yield_lease(has_valid_grants=not has_void_grants)
 
     def warnings(self) -> list[str]:
@@ -309,7 +319,7 @@ class Daemon:
                 migration=Migration(settings, files, membership, self._moved.put_nowait),
             )
             undo.pop_all()
-        self.member.start(*sockets)
+        self.member.start(sockets[0], sockets[1], settings.address, self._exclusions.put_nowait)
         self._reserves.keep_for(has_log=membership.log == EMBEDDED)
         self._notifier.status(f"node '{membership.node}' of cluster '{membership.cluster}'")
         if not is_booting:
@@ -372,8 +382,8 @@ class Daemon:
             }
 
     async def _found(self, cluster: str, address: str | None, port: int | None) -> None:
-        node = _own_name()
-        address = address or self._settings.address or own_address(None)
+        node = own_name()
+        address = choose_address(address, self._settings.address, None)
         port, log = port or self._settings.port, self._settings.log
         membership = found(self.files, cluster, node, address, port, log)
         try:
@@ -402,8 +412,8 @@ class Daemon:
             if self.member is not None:
                 self._check_same_cluster(token)
                 return {"cluster": self.member.membership.cluster, "already": True}
-            node, own_port = _own_name(), self._settings.port
-            address = address or self._settings.address or own_address(host)
+            node, own_port = own_name(), self._settings.port
+            address = choose_address(address, self._settings.address, host)
             membership = await self._joiner.join(
                 node, host, port or own_port, token, role, address, own_port, self._settings.log
             )
@@ -469,8 +479,16 @@ class Daemon:
         membership = await self._moved.get()
         _logger.info("The cluster's log was migrated and is now kept %s.", PLACES[membership.log])
         await asyncio.sleep(REPLY_SEC)
+        own = self.member.membership if self.member is not None else membership
         await self._stop()
-        self.files.save(membership)
+        self.files.save(replace(membership, address=own.address, address_serial=own.address_serial))
+        self._reexecute()
+
+    async def _reexecute_after_recovery(self) -> None:
+        """Wait until a new generation is committed, then re-execute the agent, which completes it."""
+        await self.recovery.is_committed.wait()
+        await asyncio.sleep(REPLY_SEC)
+        await self._stop()
         self._reexecute()
 
     async def _reexecute_after_canceled_shutdown(self) -> None:
@@ -538,15 +556,6 @@ class Daemon:
                 _logger.warning("The daemon-reload failed; units stay gated until you repeat it: %s", error)
             for client in asked:
                 self._answers.dismiss(client)
-
-
-def _own_name() -> NodeName:
-    name = host_name()
-    if not is_node_name(name):
-        raise UsageError(
-            f"the host name '{name}' is not a valid node name; change it with: hostnamectl hostname NAME"
-        )
-    return NodeName(name)
 
 
 def _endpoint(membership: Membership) -> str:

@@ -101,6 +101,14 @@ class LostError(StorageError):
     """This node's persistent data is missing, is damaged or belongs to another node. A retry cannot help."""
 
 
+class CopyError(LostError):
+    """Another machine is the member whose keys this machine has (docs/safety.md, 4.7)."""
+
+
+class SupersededError(LostError):
+    """The cluster was recovered without this node (docs/safety.md, 4.15)."""
+
+
 class ReplicaError(SynodError):
     """This node cannot follow the log beyond some entry. Another version of Synod may be able to."""
 

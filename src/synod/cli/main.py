@@ -60,6 +60,15 @@ LATER: Final[Mapping[str, tuple[str, str]]] = {
         "List the tokens with which a node can still join.",
     ),
     "revoke-token": ("synod.cli.verbs.tokens:revoke_token", "Make a token invalid before it is used."),
+    "backup": ("synod.cli.verbs.recovery:backup", "Write the cluster's state to a file."),
+    "restore": (
+        "synod.cli.verbs.recovery:restore",
+        "Return to the state of a backup, also after the loss of all nodes.",
+    ),
+    "recover": (
+        "synod.cli.verbs.recovery:recover",
+        "Continue with this node alone, after the majority of the voters is lost for good.",
+    ),
     "verify": (
         "synod.cli.verbs.files.verify:verify",
         "Check annotations and fence devices, without the agent.",
@@ -83,6 +92,7 @@ GROUPS: Final = (
     ("Nodes", ("drain", "undrain", "set-attribute", "get-attribute", "confirm-off", "remove")),
     ("Membership", ("init", "token", "list-tokens", "revoke-token", "join", "leave")),
     ("Cluster", ("ticket", "pause", "resume", "poweroff", "set-property", "log")),
+    ("Backup and recovery", ("backup", "restore", "recover")),
     (
         "Files and testing",
         ("plan", "apply", "cat", "edit", "revert", "verify", "cat-config", "import", "lab"),

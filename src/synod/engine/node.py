@@ -197,13 +197,18 @@ class Node:
         )  # fmt: skip
 
     @property
+    def may_run_exclusive(self) -> bool:
+        """Whether an exclusive unit may be running on this node."""
+        return not self.view.are_units_read or self._components.exclusive.may_run_any
+
+    @property
     def has_ended(self) -> bool:
         """Whether a shutdown has stopped all exclusive units of the incarnation that the log lists.
 
         The host then saves ``view.boot`` on disk, and passes it to the next boot as ``Origin.ended``.
         """
         view, row = self.view, self.state.nodes.get(self.view.me)
-        is_down = view.are_units_read and not self._components.exclusive.may_run_any
+        is_down = not self.may_run_exclusive
         return view.is_shutting_down and is_down and row is not None and row.boot == view.boot
 
     @property

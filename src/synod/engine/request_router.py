@@ -28,6 +28,7 @@ from synod.engine.protocol.requests import (
     Adopt,
     AttributeRequest,
     AwaitRequest,
+    Commit,
     ConfirmOff,
     Drain,
     DropToken,
@@ -158,6 +159,7 @@ class RequestRouter:
         request: KeepToken
         | DropToken
         | Admit
+        | Commit
         | StartUnits
         | StopUnits
         | RestartUnits
@@ -183,7 +185,7 @@ class RequestRouter:
                 self._commit(client, token)
             case DropToken():
                 self._commit(client, RevokeToken(token=request.token))
-            case FilesRequest():
+            case FilesRequest() | Commit():
                 self._commit(client, request.command)
             case Admit():
                 self.admission.handle(client, request)

@@ -162,6 +162,23 @@ class DrainNode:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class SetAddress:
+    """Records a node's new address. It is refused unless ``serial`` is above ``NodeRow.address_serial``."""
+
+    node: NodeName
+    address: str
+    serial: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RestoreDesired:
+    """Sets the desired states of a backup. As a single entry, it starts no unit that the backup stops."""
+
+    started: tuple[UnitName, ...]
+    stopped: tuple[UnitName, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class RemoveNode:
     """Removes a node that has left or is fenced. Its certificate is no longer accepted."""
 
@@ -478,6 +495,8 @@ Command = (
     | Join
     | SetNode
     | DrainNode
+    | SetAddress
+    | RestoreDesired
     | RemoveNode
     | ReportSpecs
     | AdoptSpec

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The rows of the replicated state: one per unit, one per node."""
 
+import re
 from dataclasses import dataclass, field, replace
 from typing import Final
 
@@ -34,6 +35,12 @@ LEASE_USEC: Final = Usec(5 * USEC_PER_SEC)
 DEFAULT_LEASE_USEC: Final = Usec(11 * USEC_PER_SEC)
 """The default of LeaseSec=: the shortest lease in whole seconds that outlasts an outage of 3 s, a pause of
 2 s and the restart of a hung agent, each with a margin (engine/fencing/lease.py)."""
+_ADDRESS: Final = re.compile(r"(\d{1,3}\.){3}\d{1,3}|[0-9a-f:]{2,39}(%[\w-]{1,15}(\.\d{1,4})?)?", re.ASCII)
+
+
+def is_address(text: str) -> bool:
+    """Whether a text has the form of an IP address. The ipaddress module differs between versions."""
+    return _ADDRESS.fullmatch(text) is not None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -338,6 +345,26 @@ class NodeRow:
     """The machine on which this incarnation runs; see ``Origin``."""
     newcomer: str | None = None
     """The hardware of a new incarnation that waits for proof that this incarnation has ended, or None."""
+    address_serial: int = 0
+    """How often the node has changed its address."""
+
+    @property
+    def is_former(self) -> bool:
+        """Whether the node was a member of an earlier generation. It has no key, and its name is free."""
+        return self.state is NodeState.LEFT and not self.fingerprint
+
+    def succeeding(self, former: "NodeRow | None") -> "NodeRow":
+        """Return this row with what administrators have set for an earlier node of the same name."""
+        if former is None:
+            return self
+        return replace(self, attributes=dict(former.attributes), is_drained=former.is_drained)
+
+    def set_address(self, address: str, serial: int) -> str:
+        """Record a change of the address. Return the reason for a refusal, or ""."""
+        if serial <= self.address_serial or not is_address(address):
+            return f"the address of '{self.name}' is invalid or out of date"
+        self.address, self.address_serial = address, serial
+        return ""
 
     @property
     def devices(self) -> ReportDevices:

@@ -45,7 +45,9 @@ from synod.model.commands import (
     ReportDevices,
     ReportSpecs,
     RequestedRole,
+    RestoreDesired,
     RevokeToken,
+    SetAddress,
     SetAttribute,
     SetDesired,
     SetNode,
@@ -135,7 +137,7 @@ class ClusterState:
         match command:
             case (
                 SetNode() | DrainNode() | SetAttribute() | RemoveNode() | ReportDevices() | ReportSpecs()
-                | Observe()
+                | Observe() | SetAddress()
             ) if command.node not in self.nodes:  # fmt: skip
                 return f"'{command.node}' is not a node of this cluster"
             case SetNode():
@@ -162,6 +164,8 @@ class ClusterState:
         match command:
             case SetDesired():
                 return self._set_desired(command, index)
+            case RestoreDesired():
+                return self._restore_desired(command, index)
             case Plan():
                 return self._plan(command, index)
             case Release():
@@ -195,9 +199,8 @@ class ClusterState:
                 return self._found(command)
             case Fenced():
                 return self._fenced(command, index)
-            case ReportDevices():
-                self.nodes[command.node].apply_devices(command)
-                return Change(nodes=(command.node,))
+            case ReportDevices() | SetAddress():
+                return self._describe_node(command)
             case SetAttribute():
                 return self._set_attribute(command)
             case ForgetFailures():
@@ -268,7 +271,7 @@ class ClusterState:
             return "the token has expired; create one with: synodctl token"
         if RequestedRole.AUTOMATIC not in (token.role, command.role) and token.role is not command.role:
             return f"the token is for a {token.role}, not for a {command.role}; omit --role"
-        if command.node in self.nodes:
+        if command.node in self.nodes and not self.nodes[command.node].is_former:
             return (
                 f"the name '{command.node}' is taken by another node of the cluster; "
                 f"give this machine another host name, or free the name with: synodctl remove {command.node}"
@@ -284,7 +287,7 @@ class ClusterState:
         self.nodes[command.node] = NodeRow(
             name=command.node, address=command.address, port=command.port,
             fingerprint=command.fingerprint, role=role, level=command.level,
-        )  # fmt: skip
+        ).succeeding(self.nodes.get(command.node))  # fmt: skip
         return Change(nodes=(command.node,))
 
     def _set_node(self, command: SetNode, index: int) -> Change:
@@ -331,6 +334,14 @@ class ClusterState:
             leaving = SetNode(node=row.name, state=NodeState.LEAVING, boot=row.boot, has_watchdog=False)
             units |= dict.fromkeys(self._change_node(row, leaving, index).units)
         return Change(units=tuple(units), nodes=tuple(row.name for row in rows))
+
+    def _describe_node(self, command: ReportDevices | SetAddress) -> Change:
+        row = self.nodes[command.node]
+        if isinstance(command, ReportDevices):
+            row.apply_devices(command)
+        elif refusal := row.set_address(command.address, command.serial):
+            return Change(refusal=refusal)
+        return Change(nodes=(command.node,))
 
     def _drain(self, command: DrainNode) -> Change:
         row = self.nodes[command.node]
@@ -459,6 +470,15 @@ class ClusterState:
         granted = give(self.rows, self.nodes, grants, index)
         return Change(units=tuple(dict.fromkeys((*transaction.touched, *granted))))
 
+    def _restore_desired(self, command: RestoreDesired, index: int) -> Change:
+        transaction = self._transaction(index)
+        for unit in self.lacking(command.started, Desired.STARTED):
+            transaction.start(unit, is_patient=True)
+        for unit in self.lacking(command.stopped, Desired.STOPPED):
+            transaction.request_stop(unit, is_canceled=False)
+        transaction.settle()
+        return Change(units=tuple(transaction.touched))
+
     def _transaction(self, index: int) -> Transaction:
         return Transaction(self.rows, self.edges, index)
 
@@ -512,6 +532,11 @@ class ClusterState:
         return Change(units=tuple(transaction.touched))
 
     # Queries
+
+    def lacking(self, units: tuple[UnitName, ...], desired: Desired) -> list[UnitName]:
+        """List those of the units that have an adopted annotation, but not this desired state."""
+        rows = (self.rows[unit] for unit in units if unit in self.rows)
+        return [row.unit for row in rows if row.spec is not None and row.desired is not desired]
 
     def may_run_exclusive(self, node: NodeName) -> bool:
         """Whether a node has a grant or a pre-existing instance."""

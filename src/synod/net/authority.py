@@ -79,8 +79,10 @@ def create_key() -> bytes:
     )
 
 
-def create_authority(cluster_name: str, *, now: datetime.datetime | None = None) -> Authority:
-    """Return the authority of a new cluster. Raise UsageError if the name is invalid."""
+def create_authority(
+    cluster_name: str, *, cluster_id: str = "", now: datetime.datetime | None = None
+) -> Authority:
+    """Return a new authority, by default with a new cluster id. Raise UsageError if the name is invalid."""
     if _CLUSTER_NAME.fullmatch(cluster_name) is None:
         raise UsageError(
             f"'{cluster_name}' is not a valid cluster name; "
@@ -89,7 +91,7 @@ def create_authority(cluster_name: str, *, now: datetime.datetime | None = None)
     key_pem = create_key()
     key = _private_key(key_pem)
     public = key.public_key()
-    name = _name(f"{cluster_name}.{secrets.token_hex(8)}")
+    name = _name(f"{cluster_name}.{cluster_id or secrets.token_hex(8)}")
     builder = _builder(name, name, public, AUTHORITY_DAYS, now)
     builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
     builder = builder.add_extension(_key_usage(is_authority=True), critical=True)

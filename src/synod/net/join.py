@@ -103,6 +103,8 @@ class JoinReply:
     members: tuple[Member, ...]
     log_moves: int = 0
     """The number of times that the cluster's log has been migrated."""
+    generation: int = 0
+    """The time of the cluster's last recovery in microseconds since 1970, or 0."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -155,7 +157,7 @@ class JoinService:
         try:
             writer.write(self._greeting)
             async with asyncio.timeout(REACH_USEC / USEC_PER_SEC):
-                payload = await _read_frame(reader, REQUEST_BYTES_MAX + 1)
+                payload = await read_frame(reader, REQUEST_BYTES_MAX + 1)
             caller = plain_address(writer.get_extra_info("peername")[0])
             answer: JoinReply | JoinRefusal
             try:
@@ -225,6 +227,14 @@ async def join(
     return answer
 
 
+async def cluster_at(host: str, port: int) -> str:
+    """Return the cluster id that the agent at an address claims, unverified; "" without an answer in 5 s."""
+    with contextlib.suppress(TimeoutError, SynodError):
+        async with asyncio.timeout(REACH_USEC / USEC_PER_SEC), _call(host, port, host) as (reader, _):
+            return cluster_of((await _hear_greeting(reader, host)).authority_pem).id
+    return ""
+
+
 @contextlib.asynccontextmanager
 async def _call(
     host: str, port: int, place: str
@@ -251,7 +261,7 @@ async def _call(
 
 async def _hear_greeting(reader: asyncio.StreamReader, place: str) -> Greeting:
     try:
-        greeting = MEMBER_CODEC.decode(await _read_frame(reader, JOIN_BYTES_MAX))
+        greeting = MEMBER_CODEC.decode(await read_frame(reader, JOIN_BYTES_MAX))
     except (MalformedError, EOFError, OSError):
         raise _no_member(place) from None
     if not isinstance(greeting, Greeting):
@@ -295,7 +305,7 @@ async def _ask(
         async with asyncio.timeout(timeout_usec / USEC_PER_SEC):
             writer.write(_frame(NODE_CODEC, request))
             await writer.drain()
-            answer = MEMBER_CODEC.decode(await _read_frame(reader, JOIN_BYTES_MAX))
+            answer = MEMBER_CODEC.decode(await read_frame(reader, JOIN_BYTES_MAX))
     except (TimeoutError, MalformedError, EOFError, OSError):
         raise unknown from None
     if not isinstance(answer, (JoinReply, JoinRefusal)):
@@ -323,7 +333,7 @@ def _frame(codec: Codec, message: object) -> bytes:
     return encode_frame(JOIN_KIND, codec.encode(message))
 
 
-async def _read_frame(reader: asyncio.StreamReader, bytes_max: int) -> bytes:
+async def read_frame(reader: asyncio.StreamReader, bytes_max: int) -> bytes:
     """Return the payload of one frame; raise MalformedError, EOFError, or OSError."""
     length = frame_length(await reader.readexactly(HEADER_BYTES), bytes_max)
     frame = await reader.readexactly(length)

@@ -2,7 +2,7 @@
 """The listening socket: admits connections, runs the TLS handshake, and passes them on.
 
 The server does not know the members. A client with a certificate of the authority goes to ``accept_peer``,
-and a client that requests to join goes to ``serve_join``. From any other client nothing is read beyond the
+unless it inquires. Inquiries and joins go to ``handlers``. From any other client nothing is read beyond the
 handshake, and plain text is never interpreted.
 
 Unauthenticated connections are limited in time and number. Unknown addresses share one limit, which no
@@ -13,6 +13,7 @@ from connecting.
 import asyncio
 import socket
 from collections.abc import Awaitable, Callable, Iterable
+from functools import partial
 from typing import Final, Protocol, cast
 
 from synod.base.errors import PeerError
@@ -21,7 +22,7 @@ from synod.base.usec import USEC_PER_SEC
 from synod.net.keys import TlsIdentity
 from synod.net.settings import StreamSettings
 from synod.net.sockets import explain, listen, plain_address, tune
-from synod.net.tls import ALPN_JOIN, ALPN_PEER, peer_of, server_context
+from synod.net.tls import ALPN_INQUIRY, ALPN_JOIN, ALPN_PEER, peer_of, server_context
 from synod.tasks import spawn
 
 _PAUSE_SEC: Final = 0.1
@@ -83,9 +84,10 @@ class Acceptor(Protocol):
         """Handle the report that a connection was refused."""
 
 
-Joining = tuple[asyncio.StreamReader, asyncio.StreamWriter]
-JoinHandler = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
-"""Serves one joining node; may raise OSError when the connection breaks."""
+Handler = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
+"""Serves one join or inquiry; may raise OSError when the connection breaks."""
+Exchange = Callable[[], Awaitable[None]]
+"""A handler together with its connection."""
 
 
 class StreamServer:
@@ -96,7 +98,7 @@ class StreamServer:
         identity: TlsIdentity,
         acceptor: Acceptor,
         settings: StreamSettings,
-        serve_join: JoinHandler | None = None,
+        serve_join: Handler | None = None,
     ) -> None:
         """Prepare the server. Without ``serve_join`` it refuses joining nodes.
 
@@ -107,7 +109,8 @@ class StreamServer:
         )
         self._acceptor = acceptor
         self._settings = settings
-        self._serve_join = serve_join
+        self.handlers: dict[str, Handler] = {ALPN_JOIN: serve_join} if serve_join is not None else {}
+        """The handler of each protocol other than that of streams, by its ALPN name."""
         self._authority_pem = identity.authority_pem
         self._context = server_context(identity)
         self._socket: socket.socket | None = None
@@ -185,15 +188,15 @@ class StreamServer:
         else:
             if inbound.refusal is not None:
                 self._acceptor.refused(address, inbound.refusal)
-            if inbound.joining is not None and self._serve_join is not None:
-                await self._join(self._serve_join, inbound.joining, address)
+            if inbound.exchange is not None:
+                await self._serve(inbound.exchange, address)
         finally:
             self.admission.release(address)
 
-    async def _join(self, serve: JoinHandler, joining: Joining, address: str) -> None:
+    async def _serve(self, exchange: Exchange, address: str) -> None:
         try:
             async with asyncio.timeout(self._settings.join_usec / USEC_PER_SEC):
-                await serve(*joining)
+                await exchange()
         except TimeoutError:
             self._acceptor.refused(address, "joining took too long")
         except OSError as error:
@@ -201,7 +204,7 @@ class StreamServer:
         except Exception as error:  # noqa: BLE001 (a stranger's request must not end the agent)
             self._acceptor.refused(address, f"joining failed with an internal error: {error!r}")
 
-    def take(self, transport: asyncio.Transport) -> "Joining | None":
+    def take(self, transport: asyncio.Transport) -> Exchange | None:
         """Pass on a connection after its handshake. Raise PeerError to refuse it."""
         stream = transport.get_extra_info("ssl_object")
         protocol = stream.selected_alpn_protocol()
@@ -209,8 +212,10 @@ class StreamServer:
             peer, certificate_fingerprint = peer_of(stream, self._authority_pem)
             transport.set_protocol(self._acceptor.accept_peer(peer, certificate_fingerprint, transport))
             return None
-        if protocol == ALPN_JOIN and self._serve_join is not None:
-            return _as_streams(transport)
+        if protocol == ALPN_INQUIRY:
+            peer_of(stream, self._authority_pem)  # refuses a client without a certificate
+        if protocol in self.handlers:
+            return partial(self.handlers[protocol], *_as_streams(transport))
         raise PeerError("the client requested no supported protocol")
 
 
@@ -218,7 +223,7 @@ class _Inbound(asyncio.Protocol):
     """The temporary protocol of an incoming connection, until the handshake identifies the client."""
 
     def __init__(self, server: StreamServer) -> None:
-        self.joining: Joining | None = None
+        self.exchange: Exchange | None = None
         self.refusal: str | None = None
         self._server = server
 
@@ -226,13 +231,13 @@ class _Inbound(asyncio.Protocol):
         # Switch protocols here, not after the await in _welcome: data that arrives in between would be lost.
         stream = cast(asyncio.Transport, transport)  # uvloop's transport is not a subclass
         try:
-            self.joining = self._server.take(stream)
+            self.exchange = self._server.take(stream)
         except PeerError as error:
             self.refusal = str(error)
             stream.abort()
 
 
-def _as_streams(stream: asyncio.Transport) -> Joining:
+def _as_streams(stream: asyncio.Transport) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
     loop = asyncio.get_running_loop()
     reader = asyncio.StreamReader(limit=_JOIN_BUFFER_BYTES, loop=loop)
     protocol = asyncio.StreamReaderProtocol(reader, loop=loop)

@@ -39,7 +39,7 @@ from synod.base.usec import USEC_PER_SEC, Usec
 from synod.net.authority import fingerprint
 from synod.net.keys import TlsIdentity
 from synod.net.link import HEARTBEAT, NEARLY, PROCESS_BYTES, PeerLink
-from synod.net.server import JoinHandler, StreamServer
+from synod.net.server import Handler, StreamServer
 from synod.net.settings import StreamSettings
 from synod.net.sockets import connect_repeatedly, explain
 from synod.net.tls import ALPN_PEER, SERVER_NAME, client_context, peer_of
@@ -94,7 +94,7 @@ class StreamPool:
         events: StreamEvents,
         is_allowed: IsAllowed,
         settings: StreamSettings | None = None,
-        serve_join: JoinHandler | None = None,
+        serve_join: Handler | None = None,
     ) -> None:
         """Prepare the pool, without I/O. Raise PeerError if the identity is invalid."""
         self.node = identity.node
@@ -110,7 +110,7 @@ class StreamPool:
         self._unconfirmed: list[PeerLink] = []
         self._dialers: dict[NodeName, _Dialer] = {}
         self._own_fingerprint = fingerprint(identity.certificate_pem)
-        self._process = secrets.token_bytes(PROCESS_BYTES)
+        self.process = secrets.token_bytes(PROCESS_BYTES)
         self._answered: dict[NodeName, bytes] = {}
         """The process that last answered a knock at each node's address."""
         self._newcomers: dict[NodeName, tuple[bytes, float]] = {}
@@ -127,6 +127,8 @@ class StreamPool:
 
     def check_own_address(self, address: PeerAddress) -> None:
         """Knock at this node's own address until a process answers. If it is another, call on_displaced."""
+        if self._own_check is not None:
+            self._own_check.cancel()
         self._own_check = spawn(self._knock_at_own(address))
 
     async def _knock_at_own(self, address: PeerAddress) -> None:
@@ -160,6 +162,7 @@ class StreamPool:
         for name, dialer in list(self._dialers.items()):
             if wanted.get(name) != dialer.address:
                 del self._dialers[name]
+                self._answered.pop(name, None)
                 dialer.cancel()
             if name not in wanted and name in self._links:
                 self._links[name].close("the node is no longer a peer")
@@ -196,6 +199,11 @@ class StreamPool:
         """Return the loop time at which data last arrived from a peer, or None if it is not connected."""
         link = self._links.get(peer)
         return None if link is None else link.heard
+
+    def process_of(self, peer: NodeName) -> bytes:
+        """Return the id of a peer's connected process, or b"" if the peer is not connected."""
+        link = self._links.get(peer)
+        return b"" if link is None else link.process
 
     def problem(self, peer: NodeName) -> str | None:
         """Return why a peer of ``set_peers`` is not connected, as a message; None if it is connected."""
@@ -234,7 +242,7 @@ class StreamPool:
             if self._is_taken(link) or not self._is_at_its_address(link):
                 link.close(f"the machine at {link.address} may be a copy of '{link.peer}'")
                 return
-            link.send(HEARTBEAT, self._process)
+            link.send(HEARTBEAT, self.process)
         older = self._links.get(link.peer)
         if older is not None:
             older.close("replaced by a newer connection")
@@ -242,11 +250,11 @@ class StreamPool:
         self._events.on_connected(link.peer)
 
     def _finish_knock(self, link: PeerLink) -> None:
-        is_copy = link.peer == self.node and link.process != self._process
+        is_copy = link.peer == self.node and link.process != self.process
         if link.is_outgoing:
             self._answered[link.peer] = link.process
         else:
-            link.send(HEARTBEAT, self._process)
+            link.send(HEARTBEAT, self.process)
         link.close_when_sent()
         if is_copy and link.is_outgoing:
             self._events.on_displaced()
@@ -351,7 +359,7 @@ class StreamPool:
                 other.close("replaced by a newer connection")
         self._unconfirmed.append(link)
         if is_outgoing:  # the server replies only if it accepts this process
-            link.send(HEARTBEAT, self._process)
+            link.send(HEARTBEAT, self.process)
         return link
 
     def _check(self) -> None:

@@ -1,9 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The TLS 1.3 contexts. Both ends authenticate with a node certificate, except for a joining node.
 
-Two protocols share a port, and ALPN (RFC 7301) selects between them: ``synod/1`` between members, and
+Three protocols share a port, and ALPN (RFC 7301) selects between them: ``synod/1`` between members,
+``synod-inquiry/1`` between nodes that have no stream (agent/member/inquiry.py), and
 ``synod-join/1`` for a node that has no certificate yet. Python's ssl cannot require a certificate for only
-one of them. So the server makes the certificate optional, and OpenSSL verifies any certificate that is
+some of them. So the server makes the certificate optional, and OpenSSL verifies any certificate that is
 presented. ``peer_of`` then refuses a member's stream without a certificate before any data is read. The
 caller checks membership.
 """
@@ -19,6 +20,7 @@ from synod.net.keys import TlsIdentity
 
 ALPN_PEER: Final = "synod/1"
 ALPN_JOIN: Final = "synod-join/1"
+ALPN_INQUIRY: Final = "synod-inquiry/1"
 
 SERVER_NAME: Final = "synod"
 """The server name (RFC 6066). It is sent unencrypted, so it does not reveal the node's name."""
@@ -34,14 +36,14 @@ def server_context(identity: TlsIdentity) -> ssl.SSLContext:
     # A session ticket would let a removed node back in without presenting its certificate. Its two records
     # could also arrive at a peer that has already closed the connection.
     context.num_tickets = 0
-    context.set_alpn_protocols([ALPN_PEER, ALPN_JOIN])
+    context.set_alpn_protocols([ALPN_PEER, ALPN_JOIN, ALPN_INQUIRY])
     return context
 
 
-def client_context(identity: TlsIdentity) -> ssl.SSLContext:
+def client_context(identity: TlsIdentity, protocol: str = ALPN_PEER) -> ssl.SSLContext:
     """Return the context for connecting to another member. Raise PeerError as server_context does."""
     context = _context(ssl.PROTOCOL_TLS_CLIENT, identity)
-    context.set_alpn_protocols([ALPN_PEER])
+    context.set_alpn_protocols([protocol])
     return context
 
 

@@ -114,6 +114,7 @@ def speaking_for_c(world: World, sender: NodeName) -> list[commands.Command]:
         commands.Plan(revision=state(world).revision, grants=(), revokes=(revoke,)),
         commands.ForgetFailures(unit=DB, node=C, count=1),
         commands.GiveUpWaiting(unit=DB, node=C),
+        commands.SetAddress(node=C, address="192.0.2.9", serial=1),
         fenced(world, Proof.DEVICE, sender),
         fenced(world, Proof.LEASE, sender),
         fenced(world, Proof.DEVICE, A),
@@ -151,6 +152,7 @@ def test_the_leader_keeps_a_satellite_from_administering() -> None:
         commands.RevokeToken(token="t"),
         SetFiles(changes=(FileChange(name="a.service", content=b"[Unit]"),)),
         ReportFiles(node=W, revision=0),
+        commands.RestoreDesired(started=(), stopped=()),
         commands.Join(
             token="t", secret_hash=b"s", node=W, address="w", port=1, fingerprint="f",
             role=RequestedRole.VOTER,

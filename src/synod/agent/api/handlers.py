@@ -4,6 +4,7 @@
 from base64 import b64encode
 from collections.abc import Mapping
 from dataclasses import asdict, replace
+from pathlib import Path
 from typing import Final, Protocol
 
 from synod import __version__
@@ -14,6 +15,7 @@ from synod.agent.local.jobs import JobRunner
 from synod.agent.member.degraded import DegradedMode
 from synod.agent.member.enrollment import wall_clock_usec
 from synod.agent.member.runtime import RunningMember
+from synod.agent.recovery.verbs import Recovery
 from synod.base.errors import NoSuchObjectError, NotConfiguredError, NotQuorateError, SynodError, UsageError
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName, UnitName, is_node_name, is_ticket_name, is_unit_name
@@ -51,6 +53,10 @@ class Agent(Protocol):
     @property
     def jobs(self) -> JobRunner:
         """The job runner, through which handlers query PID 1."""
+
+    @property
+    def recovery(self) -> Recovery:
+        """Serves backup, restore and recover."""
 
     async def begun(self) -> None:
         """Wait until it is known whether this machine is a member."""
@@ -227,6 +233,8 @@ class Handlers:
                 client.answer(0, data=await self._serve_plan(self._agent.require_member(), method, params))
             case "files":
                 client.answer(0, data=files.query(self._agent.require_member().node, params))
+            case "backup" | "restore" | "recover":
+                client.answer(0, data=await self._serve_recovery(client, method, params))
             case "migrate-log":
                 member = self._agent.require_member()
                 move = requests.MoveLog(successor=await member.require_ready_to_move())
@@ -238,6 +246,15 @@ class Handlers:
                 elif method == "leave":
                     self._leaving[client.number] = None
                 member.feed(RequestReceived(client=client.number, request=_request(method, params)))
+
+    async def _serve_recovery(self, client: Client, method: str, params: Params) -> Json:
+        agent, recovery, is_confirmed = self._agent, self._agent.recovery, params.get("confirmed") is True
+        if method == "backup":
+            return await recovery.backup(agent.require_member())
+        if method == "recover":
+            return await recovery.recover(agent.require_member(), client.status, is_confirmed=is_confirmed)
+        path, name = Path(_text(params, "path")), _text(params, "name")
+        return await recovery.restore(agent.member, path, name, is_confirmed=is_confirmed)
 
     async def _serve_plan(self, member: RunningMember, method: str, params: Params) -> Json:
         """Serve the methods that ``synodctl plan`` and ``synodctl apply`` need.
@@ -272,6 +289,7 @@ class Handlers:
                     "hardware_watchdog_usec": hardware_timeout(),
                     "log": member.membership.log,
                     "log_moves": member.membership.moves,
+                    "generation": member.membership.generation,
                 }
                 report = views.status(node, *troubles, *member.warnings)
                 client.answer(views.exit_of_health(node), data=report | more)

@@ -2,9 +2,9 @@
 """Degraded mode: an agent that cannot work, but keeps its machine from being reset (docs/safety.md, 4.11).
 
 The causes are a log or keys that cannot be used, an invalid synod.conf, a port that is in use, a full /run,
-a crash loop, a log that this node cannot follow, and a machine that is a copy of a member. The agent opens
-no log and no stream. To the other nodes it looks like a node whose agent is not running. Except on a copy,
-the daemon keeps trying to leave this mode.
+a crash loop, a log that this node cannot follow, a machine that is a copy of a member, and a recovery of the
+cluster without this node. The agent opens no log and no stream. To the other nodes it looks like a node
+whose agent is not running. Except in the last two cases, the daemon keeps trying to leave this mode.
 
 Invariant 1: no exclusive unit starts on this node, not even by Restart=.
 Invariant 2: if the watchdog is armed, exclusive units are stopped in order before it resets the machine,
@@ -21,9 +21,10 @@ from typing import Final
 
 from synod.agent.local.control_socket import Client
 from synod.agent.local.jobs import RECHECK_SEC, JobRunner
-from synod.base.errors import RefusedError, SynodError, TimedOutError
+from synod.base.errors import CopyError, LostError, RefusedError, SupersededError, SynodError, TimedOutError
 from synod.base.exits import ExitStatus
 from synod.base.ids import UnitName
+from synod.base.messages import MessageId
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.fencing.forced_stop import REPEAT_USEC
 from synod.engine.protocol.events import Event, SpecsLoaded
@@ -39,6 +40,17 @@ KILL_USEC: Final = Usec(USEC_PER_SEC)
 """How long before the watchdog's deadline the units are killed. The length of the lease may be unknown."""
 
 _logger = logging.getLogger(__name__)
+
+
+def message_id_of(error: SynodError) -> MessageId:
+    """Return the journal's message id for a cause of degraded mode."""
+    match error:
+        case CopyError():
+            return MessageId.NODE_COPIED
+        case SupersededError():
+            return MessageId.NODE_SUPERSEDED
+        case _:
+            return MessageId.MEMORY_LOST if isinstance(error, LostError) else MessageId.DEGRADED
 
 
 class DegradedMode:

@@ -13,6 +13,7 @@ import time
 from dataclasses import replace
 from typing import Final, Protocol
 
+from synod.agent.local.unit_monitor import host_name
 from synod.agent.member.membership import Member, Membership, MembershipFiles
 from synod.base.errors import RefusedError, SynodError, UsageError
 from synod.base.ids import NodeName, is_node_name
@@ -76,18 +77,24 @@ def found(
         raise UsageError(f"'{cluster}' is not a cluster name; use letters, digits and hyphens")
     address = _ip_address(address)
     authority = create_authority(cluster)
+    key = create_keys(files, authority, node, address)
+    who = cluster_of(authority.certificate_pem)
+    return Membership(
+        cluster=cluster, cluster_id=who.id, node=node, address=address, port=port, is_founder=True,
+        members=(Member(name=node, address=address, port=port, fingerprint=key),),
+        log=log,
+    )  # fmt: skip
+
+
+def create_keys(files: MembershipFiles, authority: Authority, node: NodeName, address: str) -> str:
+    """Save the keys of a cluster's only node, and return its fingerprint. Raises StorageError."""
     key = create_key()
     certificate = issue(authority, node, create_request(node, key), (address,))
     save_authority_key(files.keys, authority)
     identity = TlsIdentity(authority_pem=authority.certificate_pem, certificate_pem=certificate, key_pem=key)
     save_identity(files.keys, identity)
     found_keys(files.keys)
-    who = cluster_of(authority.certificate_pem)
-    return Membership(
-        cluster=cluster, cluster_id=who.id, node=node, address=address, port=port, is_founder=True,
-        members=(Member(name=node, address=address, port=port, fingerprint=fingerprint(certificate)),),
-        log=log,
-    )  # fmt: skip
+    return fingerprint(certificate)
 
 
 class Joiner:
@@ -158,6 +165,7 @@ def _keep(
         ),
         log=log,
         moves=reply.log_moves,
+        generation=reply.generation,
     )  # fmt: skip
 
 
@@ -233,6 +241,7 @@ class JoinAuthorizer:
             certificate_pem=certificate, authority_pem=authority.certificate_pem,
             authority_key_pem=authority.key_pem if member.role.may_administer else None,
             role=member.role.value, members=tuple(map(_wire, members)), log_moves=self._membership.moves,
+            generation=self._membership.generation,
         )  # fmt: skip
 
 
@@ -280,7 +289,25 @@ def note_of_join(membership: Membership) -> str:
     return WITNESS_NOTE if has_witness else PAIR_NOTE
 
 
-def own_address(towards: str | None) -> str:
+def own_name() -> NodeName:
+    """Return the name with which this machine becomes a member. Raises UsageError if it is invalid."""
+    name = host_name()
+    if not is_node_name(name):
+        raise UsageError(
+            f"the host name '{name}' is not a valid node name; change it with: hostnamectl hostname NAME"
+        )
+    return NodeName(name)
+
+
+def choose_address(option: str | None, setting: str, towards: str | None) -> str:
+    """Return a new member's address from --address, Address= or own_address(). Raises UsageError."""
+    if option and setting and _ip_address(option) != setting:
+        # The agent would change to Address= at once.
+        raise UsageError(f"--address {option} differs from Address={setting} in synod.conf; omit either")
+    return option or setting or own_address(towards)
+
+
+def own_address(towards: str | None, remedy: str = "--address") -> str:
     """Return the source address for packets to a host, or for the default route if ``towards`` is None.
 
     Without a route, use the address of this machine's host name. Raises UsageError if there is no address
@@ -296,7 +323,7 @@ def own_address(towards: str | None) -> str:
         else:
             address = str(probe.getsockname()[0])
     if not address or address.startswith("127.") or address == "::1":
-        raise UsageError("cannot determine this node's address; specify it with --address")
+        raise UsageError(f"cannot determine this node's address; specify it with {remedy}")
     return address
 
 

@@ -88,7 +88,8 @@ def contradiction(settings: Settings, membership: Membership) -> str:
 
 def prefix_of(settings: Settings, membership: Membership) -> str:
     """Return the prefix of the cluster's keys in etcd."""
-    return f"{settings.prefix}/{membership.cluster_id}/{membership.moves}"
+    generation = f"{membership.generation}-" if membership.generation else ""
+    return f"{settings.prefix}/{membership.cluster_id}/{generation}{membership.moves}"
 
 
 def open_gateway(settings: Settings, answered: Callable[[Answered], None]) -> Gateway:

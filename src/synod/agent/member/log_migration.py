@@ -17,13 +17,13 @@ the log a new key prefix in etcd, so that keys from an earlier period are not mi
 import asyncio
 import contextlib
 import logging
-import shutil
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from pathlib import Path
 from typing import Final
 
 from synod.agent.member.log_backend import PLACES, open_gateway, prefix_of
-from synod.agent.member.membership import Membership, MembershipFiles
+from synod.agent.member.membership import Membership, MembershipFiles, remove_tree
 from synod.base.codec import MalformedError
 from synod.base.errors import IndefiniteError, NotQuorateError, RefusedError, SynodError
 from synod.base.ids import NodeName
@@ -41,6 +41,7 @@ from synod.log.protocol.snapshot import Snapshot, encode_snapshot
 from synod.log.runtime.writer import create_log
 from synod.log.wal import snapshots
 from synod.log.wal.files import reporting
+from synod.log.wal.frames import Identity
 from synod.log.wal.wal import FILE, Wal
 
 LOOK_SEC: Final = 0.5
@@ -198,7 +199,8 @@ class Migration:
         if closed.successor == ETCD:
             await self._begin_in_etcd(closed)
         else:
-            await asyncio.to_thread(self._begin_on_disk, closed)
+            snapshot = _snapshot(closed, Configuration.of(voters=closed.voters))
+            await asyncio.to_thread(replace_log, self._files.log, self._membership.log_identity, snapshot)
 
     async def _begin_in_etcd(self, closed: LogClosed) -> None:
         """Write the state to etcd, unless another node has already done so."""
@@ -214,21 +216,18 @@ class Migration:
         anchor = Anchor(revision=mine.revision, batches=0, index=closed.index, base=closed.term)
         await etcd.ask(put(keys.anchor, encode_value(anchor)), when=(is_first,))
 
-    def _begin_on_disk(self, closed: LogClosed) -> None:
-        """Write a log that begins with the state, after removing the files of any earlier attempt."""
-        directory = self._files.log
-        with reporting(f"removing '{directory}'"):
-            if directory.exists():
-                shutil.rmtree(directory)
-        owner = self._membership.log_identity
+
+def replace_log(directory: Path, owner: Identity, snapshot: Snapshot) -> None:
+    """Write a log that begins with a snapshot, after removing any earlier log. Raises StorageError."""
+    with reporting(f"replacing '{directory}'"):
+        remove_tree(directory)
         create_log(directory, owner)
-        snapshot = _snapshot(closed, Configuration.of(voters=closed.voters))
-        first = Persist(seq=1, hard_state=HardState(term=closed.term), truncate_from=None, entries=())
-        wal, _ = Wal.open(directory / FILE, owner)
-        with wal:
-            wal.append([first])
-            snapshots.stage(directory / FILE, owner, snapshot)
-            wal.begin_after(snapshot)
+    first = Persist(seq=1, hard_state=HardState(term=snapshot.term), truncate_from=None, entries=())
+    wal, _ = Wal.open(directory / FILE, owner)
+    with wal:
+        wal.append([first])
+        snapshots.stage(directory / FILE, owner, snapshot)
+        wal.begin_after(snapshot)
 
 
 def _snapshot(closed: LogClosed, members: Configuration) -> Snapshot:

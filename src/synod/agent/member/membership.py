@@ -12,13 +12,14 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from synod.base.errors import LostError, NotConfiguredError
+from synod.base.errors import LostError, NotConfiguredError, SupersededError
 from synod.base.ids import NodeName, is_node_name
 from synod.config.schema import EMBEDDED
 from synod.host.paths import Paths
 from synod.log.wal.frames import Identity
 from synod.log.wal.replay import REJOIN_HINT
 from synod.model.commands import RequestedRole
+from synod.model.rows import NodeRow
 from synod.net.files import read_file, remove_file, write_file
 
 _BYTES_MAX: Final = 1 << 20
@@ -33,6 +34,15 @@ class Member:
     port: int
     fingerprint: str
     role: RequestedRole = RequestedRole.AUTOMATIC
+    address_serial: int = 0
+
+    @classmethod
+    def of(cls, row: NodeRow) -> "Member":
+        """Return the member that a row of the replicated state describes."""
+        return cls(
+            name=row.name, address=row.address, port=row.port, fingerprint=row.fingerprint, role=row.role,
+            address_serial=row.address_serial,
+        )  # fmt: skip
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -50,6 +60,10 @@ class Membership:
     """The backend of the cluster's log: a value of Log= in synod.conf(5)."""
     moves: int = 0
     """The number of log migrations. It is part of the key prefix, so that no log in etcd reuses old keys."""
+    address_serial: int = 0
+    """How often this node has changed its address."""
+    generation: int = 0
+    """The time of the cluster's last recovery in microseconds since 1970, or 0."""
 
     @property
     def log_identity(self) -> Identity:
@@ -70,14 +84,18 @@ class MembershipFiles:
         self.keys: Final = paths.state / "tls"
         self.log: Final = paths.log
         self.record: Final = paths.record
+        self.recovery: Final = paths.state / "recovery"
+        self._superseded: Final = paths.log / "superseded"
         self._facts: Final = paths.state / "membership.json"
         self._ended: Final = paths.state / "ended"
         self._fence_checks: Final = paths.fence_checks
 
     def load(self) -> Membership | None:
-        """Read the membership; None if this machine is not a member. Raises LostError if it is damaged."""
+        """Read the membership; None if this machine is not a member. Raises LostError if it is unusable."""
         if not self.marker.exists():
             return None
+        if self._superseded.exists():
+            raise SupersededError(read_file(self._superseded, _BYTES_MAX).decode(errors="replace"))
         try:
             data = json.loads(read_file(self._facts, _BYTES_MAX))
             members = tuple(
@@ -105,12 +123,18 @@ class MembershipFiles:
             "is_founder": membership.is_founder,
             "log": membership.log,
             "moves": membership.moves,
+            "address_serial": membership.address_serial,
+            "generation": membership.generation,
             "members": [_plain(member) for member in membership.members],
         }
         self.log.mkdir(mode=0o700, parents=True, exist_ok=True)
         write_file(self._facts, json.dumps(data, indent=1).encode())
         self.marker.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
         write_file(self.marker, f"{membership.cluster_id}\n{membership.node}\n".encode(), 0o644)
+
+    def mark_superseded(self, error: SupersededError) -> None:
+        """Make load() raise the error until the log is deleted. Raises StorageError."""
+        write_file(self._superseded, str(error).encode())
 
     def save_ended_incarnation(self, incarnation: str) -> None:
         """Record that an incarnation has stopped all its exclusive units for good. Raises StorageError."""
@@ -132,6 +156,7 @@ class MembershipFiles:
 
     def forget(self) -> None:
         """Delete the membership, together with the log and the keys."""
+        remove_file(self.recovery)
         remove_file(self.marker)
         remove_file(self._facts)
         remove_file(self._ended)
@@ -151,6 +176,7 @@ def _plain(member: Member) -> dict[str, str | int]:
         "port": member.port,
         "fingerprint": member.fingerprint,
         "role": member.role.value,
+        "address_serial": member.address_serial,
     }
 
 

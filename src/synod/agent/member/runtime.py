@@ -15,6 +15,7 @@ from synod.agent.local.installer import Installer
 from synod.agent.local.unit_monitor import UnitMonitor
 from synod.agent.local.watchdog import WatchdogMonitor
 from synod.agent.member.certificate import CertificateRenewal
+from synod.agent.member.discovery import Discovery
 from synod.agent.member.enrollment import JoinAuthorizer
 from synod.agent.member.executor import Clients, Executor
 from synod.agent.member.gossip import GossipKeyring, GossipService, facts_of_host
@@ -23,7 +24,14 @@ from synod.agent.member.log_backend import Log
 from synod.agent.member.log_migration import Migration
 from synod.agent.member.membership import Member, Membership, MembershipFiles
 from synod.agent.member.streams import Streams, log_refusal
-from synod.base.errors import IndefiniteError, NotQuorateError, RefusedError, StorageError, SynodError
+from synod.base.errors import (
+    IndefiniteError,
+    LostError,
+    NotQuorateError,
+    RefusedError,
+    StorageError,
+    SynodError,
+)
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
 from synod.base.refusals import Refusals
@@ -84,7 +92,7 @@ class RunningMember:
         self._asked: dict[int, asyncio.Future[tuple[int, str]]] = {}
         self._registered = asyncio.Event()
         self._files_timer, self._members_timer = CoalescedTimer(GUARD_SEC), CoalescedTimer(REFRESH_SEC)
-        identity = load_identity(files.keys)
+        self._identity = identity = load_identity(files.keys)
         boot = gate_files.incarnation(boot)
         self._log, self._migration = log, migration
         self.node = node = self._make_node(boot, gate_files, is_booting=is_booting)
@@ -96,7 +104,6 @@ class RunningMember:
         self._keys = GossipKeyring(membership.node, keychain, self._streams.offer_keys)
         self._gossip_service = self._make_gossip(journal)
         self._streams.watch = self._gossip_service
-        self._own_link = LinkMonitor(membership.address, self._gossip_service.own_link_changed)
         self._fencer = Fencer(membership.node, self.feed, journal)
         executor = Executor(
             node=membership.node,
@@ -152,17 +159,23 @@ class RunningMember:
             watchdog_deadline=self._watchdog.deadline,
         )
 
-    def start(self, streams: socket.socket, datagrams: socket.socket) -> None:
-        """Serve the bound sockets, and start the background tasks."""
+    def start(
+        self, streams: socket.socket, datagrams: socket.socket, address: str,
+        excluded: Callable[[LostError], None],
+    ) -> None:  # fmt: skip
+        """Serve the bound sockets, and start the background tasks. Discovery describes the other two."""
+        self.discovery = Discovery(self, self._identity, self._streams, address, excluded)
+        own_link = LinkMonitor(address or self.membership.address, self._gossip_service.own_link_changed)
         self._gossip_service.start("", self.membership.port, datagrams)
         self._streams.start("", self.membership.port, streams)
-        work = (self._keep_members(), self._keep_files(), self._migration.run(), self._own_link.run())
-        self._tasks = [spawn(one) for one in (*work, self.certificate.run())]
+        work = (self._keep_members(), self._keep_files(), self._migration.run(), own_link.run())
+        self._tasks = [spawn(one) for one in (*work, self.certificate.run(), self.discovery.run())]
         self._tasks.append(spawn(self._installer.run(self.node.view, self.ask)))
 
-    def check_own_address(self, displaced: Callable[[], None]) -> None:
-        """Call ``displaced`` if this machine turns out to be a copy of the member (docs/safety.md, 4.7)."""
-        self._streams.check_own_address(self.membership.address, self.membership.port, displaced)
+    def save_membership(self, membership: Membership) -> None:
+        """Replace the membership, on disk first. Raises StorageError."""
+        self._files.save(membership)
+        self.membership = membership
 
     def record_shutdown(self) -> None:
         """If a shutdown has stopped all exclusive units, record that for the next boot."""
@@ -271,8 +284,8 @@ class RunningMember:
 
     @property
     def warnings(self) -> list[str]:
-        """The problems of the certificate and of the fence devices, for ``synodctl status``."""
-        return [*filter(None, [self.certificate.warning]), *self._fencer.warnings]
+        """The problems of the address, the certificate and the fence devices, for ``synodctl status``."""
+        return [*filter(None, [self.discovery.warning, self.certificate.warning]), *self._fencer.warnings]
 
     @property
     def refused(self) -> dict[str, int]:
@@ -300,12 +313,7 @@ class RunningMember:
 
     def members(self) -> tuple[Member, ...]:
         """List all members according to the log."""
-        return tuple(
-            Member(
-                name=row.name, address=row.address, port=row.port, fingerprint=row.fingerprint, role=row.role
-            )
-            for row in self.node.state.nodes.values()
-        )
+        return tuple(Member.of(row) for row in self.node.state.nodes.values() if not row.is_former)
 
     def _keep_keys(self) -> None:
         """Replace the gossip key after a removal (docs/safety.md, 4.6). Only the leader calls this."""
@@ -350,7 +358,7 @@ class RunningMember:
         Also keep watching the units that this node is responsible for, even if their annotations are gone,
         and block sleep while it holds a grant.
         """
-        saved, seen, trouble = self.membership, (0, 0), ""
+        seen, trouble = (0, 0), ""
         while True:
             await self._members_timer.take()
             if seen != (news := (self.node.state.applied, self.node.readiness.sequence)):
@@ -366,10 +374,9 @@ class RunningMember:
             self._fencer.members_are(self._others())
             self._streams.keep_pace(has_devices=any(row.fences for row in self.node.state.nodes.values()))
             try:
-                if members != saved.members:
+                if members != self.membership.members:
                     self._streams.keep_only([member.name for member in members])
-                    self._files.save(replace(saved, members=members))
-                    saved = replace(saved, members=members)
+                    self.save_membership(replace(self.membership, members=members))
                 self._keys.save_offers()
                 if self.node.log_core.role is Role.LEADER:
                     self._keep_keys()

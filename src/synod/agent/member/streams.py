@@ -8,6 +8,7 @@ may connect.
 import logging
 import socket
 from collections.abc import Callable, Iterable, Mapping
+from dataclasses import replace
 from typing import Final, Protocol
 
 from synod.agent.member.membership import Member
@@ -25,8 +26,10 @@ from synod.model.commands import RequestedRole
 from synod.net.join import JoinService
 from synod.net.keys import TlsIdentity
 from synod.net.link import HUNG, SILENCE
+from synod.net.server import Handler
 from synod.net.settings import CALM_HEARTBEAT_USEC, HEARTBEAT_USEC
 from synod.net.streams import PeerAddress, StreamPool
+from synod.net.tls import ALPN_INQUIRY
 
 MESSAGE_KIND = 1
 """Frame kind of all messages between agents."""
@@ -110,14 +113,39 @@ class Streams:
         self._pool.send(peer, MESSAGE_KIND, self._encoded[1])
 
     def connect(self, effect: Connect) -> None:
-        """Keep a stream to a member. During a replay, its saved address overrides the log's."""
-        if effect.peer in self._members and self._is_replaying():
+        """Keep a stream to a member. A known address overrides the log's in a replay, or if it is newer."""
+        known = self._members.get(effect.peer)
+        if known is not None and self._is_replaying():
+            return
+        if known is not None and known.fingerprint == effect.fingerprint:
+            self.set_address(effect.peer, effect.address, effect.address_serial)
             return
         self._members[effect.peer] = Member(
             name=effect.peer, address=effect.address, port=effect.port, fingerprint=effect.fingerprint,
-            role=effect.role,
+            role=effect.role, address_serial=effect.address_serial,
         )  # fmt: skip
         self._announce()
+
+    def set_address(self, peer: NodeName, address: str, serial: int) -> None:
+        """Use a member's address from now on, if its serial is above that of the known address."""
+        known = self._members[peer]
+        if serial > known.address_serial:
+            _logger.info("The address of '%s' is now %s.", peer, address)
+            self._members[peer] = replace(known, address=address, address_serial=serial)
+            self._announce()
+
+    def serve_inquiries(self, handler: Handler) -> None:
+        """Pass all later inquiries on this node's port to ``handler``."""
+        self._pool.server.handlers[ALPN_INQUIRY] = handler
+
+    @property
+    def process(self) -> bytes:
+        """The id by which peers tell this agent from a copy."""
+        return self._pool.process
+
+    def process_of(self, peer: NodeName) -> bytes:
+        """Return the id of the process at the other end of a peer's stream; b"" without a stream."""
+        return self._pool.process_of(peer)
 
     def disconnect(self, peer: NodeName) -> None:
         """Close the stream to a node that is no longer a member."""

@@ -39,6 +39,10 @@ class Session:
         """Send a query and return the whole reply, which may have both data and a nonzero status."""
         return self._ask(method, params or {}, QUERY_USEC, is_query=True)
 
+    def check(self, method: str, params: Mapping[str, object]) -> object:
+        """Send a query that may take as long as a change, and return its data. Raises AgentError."""
+        return self._ask(method, params, CHANGE_USEC, is_query=True).data
+
     def change(self, method: str, params: Mapping[str, object], *, waits_for_units: bool = False) -> Answer:
         """Request a change, and print the agent's message on standard error."""
         self.output.is_verbose = self.output.is_verbose or waits_for_units

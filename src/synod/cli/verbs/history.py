@@ -27,7 +27,8 @@ from synod.planner.units.placer import Placer
 from synod.planner.whatif.blockers import current_placement
 from synod.planner.whatif.explain import as_data
 
-_ENTRY = re.compile(r"\d{1,8}", re.ASCII)
+_ENTRY = re.compile(r"\d{1,8}|\d{16}", re.ASCII)
+"""An index has 16 digits after a recovery. The numbers in between are seconds since 1970."""
 
 
 def recall(session: Session, unit: UnitName, when: str) -> dict[str, object]:

@@ -78,7 +78,8 @@ class Peers:
         view = self._view
         members = {
             name: Connect(
-                peer=name, address=node.address, port=node.port, fingerprint=node.fingerprint, role=node.role
+                peer=name, address=node.address, port=node.port, fingerprint=node.fingerprint,
+                role=node.role, address_serial=node.address_serial,
             )
             for name, node in view.state.nodes.items()
             if name != view.me and (node.state is not NodeState.LEFT or name in view.connected)

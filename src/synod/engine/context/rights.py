@@ -49,6 +49,7 @@ def required(command: Command, sender: NodeName) -> Right:  # noqa: C901 (a tabl
             return right if command.by == sender else Right.NOBODY
         case (
             commands.SetNode()
+            | commands.SetAddress()
             | commands.SetDesired()
             | commands.ReportSpecs()
             | ReportFiles()
@@ -73,6 +74,7 @@ def required(command: Command, sender: NodeName) -> Right:  # noqa: C901 (a tabl
             | commands.RevokeToken()
             | commands.Join()
             | commands.RemoveNode()
+            | commands.RestoreDesired()
             | commands.AdoptSpec()
             | SetFiles()
             | commands.MoveUnit()

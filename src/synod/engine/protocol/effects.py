@@ -37,6 +37,7 @@ class Connect:
     fingerprint: str
     role: RequestedRole
     """The role with which the member joined. The host repeats it in PeerConnected."""
+    address_serial: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import Usec
-from synod.model.commands import RequestedRole, TicketVerb
+from synod.model.commands import Command, RequestedRole, TicketVerb
 from synod.model.files.store import ReportFiles, SetFiles
 
 
@@ -237,6 +237,13 @@ class PropertyRequest:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Commit:
+    """Commit a command that the agent has built itself, as for a new address or ``synodctl restore``."""
+
+    command: Command
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class MoveLog:
     """``synodctl log migrate``: continue with the log backend ``successor``.
 
@@ -257,6 +264,7 @@ Request = (
     | KeepToken
     | DropToken
     | Admit
+    | Commit
     | StartUnits
     | StopUnits
     | RestartUnits

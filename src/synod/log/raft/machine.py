@@ -154,6 +154,11 @@ class Raft:
         return self._state.commit
 
     @property
+    def last_term(self) -> Term:
+        """The term of this node's newest entry, committed or not."""
+        return self._state.log.last_term
+
+    @property
     def last_index(self) -> Index:
         """The index of this node's newest entry, committed or not."""
         return self._state.log.last_index

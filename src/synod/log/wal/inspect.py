@@ -106,12 +106,28 @@ def look_back(path: Path, when: Index | float, agreed: int = 0) -> Past:
         until = min(until, last)  # an entry that is still uncommitted was not committed then
     if not first <= until <= last:
         raise NoSuchObjectError(f"the local log has the state at entries {first} to {last}, not {until}")
+    return Past(entry=until, state=_replayed(path, snapshot, stored.entries, until))
+
+
+def newest_state(path: Path) -> ClusterState:
+    """Return the state after all entries of a log. Raises StorageError as check() does.
+
+    That includes the entries that are not known to be committed: a lost leader may have acknowledged them.
+    """
+    with _opened(path) as stream:
+        replay = read_log(path, stream)
+    snapshot = snapshots.followed(path, replay.identity, replay.stored.base)
+    return _replayed(path, snapshot, replay.stored.entries, replay.stored.last_index)
+
+
+def _replayed(path: Path, snapshot: Snapshot | None, entries: list[Entry], until: Index) -> ClusterState:
+    first = snapshot.index if snapshot is not None else Index(0)
     state, delivery = ClusterState() if snapshot is None else _state(path, snapshot), Delivery(snapshot)
-    for entry in stored.entries:
+    for entry in entries:
         effect = delivery.deliver(entry) if first < entry.index <= until else None
         if isinstance(effect, Committed) and not effect.duplicate:
             state.apply(_command(path, effect), effect.index)
-    return Past(entry=until, state=state)
+    return state
 
 
 def _command(log: Path, entry: Committed) -> Command:

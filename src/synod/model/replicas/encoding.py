@@ -41,6 +41,8 @@ COMMANDS: Final = Codec(
         39: SetFiles,
         40: ReportFiles,
         50: commands.RevokeToken,
+        51: commands.SetAddress,
+        52: commands.RestoreDesired,
         # Parts of the above.
         64: commands.SpecReport,
         65: UnitSpec,

@@ -1,0 +1,268 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Finds the members to which this node has no stream, and changes this node's address.
+
+Invariants (docs/safety.md, 4.14 and 4.15):
+
+1. Only a node itself changes its address, and only to Address=. Each change raises the address's *serial*.
+   Peers and the log keep the address with the highest serial, so the order of arrival does not matter.
+2. The node saves the new address before it announces it, and only when address_obstacle() finds nothing.
+   Until then the peers treat it as before, which may be as a copy.
+3. An address from a third node or from name resolution is only a place to inquire at.
+4. A later generation is believed only from the recorded address of a member that is not a satellite. A
+   removed node keeps its certificate, and must not be able to stop the cluster.
+"""
+
+import asyncio
+import contextlib
+import logging
+import socket
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import replace
+from datetime import UTC, datetime
+from typing import Final, Protocol
+
+from synod.agent.member.inquiry import Hint, Inquiries, Party, Report
+from synod.agent.member.membership import Member, Membership
+from synod.agent.member.streams import Streams
+from synod.base.errors import CopyError, LostError, StorageError, SupersededError
+from synod.base.ids import NodeName
+from synod.base.usec import USEC_PER_SEC
+from synod.engine.node import Node
+from synod.engine.protocol.requests import Commit, Request
+from synod.log.raft.machine import Raft
+from synod.model.commands import RequestedRole, SetAddress
+from synod.model.rows import is_address
+from synod.net.authority import fingerprint
+from synod.net.keys import TlsIdentity
+from synod.tasks import spawn
+
+FIRST_SEC: Final = 0.1
+"""The delay before the first inquiries. Most streams of a starting agent are up by then."""
+REPEAT_SEC: Final = 1.0
+"""The pause between two rounds of inquiries, like the longest pause between two attempts to connect."""
+
+_logger = logging.getLogger(__name__)
+
+
+class Owner(Protocol):
+    """The part of the running member that Discovery uses."""
+
+    membership: Membership
+    node: Node
+
+    def save_membership(self, membership: Membership) -> None:
+        """Replace the membership, on disk first. Raises StorageError."""
+
+    async def ask(self, request: Request) -> tuple[int, str]:
+        """Send a request to the engine, and return the exit status and the text of its reply."""
+
+
+def address_obstacle(
+    me: NodeName, process: bytes, voters: Collection[NodeName], reports: Mapping[NodeName, Report]
+) -> str:
+    """Return why a process may be a copy of node ``me``, and so must not change its address; else "".
+
+    An original could be connected to every voter that has not reported. Together they must be no majority.
+    """
+    for name, report in reports.items():
+        if report.connected_process not in (b"", process):
+            return f"'{name}' is connected to another machine that runs as '{me}'"
+    silent = sorted(name for name in voters if name != me and name not in reports)
+    if silent and len(silent) + (me in voters) > len(voters) // 2:
+        return (
+            f"it needs an answer from {', '.join(silent)}; start the agent there, or if all addresses have "
+            "changed, put the nodes into /etc/hosts"
+        )
+    return ""
+
+
+class Discovery:
+    """Sends and answers this node's inquiries, and acts on the reports."""
+
+    def __init__(
+        self, owner: Owner, identity: TlsIdentity, streams: Streams, address: str,
+        excluded: Callable[[LostError], None],
+    ) -> None:  # fmt: skip
+        """``address`` is Address=, or "". ``excluded`` is called if this machine must cease to take part."""
+        self._owner = owner
+        self._streams = streams
+        self._configured = address
+        self._excluded = excluded
+        self._me = owner.membership.node, fingerprint(identity.certificate_pem)
+        self._inquiries = Inquiries(identity, self._report_to, self._heard)
+        self._hints: dict[NodeName, str] = {}
+        self._first_hand: dict[NodeName, Hint] = {}
+        """What each member has said of itself. Only this is passed on, so no old hint circulates."""
+        self._resolved: dict[NodeName, list[str]] = {}
+        self._resolving: dict[NodeName, asyncio.Task[None]] = {}
+        self.warning = ""
+        """The problem with this node's address, for ``synodctl status``; empty if there is none."""
+        streams.serve_inquiries(self._inquiries.serve)
+
+    @property
+    def _new_address(self) -> str:
+        return self._configured if self._configured != self._owner.membership.address else ""
+
+    def check_own_address(self) -> None:
+        """Call ``excluded`` if another machine runs as this node at this node's address."""
+        own = self._owner.membership
+        self._streams.check_own_address(own.address, own.port, lambda: self._displaced(own.address))
+
+    def _displaced(self, address: str) -> None:
+        self._excluded(CopyError(
+            f"this machine is a copy of '{self._owner.membership.node}', which runs at {address}; "
+            "delete the copied membership with: synodctl leave --force"
+        ))  # fmt: skip
+
+    async def run(self) -> None:
+        """Work until cancelled. No inquiry is sent while all streams are up and the address is unchanged."""
+        await asyncio.sleep(FIRST_SEC)
+        while True:
+            warning = await (self._change_address() if self._new_address else self._find_missing())
+            if warning and warning != self.warning:
+                _logger.warning("%s", warning)
+            self.warning = warning
+            await self._reconcile_log()
+            await asyncio.sleep(REPEAT_SEC)
+
+    async def _find_missing(self) -> str:
+        """Inquire at the members without a stream. Return a warning if they take this node for a copy."""
+        members, own = self._streams.members, self._owner.membership
+        reports = await self.survey([one for one in members if not self._streams.process_of(one.name)])
+        seen = [report.seen_address for report in reports.values() if report.seen_address]
+        if not seen or own.address in seen or await self._process_at(own.address):
+            return ""
+        if all(map(self._streams.process_of, reports)):
+            return ""  # they have connected meanwhile; behind NAT, a node may not reach its own address
+        return (
+            f"this node connects from {seen[0]}, but its recorded address is {own.address}; if the address "
+            f"has changed, set Address={seen[0]} in synod.conf and restart synod.service"
+        )
+
+    # This node's address
+
+    async def _change_address(self) -> str:
+        """Try to change to Address=. Return a warning with the obstacle, or "" after the change."""
+        old, new = self._owner.membership.address, self._new_address
+        if not (obstacle := await self._obstacle(old, new)):
+            own = self._owner.membership
+            try:
+                self._owner.save_membership(replace(own, address=new, address_serial=own.address_serial + 1))
+            except StorageError as error:
+                obstacle = str(error)
+        if obstacle:
+            return f"this node cannot change its address from {old} to {new} yet: {obstacle}"
+        _logger.info("Changed this node's address from %s to %s.", old, new)
+        self.check_own_address()
+        return await self._find_missing()
+
+    async def _obstacle(self, old: str, new: str) -> str:
+        at_old, at_new, reports = await asyncio.gather(
+            self._process_at(old), self._process_at(new), self.survey(self._streams.members)
+        )
+        node, own, process = self._owner.node, self._owner.membership, self._streams.process
+        row = node.state.nodes.get(own.node)
+        if at_old not in (b"", process):
+            return f"another machine runs as '{own.node}' at {old}"
+        if row is not None and row.boot and row.hardware != node.view.origin.hardware:
+            return "it last ran on other hardware, so this may be a copy; let it leave and join again"
+        if at_new != process and all(report.seen_address != new for report in reports.values()):
+            return f"it does not answer at {new}; check Address= in synod.conf"
+        eligible = [one.name for one in own.members if one.role is not RequestedRole.SATELLITE]
+        return address_obstacle(own.node, process, node.log_core.voters or eligible, reports)
+
+    async def _process_at(self, address: str) -> bytes:
+        """Return the id of the process that runs as this node at an address, or b""."""
+        answer = await self._inquiries.ask(address, self._owner.membership.port)
+        return answer[1].process if answer and (answer[0].node, answer[0].fingerprint) == self._me else b""
+
+    async def _reconcile_log(self) -> None:
+        """Commit this node's address, or give up if another machine has committed a later address."""
+        node, own = self._owner.node, self._owner.membership
+        row = node.state.nodes.get(own.node)
+        if row is None or (row.name, row.fingerprint) != self._me:
+            return
+        if row.address_serial > own.address_serial:
+            self._displaced(row.address)
+        elif row.address_serial < own.address_serial:
+            command = SetAddress(node=own.node, address=own.address, serial=own.address_serial)
+            await self._owner.ask(Commit(command=command))  # after a failure, the next round repeats it
+
+    # The other members
+
+    async def survey(self, members: Collection[Member] | None = None) -> dict[NodeName, Report]:
+        """Return the reports of those members that answer within 2 s. The default is all other members."""
+        members = self._streams.members if members is None else members
+        places = [(member, address) for member in members for address in self._addresses_of(member)]
+        reports = await asyncio.gather(*(self._inquire(*place) for place in places))
+        return {member.name: one for (member, _), one in zip(places, reports, strict=True) if one}
+
+    def _addresses_of(self, member: Member) -> list[str]:
+        name, own = member.name, self._owner.membership
+        if self._streams.process_of(name):
+            return [member.address]
+        may_all_differ = self._new_address or (own.address_serial and not self._owner.node.log_core.quorate)
+        if may_all_differ and name not in self._resolving:
+            self._resolving[name] = spawn(self._resolve(name))
+        hint = self._hints.get(name, member.address)
+        return list(dict.fromkeys([member.address, hint, *self._resolved.get(name, ())]))
+
+    async def _resolve(self, name: NodeName) -> None:
+        """Look a name up for the next round. A resolver may take much longer than a round."""
+        with contextlib.suppress(OSError):
+            found = await asyncio.get_running_loop().getaddrinfo(name, 0, type=socket.SOCK_STREAM)
+            self._resolved[name] = [str(one[4][0]) for one in found]
+        del self._resolving[name]
+
+    async def _inquire(self, member: Member, address: str) -> Report | None:
+        if (answer := await self._inquiries.ask(address, member.port)) is None:
+            return None
+        party, report = answer
+        is_believed = address == member.address and member.role is not RequestedRole.SATELLITE
+        if is_believed and report.generation > self._owner.membership.generation:
+            self._excluded(SupersededError(
+                f"the cluster was recovered without this node at {format_time(report.generation)}, and "
+                f"continues on '{party.node}'; run 'synodctl leave --force' here, then join with a new token"
+            ))  # fmt: skip
+        return report if (party.node, party.fingerprint) == (member.name, member.fingerprint) else None
+
+    def _heard(self, party: Party, report: Report) -> None:
+        if not self._streams.is_allowed(party.node, party.fingerprint):
+            return
+        if is_address(report.address):
+            self._streams.set_address(party.node, report.address, report.address_serial)
+        names = {member.name for member in self._streams.members}
+        own = Hint(node=party.node, address=report.new_address or report.address)
+        if is_address(own.address):
+            self._first_hand[party.node] = own
+        for hint in (*report.hints, own):
+            if hint.node in names and is_address(hint.address):
+                self._hints[hint.node] = hint.address
+
+    @property
+    def report(self) -> Report:
+        """This node's report, without the fields that depend on the receiver."""
+        node, own = self._owner.node, self._owner.membership
+        log = node.log_core
+        return Report(
+            generation=own.generation, is_quorate=log.quorate, process=self._streams.process,
+            address=own.address, address_serial=own.address_serial, new_address=self._new_address,
+            last_term=log.last_term if isinstance(log, Raft) else 0, last_index=log.last_index,
+            may_run_exclusive=node.may_run_exclusive, hints=tuple(self._first_hand.values()),
+        )  # fmt: skip
+
+    def _report_to(self, party: Party) -> Report:
+        report, who = self.report, (party.node, party.fingerprint)
+        if who != self._me and not self._streams.is_allowed(*who):
+            return Report(generation=report.generation, is_quorate=report.is_quorate)
+        return replace(
+            report, connected_process=self._streams.process_of(party.node), seen_address=party.address
+        )
+
+
+def format_time(usec: int) -> str:
+    """Format microseconds since 1970 for a message. A number that is no date is printed as it is."""
+    try:
+        return f"{datetime.fromtimestamp(usec // USEC_PER_SEC, UTC):%F %T} UTC"
+    except (ValueError, OverflowError, OSError):
+        return str(usec)

@@ -1,0 +1,2 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""``synodctl backup``, ``restore`` and ``recover``: their checks, and the files that they write."""

@@ -1,0 +1,110 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""``synodctl backup``, ``restore`` and ``recover``. The agent makes the checks; see agent/recovery/."""
+
+import contextlib
+import shutil
+import sys
+import tempfile
+import time
+from base64 import b64decode
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Final
+
+import click
+
+from synod.base.errors import IndefiniteError, RefusedError, SynodError, UsageError
+from synod.cli.common.client import BAD_REPLY, BadReplyError
+from synod.cli.common.options import Session, pass_session, request_options
+from synod.cli.verbs.unit import an_object
+from synod.host.paths import Paths
+from synod.net.files import write_file
+
+RESTART_SEC: Final = 60.0
+"""How long to wait until the agent works in the new generation."""
+POLL_SEC: Final = 0.25
+
+_yes_option = click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
+
+
+@click.command()
+@click.argument("file", type=click.Path(dir_okay=False, readable=False, path_type=Path))
+@request_options
+@pass_session
+def backup(session: Session, file: Path) -> None:
+    """Write the cluster's state to a file."""
+    if not file.parent.is_dir() or file.is_symlink() or (file.exists() and not file.is_file()):
+        raise UsageError(f"cannot write '{file}'; name a regular file in a directory that exists")
+    data = an_object(session.query("backup"))
+    if not isinstance(text := data.get("backup"), str):
+        raise BadReplyError(BAD_REPLY)
+    write_file(file, b64decode(text))
+    if data.get("current") is not True:
+        session.output.note("This node has no quorum, so the backup may lack the latest changes.")
+
+
+@click.command()
+@click.argument("file", type=click.Path(exists=True, dir_okay=False, path_type=Path))
+@_yes_option
+@request_options
+@pass_session
+def restore(session: Session, file: Path, yes: bool) -> None:
+    """Return to the state of a backup, also after the loss of all nodes."""
+    if not file.is_file():
+        raise UsageError(f"'{file}' is not a regular file; name a file that 'synodctl backup' wrote")
+    session.inquire("status")  # fails with the usual advice without an agent or without root
+    # A backup is too large for a request, and the agent's sandbox hides /tmp and /home.
+    with tempfile.NamedTemporaryFile(dir=Paths.from_environment().state, prefix="restore.") as copy:
+        shutil.copyfile(file, copy.name)
+        params = {"path": copy.name, "name": str(file)}
+        _describe(session, "restore", params)
+        _confirm(yes=yes)
+        data = an_object(session.change("restore", {**params, "confirmed": True}).data)
+    if "generation" in data:
+        _wait_for_generation(session, data["generation"])
+    elif data.get("changes"):
+        session.output.note("The backup was restored.")
+
+
+@click.command()
+@click.option("--force", is_flag=True, help="Required, to give up all other nodes.")
+@_yes_option
+@request_options
+@pass_session
+def recover(session: Session, force: bool, yes: bool) -> None:
+    """Continue with this node alone, after the majority of the voters is lost for good."""
+    session.output.is_verbose = True
+    _describe(session, "recover", {})
+    if not force:
+        raise RefusedError("nothing was changed; when those machines are off, run: synodctl recover --force")
+    _confirm(yes=yes)
+    data = an_object(session.change("recover", {"confirmed": True}).data)
+    _wait_for_generation(session, data.get("generation"))
+
+
+def _describe(session: Session, method: str, params: Mapping[str, object]) -> None:
+    """Let the agent check a request, and print what the request would do."""
+    lines = an_object(session.check(method, params)).get("lines")
+    for line in lines if isinstance(lines, list) else ():
+        session.output.line(str(line))
+
+
+def _confirm(*, yes: bool) -> None:
+    if not (yes or (sys.stdin.isatty() and click.confirm("Continue?", err=True))):
+        raise RefusedError("nothing was changed; to confirm the above, repeat this command with --yes")
+
+
+def _wait_for_generation(session: Session, generation: object) -> None:
+    session.output.progress("Waiting for the agent to restart.")
+    deadline = time.monotonic() + RESTART_SEC
+    while time.monotonic() < deadline:
+        with contextlib.suppress(SynodError):
+            data = an_object(session.inquire("status").data)
+            if data.get("generation") == generation and data.get("quorate") is True:
+                session.output.note(
+                    "The cluster works again, with only this node. To add a former member, run "
+                    "'synodctl leave --force' and 'synodctl join' on it."
+                )
+                return
+        time.sleep(POLL_SEC)
+    raise IndefiniteError("the recovery is saved, but this node has no quorum yet; see: synodctl status")

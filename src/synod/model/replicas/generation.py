@@ -1,0 +1,135 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The state with which a new generation of a cluster begins, and the commands that restore a backup.
+
+A *generation* is the cluster between two recoveries. Its log begins with a snapshot, in which a single node
+is a member (docs/safety.md, 4.15). Everything that this module does not name is kept.
+"""
+
+from dataclasses import replace
+
+from synod.base.ids import NodeName
+from synod.model.commands import (
+    Command,
+    Desired,
+    DrainNode,
+    Fenced,
+    NodeState,
+    Proof,
+    RemoveNode,
+    RestoreDesired,
+    SetAttribute,
+    SetProperty,
+    SetTicket,
+    TicketVerb,
+)
+from synod.model.files.store import FileChange, SetFiles, change_problem
+from synod.model.rows import NodeRow
+from synod.model.state import ClusterState
+
+
+def begin_generation(state: ClusterState, founder: NodeRow, index: int, *, running: str = "") -> None:
+    """Change a state so that ``founder`` is its only member, and ``index`` its last entry.
+
+    ``index`` must be above every index of the earlier generations. Every other node is fenced, and keeps
+    only a row without a key, which a join under its name takes over.
+
+    ``running`` is the founder's incarnation if it runs exclusive units that need no lease. No other node can
+    have taken those over, so it keeps its grants. Otherwise it is fenced too: the lost part of the log may
+    have later grants for its units, which must not start again with their old epochs.
+    """
+    state.successor, state.poweroff, state.tokens = "", 0, {}
+    own = state.nodes.get(founder.name)
+    if own is not None and (own.fingerprint != founder.fingerprint or own.state is NodeState.LEFT):
+        own = None
+    others = [row for row in state.nodes.values() if row is not own]
+    for row in others:
+        row.state = NodeState.LOST  # all at once, so that the annotations of the last are not adopted
+    for row in others:
+        _fence(state, row, Proof.OPERATOR, founder.name, index)
+        state.apply(RemoveNode(node=row.name), index)
+        state.files.forget(row.name)
+        former = NodeRow(name=row.name, address=row.address, port=row.port, fingerprint="", role=row.role)
+        state.nodes[row.name] = replace(former.succeeding(row), state=NodeState.LEFT, since=index)
+    if own is None:
+        state.nodes[founder.name] = founder.succeeding(state.nodes.get(founder.name))
+    else:
+        own.address, own.address_serial = founder.address, founder.address_serial
+        if own.boot != running:
+            _fence(state, own, Proof.LEASE, founder.name, index)  # its per-node units may still run
+    state.applied = state.revision = index
+
+
+def _fence(state: ClusterState, row: NodeRow, proof: Proof, by: NodeName, index: int) -> None:
+    row.state, row.since = NodeState.LOST, index
+    state.apply(Fenced(node=row.name, boot=row.boot, proof=proof, by=by, since=index), index)
+
+
+def revoke_tickets(state: ClusterState, at_usec: int) -> None:
+    """Revoke the tickets of a backup, because another site may have got them since."""
+    for name in list(state.tickets):
+        state.apply(SetTicket(ticket=name, verb=TicketVerb.REVOKE, at_usec=at_usec), state.applied)
+
+
+def restoring(state: ClusterState, backup: ClusterState) -> list[Command]:
+    """Return the commands that give a working cluster the settings and desired states of a backup.
+
+    The list is empty if nothing differs. The desired states come last, so that units are placed by the
+    restored attributes.
+    """
+    commands: list[Command] = [
+        SetProperty(name=name, value=value) for name, value in _changes(state.properties, backup.properties)
+    ]
+    commands += _file_changes(state.files.contents, backup.files.contents)
+    for node, row in state.nodes.items():
+        old = backup.nodes.get(node, row)
+        changes = _changes(row.attributes, old.attributes)
+        commands += [SetAttribute(node=node, name=name, value=value) for name, value in changes]
+        if old.is_drained != row.is_drained:
+            commands.append(DrainNode(node=node, is_drained=old.is_drained))
+    known = [unit for unit, row in state.rows.items() if row.spec is not None and unit in backup.rows]
+    if any(backup.rows[unit].desired not in (None, state.rows[unit].desired) for unit in known):
+        started = tuple(unit for unit in known if backup.rows[unit].desired is Desired.STARTED)
+        stopped = tuple(unit for unit in known if backup.rows[unit].desired is Desired.STOPPED)
+        commands.append(RestoreDesired(started=started, stopped=stopped))
+    return commands
+
+
+def _file_changes(present: dict[str, bytes], wanted: dict[str, bytes]) -> list[SetFiles]:
+    """Set the files that differ, in few commands. Remove none: a unit without its annotation has no gate."""
+    parts: list[dict[str, bytes]] = []
+    for name, content in sorted(wanted.items()):
+        if present.get(name) != content:
+            if not parts or change_problem(parts[-1] | {name: content}):
+                parts.append({})
+            parts[-1][name] = content
+    return [
+        SetFiles(changes=tuple(FileChange(name=name, content=content) for name, content in part.items()))
+        for part in parts
+    ]
+
+
+def _changes(present: dict[str, str], wanted: dict[str, str]) -> list[tuple[str, str]]:
+    """List the assignments that turn one mapping into the other. An empty value removes a name."""
+    values = dict.fromkeys(present, "") | wanted
+    return [(name, value) for name, value in values.items() if present.get(name, "") != value]
+
+
+def differences(state: ClusterState, backup: ClusterState) -> list[str]:
+    """Describe the commands of restoring() for the administrator, one change in a line."""
+    lines = []
+    for command in restoring(state, backup):
+        match command:
+            case SetProperty():
+                lines.append(f"set the property {command.name}={command.value}")
+            case SetAttribute():
+                lines.append(f"set the attribute {command.name}={command.value} of {command.node}")
+            case SetFiles():
+                lines += [f"install {change.name}" for change in command.changes]
+            case DrainNode():
+                lines.append(f"{'drain' if command.is_drained else 'undrain'} {command.node}")
+            case RestoreDesired():
+                lines += [f"start {unit}" for unit in state.lacking(command.started, Desired.STARTED)]
+                lines += [f"stop {unit}" for unit in state.lacking(command.stopped, Desired.STOPPED)]
+    newer = sorted(name for name in state.files.contents if name not in backup.files.contents)
+    lines += [f"keep {name}, which the backup lacks; 'synodctl revert' removes it" for name in newer]
+    return ["The restore will:", *(f"  {line}" for line in lines)] if lines else ["Nothing differs."]
