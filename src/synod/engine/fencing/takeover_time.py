@@ -3,6 +3,7 @@
 
 The bound is computed from the configuration. It excludes the start of the unit and of its requirements.
 
+- There is no takeover if a unit that this unit needs or follows may be lost with the node for good.
 - A slow stop adds nothing: a partitioned node is reset by its watchdog, regardless of TimeoutStopSec=.
 - The loss of the leader adds an election, during which the leases keep aging.
 - If the other voters have no quorum without the node, there is no takeover.
@@ -29,9 +30,11 @@ from synod.log.protocol.timing import Timing
 from synod.log.protocol.two_node import PAIR
 from synod.model.commands import RequestedRole
 from synod.model.recovery import eligible_nodes
+from synod.model.rows import Row
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.model.tickets import lack
+from synod.planner.units.takeover import lost_providers, possible_hosts
 
 HEARTBEAT_TIMEOUT_USEC: Final = Usec(800 * USEC_PER_MSEC)
 SHORT_HEARTBEAT_TIMEOUT_USEC: Final = Usec(650 * USEC_PER_MSEC)
@@ -119,23 +122,18 @@ def bounds(
         name: Usec(_proof(state, name, lease, leadership=leadership) + ties[name] + rest)
         for name in state.nodes
     }
+    hosts = possible_hosts(state)
+    lacking = {name: lost_providers(state, hosts, name) for name in state.nodes}
     found = []
     for unit, row in sorted(state.rows.items()):
         if row.spec is None or not row.spec.is_exclusive:
             continue
-        if row.is_left_alone:
-            cause = "while the cluster is paused" if row.is_paused else "with Manage=no"
-            found.append(_never(unit, f"{cause} it stays down until it is started again"))
+        eligible = hosts[unit]
+        if text := _why_never(state, row, eligible, lacking):
+            found.append(Bound(unit=unit, worst=None, worst_of_leader=None, slowest=None, why_never=text))
             continue
-        if row.lacks:
-            found.append(_never(unit, f"it needs {lack(row, state.tickets)}"))
-            continue
-        eligible = eligible_nodes(row, state.nodes, state.specs)
-        if len(eligible) < 2:
-            found.append(_never(unit, "no other node may run it"))
-            continue
-        stuck = [name for name in sorted(eligible) if not is_survived(state, name, voters)]
-        slowest = max(sorted(eligible), key=lambda name: proofs[name])
+        stuck = [name for name in eligible if not is_survived(state, name, voters)]
+        slowest = max(eligible, key=lambda name: proofs[name])
         worst = proofs[slowest]
         if stuck:
             text = f"if {' or '.join(stuck)} fails, the cluster loses its quorum; add a node or a witness"
@@ -155,8 +153,23 @@ def bounds(
     return found
 
 
-def _never(unit: UnitName, text: str) -> Bound:
-    return Bound(unit=unit, worst=None, worst_of_leader=None, slowest=None, why_never=text)
+def _why_never(
+    state: ClusterState, row: Row, hosts: list[NodeName], lacking: dict[NodeName, dict[UnitName, UnitName]]
+) -> str:
+    """Return why a unit stays down after the loss of one of its ``hosts``, despite a quorum; else ""."""
+    if row.is_left_alone:
+        cause = "while the cluster is paused" if row.is_paused else "with Manage=no"
+        return f"{cause} it stays down until it is started again"
+    if row.lacks:
+        return f"it needs {lack(row, state.tickets)}"
+    if len(hosts) < 2:
+        has_others = len(eligible_nodes(row, state.nodes, state.specs)) >= 2
+        partners = f" together with {', '.join(row.spec.colocate_with)}" if row.spec and has_others else ""
+        return f"no other node may run it{partners}"
+    for node in hosts:
+        if row.unit in lacking[node]:
+            return f"it needs {lacking[node][row.unit]}, which is not available if {node} fails"
+    return ""
 
 
 def _tie(state: ClusterState, node: NodeName, lease: LeaseTiming, pair: tuple[NodeName, ...]) -> Usec:
