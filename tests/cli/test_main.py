@@ -28,9 +28,11 @@ CHANGES = {
     ("stop", "--wait", "db"): ("stop", {"unit": "db.service", "wait": True}),
     ("restart", "db"): ("restart", {"unit": "db.service"}),
     ("restart", "db", "--wait"): ("restart", {"unit": "db.service"}),
-    ("move", "db", "node2"): ("move", {"unit": "db.service", "node": "node2"}),
+    ("move", "db", "node2"): ("move", {"unit": "db.service", "node": "node2", "wait": False}),
+    ("move", "db", "--wait"): ("move", {"unit": "db.service", "node": None, "wait": True}),
     ("adopt", "db", "--from", "node2"): ("adopt", {"unit": "db.service", "node": "node2"}),
-    ("drain", "node2"): ("drain", {"node": "node2"}),
+    ("drain", "node2"): ("drain", {"node": "node2", "wait": False}),
+    ("drain", "node2", "--wait"): ("drain", {"node": "node2", "wait": True}),
     ("undrain", "node2"): ("undrain", {"node": "node2"}),
     ("confirm-off", "node2", "--yes"): ("confirm-off", {"node": "node2"}),
     ("remove", "node2"): ("remove", {"node": "node2"}),
@@ -135,9 +137,9 @@ def test_every_query_that_breaks_off_is_exit_7(
 @pytest.mark.parametrize(("words", "reason"), [
     ((), "Missing command; try: synodctl --help"),
     (("begin", "db"), "No such command 'begin'; try: synodctl --help"),
-    (("start",), "Missing argument 'UNIT'; try: synodctl start --help"),
-    (("start", "a b"), "Invalid value for 'UNIT': 'a b' is not a unit name; try: synodctl start --help"),
-    (("move", "db", "n.a"), "Invalid value for 'NODE': 'n.a' is not a node name (a host name without its "
+    (("start",), "Missing argument 'UNIT...'; try: synodctl start --help"),
+    (("start", "a b"), "Invalid value for 'UNIT...': 'a b' is not a unit name; try: synodctl start --help"),
+    (("move", "db", "n.a"), "Invalid value for '[NODE]': 'n.a' is not a node name (a host name without its "
                             "domain); try: synodctl move --help"),
     (("ticket", "grant", "a b"), "Invalid value for 'TICKET': 'a b' is not a ticket name (up to 63 "
                                  "letters, digits and _.:-); try: synodctl ticket --help"),

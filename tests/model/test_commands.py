@@ -105,7 +105,7 @@ GOLDEN: list[tuple[Command, str]] = [
              applied=7),
         "9a09aa64622e73657276696365a773746172746564a161c0c2c2c29195aa64622e7365727669636500a162c2c007",
     ),
-    (MoveUnit(unit=DB, node=B), "930aaa64622e73657276696365a162"),
+    (MoveUnit(unit=DB, node=B, along=(DB,)), "940aaa64622e73657276696365a16291aa64622e73657276696365"),
     (
         Plan(revision=7, grants=(NewGrant(unit=DB, instance=0, node=A, in_place=True),),
              revokes=(Revocation(unit=WEB, instance=1, epoch=Epoch(5)),)),
@@ -142,6 +142,7 @@ GOLDEN: list[tuple[Command, str]] = [
 ]  # fmt: skip
 
 OLDER: list[tuple[Command, str]] = [
+    (MoveUnit(unit=DB, node=B), "930aaa64622e73657276696365a162"),
     (
         SetDesired(unit=DB, desired=Desired.STARTED, node=A, revision=7, only_if_absent=True),
         "9809aa64622e73657276696365a773746172746564a16107c3c2c2",

@@ -34,6 +34,7 @@ from synod.engine.fencing.lease import Lease, LeaseTiming
 from synod.engine.fencing.stop_failure import StopFailures
 from synod.engine.fencing.two_node import TieBreak
 from synod.engine.fencing.watchdog import WatchdogControl
+from synod.engine.jobs.move import MoveReplies
 from synod.engine.jobs.prefetch import Prefetch
 from synod.engine.jobs.start import StartRequests
 from synod.engine.jobs.stop import StopRequests
@@ -109,6 +110,7 @@ class Components:
             self.start_requests.restarts,
             self.exit_reporter, self.pending_starts, restart_deps,
         )  # fmt: skip
+        self.moves: Final = MoveReplies(view, self.readiness, self.start_check, lambda: log_core.quorate)
         self.remote_jobs: Final = RemoteJobs(view, self.readiness)
         self.reporter: Final = Reporter(view, self.proposals, self.per_node, lease.asked)
         self.lease: Final = Lease(view, lease, log.confirm, watchdog_deadline)
@@ -127,7 +129,7 @@ class Components:
 
     def _ticking(self) -> tuple[Ticking, ...]:
         return (
-            self.proposals, self.barriers, self.mirrors, self.rechecks, self.start_requests,
+            self.proposals, self.barriers, self.mirrors, self.rechecks, self.start_requests, self.moves,
             self.stop_requests, self.remote_jobs, self.departure, self.reporter, self.stop_failures,
             self.lease, self.pending_starts, self.replica, self.watchdog.forced_stops,
         )  # fmt: skip
@@ -157,7 +159,7 @@ class Components:
 
     def _request_router(self, view: NodeView, log_core: LogCore, log: LogAdapter) -> RequestRouter:
         return RequestRouter(
-            view, self.proposals, self.start_check, self.start_requests, self.stop_requests,
+            view, self.proposals, self.moves, self.start_requests, self.stop_requests,
             self.remote_jobs, self.departure,
             self.fencing, self.tiebreak, lambda: log_core.quorate,
             lambda name: name in log_core.voters or name in log_core.learners, log.confirm,

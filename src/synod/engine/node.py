@@ -345,6 +345,7 @@ class Node:
             case events.RequestReceived(client=client, request=request):
                 components.request_router.handle(client, request)
             case events.ClientGone(client=client):
+                components.moves.gone(client)
                 if not components.start_requests.gone(client):
                     components.stop_requests.gone(client)
             case _:

@@ -7,6 +7,7 @@ Without a quorum it refuses them immediately, with ExitStatus.NOT_QUORATE.
 """
 
 from collections.abc import Callable
+from functools import partial
 from typing import Final, assert_never
 
 from synod.base.exits import ExitStatus
@@ -17,9 +18,9 @@ from synod.engine.cluster.departure import Departure
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
 from synod.engine.dependencies.remote_jobs import RemoteJobs
-from synod.engine.dependencies.start_check import StartCheck
 from synod.engine.fencing.fence import Fencing
 from synod.engine.fencing.two_node import TieBreak
+from synod.engine.jobs.move import MoveReplies
 from synod.engine.jobs.start import StartRequests
 from synod.engine.jobs.stop import StopRequests
 from synod.engine.protocol.effects import Reply
@@ -61,7 +62,6 @@ from synod.model.commands import (
     DrainNode,
     Fenced,
     InitCluster,
-    MoveUnit,
     NodeState,
     Pause,
     PowerOff,
@@ -73,8 +73,7 @@ from synod.model.commands import (
     SetTicket,
 )
 from synod.model.state import Change
-from synod.planner.units.groups import why_split
-from synod.planner.units.move_check import stranded
+from synod.planner.units.move import plan_move
 
 TIMEOUT_USEC: Final = Usec(10 * USEC_PER_SEC)
 """The timeout for the commit of an administrator's command; long enough for several elections."""
@@ -87,7 +86,7 @@ class RequestRouter:
         self,
         view: NodeView,
         proposals: Proposals,
-        start_check: StartCheck,
+        moves: MoveReplies,
         start_requests: StartRequests,
         stop_requests: StopRequests,
         remote_jobs: RemoteJobs,
@@ -100,7 +99,7 @@ class RequestRouter:
     ) -> None:
         self._view = view
         self._proposals = proposals
-        self._start_check = start_check
+        self._moves = moves
         self._start_requests = start_requests
         self._stop_requests = stop_requests
         self._remote_jobs = remote_jobs
@@ -190,7 +189,7 @@ class RequestRouter:
             case Admit():
                 self.admission.handle(client, request)
             case Drain():
-                self._commit(client, DrainNode(node=request.node, is_drained=request.is_drained))
+                self._drain(client, request)
             case Remove():
                 self._remove(client, request)
             case ConfirmOff():
@@ -223,37 +222,22 @@ class RequestRouter:
                 assert_never(request)
 
     def _move(self, client: int, request: MoveTo) -> None:
-        """Move a unit, but only to a node that may run it now: a user does not expect a delayed move."""
-        row = self._view.row(request.unit)
-        is_another_try = row.is_given_up_on(request.node) or row.grant_on(request.node) is not None
-        obstacle = (
-            "" if is_another_try else self._start_check.eligibility.obstacle(request.unit, request.node)
-        )
-        if row.spec is not None and row.spec.instances != 1:
-            text = f"'{request.unit}' cannot be moved: it does not have Instances=1; drain a node instead"
-            self._reply(client, ExitStatus.REFUSED, text)
-        elif obstacle:
-            text = f"'{request.unit}' may not run on '{request.node}': {obstacle}"
-            self._reply(client, ExitStatus.REFUSED, text)
-        elif split := self._why_split(request):
-            text = f"'{request.unit}' cannot move to '{request.node}' because of ColocateWith=: {split}"
-            self._reply(client, ExitStatus.REFUSED, text)
-        elif row.grant_on(request.node) is None and (lack := stranded(self._view.state, request.unit)):
-            dependent, provider = lack
-            text = (
-                f"'{dependent}' could not start again after the move: it needs '{provider}', which is down; "
-                f"start '{provider}' first"
-            )
-            self._reply(client, ExitStatus.REFUSED, text)
+        """Move a group, but only to a node that may run it now: a user does not expect a delayed move."""
+        view = self._view
+        reachable = list(filter(view.is_reachable, view.state.nodes))
+        move = plan_move(view.state, request.unit, request.node, reachable)
+        if isinstance(move, str):
+            self._reply(client, ExitStatus.REFUSED, move)
         else:
-            self._commit(client, MoveUnit(unit=request.unit, node=request.node))
+            reply = partial(self._moves.moved, client, move, is_waiting=request.is_waiting)
+            self._propose(client, move, reply)
 
-    def _why_split(self, request: MoveTo) -> str:
-        state, row = self._view.state, self._view.row(request.unit)
-        node = state.nodes.get(request.node)
-        is_move = row.spec is not None and row.grant_on(request.node) is None
-        is_member = node is not None and node.state is not NodeState.LEFT
-        return why_split(state, request.unit, request.node) if is_move and is_member else ""
+    def _drain(self, client: int, request: Drain) -> None:
+        command = DrainNode(node=request.node, is_drained=request.is_drained)
+        if request.is_drained and request.is_waiting:
+            self._propose(client, command, partial(self._moves.drained, client, request.node))
+        else:
+            self._commit(client, command)
 
     def _remove(self, client: int, request: Remove) -> None:
         row = self._view.state.nodes.get(request.node)
@@ -302,7 +286,8 @@ class RequestRouter:
             self._commit(client, command)
 
     def reconcile(self) -> None:
-        """Continue the requests that wait for a quorum, the loss of a node, a node name or a remote job."""
+        """Continue the requests that wait for a quorum, a node's loss or name, a remote job or a move."""
+        self._moves.reconcile()
         self._remote_jobs.reconcile()
         self.admission.reconcile()
         for client, request in list(self._confirming.items()):
@@ -317,13 +302,17 @@ class RequestRouter:
         return row is not None and row.spec is not None
 
     def _commit(self, client: int, command: Command, success: str = "") -> None:
+        self._propose(client, command, partial(self._reply, client, ExitStatus.SUCCESS, success))
+
+    def _propose(self, client: int, command: Command, on_success: Callable[[], None]) -> None:
         def settled(change: Change | None) -> None:
             if change is None:
                 text = "the change was not committed in time but may still take effect; see: synodctl status"
                 self._reply(client, ExitStatus.OUTCOME_UNKNOWN, text)
+            elif change.refusal:
+                self._reply(client, ExitStatus.REFUSED, change.refusal)
             else:
-                status = ExitStatus.REFUSED if change.refusal else ExitStatus.SUCCESS
-                self._reply(client, status, change.refusal or success)
+                on_success()
 
         self._proposals.put(command, settled, timeout_usec=TIMEOUT_USEC)
 

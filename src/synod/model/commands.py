@@ -253,10 +253,12 @@ class SetDesired:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MoveUnit:
-    """Move a unit's only instance to a node, until it is stopped or moved again."""
+    """Move a unit's only instance to a node, once. A unit that is down has its next start there."""
 
     unit: UnitName
     node: NodeName
+    along: tuple[UnitName, ...] = ()
+    """The other units of its group, which move too."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

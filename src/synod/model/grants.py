@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Grants and start locks in the replicated state.
+"""Grants, the targets of moves, and start locks in the replicated state.
 
 A plan makes and revokes grants, and a grant is void once its node's incarnation has ended. This module makes
 no decision of its own; see the invariants in ``state``.
@@ -21,6 +21,7 @@ from synod.base.ids import NodeName, UnitName
 from synod.model import adoption
 from synod.model.commands import (
     Desired,
+    MoveUnit,
     NewGrant,
     NodeState,
     Observation,
@@ -35,6 +36,29 @@ from synod.model.rows import Grant, NodeRow, Row, barred
 from synod.model.spec_index import Edges, SpecIndex
 from synod.model.transaction import Transaction
 from synod.model.unit_state import DOWN_STATES, UP_STATES
+
+
+def record_move(rows: Mapping[UnitName, Row], command: MoveUnit, index: int) -> tuple[UnitName, ...]:
+    """Pin the units that the rest of the group follows, and return all units. ``command.unit`` has a row.
+
+    A follower gets no pin. Its pin would keep it down if the unit that it follows failed on the target and
+    went on to a third node.
+    """
+    group = {name: rows[name] for name in (command.unit, *command.along) if name in rows}
+    for row in group.values():
+        row.pin = None if command.node in row.staying_on or _follows(row, group) else command.node
+        row.fail_counts.pop(command.node, None)
+        row.awaited = None
+    rows[command.unit].revision = index
+    return tuple(group)
+
+
+def _follows(row: Row, group: Mapping[UnitName, Row]) -> bool:
+    """Whether a unit of the group takes this unit along. A completed oneshot has no grant, and does not."""
+    named = [group[name] for name in row.spec.colocate_with if name in group] if row.spec else []
+    return any(
+        not other.is_done and all(node in other.homes.values() for node in row.staying_on) for other in named
+    )
 
 
 def carry_out(

@@ -272,6 +272,11 @@ class Row:
         """The grants that count towards Instances=: all except those that are about to relieve others."""
         return [grant for grant in self.grants.values() if grant.relieves is None]
 
+    @property
+    def staying_on(self) -> list[NodeName]:
+        """The nodes whose grants are not revoked."""
+        return [grant.node for grant in self.grants.values() if not grant.is_revoked]
+
     def source_of(self, grant: Grant) -> str:
         """Return the node of the instance that this grant relieves, or "" if there is none."""
         relieved = self.grants.get(grant.relieves) if grant.relieves is not None else None

@@ -59,7 +59,7 @@ from synod.model.commands import (
     UnitExited,
 )
 from synod.model.files.store import FileStore, ReportFiles, SetFiles
-from synod.model.grants import carry_out, give, observe, release, take_or_end, void
+from synod.model.grants import carry_out, give, observe, record_move, release, take_or_end, void
 from synod.model.recovery import (
     ask_again,
     forget,
@@ -493,10 +493,7 @@ class ClusterState:
         obstacle = barred(row.spec, self.nodes[command.node])
         if obstacle:
             return Change(refusal=f"'{command.unit}' may not run on '{command.node}': {obstacle}")
-        row.pin, row.revision = command.node if row.grant_on(command.node) is None else None, index
-        row.fail_counts.pop(command.node, None)
-        row.awaited = None
-        return Change(units=(command.unit,))
+        return Change(units=record_move(self.rows, command, index))
 
     def _plan(self, command: Plan, index: int) -> Change:
         if command.revision != self.revision:

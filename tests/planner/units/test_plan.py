@@ -214,10 +214,11 @@ def test_who_goes_along_does_not_hold_its_leader_back() -> None:
     assert [nodes_of(state.rows[unit]) for unit in UNITS] == [(B,), (B,), (B,)]
 
 
-def test_two_partners_that_would_have_to_agree_stay() -> None:
+def test_two_partners_leave_a_node_together_for_a_follower_that_failed_there() -> None:
     both = UnitSpec(unit=W, colocate_with=(U, V), failure_limit=1)
     state = make(UnitSpec(unit=U), UnitSpec(unit=V), both)
     hold(state, U, A)
     hold(state, V, A)
     state.rows[W].fail_counts = {A: FailCount(count=1, reason="r")}
-    assert plan(state, UNITS) is None
+    assert settle(state)
+    assert [nodes_of(state.rows[unit]) for unit in UNITS] == [(B,), (B,), (B,)]

@@ -114,7 +114,7 @@ def test_a_moved_unit_fails_over_like_any_other_unit() -> None:
     ("unit", "reason"),
     [
         ("db", "'db.service' may not run on 'b': the node is drained"),
-        ("web", "'web.service' may not run on 'b': ColocateWith=db.service, which is not placed there"),
+        ("web", "'web.service' may not run on 'b': the node is drained"),
     ],
 )
 def test_nothing_is_stopped_for_a_move_that_cannot_be(unit: str, reason: str) -> None:
@@ -122,9 +122,7 @@ def test_nothing_is_stopped_for_a_move_that_cannot_be(unit: str, reason: str) ->
     assert drain(world, "b") == 0
     for name in ("db", "web"):
         systemctl(world, "a", "start", name)
-    if unit == "web":
-        assert drain(world, "b", is_drained=False) == 0
-        world.run(SEC)
+    world.run(SEC)
     order = Order(world)
     call = synodctl(world, "c", MoveTo(unit=u(unit), node=NodeName("b")))
     assert (call.status, call.answer) == (12, reason)

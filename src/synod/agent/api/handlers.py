@@ -325,9 +325,11 @@ def _request(method: str, params: Params) -> requests.Request:  # noqa: C901 (a 
         case "restart":
             return requests.RestartUnits(unit=_unit(params))
         case "move":
-            return requests.MoveTo(unit=_unit(params), node=_node(params))
+            node = None if params.get("node") is None else _node(params)
+            return requests.MoveTo(unit=_unit(params), node=node, is_waiting=params.get("wait") is True)
         case "drain" | "undrain":
-            return requests.Drain(node=_node(params), is_drained=method == "drain")
+            is_waiting = params.get("wait") is True
+            return requests.Drain(node=_node(params), is_drained=method == "drain", is_waiting=is_waiting)
         case "adopt":
             return requests.Adopt(unit=_unit(params), node=_node(params))
         case "set-files":

@@ -140,11 +140,12 @@ def confirm_off(session: Session, node: str, yes: bool) -> None:
 
 @click.command()
 @click.argument("node", type=Node())
+@click.option("--wait", is_flag=True, help="Wait until the units are active on other nodes, or cannot be.")
 @request_options
 @pass_session
-def drain(session: Session, node: str) -> None:
+def drain(session: Session, node: str, wait: bool) -> None:
     """Move the exclusive units off a node, and place no more there."""
-    session.change("drain", {"node": node})
+    session.change("drain", {"node": node, "wait": wait}, waits_for_units=wait)
 
 
 @click.command()

@@ -7,15 +7,17 @@ from collections.abc import Callable, Iterator, Mapping
 
 import click
 
-from synod.base.errors import NoAgentError, TimedOutError
+from synod.base.errors import IndefiniteError, NoAgentError, TimedOutError
 from synod.base.usec import Usec, format_span
-from synod.cli.common.client import BAD_REPLY, BadReplyError
+from synod.cli.common.client import BAD_REPLY, AgentError, BadReplyError
 from synod.cli.common.names import Node, Unit
 from synod.cli.common.options import Session, data_options, pass_session, request_options
 from synod.cli.common.output import NOTHING, Output
+from synod.cli.common.output import error as print_error
 from synod.host.paths import Paths
 
 unit_argument = click.argument("unit", type=Unit())
+units_argument = click.argument("units", metavar="UNIT...", type=Unit(), nargs=-1, required=True)
 
 BOUND_COLUMNS = ("UNIT", "MAX-TAKEOVER", "MAX-TAKEOVER-FROM-LEADER", "MAX-PAUSE", "MAX-OUTAGE", "REASON")
 UNIT_COLUMNS = ("UNIT", "DESIRED", "PLACED", "STATE", "REASON")
@@ -61,44 +63,63 @@ def show(session: Session, unit: str) -> None:
 
 
 @click.command()
-@unit_argument
-@click.option("--wait", is_flag=True, help="Wait until the unit is active, or cannot be started.")
+@units_argument
+@click.option("--wait", is_flag=True, help="Wait until each unit is active, or cannot be started.")
 @request_options
 @pass_session
-def start(session: Session, unit: str, wait: bool) -> None:
-    """Start a unit, and the units that it requires, on the nodes that the cluster chooses."""
-    session.change("start", {"unit": unit, "wait": wait}, waits_for_units=wait)
+def start(session: Session, units: tuple[str, ...], wait: bool) -> int:
+    """Start units, and the units that they require, on the nodes that the cluster chooses."""
+    return _change_each(session, "start", units, {"wait": wait}, waits=wait)
 
 
 @click.command()
-@unit_argument
-@click.option("--wait", is_flag=True, help="Wait until no instance of the unit is running.")
+@units_argument
+@click.option("--wait", is_flag=True, help="Wait until no instance of the units is running.")
 @request_options
 @pass_session
-def stop(session: Session, unit: str, wait: bool) -> None:
-    """Stop every instance of a unit, after the units that depend on it."""
-    session.change("stop", {"unit": unit, "wait": wait}, waits_for_units=wait)
+def stop(session: Session, units: tuple[str, ...], wait: bool) -> int:
+    """Stop every instance of units, after the units that depend on them."""
+    return _change_each(session, "stop", units, {"wait": wait}, waits=wait)
 
 
 @click.command()
-@unit_argument
-@click.option("--wait", is_flag=True, help="Has no effect: restart always waits for the unit.")
+@units_argument
+@click.option("--wait", is_flag=True, help="Has no effect: restart always waits for the units.")
 @request_options
 @pass_session
-def restart(session: Session, unit: str, wait: bool) -> None:
-    """Restart a unit on every node that runs it, or start it if it is not running."""
+def restart(session: Session, units: tuple[str, ...], wait: bool) -> int:
+    """Restart units on every node that runs them, or start them if they are not running."""
     del wait
-    session.change("restart", {"unit": unit}, waits_for_units=True)
+    return _change_each(session, "restart", units, {}, waits=True)
+
+
+def _change_each(
+    session: Session, method: str, units: tuple[str, ...], params: Mapping[str, object], *, waits: bool
+) -> int:
+    """Send a request for each unit in turn, also after a failure; return the status of the first failure."""
+    status = 0
+    for unit in dict.fromkeys(units):
+        try:
+            session.change(method, {"unit": unit, **params}, waits_for_units=waits)
+        except (AgentError, IndefiniteError, NoAgentError, TimedOutError) as error:
+            print_error(str(error) if len(units) == 1 or unit in str(error) else f"{unit}: {error}")
+            status = status or (error.status if isinstance(error, AgentError) else error.exit_status)
+    return status
 
 
 @click.command()
 @unit_argument
-@click.argument("node", type=Node())
+@click.argument("node", type=Node(), required=False)
+@click.option("--wait", is_flag=True, help="Wait until the units are active on the node, or cannot be.")
 @request_options
 @pass_session
-def move(session: Session, unit: str, node: str) -> None:
-    """Move a unit to a node. The unit is not pinned there, and can still fail over."""
-    session.change("move", {"unit": unit, "node": node})
+def move(session: Session, unit: str, node: str | None, wait: bool) -> None:
+    """Move a unit, and the units that are colocated with it, to another node.
+
+    Without NODE, the cluster chooses the best other node. The units are not pinned there, and can
+    still fail over.
+    """
+    session.change("move", {"unit": unit, "node": node, "wait": wait}, waits_for_units=wait)
 
 
 @click.command()

@@ -2,11 +2,10 @@
 """Determines on which nodes a unit may run, given the replicated state and the grants of other units.
 
 The planner decides where units are placed. This module applies the planner's rules to a single unit without
-changing anything, so that any node can explain why the unit has no grant or cannot move.
+changing anything, so that any node can explain why the unit has no grant.
 """
 
 from collections.abc import Iterable
-from dataclasses import replace
 from typing import Final
 
 from synod.base.ids import NodeName, UnitName
@@ -51,15 +50,6 @@ class Eligibility:
             placer = Placer(state, self._placed(list(state.rows.items())))
             self._cached_refusals[unit] = placer.refusals(self._view.row(unit))
         return self._cached_refusals[unit]
-
-    def obstacle(self, unit: UnitName, node: NodeName) -> str:
-        """Return the reason why the unit cannot move to the node, or "" if it can.
-
-        A wait for a node that was shut down (OnNodeShutdown=wait) is ignored, because a move ends that wait.
-        """
-        placed = self._placed(list(self._view.state.rows.items()))
-        row = replace(self._view.row(unit), awaited=None)
-        return Placer(self._view.state, placed).refusals(row).get(node, "")
 
     def scores(self, unit: UnitName) -> Table:
         """Return the unit's score on each node, computed as if the unit had no grants."""

@@ -12,6 +12,7 @@ reading at start.py, then stop.py.
 - stop.py handles holds. stop_inactive.py detects the stop of a unit that is not running.
 - cancel.py and restart.py follow jobs that are canceled or replaced.
 - resume.py and stale_awaits.py recognize calls that are not new requests.
+- move.py replies to ``synodctl move`` and ``drain``.
 - prefetch.py shortens the time that a start takes.
 
 docs/safety.md, section 6, has the rules, and docs/glossary.md the terms.

@@ -142,18 +142,20 @@ class RestartUnits:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MoveTo:
-    """``synodctl move UNIT NODE``."""
+    """``synodctl move UNIT [NODE]``. With ``is_waiting`` the reply comes when the move has ended."""
 
     unit: UnitName
-    node: NodeName
+    node: NodeName | None = None
+    is_waiting: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Drain:
-    """``synodctl drain NODE`` and ``undrain``."""
+    """``synodctl drain NODE`` and ``undrain``. With ``is_waiting`` a drain waits for its moves."""
 
     node: NodeName
     is_drained: bool
+    is_waiting: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

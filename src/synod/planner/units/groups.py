@@ -5,7 +5,7 @@ A follower goes where the unit that it names goes. If it names several units, an
 node, the others have to go there too, or the follower cannot run. This module finds a node for the group.
 """
 
-from collections.abc import Container, Iterator
+from collections.abc import Iterator
 
 from synod.base.ids import NodeName, UnitName
 from synod.model.rows import Row
@@ -36,37 +36,23 @@ def _is_settled(row: Row) -> bool:
 
 
 def common_node(state: ClusterState, placer: Placer, row: Row, group: list[Row]) -> NodeName | None:
-    """Return a node for an unplaced follower and its group, which is spread over several nodes; else None.
+    """Return a node for an unplaced follower and its group, or None if the group should not move.
 
+    It moves only if it is spread over several nodes, or if the follower has failed too often on its node.
     The node of the latest grant is tried first, so that the group follows a move and does not undo it.
     """
     grants = sorted((one for other in group for one in other.grants.values()), key=lambda one: -one.epoch)
     nodes = dict.fromkeys(grant.node for grant in grants)
-    if len(nodes) < 2:
+    if len(nodes) < 2 and not any(map(row.is_given_up_on, nodes)):
         return None
     nodes |= dict.fromkeys(placer.nodes)
-    return next((node for node in nodes if not any(_refusals(state, placer, [row, *group], node))), None)
+    return next((node for node in nodes if not any(refusals(state, placer, [row, *group], node))), None)
 
 
-def why_split(state: ClusterState, unit: UnitName, node: NodeName) -> str:
-    """Return why a move of a unit to a node would leave a unit of its group without a node, or ""."""
-    placed = {name: tuple(grant.node for grant in row.grants.values()) for name, row in state.rows.items()}
-    taken_along = {unit: None}
-    for name in (queue := [unit]):
-        queue += [one for one in state.edges.followed_by.get(name, ()) if one not in taken_along]
-        taken_along |= dict.fromkeys(queue)
-    group = [state.rows[unit], *members(state, unit)]
-    refusals = _refusals(state, Placer(state, placed), group, node, taken_along)
-    return next((f"'{name}' would have to move too: {text}" for name, text in refusals if name != unit), "")
-
-
-def _refusals(
-    state: ClusterState, placer: Placer, group: list[Row], node: NodeName, ordered: Container[UnitName] = ()
+def refusals(
+    state: ClusterState, placer: Placer, group: list[Row], node: NodeName
 ) -> Iterator[tuple[UnitName, str]]:
-    """Yield (unit, reason) for the units that could not come to a node if all others were there.
-
-    The units in ``ordered`` move on an administrator's order, and so even if they are left alone.
-    """
+    """Yield (unit, reason) for the units that could not come to a node if all others were there."""
     coming = [row for row in group if row.grant_on(node) is None]
     supposed = {**placer.placed, **{row.unit: (node,) for row in coming}}
     for row in coming:
@@ -75,6 +61,6 @@ def _refusals(
         supposed[row.unit] = (node,)
         if row.is_frozen:
             yield row.unit, "it lacks a ticket, and would not start again"
-        elif row.grants and row.is_left_alone and row.unit not in ordered:
+        elif row.grants and row.is_left_alone:
             yield row.unit, "the cluster is paused" if row.is_paused else "it has Manage=no"
     yield from ((unit, "the node lacks the capacity") for unit in placer.excess(coming, node))

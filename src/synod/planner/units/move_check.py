@@ -22,11 +22,25 @@ def stranded(state: ClusterState, unit: UnitName) -> tuple[UnitName, UnitName] |
             return name, provider
         if name == unit and row.spec.starts_first:
             break  # with MoveMode=start-first its dependents keep running
-        along = {**state.edges.needed_by.get(name, {}), **state.edges.stopped_with.get(name, {})}
-        along |= state.edges.followed_by.get(name, {})
+        along = _stopped_with(state, name)
         queue += [one for one in along if one not in found]
         found |= dict.fromkeys(along)
     return None
+
+
+def affected(state: ClusterState, units: list[UnitName]) -> list[UnitName]:
+    """List these units, and all units that their moves may stop."""
+    found = dict.fromkeys(units)
+    for name in (queue := list(found)):
+        along = [one for one in _stopped_with(state, name) if one not in found]
+        queue += along
+        found |= dict.fromkeys(along)
+    return queue
+
+
+def _stopped_with(state: ClusterState, unit: UnitName) -> list[UnitName]:
+    indexes = state.edges.needed_by, state.edges.stopped_with, state.edges.followed_by
+    return list({name: None for index in indexes for name in index.get(unit, ())})
 
 
 def _lacking(state: ClusterState, spec: UnitSpec) -> UnitName | None:

@@ -157,7 +157,7 @@ class Placer:
     def refusals(self, row: Row) -> dict[NodeName, str]:
         """Return for each node why it may not run another instance; "" if it may, or if room can be made."""
         found = {
-            name: next((one.text for one in self._score(row, name).obstacles if one.yielding is None), "")
+            name: next((one.text for one in self.score(row, name).obstacles if one.yielding is None), "")
             for name in self._nodes
         }
         if all(found.values()):
@@ -201,7 +201,7 @@ class Placer:
         If no node is eligible, followers are evaluated on the nodes that units of lower priority would
         leave.
         """
-        table = {name: self._score(row, name) for name in self._nodes}
+        table = {name: self.score(row, name) for name in self._nodes}
         is_open = any(score.is_open for score in table.values())
         item = self._item(row, {
             name: number(score) if is_open or not score.can_be_cleared else score.preferences
@@ -221,7 +221,8 @@ class Placer:
         self._draft.dissolve()
         return table
 
-    def _score(self, row: Row, node: NodeName, along: tuple[UnitName, ...] = ()) -> Score:
+    def score(self, row: Row, node: NodeName, along: tuple[UnitName, ...] = ()) -> Score:
+        """Return a unit's own score on a node, assuming that the units in ``along`` are there too."""
         found = self._score_tables.score(row, node, self.placed, along)
         if node in self.placed.get(row.unit, ()):
             return found
@@ -238,7 +239,7 @@ class Placer:
         return {**found, **dict.fromkeys(full, -INFINITY)} if full else found
 
     def _add(self, score: Score, follower: Row, node: NodeName, along: tuple[UnitName, ...]) -> Score:
-        found = self._score(follower, node, along)
+        found = self.score(follower, node, along)
         more = (Reason(one.points, f"for colocated {follower.unit}: {one.text}") for one in found.reasons)
         return Score((*score.reasons, *more))
 

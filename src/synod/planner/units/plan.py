@@ -343,7 +343,8 @@ class _Draft:
                 node = self._rearrange(row)
             if node is None:
                 self._call_away(row)
-                self._gather(row)
+                if row.spec is not None and len(row.spec.colocate_with) > 1:
+                    self._gather(row)
                 return
 
     def _make_room(self, row: Row) -> bool:
@@ -419,7 +420,7 @@ class _Draft:
     def _gather(self, row: Row) -> None:
         """Bring the units that an unplaced follower names to one node, if the whole group can run there."""
         spec = row.spec
-        if spec is None or spec.instances != 1 or len(spec.colocate_with) < 2 or not spec.has_influence:
+        if spec is None or spec.instances != 1 or not spec.has_influence:
             return
         group = members(self._state, row.unit)
         grants = [(other, grant) for other in group for grant in other.grants.values()]
@@ -435,8 +436,10 @@ class _Draft:
         for home in sorted(node for node in row.fail_counts if row.is_given_up_on(node)):
             group = self._group(row.unit, home)
             heads = [name for name in group if not any(p in group for p in self._partners(name))]
+            if len(heads) > 1:
+                self._gather(row)  # they have to agree on a node
             if len(heads) != 1 or heads[0] == row.unit:
-                continue  # two such units would have to agree on a node
+                continue
             head = self._state.rows[heads[0]]
             grant, supposed = head.grant_on(home), dict(self._placed)
             for name in group:

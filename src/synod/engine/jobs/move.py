@@ -1,0 +1,210 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Replies to ``synodctl move`` and ``drain`` after their commit; with ``--wait``, when the units have moved.
+
+A wait only observes: the move goes on if the client or this agent ends. The wait is over when no unit is
+stopping or starting and the planner has nothing left to do for the units. So a failure is reported only
+after the cluster has tried its other nodes, and after the other units have arrived.
+"""
+
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass, field
+from typing import Final
+
+from synod.base.exits import ExitStatus
+from synod.base.ids import NodeName, UnitName
+from synod.base.usec import Usec, format_span, sooner
+from synod.engine.context.view import NodeView
+from synod.engine.dependencies.readiness import Readiness
+from synod.engine.dependencies.start_check import FAILURE_USEC, CheckResult, Outlook, StartCheck, delay_on
+from synod.engine.protocol.effects import Reply, ShowStatus
+from synod.model.commands import Desired, MoveUnit
+from synod.model.rows import Row
+from synod.model.spec import DEPENDENCY_TIMEOUT_DEFAULT
+from synod.planner.units.move_check import affected
+from synod.planner.units.plan import plan
+
+NAMES_MAX: Final = 5
+"""The number of units that one line names. A drain may move hundreds."""
+
+
+@dataclass(slots=True, kw_only=True)
+class _Wait:
+    """A client that waits for a move to ``node``, or for the drain of ``node``."""
+
+    node: NodeName
+    is_drain: bool
+    moved: dict[UnitName, None]
+    """The units that must come to the node, or leave it."""
+    expected: dict[UnitName, None]
+    """The units that must be up in the end, including the dependents that restart on other nodes."""
+    success: str
+    timeout_usec: Usec
+    deadline: Usec
+    """``timeout_usec`` after the last progress, which is a status that the client had not seen yet."""
+    fail_at: Usec | None = None
+    """When the present failure is reported. Until then, a late report of a node may still disprove it."""
+    shown: dict[str, None] = field(default_factory=dict)
+
+
+class MoveReplies:
+    """Describes committed moves to their clients, and keeps the clients that wait."""
+
+    def __init__(
+        self, view: NodeView, readiness: Readiness, start_check: StartCheck, is_quorate: Callable[[], bool]
+    ) -> None:
+        self._view = view
+        self._readiness = readiness
+        self._start_check = start_check
+        self._is_quorate = is_quorate
+        self._waits: dict[int, _Wait] = {}
+
+    @property
+    def deadline(self) -> Usec | None:
+        """The earliest time at which a wait fails or times out."""
+        first = None
+        for wait in self._waits.values():
+            first = sooner(first, wait.fail_at or wait.deadline)
+        return first
+
+    def moved(self, client: int, command: MoveUnit, *, is_waiting: bool) -> None:
+        """Tell a client what its move does. Call this when the command has just been applied."""
+        view, unit, node = self._view, command.unit, command.node
+        running = [name for name in (unit, *command.along) if self._is_expected(name)]
+        coming = [name for name in running if view.row(name).staying_on != [node]]
+        lines = [f"Moving {_names(coming)} to {node}."] if coming else []
+        if unit not in running:
+            lines.append(f"{unit} is not running and was not started; its next start will be on {node}.")
+        text = " ".join(lines) or f"{unit} is already on {node}."
+        # A unit that should run and cannot is a failure of the wait; a stopped unit is not.
+        named = [unit] if view.row(unit).desired is Desired.STARTED and not view.row(unit).is_done else []
+        if is_waiting and (running or named):
+            view.outbox.put(ShowStatus(client=client, text=text))
+            wait = self._enter(client, node, running, f"Running on {node}: {_names(running or named)}.")
+            wait.expected |= dict.fromkeys(named)
+        else:
+            self._end(client, ExitStatus.SUCCESS, text)
+
+    def drained(self, client: int, node: NodeName) -> None:
+        """Let a client wait for a drain whose command has just been applied."""
+        rows = [row for _, row in sorted(self._view.state.rows.items()) if not row.is_per_node]
+        units = [row.unit for row in rows if node in (*row.hosts(), *row.found, *row.homes.values())]
+        self._enter(client, node, units, f"{node} is drained and runs no exclusive unit.", is_drain=True)
+
+    def _enter(
+        self, client: int, node: NodeName, units: list[UnitName], success: str, *, is_drain: bool = False
+    ) -> _Wait:
+        view = self._view
+        expected = dict.fromkeys(filter(self._is_expected, affected(view.state, units)))
+        spans = (spec.dependency_timeout_usec for spec in map(view.spec, expected) if spec is not None)
+        timeout = Usec(max(spans, default=DEPENDENCY_TIMEOUT_DEFAULT))
+        self._waits[client] = _Wait(
+            node=node, is_drain=is_drain, moved=dict.fromkeys(units), expected=expected, success=success,
+            timeout_usec=timeout, deadline=Usec(view.now + timeout),
+        )  # fmt: skip
+        return self._waits[client]
+
+    def _is_expected(self, unit: UnitName) -> bool:
+        """Whether an exclusive unit is up, or can come up without a new request."""
+        row = self._view.row(unit)
+        if not row.is_wanted or row.is_per_node:
+            return False
+        return self._start_check.evaluate(unit).outlook is not Outlook.UNSATISFIABLE
+
+    def gone(self, client: int) -> None:
+        """Forget a client that has disconnected."""
+        self._waits.pop(client, None)
+
+    def tick(self) -> None:
+        """End the waits whose time has come."""
+        self.reconcile()
+
+    def reconcile(self) -> None:
+        """Reply to the clients whose units have moved or cannot move, and show progress to the others."""
+        now = self._view.now
+        for client, wait in list(self._waits.items()):
+            result = self._evaluate(wait)
+            has_failed = result.outlook is Outlook.UNSATISFIABLE
+            wait.fail_at = (wait.fail_at or Usec(now + FAILURE_USEC)) if has_failed else None
+            if result.outlook is Outlook.UP:
+                self._end(client, ExitStatus.SUCCESS, result.text)
+            elif wait.fail_at is not None:
+                if wait.fail_at <= now:
+                    self._end(client, ExitStatus.FAILURE, result.text)
+            elif result.text not in wait.shown:
+                wait.shown[result.text], wait.deadline = None, Usec(now + wait.timeout_usec)
+                self._view.outbox.put(ShowStatus(client=client, text=result.text))
+            elif wait.deadline <= now:
+                text = f"no progress for {format_span(wait.timeout_usec)}, but the units may still move"
+                self._end(client, ExitStatus.TIMEOUT, f"{text}: {result.text}")
+
+    def _evaluate(self, wait: _Wait) -> CheckResult:
+        """Return the outlook of a whole move."""
+        if not self._is_quorate() or not self._view.is_current:
+            return CheckResult(Outlook.WAITING, "waiting for a quorum")
+        units = wait.moved | wait.expected
+        rows = [self._view.row(unit) for unit in units]
+        if text := self._stops(rows):
+            return CheckResult(Outlook.WAITING, text)
+        failures = []
+        for row in rows:
+            result = next(self._problems(wait, row), None)
+            if result is not None and result.outlook is Outlook.WAITING and not result.stalled:
+                return result
+            failures += [result.text] if result is not None else []
+        if plan(self._view.state, units) is not None:
+            return CheckResult(Outlook.WAITING, "waiting for the leader's plan")
+        if failures:
+            return CheckResult(Outlook.UNSATISFIABLE, _names(failures, "; "))
+        return CheckResult(Outlook.UP, wait.success)
+
+    def _stops(self, rows: list[Row]) -> str:
+        """Describe the stops that are in progress on one node; "" if there are none on any node."""
+        stopping: dict[NodeName, list[Row]] = {}
+        for row in rows:
+            for grant in row.grants.values():
+                if grant.is_revoked or row.desired is Desired.STOPPED:
+                    stopping.setdefault(grant.node, []).append(row)
+        if not stopping:
+            return ""
+        node = min(stopping)
+        text = f"waiting for {_names(row.unit for row in stopping[node])} to stop on {node}"
+        delay = next(filter(None, (delay_on(self._view.state, row, node) for row in stopping[node])), "")
+        return f"{text}, {delay}" if delay else text
+
+    def _problems(self, wait: _Wait, row: Row) -> Iterator[CheckResult]:
+        """Yield the reasons why a unit is not yet up where it should be, the most immediate first."""
+        unit, holders = row.unit, self._readiness.holders(row.unit)
+        if row.is_per_node or (row.is_done and not row.grants):
+            return
+        if unit in wait.expected:
+            if not holders:
+                yield self._start_check.evaluate(unit)
+            for node in row.hosts():
+                if node not in holders or not (node == self._view.me or self._readiness.has_route(node)):
+                    yield CheckResult(Outlook.WAITING, f"{unit} is starting on {node}")
+        nodes = (*row.hosts(), *row.found) if unit in wait.moved else ()
+        if wait.is_drain and wait.node in nodes:
+            yield CheckResult(Outlook.UNSATISFIABLE, f"{unit} stays on {wait.node}{_cause(row, wait)}")
+        elif not wait.is_drain and (others := [node for node in nodes if node != wait.node]):
+            text = f"{unit} runs on {others[0]}, not on {wait.node}{_cause(row, wait)}"
+            yield CheckResult(Outlook.UNSATISFIABLE, text)
+
+    def _end(self, client: int, status: ExitStatus, text: str) -> None:
+        self.gone(client)
+        self._view.outbox.put(Reply(client=client, status=status, text=text))
+
+
+def _cause(row: Row, wait: _Wait) -> str:
+    """Return a clause that explains why a unit is on the wrong node, or "" if its row does not show that."""
+    if not wait.is_drain:
+        fail_count = row.fail_counts.get(wait.node)
+        return f", where it failed: {fail_count.reason}" if fail_count is not None else ""
+    if row.is_left_alone:
+        return ": the cluster is paused" if row.is_paused else ": it has Manage=no"
+    return ": it lacks a ticket" if row.is_frozen else f" (see: synodctl why {row.unit})"
+
+
+def _names(items: Iterable[str], separator: str = ", ") -> str:
+    found = list(items)
+    rest = [f"and {len(found) - NAMES_MAX} more"] if len(found) > NAMES_MAX else []
+    return separator.join((*found[:NAMES_MAX], *rest))
