@@ -116,8 +116,11 @@ bench-planner: charts ## measure the leader's planner, and compare import cib wi
 	@tools/host-setup pacemaker-cli-utils
 	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.planner --output $(BUILD)/bench
 
-bench-failover: charts deb ## measure the failover time after a node loss, compared with Pacemaker (9 minutes)
-	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.failover --output $(BUILD)/bench $(if $(ROUNDS),--rounds $(ROUNDS))
+# make bench-failover KEYS=move,crash measures only these two of move, unfenced, crash and fenced.
+KEYS :=
+bench-failover: charts deb ## measure failovers and planned moves, compared with Pacemaker (11 minutes)
+	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.failover --keys "$(KEYS)" --output $(BUILD)/bench \
+		$(if $(ROUNDS),--rounds $(ROUNDS))
 
 bench-log: charts ## compare the built-in log with etcd: throughput, latency, and downtime after a leader crash (3 minutes)
 	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.log --output $(BUILD)/bench

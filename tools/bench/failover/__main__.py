@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""``make bench-failover``: kills nodes and services under Synod and Pacemaker, on identical nodes.
+"""``make bench-failover``: moves a group, and kills nodes and services, under Synod and Pacemaker.
 
 Prints a table and, as the last line, one JSON object; the chart goes to build/bench/. The exit status is 0
 if everything was measured and Synod never ran a unit twice, and 1 otherwise. If the run could not begin, the
@@ -9,6 +9,7 @@ them.
 """
 
 import argparse
+import statistics
 import sys
 import tempfile
 import textwrap
@@ -19,20 +20,22 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from bench.failover import trial
+from bench.failover import move, trial
 from bench.failover.figures import (
     ADDRESS_START,
     CRASH,
     FENCED,
     FENCED_ADDRESS,
+    MOVE,
+    MOVE_OVERHEAD,
     PLAIN,
     UNFENCED,
     UNFENCED_ADDRESS,
     Figures,
 )
-from bench.failover.ours import ADDRESS_UNIT, PLAIN_APP, PLAIN_UNIT, Ours, OursFast
+from bench.failover.ours import ADDRESS_UNIT, GROUP, PLAIN_APP, PLAIN_UNIT, Ours, OursFast
 from bench.failover.pacemaker import MONITOR_SEC, PACKAGES, Pacemaker
-from bench.failover.system import TIMER_SEC, UNITS, System
+from bench.failover.system import GROUP_ADDRESS, GROUP_UNITS, TIMER_SEC, UNITS, System
 from harness import chart, command
 from harness.cluster import boot
 from harness.results import Measure
@@ -40,16 +43,19 @@ from harness.witness.copies import Overlap, overlaps
 from synod.base.errors import SynodError
 from synod.lab import rootfs
 
+_KEYS: Final = (MOVE, UNFENCED, CRASH, FENCED)
 _REASON_CHARACTERS_MAX: Final = 160
 _NOTES: Final = """\
 Runs alternate on one machine. The clock starts when the node's link goes down or the process is killed; a
 unit is active when PID 1 of its node says so. The client asks for the address every 10 ms.
 synod has its default settings, and synod_fast has LeaseSec=5s. The killed service has a dependent, also
-under plain systemd, and both are killed at the same phases of systemd's timers."""
+under plain systemd, and both are killed at the same phases of systemd's timers.
+The clock of a move starts before the administrator's command is executed."""
 _NOTES_OF_PACEMAKER: Final = f"""\
 Without a fence device Pacemaker runs with stonith-enabled=false: it has no proof that a silent node is dead,
 and one that is only cut off keeps its copy. Synod waits until the node's watchdog must have ended the copy.
 Pacemaker turns Restart= off and looks after a service every {MONITOR_SEC} s; kills are spread over that.
+Its group has the same mount and service as resources of the class systemd, and IPaddr2 for the address.
 With the fence device it runs with stonith-action=off, as Synod does. All else are the packages' defaults."""
 
 
@@ -63,8 +69,32 @@ class Bench:
     figures: Figures = field(default_factory=Figures)
     led: dict[str, int] = field(default_factory=dict)
     """How many of the nodes that died were the one that decides for the others, by system."""
+    waits: list[dict[str, float]] = field(default_factory=list)
+    """For each of Synod's moves, the seconds before each job; see ``move.waits``."""
     trouble: str = ""
     """Why the other system dropped out."""
+
+    def moves(self) -> None:
+        """Let each system move the group from node to node, in turn. The lease has no part in a move."""
+        replies = {name: path.with_suffix(".group") for name, path in self.replies.items()}
+
+        def move_group(system: System, number: int) -> None:
+            if isinstance(system, OursFast):
+                return
+            if number == 0:
+                system.start_group()
+                clients.enter_context(system.start_client(replies[system.name], GROUP_ADDRESS))
+            begin, seconds = move.move_group(system, replies[system.name])
+            self.figures.add(MOVE, system.name, seconds)
+            if isinstance(system, Ours):
+                self.waits.append(move.waits(move.read_jobs(system, GROUP, begin), begin))
+                self.figures.add(MOVE_OVERHEAD, system.name, sum(self.waits[-1].values()))
+            self._print_progress(number, MOVE, system.name, seconds)
+            if number == self.rounds - 1:
+                system.stop_group()
+
+        with ExitStack() as clients:
+            self.in_turn(move_group)
 
     def power_losses(self, measure: Measure, address: Measure) -> None:
         """Let each system lose the pair's node, in turn."""
@@ -125,15 +155,18 @@ def main() -> int:
     """Run the benchmark."""
     parser = command.make_parser("bench-failover", "How long failover takes.", "bench", release="bookworm")
     parser.add_argument("--rounds", type=command.positive, default=5, help="runs of each kind (default: 5)")
+    names = ",".join(key.name for key in _KEYS)
+    parser.add_argument("--keys", default="", help=f"what to measure (default: {names})")
     return command.run(parser, _measure)
 
 
 def _measure(options: argparse.Namespace) -> int:
-    begin = time.monotonic()
+    begin, keys = time.monotonic(), command.select(_KEYS, options.keys, "key")
+    loses_power = UNFENCED in keys or FENCED in keys
     with ExitStack() as stack:
         systems: list[System] = [
             kind(stack.enter_context(boot(kind.lab_name, release=options.release, deb=options.deb)))
-            for kind in (Ours, OursFast)
+            for kind in ((Ours, OursFast) if loses_power else (Ours,))
         ]
         absence = _absence_of_pacemaker(options.release)
         if absence:
@@ -145,22 +178,33 @@ def _measure(options: argparse.Namespace) -> int:
         replies = {system.name: scratch / system.name for system in systems}
         bench = Bench(systems=systems, rounds=options.rounds, replies=replies)
         bench.in_turn(lambda system, _: system.set_up(), rounds=1)
+        if MOVE in keys:
+            bench.moves()
         for system in bench.systems:
             stack.enter_context(system.start_client(replies[system.name]))
-        bench.power_losses(UNFENCED, UNFENCED_ADDRESS)
-        bench.crashes()
-        bench.in_turn(lambda system, _: system.enable_fencing(), rounds=1)
-        bench.power_losses(FENCED, FENCED_ADDRESS)
-        doubles = {one.name: overlaps(one.cluster.copies(list(UNITS), one.begin)) for one in bench.systems}
+        if UNFENCED in keys:
+            bench.power_losses(UNFENCED, UNFENCED_ADDRESS)
+        if CRASH in keys:
+            bench.crashes()
+        if FENCED in keys:
+            bench.in_turn(lambda system, _: system.enable_fencing(), rounds=1)
+            bench.power_losses(FENCED, FENCED_ADDRESS)
+        units = [*UNITS, *GROUP_UNITS]
+        doubles = {one.name: overlaps(one.cluster.copies(units, one.begin)) for one in bench.systems}
     return _report(bench, doubles, absence, options.output, time.monotonic() - begin)
 
 
 def _report(bench: Bench, doubles: dict[str, list[Overlap]], absence: str, output: Path, took: float) -> int:
     """Print and draw what was seen; return the exit status."""
     print("", *bench.figures.table(), "", sep="\n")
+    if bench.waits:
+        print("synod: the overhead of a move, as the median wait before each job:")
+        for job in bench.waits[0]:
+            print(f"    {statistics.median(one[job] for one in bench.waits):.3f} s  {job}")
     for system, found in doubles.items():
-        print(f"{system}: of the {2 * bench.rounds} nodes that died {bench.led.get(system, 0)} led; "
-              f"units that ran twice at once: {len(found) or 'none'}")
+        died = sum(len(bench.figures.of(one).get(system, ())) for one in (UNFENCED, FENCED))
+        led = f"of the {died} nodes that died {bench.led[system]} led; " if died else ""
+        print(f"{system}: {led}units that ran twice at once: {len(found) or 'none'}")
         for overlap in found:
             print(f"    {overlap}")
     print(_NOTES)
@@ -171,7 +215,7 @@ def _report(bench: Bench, doubles: dict[str, list[Overlap]], absence: str, outpu
     more |= {f"{system}_leaders_lost": count for system, count in bench.led.items()}
     if absence:
         more["pacemaker_absent"] = absence
-    broken = doubles[Ours.name] + doubles[OursFast.name]
+    broken = doubles[Ours.name] + doubles.get(OursFast.name, [])
     if bench.trouble:
         more["pacemaker_trouble"] = bench.trouble
         print(f"bench-failover: Pacemaker dropped out: {bench.trouble}", file=sys.stderr)

@@ -26,14 +26,19 @@ FENCED_ADDRESS: Final = Measure(name="fenced_address", text=_ADDRESS, unit="s")
 ADDRESS_START: Final = Measure(name="address_start", text="start of the address, in these failovers",
                                unit="s", goal="below 0.1")
 CRASH: Final = Measure(name="crash", text="db killed -> db active again", unit="s")
+MOVE: Final = Measure(name="move", text="move of mount, service, address -> client served", unit="s",
+                      goal="ratio of 5 or more")
+MOVE_OVERHEAD: Final = Measure(name="move_overhead", text="... beyond the units' own stops and starts",
+                               unit="s", goal="at most 0.3")
 
 
 class Figures(Comparison):
     """The measured times, in seconds."""
 
-    title = "When a node or a service dies: Synod and Pacemaker on the same machine"
+    title = "Failovers, restarts and moves: Synod and Pacemaker on the same machine"
     heading = "seconds"
-    measures = (UNFENCED, UNFENCED_ADDRESS, FENCED, FENCED_ADDRESS, ADDRESS_START, CRASH)
+    measures = (UNFENCED, UNFENCED_ADDRESS, FENCED, FENCED_ADDRESS, ADDRESS_START, CRASH,
+                MOVE, MOVE_OVERHEAD)
     systems = (OURS, FAST, PEER, PLAIN)
     baseline, compared = OURS, (PEER,)
     summaries = ("median", "max")
@@ -44,7 +49,7 @@ class Figures(Comparison):
     def result(self, more: Mapping[str, object]) -> str:
         """Return the last line: ratios, medians, maxima, and ``more`` figures."""
         flat = {**self.flat("{}_{}_median_s", 3), **self.flat("{}_{}_max_s", 3, "max"), **more}
-        ratios = self.ratios((FENCED, UNFENCED, CRASH), 3)
+        ratios = self.ratios((FENCED, UNFENCED, CRASH, MOVE), 3)
         ratios |= {f"{one.name}_fast": self._quotient(one, PEER, FAST) for one in (FENCED, UNFENCED)}
         ratios["crash_vs_systemd"] = self._quotient(CRASH, OURS, PLAIN)
         return last_line("failover", flat, ratios)

@@ -4,7 +4,19 @@
 from typing import Any, ClassVar, Final
 
 from bench.failover.figures import FAST
-from bench.failover.system import ADDRESS, APP, PREFIX_LENGTH, UNITS, System, unit_file
+from bench.failover.system import (
+    ADDRESS,
+    APP,
+    GROUP_ADDRESS,
+    GROUP_UNITS,
+    MOUNT,
+    PREFIX_LENGTH,
+    SERVICE,
+    UNITS,
+    System,
+    follows,
+    unit_file,
+)
 from harness.cluster import NODES, join_all
 from harness.results import OURS
 from synod.lab import fence
@@ -15,6 +27,7 @@ PLAIN_APP: Final = "plain-app.service"
 """Requires that service as app requires db. systemd stops such a dependent before an automatic restart."""
 _AFTER_PLAIN: Final = f"Requires={PLAIN_UNIT}\nAfter={PLAIN_UNIT}\n"
 ADDRESS_UNIT: Final = f"synod-address@{ADDRESS}-{PREFIX_LENGTH}.service"
+GROUP: Final = (MOUNT, SERVICE, f"synod-address@{GROUP_ADDRESS}-{PREFIX_LENGTH}.service")
 _BESIDE_APP: Final = f"# SPDX-License-Identifier: LGPL-2.1-or-later\n[X-Synod]\nColocateWith={APP}\n"
 
 
@@ -39,6 +52,21 @@ class Ours(System):
     def unit_files(self) -> dict[str, str]:
         """Return the unit files of the pair."""
         return UNITS
+
+    def start_group(self) -> None:
+        """Install the group's units, and start them."""
+        self.cluster.write_units(GROUP_UNITS | {f"{GROUP[-1]}.d/bench.conf": follows(SERVICE)})
+        self.cluster.wait_reported(GROUP)
+        self.cluster.ok(NODES[0], "synodctl", "start", "--wait", GROUP[-1])
+
+    def move_command(self, node: str) -> tuple[str, ...]:
+        """Return the command that moves the service, and with it the group."""
+        return "synodctl", "move", "--wait", SERVICE, node
+
+    def stop_group(self) -> None:
+        """Stop the group's units."""
+        for unit in reversed(GROUP):
+            self.cluster.stop(unit)
 
     def enable_fencing(self) -> None:
         """Install the fence device, and wait until every node has disarmed its watchdog.

@@ -11,7 +11,16 @@ from pathlib import Path
 from typing import ClassVar, Final
 
 from bench.failover.figures import PEER
-from bench.failover.system import ADDRESS, PREFIX_LENGTH, UNITS, System
+from bench.failover.system import (
+    ADDRESS,
+    GROUP_ADDRESS,
+    GROUP_UNITS,
+    MOUNT,
+    PREFIX_LENGTH,
+    SERVICE,
+    UNITS,
+    System,
+)
 from harness.cluster import NODES
 from synod.lab import fence
 
@@ -45,18 +54,26 @@ _NODE: Final = """    node {{
         ring0_addr: {address}
     }}
 """
-_SERVICE: Final = """<primitive id="{name}" class="systemd" type="{name}">
-    <operations><op id="{name}-monitor" name="monitor" interval="{interval}s"/></operations>
+_UNIT: Final = f"""<primitive id="{{name}}" class="systemd" type="{{name}}">
+    <operations><op id="{{name}}-monitor" name="monitor" interval="{MONITOR_SEC}s"/></operations>
 </primitive>"""
-_ADDRESS: Final = f"""<primitive id="address" class="ocf" provider="heartbeat" type="IPaddr2">
-    <instance_attributes id="address-options">
-        <nvpair id="address-ip" name="ip" value="{ADDRESS}"/>
-        <nvpair id="address-mask" name="cidr_netmask" value="{PREFIX_LENGTH}"/>
+_ADDRESS: Final = f"""<primitive id="{{name}}" class="ocf" provider="heartbeat" type="IPaddr2">
+    <instance_attributes id="{{name}}-options">
+        <nvpair id="{{name}}-ip" name="ip" value="{{address}}"/>
+        <nvpair id="{{name}}-mask" name="cidr_netmask" value="{PREFIX_LENGTH}"/>
     </instance_attributes>
-    <operations><op id="address-monitor" name="monitor" interval="{MONITOR_SEC}s"/></operations>
+    <operations><op id="{{name}}-monitor" name="monitor" interval="{MONITOR_SEC}s"/></operations>
 </primitive>"""
-_RESOURCES: Final = "\n".join(("<resources>", *(_SERVICE.format(name=name, interval=MONITOR_SEC)
-                                                for name in ("db", "app")), _ADDRESS, "</resources>"))
+_RESOURCES: Final = f"""<resources>
+{_UNIT.format(name="db")}
+{_UNIT.format(name="app")}
+{_ADDRESS.format(name="address", address=ADDRESS)}
+</resources>"""
+_GROUP: Final = f"""<group id="group">
+{_UNIT.format(name=MOUNT)}
+{_UNIT.format(name=SERVICE.removesuffix(".service"))}
+{_ADDRESS.format(name="group-address", address=GROUP_ADDRESS)}
+</group>"""
 _CONSTRAINTS: Final = """<constraints>
     <rsc_order id="db-first" first="db" then="app" kind="Mandatory"/>
     <rsc_colocation id="app-beside-db" rsc="app" with-rsc="db" score="INFINITY"/>
@@ -97,6 +114,21 @@ class Pacemaker(System):
         self._set("rsc_defaults", "resource-stickiness", "100")
         for scope, text in (("resources", _RESOURCES), ("constraints", _CONSTRAINTS)):
             self.cluster.ok(NODES[0], "cibadmin", "--replace", f"--scope={scope}", "--xml-pipe", stdin=text)
+
+    def start_group(self) -> None:
+        """Install the group's units, and add the group to the configuration."""
+        self.cluster.write_units(GROUP_UNITS)
+        self.cluster.ok(NODES[0], "cibadmin", "--create", "--scope=resources", "--xml-pipe", stdin=_GROUP)
+
+    def move_command(self, node: str) -> tuple[str, ...]:
+        """Return the command that moves the group. Each move replaces the constraint of the last."""
+        return "sh", "-c", f"crm_resource --resource=group --move --node={node} && crm_resource --wait"
+
+    def stop_group(self) -> None:
+        """Disable the group, and wait until it has stopped."""
+        role = ("--meta", "--set-parameter=target-role", "--parameter-value=Stopped")
+        self.cluster.ok(NODES[0], "crm_resource", "--resource=group", *role)
+        self.cluster.ok(NODES[0], "crm_resource", "--wait")
 
     def enable_fencing(self) -> None:
         """Install the agent, and make it a device of the cluster."""

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The base class of the compared systems: three nodes that keep two units and an address running.
 
-The two units, db and app, are called the pair. Both systems use the same unit files, because systemd
-ignores the section ``[X-Synod]``.
+The two units, db and app, are called the pair. Planned moves use the group: a mount, a service and a second
+address, in this order. Both systems use the same unit files, because systemd ignores ``[X-Synod]``.
 """
 
 from abc import ABC, abstractmethod
@@ -18,6 +18,9 @@ DB: Final = "db.service"
 APP: Final = "app.service"
 ADDRESS: Final = "10.77.0.150"
 PREFIX_LENGTH: Final = 24
+MOUNT: Final = "srv-store.mount"
+SERVICE: Final = "store.service"
+GROUP_ADDRESS: Final = "10.77.0.151"
 
 _TEXT: Final = """# SPDX-License-Identifier: LGPL-2.1-or-later
 [Unit]
@@ -52,9 +55,15 @@ def unit_file(name: str, section: str) -> str:
     return _TEXT.format(name=name, section=section)
 
 
-UNITS: Final = {
-    DB: unit_file("db", "\n[X-Synod]\nInstances=1\n"),
-    APP: unit_file("app", f"\n[X-Synod]\nRequires={DB}\nAfter={DB}\nColocateWith={DB}\n"),
+def follows(unit: str) -> str:
+    """Return the annotation of a unit that needs another unit on its own node."""
+    return f"\n[X-Synod]\nRequires={unit}\nAfter={unit}\nColocateWith={unit}\n"
+
+
+UNITS: Final = {DB: unit_file("db", "\n[X-Synod]\nInstances=1\n"), APP: unit_file("app", follows(DB))}
+GROUP_UNITS: Final = {
+    MOUNT: "[X-Synod]\n[Mount]\nWhat=tmpfs\nType=tmpfs\nWhere=/srv/store\nOptions=nofail\n",
+    SERVICE: unit_file("store", follows(MOUNT)),
 }
 
 
@@ -74,6 +83,18 @@ class System(ABC):
     @abstractmethod
     def set_up(self) -> None:
         """Make a cluster of the nodes, which are on, and start the pair and the address."""
+
+    @abstractmethod
+    def start_group(self) -> None:
+        """Configure the group, and request its start."""
+
+    @abstractmethod
+    def move_command(self, node: str) -> tuple[str, ...]:
+        """Return the command that moves the group to a node and waits until it runs there."""
+
+    @abstractmethod
+    def stop_group(self) -> None:
+        """Stop the group, so that it has no part in the other measurements."""
 
     @abstractmethod
     def enable_fencing(self) -> None:
@@ -126,6 +147,6 @@ class System(ABC):
             lines += [node, *(f"    {line}" for line in text.splitlines())]
         return lines
 
-    def start_client(self, output: Path) -> Client:
-        """Start the client that pings the address from outside; it writes to ``output``."""
-        return Client(self.cluster.lab, Path(__file__).with_name("client.py"), ADDRESS, output=output)
+    def start_client(self, output: Path, address: str = ADDRESS) -> Client:
+        """Start the client that pings an address from outside; it writes to ``output``."""
+        return Client(self.cluster.lab, Path(__file__).with_name("client.py"), address, output=output)

@@ -16,7 +16,7 @@ from harness.witness import outside, silence
 from harness.witness.copies import Event, Step
 from synod.base.errors import SynodError
 
-_RECOVERY_SEC: Final = 60.0
+RECOVERY_SEC: Final = 60.0
 _REPLY_USEC: Final = 100_000
 """A client that got a reply this recently is being served."""
 
@@ -36,15 +36,15 @@ class Outage:
 def lose_power(system: System, replies: Path) -> Outage:
     """Cut the power of the node that has the pair, and wait until it is active elsewhere."""
     system.settle()
-    system.cluster.wait(lambda: _is_served(replies), "the client is served", timeout=_RECOVERY_SEC)
+    system.cluster.wait(lambda: is_served(replies), "the client is served", timeout=RECOVERY_SEC)
     victim, leader = system.holder(), system.leader()
     begin = clock()
     system.cluster.cut_power(victim)
     others = [node for node in NODES if node != victim]
     system.cluster.wait(lambda: any(system.invocation(node, APP) for node in others), "app starts elsewhere",
-             timeout=_RECOVERY_SEC)
-    system.cluster.wait(lambda: system.holder() in others and _is_served(replies),
-             "the pair is active elsewhere, and the client is served", timeout=_RECOVERY_SEC)
+             timeout=RECOVERY_SEC)
+    system.cluster.wait(lambda: system.holder() in others and is_served(replies),
+             "the pair is active elsewhere, and the client is served", timeout=RECOVERY_SEC)
     gap = silence.longest(read_replies(replies), begin)
     if gap is None:
         raise SynodError(f"{system.name}: the client got no reply before the power loss")
@@ -74,9 +74,9 @@ def kill_process(system: System, phases: list[float], interval: float, timer_pha
     system.cluster.wait(
         lambda: any(system.invocation(node, DB) not in ("", before) for node in NODES),
         "db starts again",
-        timeout=_RECOVERY_SEC,
+        timeout=RECOVERY_SEC,
     )
-    system.cluster.wait(lambda: bool(system.holder()), "the pair is active again", timeout=_RECOVERY_SEC)
+    system.cluster.wait(lambda: bool(system.holder()), "the pair is active again", timeout=RECOVERY_SEC)
     return _active_after(system, DB, begin)
 
 
@@ -87,7 +87,7 @@ def kill_alone(system: System, node: str, unit: str, timer_phase: float) -> floa
     system.cluster.wait(
         lambda: system.invocation(node, unit) not in ("", before) and system.are_active(node, unit),
         f"{unit} is active again",
-        timeout=_RECOVERY_SEC,
+        timeout=RECOVERY_SEC,
     )
     return _active_after(system, unit, begin)
 
@@ -115,7 +115,8 @@ def _events(system: System, unit: str) -> list[Event]:
     return system.cluster.events((unit,), system.begin)
 
 
-def _is_served(replies: Path) -> bool:
+def is_served(replies: Path) -> bool:
+    """Return whether the client has just got a reply."""
     return clock() - max(read_replies(replies)[-1:], default=0) < _REPLY_USEC
 
 
