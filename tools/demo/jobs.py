@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Scenarios in which an administrator starts and stops units: order, placement, data, error messages.
+"""Scenarios in which an administrator starts, stops and moves units: order, placement, data, errors.
 
 Each runs the administrator's commands and checks the nodes' journals. The order of events comes only from
 the timestamps of each node's PID 1.
@@ -95,6 +95,24 @@ def refuse_with_reason(session: Session) -> None:
     session.figures.append(("systemctl start web, which fails because db fails", seconds(refused)))
 
 
+def move_group(session: Session) -> None:
+    """Move web without naming a node; its address has to go with it."""
+    done = session.type("node1", "synodctl", "move", "--wait", WEB)
+    session.promise_status(done)
+    session.console.quote(done.stderr.splitlines())
+    source, session.home = session.home, "node2" if session.home == "node3" else "node3"
+    session.console.promise(session.testbed.curl().status == 0, "web answers when the command has returned")
+    found = session.testbed.moments(done.begin)
+    session.promise_order(found, (WEB, Step.STOPPED), (VIP, Step.STOPPING),
+                          f"web has stopped on {source} before its IP address is removed")
+    session.promise_order(found, (VIP, Step.STOPPED), (VIP, Step.STARTING),
+                          f"the IP address has left {source} before {session.home} adds it")
+    session.promise_order(found, (VIP, Step.STARTED), (WEB, Step.STARTING),
+                          f"the IP address is up on {session.home} before web starts there")
+    session.promise_places()
+    session.figures.append(("synodctl move --wait web, which also moves its address", seconds(done)))
+
+
 def power_off(session: Session) -> None:
     """Switch the provider's node off in the orderly way."""
     done = session.type("node1", "systemctl", "poweroff")
@@ -111,6 +129,6 @@ def power_off(session: Session) -> None:
     session.console.promise(True, f"node2 and node3 keep the quorum; the leader is {session.leader()}")
     session.ask_why("node3", WEB)
     session.figures.append(
-        ("systemctl poweroff on node1, which first stops web on node3", f"{off:.2f} s")
+        (f"systemctl poweroff on node1, which first stops web on {session.home}", f"{off:.2f} s")
     )
     session.figures.append(("  of which from web stopped to db stopping", milliseconds(gap)))

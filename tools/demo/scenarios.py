@@ -15,5 +15,6 @@ SCENARIOS: tuple[tuple[str, Callable[[Session], None]], ...] = (
      failures.kill_agents),
     ("node2 loses power: web and its IP address fail over to node3", failures.lose_power),
     ("node2 boots again: web stays on node3, and no second instance starts", failures.come_back),
-    ("systemctl poweroff on node1: web stops on node3 before db stops", jobs.power_off),
+    ("synodctl move web: web and its IP address move back to node2, in order", jobs.move_group),
+    ("systemctl poweroff on node1: web stops on node2 before db stops", jobs.power_off),
 )
