@@ -57,13 +57,13 @@ def test_a_second_run_changes_nothing(tmp_path):
     assert contents(tmp_path) == contents(HERE / "26-triggers/expected")
 
 
-def test_all_three_directories_may_be_given_and_only_the_first_is_used(tmp_path):
+def test_all_three_directories_may_be_given(tmp_path):
     places = [tmp_path / name for name in ("normal", "early", "late")]
     for place in places:
         place.mkdir()
     assert run(HERE / "03-alone", *map(str, places)).returncode == 0
     assert contents(places[0]) == contents(HERE / "03-alone/expected")
-    assert not contents(places[1])
+    assert list(contents(places[1])) == ["web.service.d/zzzz-synod-fallback.conf"]
     assert not contents(places[2])
 
 

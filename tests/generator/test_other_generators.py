@@ -42,7 +42,8 @@ def annotation(unit: str) -> dict[str, str]:
 def test_an_fstab_entry_is_detached_from_the_boot(tmp_path: Path) -> None:
     fstab = "data /srv/data tmpfs defaults 0 0\nother /srv/other tmpfs defaults 0 0\n"
     normal, early = generate(tmp_path, {"etc/fstab": fstab, **annotation("srv-data.mount")})
-    assert sorted(path.name for path in early.iterdir()) == ["local-fs.target.requires", "srv-data.mount"]
+    names = sorted(path.name for path in early.iterdir())
+    assert names == ["local-fs.target.requires", "srv-data.mount", "srv-data.mount.d"]
     copy = (early / "srv-data.mount").read_text()
     assert ("Where=/srv/data" in copy, "local-fs.target" in copy) == (True, False)
     masks = (early / "local-fs.target.requires").iterdir()
@@ -177,3 +178,20 @@ def test_the_output_of_quadlet_is_gated(tmp_path: Path) -> None:
     assert (normal / "synod-units").read_text() == "box.service\n"
     assert lines(normal, "box.service")[-1].startswith("ExecCondition=")
     assert not (normal / "box.service").exists()
+
+
+def test_a_fallback_drop_in_is_generated_until_the_agent_has_written_it(tmp_path):
+    files = {
+        "new.service": "[X-Synod]\n",
+        "old.service": "[X-Synod]\n",
+        "old.service.d/zzzz-synod-fallback.conf": "[Unit]\n",
+        "each.service": "[X-Synod]\nInstances=all\n",
+        "db@.service": "[X-Synod]\n",
+        "db@plain.service": "[Unit]\n",
+    }
+    _, early = generate(tmp_path, {f"etc/systemd/system/{name}": text for name, text in files.items()})
+    assert {path.parent.stem: path.read_text().splitlines()[2:] for path in early.glob("*/*")} == {
+        "new.service": ["ConditionPathExists=/run/synod/grant/new.service"],
+        "db@.service": ["ConditionPathExists=/run/synod/grant/db@%i.service"],
+        "db@plain.service": [],
+    }
