@@ -35,8 +35,8 @@ from synod.model.spec import UnitSpec
 from synod.model.unit_state import LocalUnit, bound_of, hold_of, mirror_of, pending_of, subject_of
 
 POWEROFF: Final = UnitName("poweroff.target")
-KNOW_SEC: Final = 3.0
-"""How long a request for a new template instance waits for the annotation. Without it, the request fails."""
+KNOW_SEC: Final = 30.0
+"""How long a request for a newly annotated unit waits for the annotation. 1,000 units take 10 s to read."""
 TOGETHER: Final = 8
 """The number of concurrent unit queries to PID 1. A start job waits behind at most this many."""
 LINT_SEC: Final = 1.0
@@ -80,6 +80,8 @@ class UnitMonitor:
         self._tracked_units: tuple[UnitName, ...] = ()
         self._mentioned: dict[UnitName, None] = {}
         """Template instances that a client, the log or a spec has named. PID 1 may not have loaded them."""
+        self._reported: frozenset[UnitName] | None = None
+        """The units whose annotations the engine has received; None before the first read."""
         self._is_about_to_watch = False
         """Whether annotations are being read. The set of watched units is updated afterwards."""
         self._reading = asyncio.Lock()
@@ -122,15 +124,22 @@ class UnitMonitor:
             self._reread.set()
 
     async def know(self, unit: UnitName) -> None:
-        """Read the annotation of a template instance on its first mention, before the engine decides."""
-        if unit in self._mentioned or not split_name(unit).instance:
+        """Pass a new annotation to the engine, before the engine decides about a request for its unit.
+
+        A start may directly follow the daemon-reload that annotates the unit, or name a new instance.
+        """
+        is_new_instance = bool(split_name(unit).instance) and unit not in self._mentioned
+        if is_new_instance:
+            self._mentioned[unit] = None
+        elif self._reported is None or unit in self._reported:
             return
-        self._mentioned[unit] = None
-        if _template_of(unit) not in (self._generated.units() or ()):
+        gated = self._generated.units() or ()
+        if unit not in gated and not (split_name(unit).instance and _template_of(unit) in gated):
             return
         try:
-            async with asyncio.timeout(KNOW_SEC):
-                await self._read_all()
+            async with asyncio.timeout(KNOW_SEC), self._reading:
+                if unit not in (self._reported or ()):
+                    await self._read_in_turn()
         except (TimeoutError, SynodError) as error:
             _logger.warning("Cannot read the annotation of '%s': %s", unit, error)
             self._reread.set()
@@ -241,6 +250,7 @@ class UnitMonitor:
         self._watch(specs)
         texts = {unit: str(found)[:ERROR_CHARACTERS_MAX] for unit, found in errors.items()}
         self._feed(SpecsLoaded(specs=tuple(specs), units=await self._read_units(), errors=texts))
+        self._reported = frozenset(units)
 
     async def _write(self, change: Callable[[], _ReadT], instead: _ReadT) -> _ReadT:
         """Change drop-ins in a thread. If that fails, retry later: the engine needs the units meanwhile."""

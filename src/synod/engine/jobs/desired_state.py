@@ -248,9 +248,14 @@ class DesiredStateProposer:
                 self._submit(request)
 
     def _is_log_behind(self, request: PendingRequest) -> bool:
-        """Whether the log would refuse the start because it does not show yet that a Requisite= is up."""
+        """Whether the log would refuse the start because it still lacks a report.
+
+        That is this node's report of a new annotation, or the report that a Requisite= is up.
+        """
         is_stop = isinstance(request, PendingCommand) and request.desired is Desired.STOPPED
         spec = None if is_stop else self._view.spec(request.unit)
+        if spec is not None and self._view.is_current and self._view.row(request.unit).spec is None:
+            return True
         rows = map(self._view.row, spec.requisite if spec is not None else ())
         unlogged = (row for row in rows if row.is_left_down or not (row.desired or row.is_seen_up))
         return any(self._readiness.is_up(row.unit) for row in unlogged)
