@@ -113,7 +113,7 @@ GOLDEN: list[tuple[Command, str]] = [
     ),
     (
         Release(unit=DB, node=A, epoch=Epoch(9), ending=StopReason.FAILED, reason="r", was_up=True),
-        "9a0caa64622e73657276696365a16109a66661696c6564a172c3c2c2c2",
+        "9b0caa64622e73657276696365a16109a66661696c6564a172c3c2c2c2c2",
     ),
     (
         Observe(node=A, applied=7, observations=(

@@ -50,12 +50,13 @@ def test_a_failure_of_what_was_up_is_counted_and_the_unit_stays_wanted() -> None
     assert case.row.is_wanted
 
 
-def test_a_start_that_fails_is_no_case_for_recovery() -> None:
+def test_a_first_start_gets_one_attempt_on_each_available_node() -> None:
     case = Case()
-    case.row.has_been_up = False
+    case.row.has_been_up, case.nodes[C].state = False, NodeState.LOST
     case.fail(A)
-    assert case.row.failure == Failure(node=A, ending=StopReason.FAILED, reason="exit-code")
-    assert case.row.fail_counts == {}
+    assert (case.row.is_wanted, case.row.is_given_up_on(A)) == (True, True)
+    case.fail(B)
+    assert case.row.failure == Failure(node=B, ending=StopReason.FAILED, reason="exit-code")
 
 
 def test_what_ended_by_itself_is_not_recovered() -> None:

@@ -298,6 +298,8 @@ class Release:
     """Whether the unit ran to completion without ever being active, as a oneshot does."""
     is_unclean: bool = False
     """Whether the stop left the unit failed, for example with exit status 143. That is not a success."""
+    is_failed_oneshot: bool = False
+    """Whether a oneshot without RemainAfterExit= has failed. It may have done a part of its work."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Recovery of failed units: whether a unit is started again, and on which nodes it may still start.
 
-Invariant 1: a unit is recovered only if it has been up since its start request, or if another unit upholds
-    it. A failed start is reported to the requester, and is not repeated automatically.
+Invariant 1: a unit is restarted in place only if it has been up since its start request, or if another unit
+    upholds it. Before that, each available node gets one attempt, as with Pacemaker's
+    start-failure-is-fatal. A oneshot without RemainAfterExit= gets a single attempt in the whole cluster.
 Invariant 2: after FailureLimit= failures on a node, the unit is not placed there until the fail count
     expires (FailureExpireSec=, on the leader's clock) or a new start request resets it.
 Invariant 3: when the limit is reached on every node that may ever run the unit, the unit stays failed.
@@ -35,13 +36,19 @@ def note_failure(
     An upheld unit (Upholds=) is also started again after a successful exit.
     """
     spec, has_failed = row.spec, release.ending is StopReason.FAILED
-    is_recovered = (row.has_been_up or is_upheld) and spec is not None and spec.failure_limit > 0
+    is_first_start = not (row.has_been_up or is_upheld)
+    is_final = is_first_start and (release.is_failed_oneshot or row.is_left_alone)
+    is_recovered = not is_final and spec is not None and spec.failure_limit > 0
     is_a_case = spec is not None and spec.when_failed is Reaction.RECOVER if has_failed else is_upheld
     if is_a_case and is_recovered:
         before = row.fail_counts.get(release.node)
         count = before.count + 1 if before is not None else 1
-        row.fail_counts[release.node] = FailCount(count=count, reason=release.reason)
-        if any(not row.is_given_up_on(node) for node in eligible_nodes(row, nodes, specs)):
+        row.fail_counts[release.node] = FailCount(
+            count=count, reason=release.reason, is_first_start=is_first_start
+        )
+        others = (nodes[name] for name in eligible_nodes(row, nodes, specs) if not row.is_given_up_on(name))
+        # A user waits for the result of a first start, so that does not wait for an absent node.
+        if any(node.may_be_granted or not is_first_start for node in others):
             return
     row.failure = Failure(
         node=release.node, ending=release.ending, reason=release.reason, was_skipped=release.was_skipped,

@@ -78,6 +78,8 @@ class FailCount:
     count: int
     reason: str
     """The reason for the last failure."""
+    is_first_start: bool = False
+    """Whether the unit had not been up since its start request. One such failure excludes the node."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -97,7 +99,7 @@ class Row:
     """The target node of the last ``synodctl move``, or of the move of the unit's group."""
     failure: Failure | None = None
     has_been_up: bool = False
-    """Whether the unit has been active since its start request. A failure before that is not recovered."""
+    """Whether the unit has been active since its start request."""
     fail_counts: dict[NodeName, FailCount] = field(default_factory=dict)
     homes: dict[int, NodeName] = field(default_factory=dict)
     """The node that last held the grant of each instance. The instance stays there if possible."""
@@ -304,10 +306,10 @@ class Row:
         return next((grant for grant in self.grants.values() if grant.node == node), None)
 
     def is_given_up_on(self, node: NodeName) -> bool:
-        """Whether the unit's fail count on a node has reached FailureLimit=."""
+        """Whether the unit's fail count on a node has reached FailureLimit=, or its first start failed."""
         fail_count = self.fail_counts.get(node)
         limit = self.spec.failure_limit if self.spec is not None else 0
-        return fail_count is not None and 0 < limit <= fail_count.count
+        return fail_count is not None and (fail_count.is_first_start or 0 < limit <= fail_count.count)
 
 
 @dataclass(slots=True, kw_only=True)

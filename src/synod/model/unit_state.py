@@ -59,6 +59,8 @@ class LocalUnit:
     """Whether the unit has failed, and a stop command that must succeed has not (docs/safety.md, 3.7)."""
     has_failed_teardown: bool = False
     """Whether the unit is a oneshot that was active, and whose stop commands have failed or timed out."""
+    is_failed_oneshot: bool = False
+    """Whether the unit has failed, and has Type=oneshot without RemainAfterExit=."""
     parts: "tuple[LocalUnit, ...]" = ()
     """The unannotated units that run under this unit's grant (docs/safety.md, 2.6)."""
     failed_part: str = ""

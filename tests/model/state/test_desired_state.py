@@ -119,7 +119,7 @@ def test_a_start_forgives_a_failure_and_a_stop_forgets_a_move(log: Log) -> None:
     log.grant(DB, A)
     log.add(MoveUnit(unit=DB, node=B))
     epoch = log.state.rows[DB].grants[0].epoch
-    log.add(Release(unit=DB, node=A, epoch=epoch, ending=StopReason.FAILED, reason="exit-code"))
+    log.add(Release(unit=DB, node=A, epoch=epoch, ending=StopReason.FAILED, is_failed_oneshot=True))
     assert not log.state.rows[DB].is_wanted
     log.start(DB)
     assert log.state.rows[DB].is_wanted

@@ -104,7 +104,7 @@ def test_an_end_that_nobody_asked_for_is_remembered(log: Log, ending: StopReason
     log.start(DB)
     log.grant(DB, A)
     epoch = log.state.rows[DB].grants[0].epoch
-    log.add(Release(unit=DB, node=A, epoch=epoch, ending=ending, reason="exit-code"))
+    log.add(Release(unit=DB, node=A, epoch=epoch, ending=ending, reason="exit-code", is_failed_oneshot=True))
     assert log.state.rows[DB].failure == Failure(node=A, ending=ending, reason="exit-code")
     assert not log.state.rows[DB].is_wanted
 
@@ -159,7 +159,7 @@ def test_a_start_counts_anew_and_only_a_unit_that_runs_counts_as_proved(log: Log
     log.start(DB)
     assert (row.fail_counts, row.has_been_up) == ({}, False)
     fail(log, A, was_up=False)
-    assert not row.is_wanted
+    assert row.is_given_up_on(A)
     log.start(DB)
     log.grant(DB, A)
     log.add(Observe(node=A, observations=(Observation(unit=DB, active="active"),)))

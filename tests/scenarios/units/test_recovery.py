@@ -105,7 +105,7 @@ def test_a_start_waits_for_a_recovery_that_succeeds() -> None:
 
 
 @pytest.mark.parametrize("nodes", ["a", "ab", "abc"])
-def test_a_start_that_fails_is_answered_at_once_and_not_repeated(nodes: str) -> None:
+def test_a_start_that_fails_is_tried_once_on_each_node(nodes: str) -> None:
     world = cluster(on("db", *nodes))
     world.run(3 * SEC)
     behave(world, "db", failures=100)
@@ -114,7 +114,40 @@ def test_a_start_that_fails_is_answered_at_once_and_not_repeated(nodes: str) -> 
     assert call.status == 1
     assert call.ended - call.begun < SEC
     world.run(10 * SEC)
-    assert len([line for line in order.lines if line.startswith("db activating")]) == 1
+    assert sorted(line[-1] for line in order.lines if line.startswith("db activating")) == list(nodes)
+    assert row(world, "db").failure is not None
+
+
+@pytest.mark.parametrize(("caller", "status"), [("a", 1), ("b", 0), ("c", 0)])
+def test_a_first_start_that_fails_succeeds_on_the_next_node(caller: str, status: int) -> None:
+    world = cluster(spec("db", prefer="a:100 b:50"))
+    world.run(3 * SEC)
+    behave(world, "db", "a", failures=100)
+    assert systemctl(world, caller, "start", "db").status == status
+    becomes(world, lambda: where(world, "db") == "b", "db runs on b")
+
+
+@pytest.mark.parametrize("partners", ["disk", "disk address"])
+@pytest.mark.parametrize("broken", ["a", "ab"])
+def test_a_failed_first_start_takes_its_group_to_the_next_node(partners: str, broken: str) -> None:
+    db = on("db", "a", "b", requires=partners, after=partners, colocate_with=partners)
+    world = cluster(db, *(spec(name, prefer="a:100") for name in partners.split()))
+    world.run(3 * SEC)
+    for node in broken:
+        behave(world, "db", node, failures=100)
+    assert systemctl(world, "c", "start", "db").status == (0 if broken == "a" else 1)
+    assert (where(world, "disk"), where(world, "db")) == ("b", "b" if broken == "a" else "")
+
+
+@pytest.mark.parametrize("keys", [{}, {"failure_limit": 0}, {"is_managed": False}])
+def test_a_oneshot_or_a_unit_without_recovery_gets_a_single_attempt(keys: dict[str, object]) -> None:
+    world = cluster(spec("db", prefer="a:100", **keys))
+    world.run(3 * SEC)
+    behave(world, "db", "a", failures=1, is_brief=not keys)
+    order = Order(world)
+    assert systemctl(world, "c", "start", "db").status == 1
+    world.run(3 * SEC)
+    assert [line for line in order.lines if line.startswith("db activating")] == ["db activating a"]
 
 
 def test_a_unit_with_one_node_left_waits_for_another_and_is_tried_again_after_a_while() -> None:

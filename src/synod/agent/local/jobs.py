@@ -62,6 +62,7 @@ def local_unit(state: UnitState) -> LocalUnit:
         jobs_done=state.jobs_done,
         was_unclean=state.was_unclean,
         is_stop_incomplete=state.is_stop_incomplete,
+        is_failed_oneshot=state.is_failed_oneshot,
         has_failed_teardown=state.has_failed_teardown,
     )
 

@@ -13,8 +13,9 @@ from synod.engine.context.view import NodeView
 from synod.model.commands import NodeState
 from synod.model.rows import Row, barred
 from synod.model.spec import UnitSpec
-from synod.planner.units.constraints import refusal
+from synod.planner.units.constraints import refusal, required_partners
 from synod.planner.units.placer import Placer
+from synod.planner.units.plan import plan
 from synod.planner.units.score import Table
 
 
@@ -50,6 +51,15 @@ class Eligibility:
             placer = Placer(state, self._placed(list(state.rows.items())))
             self._cached_refusals[unit] = placer.refusals(self._view.row(unit))
         return self._cached_refusals[unit]
+
+    def awaits_group(self, row: Row) -> bool:
+        """Whether the units of a failed unit's ColocateWith= are leaving their node, or are about to."""
+        state = self._view.state
+        if row.spec is None or not row.spec.colocate_with or not row.fail_counts:
+            return False
+        partners = map(self._view.row, required_partners(state, row.spec))
+        is_leaving = any(grant.is_revoked for other in partners for grant in other.grants.values())
+        return is_leaving or plan(state, [row.unit]) is not None
 
     def scores(self, unit: UnitName) -> Table:
         """Return the unit's score on each node, computed as if the unit had no grants."""

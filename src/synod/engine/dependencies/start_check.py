@@ -507,7 +507,7 @@ class StartCheck:
         if home is not None:
             hint = f"to start it elsewhere, run: systemctl start {unit}"
             return CheckResult(Outlook.WAITING, f"{unit} waits for {home}, which was shut down; {hint}")
-        if all(refusals.values()):
+        if all(refusals.values()) and not self.eligibility.awaits_group(row):
             reasons = "; ".join(f"{node}: {text}" for node, text in refusals.items())
             return CheckResult(Outlook.UNSATISFIABLE, f"no node may run {unit} ({reasons})")
         return CheckResult(Outlook.WAITING, f"{unit} is being placed")

@@ -419,7 +419,7 @@ class ExclusiveController:
         return Release(
             unit=unit, node=self._view.me, epoch=run.epoch, ending=stop_reason, reason=reason,
             was_up=was_up, was_skipped=seen.was_skipped and not was_up, has_worked=has_worked,
-            is_unclean=run.attempt.is_unclean(stop_reason, seen),
+            is_unclean=run.attempt.is_unclean(stop_reason, seen), is_failed_oneshot=seen.is_failed_oneshot,
         )  # fmt: skip
 
     def _propose_release(self, run: ExclusiveRun, release: Release) -> None:

@@ -79,6 +79,8 @@ class UnitState:
     """Whether the unit has failed, and a stop command that must succeed has not; see may_kill()."""
     has_failed_teardown: bool = False
     """Whether the unit is a oneshot that was active, and whose stop commands have failed or timed out."""
+    is_failed_oneshot: bool = False
+    """Whether the unit has failed, and has Type=oneshot without RemainAfterExit=."""
 
     jobs_done: int = field(default=0, compare=False)
     """The number of its jobs that succeeded while it was watched. A change of only this is not reported."""
@@ -155,6 +157,8 @@ def unit_state(properties: Mapping[str, Any], *, job_type: str = "") -> UnitStat
         state_change_usec=Usec(get("StateChangeTimestamp", 0)),
         is_stop_incomplete=get("ActiveState", "") == "failed"
         and not (_has_stopped(properties) and _have_succeeded(get("ExecStopPost", ()))),
+        is_failed_oneshot=(get("ActiveState", ""), get("Type", "")) == ("failed", "oneshot")
+        and not get("RemainAfterExit", False),
         # An active oneshot can fail only in its stop. The time stamps outlast a daemon-reload.
         has_failed_teardown=(get("ActiveState", ""), get("Type", "")) == ("failed", "oneshot")
         and bool(get("ExecStop", ()) or get("ExecStopPost", ()))

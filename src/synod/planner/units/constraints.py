@@ -111,6 +111,8 @@ def _given_up(row: Row, spec: UnitSpec, node: NodeName) -> str:
     if not row.is_given_up_on(node):
         return ""
     fail_count = row.fail_counts[node]
+    if fail_count.is_first_start:
+        return f"its start failed there: {fail_count.reason}"
     times = "once" if fail_count.count == 1 else f"{fail_count.count} times"
     return f"it failed there {times}, FailureLimit={spec.failure_limit}: {fail_count.reason}"
 
@@ -245,6 +247,8 @@ def stands_in_the_way(state: ClusterState, unit: UnitName) -> str:
         verb = "failed" if row.failure.ending == "failed" else "ended"
         tried = ", ".join(sorted(node for node in row.fail_counts if row.is_given_up_on(node)))
         limit = f"; FailureLimit={row.spec.failure_limit} is reached on {tried}" if tried else ""
+        if tried and all(one.is_first_start for one in row.fail_counts.values()):
+            limit = f"; its start was tried on {tried}" if len(row.fail_counts) > 1 else ""
         return f"{unit} {verb} {where}: {row.failure.reason}{limit}{_abandoned(row)}"
     too_many = adoption.conflict(row, state.nodes, state.specs)
     if too_many:

@@ -105,5 +105,6 @@ class Unit:
             was_skipped=self.was_skipped,
             has_worked=self.has_worked,
             is_stop_incomplete=self.active == "failed" and self.behaviour.has_stop_command,
+            is_failed_oneshot=self.active == "failed" and self.behaviour.is_brief,
             has_failed_teardown=self.active == "failed" and self.behaviour.needs_teardown,
         )
