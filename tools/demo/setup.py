@@ -58,11 +58,12 @@ def annotate(testbed: Testbed, console: Console) -> None:
     _show_slowest(console, stopped)
     for file in testbed.install_files():
         console.quote((f"/{file}",))
+    # Every node would start web when it boots: the cluster sees to it that one does.
+    enabled = testbed.run_everywhere(("systemctl", "enable", "--no-reload", WEB))
+    _show_slowest(console, list(map(_succeed, enabled)))
     verified = console.command(_succeed(testbed.run(NODES[0], ("synodctl", "verify"))))
     console.quote(verified.stdout.splitlines())
-    # Every node would start web when it boots: the cluster sees to it that one does.
-    for words in (("systemctl", "enable", "--no-reload", WEB), ("systemctl", "daemon-reload")):
-        _show_slowest(console, [_succeed(done) for done in testbed.run_everywhere(words)])
+    _show_slowest(console, list(map(_succeed, testbed.run_everywhere(("systemctl", "daemon-reload")))))
     console.step("every node has reported its annotated units", testbed.cluster.wait(
         lambda: all(_is_reported(testbed, unit) for unit in UNITS), "every node has reported the units"))
 

@@ -141,6 +141,10 @@ CODES: Final[dict[str, tuple[Severity, str]]] = {
         Severity.WARNING,
         "An enabled socket or path without annotation cannot start its exclusive unit.",
     ),
+    "not-enabled": (
+        Severity.WARNING,
+        "A managed service is not enabled, so an upgrade of its package can leave it stopped.",
+    ),
     "pausable-node": (
         Severity.WARNING,
         "An exclusive unit on a virtual machine: no lease covers a pause; the node needs a fence device.",

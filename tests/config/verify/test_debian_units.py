@@ -21,8 +21,8 @@ TRUE = {
     ("rc-local.service", "endless-stop"): "nobody knows what the administrator's script has to wait for",
 }
 """What a plain [X-Synod] section brings to light in some of them, with the package's reason."""
-DEFAULT = "no-stop-timeout"
-"""Told of every service that leaves this to systemd's default, as most do."""
+USUAL = ("no-stop-timeout", "not-enabled")
+"""Most services leave the stop timeout to systemd's default, and no service is enabled in this root."""
 
 
 def installed() -> list[Path]:
@@ -63,7 +63,7 @@ def test_as_units_of_a_cluster(root: Path) -> None:
         draft = root / "draft" / f"{name}.d" / "cluster.conf"
         draft.parent.mkdir(parents=True)
         draft.write_text("[X-Synod]\n")
-        found |= {(one.unit, one.code): str(one) for one in verify(root, [draft]) if one.code != DEFAULT}
+        found |= {(one.unit, one.code): str(one) for one in verify(root, [draft]) if one.code not in USUAL}
     assert found.keys() == TRUE.keys(), "\n".join(found.values())
 
 

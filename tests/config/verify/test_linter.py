@@ -15,6 +15,7 @@ from tests.config.units import load_units
 
 ETC = "etc/systemd/system"
 RUN = "[Service]\nType=notify\nTimeoutStopSec=20\nExecStart=/bin/x\n"
+INSTALL = "[Install]\nWantedBy=multi-user.target\n"
 
 
 def put(root, **texts):
@@ -101,6 +102,7 @@ BROKEN = {
         {"a.service": annotated(), "a.socket": "[X-Synod]\n[Socket]\nListenStream=1\n"},
         1,
     ),
+    "not-enabled": ({"a.service": annotated() + INSTALL}, 3),
     "idle-trigger": (
         {
             "a.service": annotated(),
@@ -162,6 +164,16 @@ SOUND = {
         "a.socket": "[X-Synod]\n[Socket]\nListenStream=1\n",
         "b.service": annotated("Instances=all"),
         "b.socket": "[X-Synod]\nInstances=all\n[Socket]\nListenStream=2\n",
+    },
+    "not-enabled": {
+        "enabled.service": annotated() + INSTALL,
+        "multi-user.target.wants/enabled.service": "",
+        "static.service": annotated("OnFailure=handler.service"),
+        "handler.service": annotated() + INSTALL,
+        "template@.service": annotated() + INSTALL,
+        "unmanaged.service": annotated("Manage=no") + INSTALL,
+        "oneshot.service": annotated(service="Type=oneshot") + INSTALL,
+        "plain.service": RUN + INSTALL,
     },
     "idle-trigger": {
         "a.service": annotated(unit="Requires=a.socket"),

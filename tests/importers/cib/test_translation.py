@@ -63,8 +63,8 @@ def test_drop_ins_commands_and_losses(cib: Path) -> None:
         ],
     }  # fmt: skip
     assert found["commands"] == [
-        "synodctl set-attribute alpha site north", "synodctl start synod-address@192.0.2.10-24.service",
-        "synodctl start nginx.service",
+        "systemctl enable nginx.service", "synodctl set-attribute alpha site north",
+        "synodctl start synod-address@192.0.2.10-24.service", "synodctl start nginx.service",
     ]  # fmt: skip
     dropped = {(one["line"], one["what"]) for one in found["dropped"]}
     assert dropped == {
@@ -140,7 +140,7 @@ def test_tickets(cib: Path, tmp_path: Path, more: str, keys: list[str], losses: 
         assert ("OnStopFailure=fence\n" in text) is ("fence" in more and "db.service" not in name)
     assert [one["what"] for one in found["dropped"] if "ticket" in one["what"]] == losses
     assert [command for command in found["commands"] if "start" not in command.split()] == [
-        "synodctl ticket standby north", "synodctl ticket grant north",
+        "systemctl enable nginx.service", "synodctl ticket standby north", "synodctl ticket grant north",
         "synodctl set-attribute alpha site north",
     ]  # fmt: skip
 

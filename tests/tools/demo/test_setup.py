@@ -16,6 +16,9 @@ def test_the_linter_has_nothing_against_the_units_of_the_demo(tmp_path: Path) ->
     packaged = tmp_path / "usr/lib/systemd/system"
     packaged.mkdir(parents=True)
     shutil.copy(UNITS / "synod-address@.service", packaged)
+    wants = tmp_path / "etc/systemd/system/multi-user.target.wants"
+    wants.mkdir()
+    (wants / WEB).symlink_to(f"../{WEB}")  # the demo enables it
     findings = verify(tmp_path)
 
     # The unit file of the database comes with its package.

@@ -38,7 +38,7 @@ from synod.config.verify.local import local_dependencies, loose_services
 from synod.config.verify.placement import placement
 from synod.config.verify.settings import pausable, provider, settings
 from synod.config.verify.stop import ADDRESS_TEMPLATE, slow_stop
-from synod.config.verify.triggers import triggers
+from synod.config.verify.triggers import not_enabled, triggers
 from synod.config.verify.view import View, at_annotation
 
 SAMPLE_INSTANCE: Final = "instance"
@@ -230,6 +230,7 @@ def _check(view: View, unit: LoadedUnit) -> Iterator[Finding]:
         yield from edges(view, unit, annotation)
         yield from loose_services(view, unit)
         yield from provider(view, unit)
+        yield from not_enabled(view, unit)
     yield from local_dependencies(view, unit)
     yield from triggers(view, unit)
 

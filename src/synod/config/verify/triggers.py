@@ -1,18 +1,21 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Checks sockets and paths that activate an exclusive unit. They work only on the node that runs it.
+"""Checks how units are activated: by sockets and paths, and by the upgrade of a package.
 
-Source: synod-unit(5), "Activation".
+A socket or path of an exclusive unit works only on the node that runs that unit.
+
+Source: synod-unit(5), "Activation"; deb-systemd-invoke(1p).
 """
 
 from collections.abc import Iterator
 from typing import Final
 
 from synod.base.ids import UnitName
+from synod.config.dropins import is_generated
 from synod.config.finding import Finding, finding
 from synod.config.load import LoadedUnit
 from synod.config.specifiers import split_name
 from synod.config.verify.placement import COLOCATION_KEYS
-from synod.config.verify.view import View, at_annotation
+from synod.config.verify.view import View, at_annotation, eligible
 
 _PARTNER: Final = {"socket": ("Socket", "Service"), "path": ("Path", "Unit")}
 """Type -> (section, key) that names the activated unit. The default is the service of the same name."""
@@ -38,6 +41,33 @@ def triggers(view: View, unit: LoadedUnit) -> Iterator[Finding]:
     elif unit.annotation is not None and unit.name not in view.reach(target, COLOCATION_KEYS):
         message = f"{target}, which it starts, may be placed on another node"
         yield at_annotation(unit.annotation, "apart-from-trigger", message, hint=hint)
+
+
+def not_enabled(view: View, unit: LoadedUnit) -> Iterator[Finding]:
+    """Report a service that its package would stop for an upgrade, and would not start again."""
+    spec, name = view.spec(unit.name), split_name(unit.name)
+    # The scripts of a package do not stop the instances of a template.
+    if unit.annotation is None or spec is None or name.suffix != "service" or name.instance is not None:
+        return
+    fragment = view.index.fragments.get(unit.name)
+    has_targets = any(unit.value("Install", key) for key in ("WantedBy", "RequiredBy"))
+    if not has_targets or fragment is None or is_generated(fragment) or _is_enabled(view, unit.name):
+        return
+    may_run_here = not view.node or view.node in (eligible(spec) or (view.node,))
+    is_brief = unit.value("Service", "Type") == "oneshot" and not unit.is_true("Service", "RemainAfterExit")
+    # If such a service were enabled, a boot could start it at the wrong time.
+    is_on_demand = (
+        is_brief
+        or spec.stops_when_unneeded
+        or spec.conflicts
+        or view.dependents(unit.name, ("OnFailure", "OnSuccess", "Conflicts"))
+        or any(view.annotation(f"{name.prefix}.{kind}") for kind in ("timer", *_PARTNER))
+    )
+    if spec.is_managed and may_run_here and view.node not in spec.avoid_nodes and not is_on_demand:
+        message = "not enabled, so an upgrade of its package can leave it stopped"
+        yield at_annotation(
+            unit.annotation, "not-enabled", message, hint=f"run: systemctl enable {unit.name}"
+        )
 
 
 def _is_enabled(view: View, name: UnitName) -> bool:

@@ -25,6 +25,8 @@ from synod.planner.core.scores import read_score
 _FAILURES_MAX: Final = 1000
 _KEPT: Final = ("shutdown-lock", "shutdown-lock-limit", "maintenance-mode")
 """Cluster options that are translated to keys of units, or to a command."""
+_PACKAGED: Final = ("systemd", "service", "lsb")
+"""The resource classes whose agent is a unit that is already installed."""
 _QUORUM: Final = "no-quorum-policy"
 _POLICIES: Final = ("freeze", "stop")
 """The values of no-quorum-policy that OnQuorumLoss= also has."""
@@ -44,7 +46,7 @@ def unit_of(inventory: Inventory, one: Configured) -> tuple[str, str]:
     """
     kind, provider, agent = (word or "" for word in one.agent)
     parameters = inventory.parameters(one, "")
-    if kind in ("systemd", "service", "lsb"):
+    if kind in _PACKAGED:
         name = agent if is_unit_name(agent) else f"{agent}.service"
         return (name, "") if is_unit_name(name) else ("", "its agent name is not a valid unit name")
     if (kind, agent) == ("ocf", "IPaddr2"):
@@ -195,7 +197,13 @@ class _Translator:
             self._tick_meta(above)
             above = above.parent
         if facts.next_role is not Role.STOPPED:
-            self.result.commands.append(f"synodctl start {unit}")
+            self._start(unit, one)
+
+    def _start(self, unit: str, one: Configured) -> None:
+        # Pacemaker needs its services disabled, and a package does not start those after an upgrade.
+        if one.agent[0] in _PACKAGED and unit.endswith(".service") and "@" not in unit:
+            self.result.commands.append(f"systemctl enable {unit}")
+        self.result.commands.append(f"synodctl start {unit}")
 
     def _mind_the_quorum(self, unit: str, top: Configured) -> None:
         if self.loaded.options.values.get(_QUORUM, "").casefold() != "stop":
