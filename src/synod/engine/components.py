@@ -28,6 +28,7 @@ from synod.engine.dependencies.remote_jobs import RemoteJobs
 from synod.engine.dependencies.restart_deps import RestartDependencies
 from synod.engine.dependencies.start_check import StartCheck
 from synod.engine.dependencies.stop_barrier import StopBarriers
+from synod.engine.dependencies.stop_cause import StopCauses
 from synod.engine.fencing.failure_detector import FailureDetector
 from synod.engine.fencing.fence import Fencing
 from synod.engine.fencing.lease import Lease, LeaseTiming
@@ -86,8 +87,9 @@ class Components:
         self.authorization: Final = Authorization(view, log_core, self.peers, self.prefetch.start_command)
         self.readiness: Final = Readiness(view, up_files, gates)
         self.barriers: Final = StopBarriers(view, self.readiness, log_core)
-        self.start_check: Final = StartCheck(view, self.readiness, self.barriers)
         kept = SavedStates(view, saved_states)
+        self.stop_causes: Final = StopCauses(view, self.readiness, self.barriers, kept)
+        self.start_check: Final = StartCheck(view, self.readiness, self.barriers, self.stop_causes)
         restart_deps = RestartDependencies(view, self.readiness, self.barriers, self.proposals)
         publisher = Publisher(view, self.readiness, self.barriers, restart_deps)
         self.mirrors: Final = Mirrors(view, self.readiness, publisher, self.barriers, up_files, kept)

@@ -321,6 +321,7 @@ class Node:
         | events.Forged
         | events.CopyRefused
         | events.FenceReported
+        | events.StopPropagated
         | events.BootOver
         | events.ShutdownBegun
         | events.RequestReceived
@@ -338,6 +339,8 @@ class Node:
                 components.rogues.copy_refused(node, address)
             case events.FenceReported(order=order, is_confirmed=is_confirmed, text=text):
                 components.fencing.reported(order, is_confirmed=is_confirmed, text=text)
+            case events.StopPropagated(job=job, units=units):
+                components.stop_causes.propagated(job, units)
             case events.BootOver():
                 self.view.set_booted()
             case events.ShutdownBegun():

@@ -75,6 +75,8 @@ class SavedHold:
     """Whether the log has the stop request."""
     exit_epoch: Epoch = _NO_EPOCH
     """The grant of the run whose exit has yet to be reported to the log; 0 if there is none."""
+    stopped_by: UnitName | None = None
+    """The last unit whose stop by the cluster has reached this unit through a dependency in [Unit]."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -17,7 +17,7 @@ from synod.base.errors import IndefiniteError, SynodError
 from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.protocol.effects import RefreshUnit, RunJob
-from synod.engine.protocol.events import Event, JobDone, UnitObserved, UnitRefreshed
+from synod.engine.protocol.events import Event, JobDone, StopPropagated, UnitObserved, UnitRefreshed
 from synod.host.systemd.bus import NotConnectedError
 from synod.host.systemd.cgroup import is_populated
 from synod.host.systemd.durations import durations
@@ -134,15 +134,20 @@ class JobRunner:
         self._feed(JobDone(job=effect.job, result=result, unit=unit, text=text))
 
     async def _outcome(self, effect: RunJob) -> tuple[str, str]:
-        call = {
+        def enqueued(stopped: tuple[UnitName, ...]) -> None:
+            if units := tuple(unit for unit in stopped if subject_of(unit) == unit):
+                self._feed(StopPropagated(job=effect.job, units=units))
+
+        calls = {
             "start": self._manager.start_unit,
-            "stop": self._manager.stop_unit,
             "restart": self._manager.restart_unit,
             "reload": self._manager.reload_unit,
-        }[effect.verb]
-        is_urgent = effect.verb == "stop" or effect.unit.startswith(_URGENT)
+        }
         try:
-            job = await call(effect.unit, urgent=is_urgent)
+            if effect.verb == "stop":
+                job = await self._manager.stop_with_dependents(effect.unit, enqueued)
+            else:
+                job = await calls[effect.verb](effect.unit, urgent=effect.unit.startswith(_URGENT))
         except JobMissedError as error:
             return "missed", str(error)
         except (IndefiniteError, NotConnectedError) as error:

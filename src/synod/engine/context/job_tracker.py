@@ -5,7 +5,7 @@ A component that requests a job may pass a callback. The tracker calls it once, 
 
 PID 1 does not report which client requested a job. So before the node stops an annotated unit, it writes a
 *stop mark* to /run. The mark shows this agent, and the next agent, that the stop is not an administrator's
-request (docs/safety.md, 6.4).
+request (docs/safety.md, 6.4). The units to which PID 1 propagates that stop get a mark too.
 
 A unit is *stale* from invalidate() until PID 1 has answered that request. Its observed state may be older
 than this node's last action, so it does not prove that the unit is down.
@@ -46,9 +46,11 @@ class JobTracker:
         """The subset of ``_starts`` that no administrator requested."""
         self._stops: dict[int, UnitName] = {}
         """Stop jobs of annotated units."""
+        self._propagated: dict[UnitName, int] = {}
+        """Units to which PID 1 has propagated one of ``_stops``, each with that job."""
         self._callbacks: dict[int, OnDone] = {}
         self._stop_marks: dict[UnitName, Usec] = dict.fromkeys(stops, Usec(0))
-        """When each mark was written, oldest first."""
+        """When the stop of each marked unit was requested."""
         self._last_refresh = 0
         self._stale: Final[dict[UnitName, int]] = {}
         self.stale: Final[Mapping[UnitName, int]] = self._stale
@@ -75,10 +77,7 @@ class JobTracker:
 
     def stop(self, unit: UnitName, on_done: OnDone | None = None) -> int:
         """Write the stop mark of an annotated unit, request its stop job, and return the job's number."""
-        if unit not in self._stop_marks:
-            self._stop_marks[unit] = self._now()
-            self._outbox.put(MarkStop(unit=unit))
-            self._outbox.enqueue([unit])
+        self._mark(unit, self._now())
         job = self.run("stop", unit, on_done)
         self._stops[job] = unit
         return job
@@ -91,6 +90,9 @@ class JobTracker:
         unit = self._stops.pop(job, None)
         if unit is not None:
             self.unmark_if_stop_ended(self._observed(unit))
+        for dependent in [name for name, cause in self._propagated.items() if cause == job]:
+            del self._propagated[dependent]
+            self.invalidate(dependent)  # its stop job may outlast this job, and may not be observed yet
         on_done = self._callbacks.pop(job, None)
         if on_done is not None:
             on_done(done)
@@ -120,6 +122,18 @@ class JobTracker:
 
     # Stop marks
 
+    def _mark(self, unit: UnitName, since: Usec) -> None:
+        if unit not in self._stop_marks:
+            self._stop_marks[unit] = since
+            self._outbox.put(MarkStop(unit=unit))
+            self._outbox.enqueue([unit])
+
+    def mark_propagated(self, job: int, unit: UnitName) -> UnitName:
+        """Mark a unit to which PID 1 has propagated a job from stop(). Return the unit of that job."""
+        self._propagated[unit] = job
+        self._mark(unit, self._stop_marks[self._stops[job]])
+        return self._stops[job]
+
     def is_own_stop(self, unit: UnitName) -> bool:
         """Whether this agent or an earlier agent of this boot requested the unit's stop job."""
         return unit in self._stop_marks
@@ -127,12 +141,12 @@ class JobTracker:
     @property
     def stopping_since(self) -> Usec | None:
         """When the oldest stop mark was written: 0 if by an earlier agent, None if there is no mark."""
-        return next(iter(self._stop_marks.values()), None)
+        return min(self._stop_marks.values(), default=None)
 
     def unmark_if_stop_ended(self, unit: LocalUnit) -> bool:
         """Remove the unit's stop mark if its last stop job has ended; return whether a mark was removed."""
         name = unit.unit
-        is_over = not unit.is_unclear and unit.job != "stop"
+        is_over = not unit.is_unclear and unit.job != "stop" and name not in self._propagated
         if not is_over or name not in self._stop_marks or name in self._stops.values():
             return False
         del self._stop_marks[name]

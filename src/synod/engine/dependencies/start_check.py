@@ -25,6 +25,7 @@ from synod.engine.dependencies.eligibility import Eligibility
 from synod.engine.dependencies.graph import all_dependencies, pending_stop
 from synod.engine.dependencies.readiness import Readiness
 from synod.engine.dependencies.stop_barrier import StopBarriers
+from synod.engine.dependencies.stop_cause import StopCauses
 from synod.model.commands import Desired, NodeState
 from synod.model.grants import start_lock_holder
 from synod.model.rows import Row
@@ -107,10 +108,13 @@ def _last_alarm(state: ClusterState, row: Row, node: NodeName) -> str:
 class StartCheck:
     """Evaluates starts from the replicated state, readiness and barriers, and changes none of them."""
 
-    def __init__(self, view: NodeView, readiness: Readiness, barriers: StopBarriers) -> None:
+    def __init__(
+        self, view: NodeView, readiness: Readiness, barriers: StopBarriers, stop_causes: StopCauses
+    ) -> None:
         self._view = view
         self._readiness = readiness
         self._barriers = barriers
+        self._stop_causes = stop_causes
         self.eligibility: Final = Eligibility(view)
         self._unprepared: Container[UnitName] = ()
         self._last_missing: dict[UnitName, UnitName] = {}
@@ -189,6 +193,7 @@ class StartCheck:
         for index in (edges.after_any, edges.stopped_with, edges.conflicts, edges.serialized):
             found |= dict.fromkeys(index.get(unit, ()))
         found |= dict.fromkeys(edges.followed_by.get(unit, ()))
+        found |= {name: None for name, cause in self._barriers.stopped_by.items() if cause == unit}
         if self._view.row(unit).desired is Desired.STOPPED:
             found |= {
                 name: None for name in edges.after.get(unit, ()) if not self._view.open_gates.get(name)
@@ -252,6 +257,8 @@ class StartCheck:
         Either that unit is about to start again, or the log may be about to record that it stays down.
         """
         cause, edges = self._barriers.stopped_by.get(unit), self._view.state.edges
+        if self._stop_causes.awaited_provider(unit) is not None:
+            return True
         if cause is not None and any(map(self._is_stop_unlogged, self._view.row(unit).stopped_with)):
             return True
         if cause is None or unit not in edges.stopped_with.get(cause, {}):
@@ -494,6 +501,8 @@ class StartCheck:
     def _placement(self, unit: UnitName) -> CheckResult:
         row = self._view.row(unit)
         nodes = sorted(grant.node for grant in row.grants.values())
+        if provider := self._stop_causes.awaited_provider(unit):
+            return CheckResult(Outlook.WAITING, f"{unit} was stopped with {provider}, and waits for it")
         for node in nodes:
             if delay := delay_on(self._view.state, row, node):
                 return CheckResult(Outlook.WAITING, f"{unit} is granted to {node}, {delay}")

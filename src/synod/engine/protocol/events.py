@@ -179,6 +179,17 @@ class JobDropped:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class StopPropagated:
+    """PID 1 has extended this node's stop job ``job`` to other units, not counting Synod's helper units.
+
+    This event precedes the job's JobDone, and the requests of those units' holds.
+    """
+
+    job: int
+    units: tuple[UnitName, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class SpecsLoaded:
     """The annotations and states of this node's units, sent at startup and after every daemon-reload."""
 
@@ -276,6 +287,7 @@ Event = (
     | GateQueued
     | JobDropped
     | WatchdogChecked
+    | StopPropagated
 )
 
 

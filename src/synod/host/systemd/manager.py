@@ -10,7 +10,7 @@ forged signal. Source: org.freedesktop.systemd1(5).
 
 import asyncio
 import logging
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from signal import SIGKILL
 from typing import Any, Final
@@ -88,6 +88,19 @@ class Manager:
         """Stop a unit and wait for the job; see start_unit()."""
         return await self._run_job("StopUnit", unit, mode, urgent=urgent)
 
+    async def stop_with_dependents(
+        self, unit: UnitName, on_enqueued: Callable[[tuple[UnitName, ...]], None]
+    ) -> JobResult:
+        """Like an urgent stop_unit(). ``on_enqueued`` gets the other units that the transaction stops."""
+
+        async def enqueue(bus: Bus) -> str:
+            reply = await self._call("EnqueueUnitJob", "sss", unit, "stop", "replace", bus=bus)
+            _, path, *_, affected = reply.body
+            on_enqueued(tuple(sorted(name for _, _, name, _, kind in affected if kind == "stop")))
+            return str(path)
+
+        return await self._await_job(enqueue, urgent=True)
+
     async def restart_unit(
         self, unit: UnitName, mode: str = "replace", *, urgent: bool = False
     ) -> JobResult:
@@ -99,15 +112,18 @@ class Manager:
         return await self._run_job("ReloadUnit", unit, mode, urgent=urgent)
 
     async def _run_job(self, member: str, unit: UnitName, mode: str, *, urgent: bool) -> JobResult:
-        async def enqueue() -> str:
-            return str((await self._call(member, "ss", unit, mode)).body[0])
+        async def enqueue(bus: Bus) -> str:
+            return str((await self._call(member, "ss", unit, mode, bus=bus)).body[0])
 
+        return await self._await_job(enqueue, urgent=urgent)
+
+    async def _await_job(self, enqueue: Callable[[Bus], Awaitable[str]], *, urgent: bool) -> JobResult:
         async def aside() -> str:
             await self.ping()  # ensures that PID 1 has received the earlier calls
             async with self._bus.passing() as bus:  # PID 1 drops its match rule when the caller disconnects
-                return str((await self._call(member, "ss", unit, mode, bus=bus)).body[0])
+                return await enqueue(bus)
 
-        return await self._jobs.run(enqueue, aside, is_urgent=urgent)
+        return await self._jobs.run(lambda: enqueue(self._bus), aside, is_urgent=urgent)
 
     async def kill_unit(self, unit: UnitName) -> None:
         """Send SIGKILL to all processes of a unit."""

@@ -273,7 +273,10 @@ class Bus:
         if self._host.is_reexecuting:
             self._ended(effect, "unknown")
         else:
+            stopped = self._host.services.stopped_with(effect.unit) if effect.verb == "stop" else ()
             self._host.services.run(effect.verb, effect.unit, lambda result: self._ended(effect, result))
+            if units := tuple(unit for unit in stopped if subject_of(unit) == unit):
+                self.hear(events.StopPropagated(job=effect.job, units=units))
 
     def _ended(self, effect: effects.RunJob, result: str) -> None:
         if self._calls.pop(effect.job, None) is None:

@@ -89,6 +89,11 @@ class ServiceManager:
         else:
             self._enqueue({unit: verb}, listener)
 
+    def stopped_with(self, unit: UnitName) -> list[UnitName]:
+        """List the other units that a stop job would stop now, like the reply to EnqueueUnitJob()."""
+        plan = transaction({unit: "stop"}, self._files, lambda name: self.show(name).active, self._jobs)
+        return [name for name in plan if name != unit]
+
     def _is_loaded(self, unit: UnitName) -> bool:
         """Whether a unit exists. A loaded unit remains after its file was removed."""
         return self._files.get(unit) is not None or unit in self._units

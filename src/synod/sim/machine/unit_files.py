@@ -169,6 +169,8 @@ class UnitFiles:
     """The errors that ``synodctl verify`` would find."""
     parts: dict[UnitName, tuple[UnitName, ...]] = field(default_factory=dict)
     """Umbrella units, each with the parts that it wants. A change takes effect with the next load()."""
+    local: list[UnitFile] = field(default_factory=list)
+    """Requires=, PartOf= and After= in [Unit], of any unit. A change takes effect with the next load()."""
     reading_usec: int = 0
     """Extra time that a new agent takes to read the units. A thousand real units take ten seconds."""
     _loaded: dict[UnitName, UnitFile] = field(default_factory=dict)
@@ -189,6 +191,10 @@ class UnitFiles:
                 file = self._loaded[owner]
                 self._loaded[owner] = replace(file, wants=(*file.wants, *parts))
                 self._loaded.update({part: part_of(part, owner) for part in parts})
+        for own in self.local:
+            file = self._loaded.get(own.unit, UnitFile(unit=own.unit))
+            requires, after = (*file.requires, *own.requires), (*file.after, *own.after)
+            self._loaded[own.unit] = replace(file, requires=requires, after=after, part_of=own.part_of)
 
     def mask(self, unit: UnitName) -> None:
         """Remove a unit's annotation and dependencies, as masking it and reloading does."""
