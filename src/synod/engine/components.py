@@ -32,6 +32,7 @@ from synod.engine.dependencies.stop_cause import StopCauses
 from synod.engine.fencing.failure_detector import FailureDetector
 from synod.engine.fencing.fence import Fencing
 from synod.engine.fencing.lease import Lease, LeaseTiming
+from synod.engine.fencing.pause import PauseControl
 from synod.engine.fencing.stop_failure import StopFailures
 from synod.engine.fencing.two_node import TieBreak
 from synod.engine.fencing.watchdog import WatchdogControl
@@ -117,6 +118,7 @@ class Components:
         self.reporter: Final = Reporter(view, self.proposals, self.per_node, lease.asked)
         self.lease: Final = Lease(view, lease, log.confirm, watchdog_deadline)
         self.watchdog: Final = WatchdogControl(view, self.lease, self.exclusive, watchdog_deadline)
+        self.pause: Final = PauseControl(view, self.proposals, lambda: self.watchdog.may_fire)
         self.departure: Final = self._departure(view, log_core, log)
         self.stop_failures: Final = StopFailures(view, self.lease, self.proposals, lambda: log_core.voters)
         self.fencing: Final = Fencing(view, self.proposals, self.authorization)
@@ -133,7 +135,7 @@ class Components:
         return (
             self.proposals, self.barriers, self.mirrors, self.rechecks, self.start_requests, self.moves,
             self.stop_requests, self.remote_jobs, self.departure, self.reporter, self.stop_failures,
-            self.lease, self.pending_starts, self.replica, self.watchdog.forced_stops,
+            self.lease, self.pending_starts, self.replica, self.watchdog.forced_stops, self.pause,
         )  # fmt: skip
 
     def _controllers(
@@ -162,7 +164,7 @@ class Components:
     def _request_router(self, view: NodeView, log_core: LogCore, log: LogAdapter) -> RequestRouter:
         return RequestRouter(
             view, self.proposals, self.moves, self.start_requests, self.stop_requests,
-            self.remote_jobs, self.departure,
+            self.remote_jobs, self.departure, self.pause,
             self.fencing, self.tiebreak, lambda: log_core.quorate,
             lambda name: name in log_core.voters or name in log_core.learners, log.confirm,
         )  # fmt: skip

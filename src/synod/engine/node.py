@@ -401,6 +401,7 @@ class Node:
             components.reporter.register_again()
             self._peer_router.greet_again()
         components.reporter.reconcile()
+        components.pause.reconcile()
         components.failure_detector.reconcile()
         components.tiebreak.reconcile()
         components.request_router.reconcile()

@@ -19,6 +19,7 @@ from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
 from synod.engine.dependencies.remote_jobs import RemoteJobs
 from synod.engine.fencing.fence import Fencing
+from synod.engine.fencing.pause import PauseControl
 from synod.engine.fencing.two_node import TieBreak
 from synod.engine.jobs.move import MoveReplies
 from synod.engine.jobs.start import StartRequests
@@ -91,6 +92,7 @@ class RequestRouter:
         stop_requests: StopRequests,
         remote_jobs: RemoteJobs,
         departure: Departure,
+        pause: PauseControl,
         fencing: Fencing,
         tiebreak: TieBreak,
         is_quorate: Callable[[], bool],
@@ -104,6 +106,7 @@ class RequestRouter:
         self._stop_requests = stop_requests
         self._remote_jobs = remote_jobs
         self._departure = departure
+        self._pause = pause
         self._fencing = fencing
         self._tiebreak = tiebreak
         self._is_quorate = is_quorate
@@ -311,6 +314,8 @@ class RequestRouter:
                 self._reply(client, ExitStatus.OUTCOME_UNKNOWN, text)
             elif change.refusal:
                 self._reply(client, ExitStatus.REFUSED, change.refusal)
+            elif isinstance(command, Pause):
+                self._pause.committed(client)
             else:
                 on_success()
 

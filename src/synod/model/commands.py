@@ -471,6 +471,14 @@ class Pause:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class ConfirmPause:
+    """Reports that a node has applied the Pause entry at ``index``, and has disarmed its watchdog."""
+
+    node: NodeName
+    index: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class PowerOff:
     """Lists those of ``nodes`` that are online as leaving, and tells them to power their machines off."""
 
@@ -519,6 +527,7 @@ Command = (
     | UnitExited
     | SetTicket
     | Pause
+    | ConfirmPause
     | SetProperty
     | GiveUpWaiting
     | NoOp

@@ -354,6 +354,8 @@ class NodeRow:
     """The hardware of a new incarnation that waits for proof that this incarnation has ended, or None."""
     address_serial: int = 0
     """How often the node has changed its address."""
+    confirmed_pause: int = 0
+    """The index of the Pause that the node has confirmed since it last reported its state, or 0."""
 
     @property
     def is_former(self) -> bool:
@@ -391,7 +393,7 @@ class NodeRow:
         if command.boot != self.boot:
             self.boot, self.has_watchdog, self.lease_usec = command.boot, True, LEASE_USEC
             self.hardware = command.origin.hardware
-        self.newcomer = None
+        self.newcomer, self.confirmed_pause = None, 0
         if command.has_watchdog is not None:
             self.has_watchdog = command.has_watchdog
         self.lease_usec = max(self.lease_usec, command.lease_usec)

@@ -48,7 +48,7 @@ FORMAT: Final = 1
 
 _FACTS: Final = (
     "cluster", "cluster_id", "applied", "revision", "removal", "tokens", "successor", "tickets", "is_paused",
-    "properties", "level", "poweroff", "files",
+    "properties", "level", "poweroff", "files", "pause_index",
 )  # fmt: skip
 """The fields of the state other than its rows, nodes and alarms."""
 

@@ -24,6 +24,7 @@ from synod.model.commands import (
     Alarm,
     CloseLog,
     Command,
+    ConfirmPause,
     Desired,
     DrainNode,
     Fenced,
@@ -105,6 +106,8 @@ class ClusterState:
     tokens: dict[str, AddToken] = field(default_factory=dict)
     tickets: dict[str, Ticket] = field(default_factory=dict)
     is_paused: bool = False
+    pause_index: int = 0
+    """The index of the last Pause."""
     properties: dict[str, str] = field(default_factory=dict)
     """The cluster properties that were set; see ``attributes.PROPERTIES``."""
     removal: int = 0
@@ -137,7 +140,7 @@ class ClusterState:
         match command:
             case (
                 SetNode() | DrainNode() | SetAttribute() | RemoveNode() | ReportDevices() | ReportSpecs()
-                | Observe() | SetAddress()
+                | Observe() | SetAddress() | ConfirmPause()
             ) if command.node not in self.nodes:  # fmt: skip
                 return f"'{command.node}' is not a node of this cluster"
             case SetNode():
@@ -214,7 +217,7 @@ class ClusterState:
                 return Change(refusal=refusal, units=() if refusal else (command.unit,))
             case UnitExited():
                 return self._interrupt(command, index)
-            case SetTicket() | Pause() | SetProperty() | CloseLog():
+            case SetTicket() | Pause() | ConfirmPause() | SetProperty() | CloseLog():
                 return Change(units=self._apply_cluster_command(command, index))
             case NoOp():
                 return Change()
@@ -222,15 +225,18 @@ class ClusterState:
     # Cluster and nodes
 
     def _apply_cluster_command(
-        self, command: SetTicket | Pause | SetProperty | CloseLog, index: int
+        self, command: SetTicket | Pause | ConfirmPause | SetProperty | CloseLog, index: int
     ) -> tuple[UnitName, ...]:
         """Apply a command about the whole cluster, and return the affected units."""
         match command:
             case SetTicket():
                 return apply_set_ticket(self.tickets, self.rows, command, index)
             case Pause():
-                self.is_paused = command.is_paused
+                self.is_paused, self.pause_index = command.is_paused, index
                 return pause(self.rows, is_paused=self.is_paused, index=index)
+            case ConfirmPause():
+                self.nodes[command.node].confirmed_pause = command.index
+                return ()
             case SetProperty():
                 self.properties[command.name] = command.value
                 return tuple(self.rows)

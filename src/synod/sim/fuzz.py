@@ -29,6 +29,7 @@ from synod.sim.core.violation import StuckError, ViolationError
 from synod.sim.faults import TICKET, Fault, do
 from synod.sim.machine.machine import MakeNode
 from synod.sim.machine.unit_files import Behaviour
+from synod.sim.maintenance import maintain_network
 from synod.sim.world import World
 
 RARELY: Final = 0.3
@@ -36,6 +37,9 @@ RARELY: Final = 0.3
 _CAUSES: Final = ("start", "stop", "restart", "startd", "stopd", "move", "crash")
 _RARE_FAULTS: Final = ("clone", "poweroff")
 _JOB_INTERFERENCE: Final = ("cancel", "cancel", "timeout", "restartd", "restartd", "reloadunit")
+_OUTAGES: Final = ("cut", "isolate", "cutoff", "cutoff", "oneway")
+MAINTENANCE_CHANCE: Final = 0.1
+"""The fraction of fuzz runs that get each kind of paused outage. These outlast a lease, and so are slow."""
 DRIFT_PPM_MAX: Final = 4900
 """Two clocks differ by less than 1 % in speed."""
 
@@ -101,6 +105,33 @@ def with_rare_faults(rng: Rng, faults: list[Fault]) -> list[Fault]:
     return found
 
 
+def with_paused_outage(rng: Rng, faults: list[Fault]) -> list[Fault]:
+    """Return the faults of a fuzz run, in some runs with an outage that overlaps a pause and its end."""
+    if not rng.chance(MAINTENANCE_CHANCE):
+        return faults
+    pause, outage, resume, heal = (rng.pick(faults) for _ in range(4))
+    steps = [
+        replace(pause, name="pause", amount=0),
+        replace(outage, name=rng.pick(_OUTAGES), after_usec=_draw_span(rng, 10, 50, 1000)),
+        replace(resume, name="pause", amount=999, after_usec=_draw_span(rng, 10, 2000, 15_000)),
+        replace(heal, name=rng.pick(("heal", *_OUTAGES)), after_usec=_draw_span(rng, 10, 15_000, 15_000)),
+    ]
+    place = rng.below(len(faults) // 2)
+    return [*faults[:place], *steps, *faults[place:]]
+
+
+def draw_maintenance(rng: Rng, faults: list[Fault]) -> list[Fault]:
+    """Draw the faults for maintain_network(); none for most runs."""
+    if not rng.chance(MAINTENANCE_CHANCE):
+        return []
+    names = [rng.pick(_OUTAGES), *(rng.pick(("heal", rng.pick(_OUTAGES))) for _ in range(rng.below(4)))]
+    return [replace(rng.pick(faults), name=name, after_usec=_draw_span(rng, 3000, 20_000)) for name in names]
+
+
+def _draw_span(rng: Rng, *limits_msec: int) -> int:
+    return rng.between(1, rng.pick(limits_msec) * USEC_PER_MSEC)
+
+
 def with_job_interference(rng: Rng, faults: list[Fault]) -> list[Fault]:
     """Return the faults of a fuzz run, in some runs with more that interfere with the jobs they cause."""
     if not rng.fork("has interference").chance(RARELY):
@@ -127,6 +158,8 @@ class FuzzRun:
     """The numbers of the faults to inject; None means all."""
     memory: Mapping[NodeName, int] = field(default_factory=dict)
     """Each node's ``memory`` attribute; empty if no unit uses memory."""
+    maintenance: Sequence[Fault] = ()
+    """The faults of the network that the converged cluster has to outlast under a pause."""
 
     def introduce(self) -> Iterator[str]:
         """Yield the annotation of each unit, and its behaviour on each node."""
@@ -391,7 +424,9 @@ def make_fuzz_run(seed: int, kept: Sequence[int] | None = None, *, make_node: Ma
     room = rng.fork("memory")
     is_scarce = any(spec.uses for spec in world.specs.values())
     memory = {name: room.between(2, 6) for name in names} if is_scarce else {}
-    return FuzzRun(world, with_rare_faults(rng, with_job_interference(rng, faults)), rest_usec, kept, memory)
+    faults = with_rare_faults(rng, with_job_interference(rng, faults))
+    faults = with_paused_outage(rng.fork("paused outage"), faults)
+    return FuzzRun(world, faults, rest_usec, kept, memory, draw_maintenance(rng.fork("maintenance"), faults))
 
 
 def play(fuzz_run: FuzzRun) -> World:
@@ -407,6 +442,10 @@ def play(fuzz_run: FuzzRun) -> World:
             world.run(wait)
             do(world, fault)
         repair_all(world)
+        if fuzz_run.maintenance:
+            converge(world, rest_usec=LONG_REST_USEC)
+            maintain_network(world, fuzz_run.maintenance)
+            repair_all(world)
         converge(world, rest_usec=fuzz_run.rest_usec)
         agree(world)
     except (ViolationError, StuckError, AssertionError) as error:

@@ -23,6 +23,7 @@ from synod.sim.checks.binds_to import BindsToChecker
 from synod.sim.checks.colocation import ColocationChecker
 from synod.sim.checks.grants import GrantChecker
 from synod.sim.checks.lease import LeaseChecker
+from synod.sim.checks.maintenance import MaintenanceChecker
 from synod.sim.checks.ordering import SequenceChecker
 from synod.sim.checks.originals import OriginalsChecker, Unchecked
 from synod.sim.checks.rate import RateChecker
@@ -82,6 +83,7 @@ class World:
         self.originals = OriginalsChecker(self.grants)
         self.colocations = ColocationChecker(self.grants)
         self.floods = RateChecker(self.clock)
+        self.maintenance = MaintenanceChecker()
         self._checkers: tuple[Checker, ...] = (
             self.log,
             CopiesChecker(self.machines),
@@ -94,6 +96,7 @@ class World:
             self.colocations,
             LeaseChecker(self.machines, self.clock),
             self.floods,
+            self.maintenance,
         )
         for name in map(NodeName, nodes):
             rng = self.rng.fork("machine", name)

@@ -3,7 +3,15 @@
 
 from synod.base.ids import NodeName
 from synod.engine import status
-from synod.engine.protocol.requests import Drain, MoveTo, PauseAll, StartUnits, StopUnits, TicketRequest
+from synod.engine.protocol.requests import (
+    ConfirmOff,
+    Drain,
+    MoveTo,
+    PauseAll,
+    StartUnits,
+    StopUnits,
+    TicketRequest,
+)
 from synod.model.commands import TicketVerb
 from synod.model.spec import UnitSpec
 from synod.sim.world import World
@@ -59,12 +67,15 @@ def test_a_failed_unit_is_recovered_afterwards() -> None:
     becomes(world, lambda: len(where(world, "db")) == len(where(world, "web")) == 1, "both run")
 
 
-def test_a_lost_node_is_replaced_afterwards() -> None:
+def test_a_lost_node_is_replaced_afterwards_once_it_is_confirmed_off() -> None:
     world, home = paused(spec("db"))
     world[home].power_cut()
     world.run(30 * SEC)
     assert where(world, "db") == ""
     resume(world)
+    world.run(10 * SEC)
+    assert f"synodctl confirm-off {home} --yes" in reason(world)
+    assert synodctl(world, "abc".replace(home, "")[0], ConfirmOff(node=NodeName(home))).status == 0
     becomes(world, lambda: len(where(world, "db")) == 1, "db runs elsewhere")
 
 

@@ -56,6 +56,11 @@ def waits_for_no_earlier_start(patch: Patch) -> None:
     patch.setattr(StartCheck, "_has_job", lambda self, unit: False)
 
 
+def keeps_the_watchdog_in_a_pause(patch: Patch) -> None:
+    patch.setattr(NodeView, "may_withdraw_watchdog", False)
+    patch.setattr("synod.engine.fencing.pause.unconfirmed", lambda state: [])
+
+
 def waits_for_no_turn(patch: Patch) -> None:
     patch.setattr(StartLocks, "try_acquire", lambda self, unit, grant: True)
 

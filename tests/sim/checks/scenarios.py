@@ -10,7 +10,9 @@ from synod.engine.protocol.events import DevicesLoaded
 from synod.engine.protocol.requests import Drain, StartUnits, StopUnits
 from synod.model.commands import Desired
 from synod.model.placement import Share
+from synod.sim.faults import Fault
 from synod.sim.fuzz import make_fuzz_run, play
+from synod.sim.maintenance import maintain_network
 from synod.sim.world import World
 from tests.scenarios.helpers import MSEC, SEC, behave, cluster, on, row, spec, systemctl, u, where
 
@@ -256,3 +258,10 @@ def fuzz_runs(*seeds: int) -> Callable[[], None]:
             play(make_fuzz_run(seed))
 
     return run
+
+
+def holder_is_cut_off_in_a_pause() -> None:
+    world = cluster(on("db", "a"))
+    world.run(3 * SEC)
+    systemctl(world, "a", "start", "db")
+    maintain_network(world, [Fault(10 * SEC, "cutoff", world["a"].name, u("db"), world["b"].name, amount=1)])

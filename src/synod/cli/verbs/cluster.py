@@ -162,6 +162,7 @@ def undrain(session: Session, node: str) -> None:
 @pass_session
 def pause(session: Session) -> None:
     """Suspend automatic starts, stops, moves and recovery in the whole cluster."""
+    session.output.is_verbose = True
     session.change("pause", {})
 
 

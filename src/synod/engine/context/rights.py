@@ -56,6 +56,7 @@ def required(command: Command, sender: NodeName) -> Right:  # noqa: C901 (a tabl
             | commands.Observe()
             | commands.Release()
             | commands.StartLock()
+            | commands.ConfirmPause()
             | commands.UnitExited()
         ):
             return Right.MEMBER if command.node == sender else Right.NOBODY

@@ -278,12 +278,13 @@ class NodeView:
     def may_withdraw_watchdog(self) -> bool:
         """Whether this node should run its exclusive units without a watchdog, once the log records that.
 
-        Either another online node has a fence device for it, or the quorum is about to end as planned, so
-        that no node could take over (docs/safety.md, 3.4 and 4.8). This is evaluated in every step.
+        Either another online node has a fence device for it, or no node would take over: the quorum is about
+        to end as planned, or the cluster is paused (docs/safety.md, 3.4, 3.9 and 4.8). This is evaluated in
+        every step.
         """
         if self.is_self_fencing:
             return False
-        if self.is_quorum_ending:
+        if self.is_quorum_ending or self.state.is_paused:
             return True
         for name, row in self.state.nodes.items():
             if row.fences and self.me in row.fences and name != self.me and row.state is NodeState.ONLINE:
@@ -358,15 +359,16 @@ class NodeView:
         """Whether the unit must stop because the lease is expiring.
 
         That is the case if other nodes may take over this node's exclusive units, or if the unit has
-        OnQuorumLoss=stop. The first case does not check the unit, so the result is then also true for a
-        per-node unit, which the lease does not stop. An overdue unit must stop even after a renewal.
+        OnQuorumLoss=stop and the cluster is not paused. The first case does not check the unit, so the
+        result is then also true for a per-node unit, which the lease does not stop. An overdue unit must
+        stop even after a renewal.
         """
         if unit in self.overdue:
             return True
         if self.lease_state is not LeaseState.EXPIRING:
             return self.lease_state is LeaseState.EXPIRING_MUST_STOP
         spec = self.spec(unit)
-        return spec is not None and spec.stops_without_quorum
+        return spec is not None and spec.stops_without_quorum and not self.state.is_paused
 
     # Units on this node
 

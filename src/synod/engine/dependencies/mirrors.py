@@ -80,7 +80,8 @@ class Mirrors:
             return
         users = self._users(provider)
         is_behind = self._has_missed_a_stop(provider)
-        is_up = self._readiness.is_up(provider) and not self._has_barrier(provider) and not is_behind
+        is_up = self._readiness.is_up(provider) or self._readiness.is_presumed_up(provider)
+        is_up = is_up and not self._has_barrier(provider) and not is_behind
         is_sure = is_up and self._readiness.is_confirmed(provider)
         mirrored = [name for name in users if self._has_mirror(name, provider)]
         is_used = bool(mirrored or provider in self.awaited)
@@ -245,6 +246,8 @@ class Mirrors:
 
     def _stop_underserved(self, provider: UnitName, users: list[UnitName]) -> None:
         """Stop the BindsTo= users for which too few instances are up, or none on the required node."""
+        if self._readiness.is_presumed_up(provider):
+            return
         for name in users:
             spec = self._view.spec(name)
             if spec is None or provider not in spec.binds_to:

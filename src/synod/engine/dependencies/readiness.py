@@ -57,17 +57,27 @@ class Readiness:
 
     def holders(self, unit: UnitName) -> tuple[NodeName, ...]:
         """List the nodes on which the unit is up, sorted by name. Unconfirmed exports are included."""
-        nodes = self._view.state.nodes
-        found = [self._view.me] if unit in self._exports else []
+        own = [self._view.me] if unit in self._exports else []
+        return tuple(sorted(own + self._exporting_peers(unit, _LIVE_STATES)))
+
+    def is_presumed_up(self, unit: UnitName) -> bool:
+        """Whether the cluster is paused, and the unit was up on a node that is lost (docs/safety.md, 3.9).
+
+        Its running dependents then keep running. For all other purposes, that instance is not up.
+        """
+        return self._view.state.is_paused and bool(self._exporting_peers(unit, (NodeState.LOST,)))
+
+    def _exporting_peers(self, unit: UnitName, states: tuple[NodeState, ...]) -> list[NodeName]:
+        nodes, found = self._view.state.nodes, list[NodeName]()
         for name, record in self._peers.items():
             row = nodes.get(name)
-            if unit not in record.exports or row is None or row.state not in _LIVE_STATES:
+            if unit not in record.exports or row is None or row.state not in states:
                 continue
             if record.boot == row.boot and self._is_granted(unit, name, record.exports[unit]):
                 found.append(name)
         if unit in self._inherited:
-            found += self._unannounced_hosts(unit)
-        return tuple(sorted(found))
+            found += self._unannounced_hosts(unit, states)
+        return found
 
     def job_targets(self, unit: UnitName) -> tuple[NodeName, ...]:
         """List the nodes that receive a remote job for the unit.
@@ -100,14 +110,14 @@ class Readiness:
             nodes = [name for name in online if not row.has_ended_on(name)]
         return {row.observed.get(name) for name in nodes if name not in holders}
 
-    def _unannounced_hosts(self, unit: UnitName) -> list[NodeName]:
+    def _unannounced_hosts(self, unit: UnitName, states: tuple[NodeState, ...]) -> list[NodeName]:
         """List the unit's hosts in the log that have not announced to this agent."""
         row, nodes = self._view.row(unit), self._view.state.nodes
         names = row.hosts()
         return [
             name
             for name in names
-            if name != self._view.me and name not in self._peers and nodes[name].state in _LIVE_STATES
+            if name != self._view.me and name not in self._peers and nodes[name].state in states
         ]
 
     def _is_granted(self, unit: UnitName, node: NodeName, epoch: Epoch) -> bool:

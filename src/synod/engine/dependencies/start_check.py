@@ -553,7 +553,9 @@ class StartCheck:
     def is_stopped_by_a_dependency(self, unit: UnitName) -> bool:
         """Whether a stop job of the unit was propagated from a provider, and so is not a stop request."""
         spec = self._view.spec(unit)
-        is_bound = spec is not None and any(not self._readiness.is_up(name) for name in spec.binds_to)
+        is_bound = spec is not None and not all(
+            self._readiness.is_up(name) or self._readiness.is_presumed_up(name) for name in spec.binds_to
+        )
         return (
             is_bound or unit in self._barriers.stopped_by or self.stops_with_provider(unit, is_running=True)
         )

@@ -97,9 +97,8 @@ def _tolerance_on(
         limits.append(Usec(timing.stop_at - timing.renew - RECOVERY_USEC))
     if len(voters) <= PAIR:
         limits.append(silence)  # a node can then declare another lost without reaching any peer
-    return Tolerance(
-        pause=min(silence, Usec(timing.hang - PING_USEC), *limits), outage=min(limits, default=None)
-    )
+    outage = None if state.is_paused and not node.has_watchdog else min(limits, default=None)
+    return Tolerance(pause=min(silence, Usec(timing.hang - PING_USEC), *limits), outage=outage)
 
 
 def bounds(

@@ -16,7 +16,8 @@ Invariants:
 
 1. The gate of an exclusive unit opens only while the lease is fresh (see lease.py) and, if the watchdog is
    *required*, while the watchdog covers the lease. The watchdog is required while it is announced, and
-   unless another node has a fence device for this node or the quorum is ending (cluster/departure.py).
+   unless another node has a fence device for this node, the quorum is ending (cluster/departure.py) or the
+   cluster is paused (pause.py).
 2. A required watchdog is disarmed only when no exclusive unit can be running here, or after the log has
    recorded that this node is leaving or unmanaged (cluster/departure.py).
 3. A node that must fence itself (stop_failure.py) keeps the watchdog armed and stops renewing its lease.
@@ -115,9 +116,11 @@ class WatchdogControl:
     def _report_lease_lost(self) -> None:
         text = "The lease could not be renewed: stopping exclusive units before it expires."
         if not self._is_in_use:
+            is_paused = self._view.state.is_paused
+            clause = "because the cluster is paused" if is_paused else "except those with OnQuorumLoss=stop"
             text = (
                 "The lease could not be renewed: exclusive units cannot start on this node. Running units "
-                "continue, except those with OnQuorumLoss=stop."
+                f"continue, {clause}."
             )
         self._view.outbox.report(MessageId.LEASE_LOST, PRIORITY_ERROR, text)
 

@@ -43,6 +43,7 @@ COMMANDS: Final = Codec(
         50: commands.RevokeToken,
         51: commands.SetAddress,
         52: commands.RestoreDesired,
+        55: commands.ConfirmPause,
         # Parts of the above.
         64: commands.SpecReport,
         65: UnitSpec,

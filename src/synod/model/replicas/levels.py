@@ -26,6 +26,7 @@ COMMAND_LEVELS: Final[dict[type, int]] = {
     commands.AdoptSpec: 1,
     commands.Alarm: 1,
     commands.CloseLog: 1,
+    commands.ConfirmPause: 1,
     commands.DrainNode: 1,
     commands.Fenced: 1,
     commands.ForgetFailures: 1,
