@@ -40,6 +40,8 @@ CHANGES = {
         "set-attribute", {"node": "node2", "name": "rack", "value": "r1"}),
     ("set-attribute", "node2", "rack", ""): (
         "set-attribute", {"node": "node2", "name": "rack", "value": ""}),
+    ("set-attribute", "--runtime", "node2", "lag", "3"): (
+        "set-attribute", {"node": "node2", "name": "lag", "value": "3", "runtime": True}),
     ("ticket", "grant", "booth:north"): ("ticket", {"ticket": "booth:north", "verb": "grant"}),
     ("ticket", "standby", "north"): ("ticket", {"ticket": "north", "verb": "standby"}),
     ("pause",): ("pause", {}),

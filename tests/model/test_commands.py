@@ -129,7 +129,7 @@ GOLDEN: list[tuple[Command, str]] = [
         "970fa161a26231a6646576696365a162a36f666607",
     ),
     (ReportDevices(node=A, targets=(), auxiliary=(B,), timeout_usec=7), "9510a1619091a16207"),
-    (SetAttribute(node=A, name="rack", value="r1"), "9414a161a47261636ba27231"),
+    (SetAttribute(node=A, name="rack", value="r1", boot="b1"), "9514a161a47261636ba27231a26231"),
     (ForgetFailures(unit=DB, node=A, count=3), "9415aa64622e73657276696365a16103"),
     (CloseLog(successor="etcd"), "9216a465746364"),
     (StartLock(unit=DB, node=A, epoch=Epoch(9), is_over=True), "9517aa64622e73657276696365a16109c3"),
@@ -145,6 +145,7 @@ GOLDEN: list[tuple[Command, str]] = [
 
 OLDER: list[tuple[Command, str]] = [
     (MoveUnit(unit=DB, node=B), "930aaa64622e73657276696365a162"),
+    (SetAttribute(node=A, name="rack", value="r1"), "9414a161a47261636ba27231"),
     (
         SetDesired(unit=DB, desired=Desired.STARTED, node=A, revision=7, only_if_absent=True),
         "9809aa64622e73657276696365a773746172746564a16107c3c2c2",

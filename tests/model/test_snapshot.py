@@ -121,7 +121,7 @@ anything = st.one_of(
     builds(commands.ReportDevices, node=nodes, targets=st.lists(nodes, unique=True).map(tuple),
            auxiliary=st.lists(nodes, unique=True).map(tuple), timeout_usec=st.integers(1, 10**9)),
     builds(commands.SetAttribute, node=nodes, name=st.sampled_from(["cpu", "name"]),
-           value=st.sampled_from(["", "4"])),
+           value=st.sampled_from(["", "4"]), boot=st.sampled_from(["", "b1", "b2"])),
     builds(commands.SetTicket, ticket=st.sampled_from(["north", "south"]), verb=st.sampled_from(TicketVerb),
            at_usec=small),
     builds(commands.ConfirmPause, node=nodes, index=small),

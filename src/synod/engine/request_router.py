@@ -199,7 +199,9 @@ class RequestRouter:
                 self._confirm_off(client, request)
             case PowerOffAll():
                 self._power_off(client, request)
-            case AttributeRequest() | TicketRequest() | PauseAll() | PropertyRequest() | MoveLog():
+            case AttributeRequest():
+                self._set_attribute(client, request)
+            case TicketRequest() | PauseAll() | PropertyRequest() | MoveLog():
                 self._commit(client, _command_for(request))
             case _:
                 self._handle_unit(client, request)
@@ -241,6 +243,19 @@ class RequestRouter:
             self._propose(client, command, partial(self._moves.drained, client, request.node))
         else:
             self._commit(client, command)
+
+    def _set_attribute(self, client: int, request: AttributeRequest) -> None:
+        view, row, boot = self._view, self._view.state.nodes.get(request.node), ""
+        if request.is_runtime and request.node == view.me:
+            boot = view.boot  # after a crash, the log lists the previous boot for the length of a lease
+        elif request.is_runtime:
+            if row is None or row.state is not NodeState.ONLINE:
+                text = f"'{request.node}' is not an online node, so its boot is unknown; omit --runtime"
+                self._reply(client, ExitStatus.REFUSED, text)
+                return
+            boot = row.boot
+        command = SetAttribute(node=request.node, name=request.name, value=request.value, boot=boot)
+        self._commit(client, command)
 
     def _remove(self, client: int, request: Remove) -> None:
         row = self._view.state.nodes.get(request.node)
@@ -326,12 +341,10 @@ class RequestRouter:
 
 
 def _command_for(
-    request: AttributeRequest | TicketRequest | PauseAll | PropertyRequest | MoveLog,
+    request: TicketRequest | PauseAll | PropertyRequest | MoveLog,
 ) -> Command:
     """Return the command for a request that is validated only when its entry is applied."""
     match request:
-        case AttributeRequest():
-            return SetAttribute(node=request.node, name=request.name, value=request.value)
         case TicketRequest():
             return SetTicket(ticket=request.ticket, verb=request.verb, at_usec=request.at_usec)
         case PauseAll():

@@ -42,7 +42,7 @@ def _node(node: Node, row: NodeRow) -> Json:
         "state": _node_state(node, row),
         "leader": node.log_core.leader == row.name,
         "feature_level": row.level,
-        "attributes": dict(sorted(row.attributes.items())),
+        "attributes": dict(sorted(row.current_attributes.items())),
         "suspected_by": [str(name) for name in node.suspicions.accusers(row.name)],
         **{name: node.suspicions.fact(row.name, name) for name in (VERSION, OS, KERNEL)},
     }

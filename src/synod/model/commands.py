@@ -390,6 +390,8 @@ class SetAttribute:
     node: NodeName
     name: str
     value: str
+    boot: str = ""
+    """For a runtime attribute: an incarnation of the boot with which the value ends."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -332,7 +332,7 @@ class NodeRow:
     fences: tuple[NodeName, ...] = ()
     """The nodes that this node can fence with a device that replaces their watchdog."""
     attributes: dict[str, str] = field(default_factory=dict)
-    """The attributes set with ``synodctl set-attribute``. Built-in attributes are not included."""
+    """The attributes that outlast a reboot. Built-in attributes are not included."""
     lease_usec: int = LEASE_USEC
     """The longest lease that this incarnation has requested.
 
@@ -356,6 +356,11 @@ class NodeRow:
     """How often the node has changed its address."""
     confirmed_pause: int = 0
     """The index of the Pause that the node has confirmed since it last reported its state, or 0."""
+    runtime_attributes: dict[str, dict[str, str]] = field(default_factory=dict)
+    """The attributes set with ``--runtime``, by boot. Those of the recorded boot override ``attributes``.
+
+    There is at most one other boot: a node may set attributes while it waits to register.
+    """
 
     @property
     def is_former(self) -> bool:
@@ -393,6 +398,7 @@ class NodeRow:
         if command.boot != self.boot:
             self.boot, self.has_watchdog, self.lease_usec = command.boot, True, LEASE_USEC
             self.hardware = command.origin.hardware
+            self._keep_runtime_attributes(self.boot)
         self.newcomer, self.confirmed_pause = None, 0
         if command.has_watchdog is not None:
             self.has_watchdog = command.has_watchdog
@@ -438,27 +444,55 @@ class NodeRow:
 
     def is_same_boot(self, incarnation: str) -> bool:
         """Whether an incarnation belongs to the same boot. Such incarnations differ only after a "+"."""
-        return incarnation.partition("+")[0] == self.boot.partition("+")[0]
+        return _boot_of(incarnation) == _boot_of(self.boot)
+
+    @property
+    def current_attributes(self) -> dict[str, str]:
+        """The attributes that were set and apply now. Do not modify the result."""
+        if not self.runtime_attributes:
+            return self.attributes
+        return self.attributes | self.runtime_attributes.get(_boot_of(self.boot), {})
 
     def attribute(self, name: str) -> str | None:
         """Return the value of a set or built-in attribute; None if the node does not have it."""
         if name == NAME:
             return self.name
-        return self.role.value if name == ROLE else self.attributes.get(name)
+        return self.role.value if name == ROLE else self.current_attributes.get(name)
 
-    def set_attribute(self, name: str, value: str) -> str:
-        """Set an attribute, or remove it if the value is empty. Return the reason for a refusal, or ""."""
+    def set_attribute(self, name: str, value: str, incarnation: str = "") -> str:
+        """Set an attribute, or remove it if the value is empty. Return the reason for a refusal, or "".
+
+        With an incarnation, only the runtime value of its boot changes. Without one, the runtime value is
+        removed too, so that the change takes effect.
+        """
         if name in BUILT_IN:
             return f"the attribute '{name}' is built in"
         if not is_attribute_name(name) or (value and not is_attribute_value(value)):
             return f"'{name}={value}' has an invalid attribute name or value"
+        values = self.runtime_attributes.get(_boot_of(incarnation), {}) if incarnation else self.attributes
         if not value:
-            self.attributes.pop(name, None)
-        elif name not in self.attributes and len(self.attributes) >= ATTRIBUTES_MAX:
+            values.pop(name, None)
+        elif name not in values and len(values) >= ATTRIBUTES_MAX:
             return f"'{self.name}' already has the maximum of {ATTRIBUTES_MAX} attributes"
         else:
-            self.attributes[name] = value
+            values[name] = value
+        if incarnation:
+            self.runtime_attributes[_boot_of(incarnation)] = values
+            if not self.is_same_boot(incarnation):
+                self._keep_runtime_attributes(self.boot, incarnation)
+        else:
+            for overrides in self.runtime_attributes.values():
+                overrides.pop(name, None)
         return ""
+
+    def _keep_runtime_attributes(self, *incarnations: str) -> None:
+        kept = [_boot_of(name) for name in incarnations]
+        for boot in [boot for boot in self.runtime_attributes if boot not in kept]:
+            del self.runtime_attributes[boot]
+
+
+def _boot_of(incarnation: str) -> str:
+    return incarnation.partition("+")[0]
 
 
 def barred(spec: UnitSpec, node: NodeRow) -> str:

@@ -359,7 +359,7 @@ class ClusterState:
 
     def _set_attribute(self, command: SetAttribute) -> Change:
         row = self.nodes[command.node]
-        refusal = row.set_attribute(command.name, command.value)
+        refusal = row.set_attribute(command.name, command.value, command.boot)
         return Change(refusal=refusal, nodes=() if refusal else (command.node,))
 
     def _remove(self, command: RemoveNode, index: int) -> Change:

@@ -338,8 +338,9 @@ def _request(method: str, params: Params) -> requests.Request:  # noqa: C901 (a 
             return requests.ConfirmOff(node=_node(params))
         case "set-attribute":
             return requests.AttributeRequest(
-                node=_node(params), name=_text(params, "name"), value=_optional(params, "value") or ""
-            )
+                node=_node(params), name=_text(params, "name"), value=_optional(params, "value") or "",
+                is_runtime=params.get("runtime") is True,
+            )  # fmt: skip
         case "pause" | "resume":
             return requests.PauseAll(is_paused=method == "pause")
         case "poweroff":

@@ -194,11 +194,13 @@ def poweroff(session: Session, is_all: bool, force: bool) -> None:
 @click.argument("node", type=Node())
 @click.argument("name")
 @click.argument("value")
+@click.option("--runtime", is_flag=True, help="The value lasts only until the node boots again.")
 @request_options
 @pass_session
-def set_attribute(session: Session, node: str, name: str, value: str) -> None:
+def set_attribute(session: Session, node: str, name: str, value: str, runtime: bool) -> None:
     """Set an attribute of a node, for use in placement; an empty VALUE removes it."""
-    session.change("set-attribute", {"node": node, "name": name, "value": value})
+    lifetime = {"runtime": True} if runtime else {}
+    session.change("set-attribute", {"node": node, "name": name, "value": value, **lifetime})
 
 
 @click.command("get-attribute")

@@ -198,6 +198,8 @@ class AttributeRequest:
     node: NodeName
     name: str
     value: str
+    is_runtime: bool = False
+    """Whether the value ends with the node's current boot."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
