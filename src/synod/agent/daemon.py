@@ -537,6 +537,7 @@ class Daemon:
         while True:
             await self._has_left.wait()
             self._has_left.clear()
+            self._answers.refuse_starts()
             await asyncio.sleep(FLUSH_SEC)
             asked = list(self.clients.values())
             async with self._enrolling:

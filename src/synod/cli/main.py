@@ -69,6 +69,7 @@ LATER: Final[Mapping[str, tuple[str, str]]] = {
         "synod.cli.verbs.recovery:recover",
         "Continue with this node alone, after the majority of the voters is lost for good.",
     ),
+    "leave": ("synod.cli.verbs.leave:leave", "Stop this node's exclusive units and leave the cluster."),
     "verify": (
         "synod.cli.verbs.files.verify:verify",
         "Check annotations and fence devices, without the agent.",

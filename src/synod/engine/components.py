@@ -119,8 +119,8 @@ class Components:
         self.lease: Final = Lease(view, lease, log.confirm, watchdog_deadline)
         self.watchdog: Final = WatchdogControl(view, self.lease, self.exclusive, watchdog_deadline)
         self.pause: Final = PauseControl(view, self.proposals, lambda: self.watchdog.may_fire)
-        self.departure: Final = self._departure(view, log_core, log)
         self.stop_failures: Final = StopFailures(view, self.lease, self.proposals, lambda: log_core.voters)
+        self.departure: Final = self._departure(view, log_core, log)
         self.fencing: Final = Fencing(view, self.proposals, self.authorization)
         self.failure_detector: Final = FailureDetector(
             view, self.lease, self.suspicions, self.proposals, self.fencing, log.hand_over_to, log.offer_to,
@@ -159,6 +159,7 @@ class Components:
             is_needed=lambda: log.is_needed,
             may_run_any=lambda: self.exclusive.may_run_any,
             may_watchdog_fire=lambda: self.watchdog.may_fire,
+            stop_problem=self.stop_failures.problem,
         )
 
     def _request_router(self, view: NodeView, log_core: LogCore, log: LogAdapter) -> RequestRouter:

@@ -128,7 +128,8 @@ class RequestRouter:
             case Unmanage():
                 self._departure.unmanage(client)
             case Leave():
-                self._departure.leave(client, is_forced=request.is_forced and not self._is_quorate())
+                is_forced = request.is_forced and not self._is_quorate()
+                self._departure.leave(client, is_forced=is_forced, is_trial=request.is_trial)
             case InitRequest():
                 self._commit(
                     client,

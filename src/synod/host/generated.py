@@ -87,6 +87,10 @@ class Generated:
         """Return the units that have a copy of their drop-in from the generator's last complete run."""
         return tuple(_copies(self._paths.last_generated))
 
+    def fallback_units(self) -> tuple[UnitName, ...]:
+        """Return the units that have a fallback drop-in: the exclusive units and their parts."""
+        return tuple(_drop_ins(self._paths.local_units, FALLBACK))
+
     def problems(self) -> tuple[str, ...]:
         """Return the problems that the generator reported, each as ``FILE:LINE: UNIT: reason``."""
         return _lines(self._paths.generator_output / PROBLEMS_FILE) or ()

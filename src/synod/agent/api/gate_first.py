@@ -45,6 +45,10 @@ class GateFirst:
         self._heard[unit] = gate
         self._news.set()
 
+    def gates(self) -> list[Client]:
+        """List the clients of the gates that wait for their replies."""
+        return [gate for gate in self._heard.values() if gate.is_waiting]
+
     async def give_way(self) -> None:
         """Return when the await may proceed, when PID 1 cannot be queried, or after the timeout."""
         self._come = number = self._come + 1

@@ -120,6 +120,11 @@ class Handlers:
         if self._agent.member is not None:
             self._agent.member.feed(ClientGone(client=client))
 
+    def refuse_starts(self) -> None:
+        """Fail the starts that wait at their gates, which would run once this node has left its cluster."""
+        for gate in self._precedence.gates():
+            gate.answer(ExitStatus.FAILURE, "this node has left its cluster")
+
     def dismiss(self, client: Client) -> None:
         """Reply to a client that is still waiting after this node has left its cluster."""
         if client.number in self._leaving or client.is_waiter:
@@ -352,8 +357,8 @@ def _request(method: str, params: Params) -> requests.Request:  # noqa: C901 (a 
             return requests.TicketRequest(ticket=_ticket(params), verb=_verb(params), at_usec=now_usec)
         case "revoke-token":
             return requests.DropToken(token=_token_id(params))
-        case "leave":
-            return requests.Leave(is_forced=params.get("force") is True)
+        case "leave" | "check-leave":
+            return requests.Leave(is_forced=params.get("force") is True, is_trial=method != "leave")
         case "remove":
             return requests.Remove(node=_node(params))
         case _:

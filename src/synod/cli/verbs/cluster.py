@@ -106,15 +106,6 @@ def join(session: Session, member: tuple[str, int | None], join_token: str | Non
 
 
 @click.command()
-@click.option("--force", is_flag=True, help="Leave even without a quorum; the cluster is not notified.")
-@request_options
-@pass_session
-def leave(session: Session, force: bool) -> None:
-    """Stop this node's exclusive units and leave the cluster."""
-    session.change("leave", {"force": True} if force else {}, waits_for_units=True)
-
-
-@click.command()
 @click.argument("node", type=Node())
 @request_options
 @pass_session
@@ -263,7 +254,7 @@ def status(session: Session) -> None:
         raise AgentError(answer.text or "the agent reports a problem", answer.status)
 
 
-COMMANDS = (init, token, join, leave, remove, confirm_off, status, list_nodes, drain, undrain,
+COMMANDS = (init, token, join, remove, confirm_off, status, list_nodes, drain, undrain,
             set_attribute, get_attribute, pause, resume, poweroff)
 
 

@@ -24,12 +24,12 @@ from enum import Enum, auto
 from typing import Final
 
 from synod.base.exits import ExitStatus
-from synod.base.ids import NodeName
+from synod.base.ids import NodeName, UnitName
 from synod.base.transitions import Transitions
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
-from synod.engine.protocol.effects import Extend, Left, PowerOffMachine, Reply
+from synod.engine.protocol.effects import Extend, Left, PowerOffMachine, Reply, ShowStatus
 from synod.log.protocol.quorum import majority
 from synod.model.commands import NodeState, RequestedRole, SetNode
 from synod.model.rows import NodeRow
@@ -43,6 +43,14 @@ EXTENSION_USEC: Final = Usec(20 * USEC_PER_SEC)
 """The time for which synod.service may go on stopping, each time that a voter stays for another node."""
 LEAVE_USEC: Final = Usec(300 * USEC_PER_SEC)
 """Timeout of ``synodctl leave``, which has to wait for this node's units to stop."""
+NO_QUORUM_USEC: Final = Usec(10 * USEC_PER_SEC)
+"""How long a leave that has begun waits for a lost quorum; long enough for several elections."""
+CHECK_USEC: Final = Usec(1 * USEC_PER_SEC)
+"""The interval at which a waiting leave looks for a reason to fail, and updates its status line."""
+NO_QUORUM_TEXT: Final = (
+    "no quorum: this node cannot reach a majority of the voters, and has not left; if it was removed or its "
+    "cluster no longer exists, run: synodctl leave --force"
+)
 FOR_EVER: Final = Usec(365 * 86400 * USEC_PER_SEC)
 OUTCOME_UNKNOWN_TEXT: Final = "the change was not committed in time; this node may or may not have left"
 
@@ -91,7 +99,8 @@ class DepartureInput(Enum):
 
 # A forced leave does not withdraw the proposal of ``left``, so its result may arrive in FORCED or in LEFT.
 # It cannot arrive in STAYING: the proposal times out before a forced leave that began later, and
-# Components.ticking runs the proposals' timers before this component's.
+# Components.ticking runs the proposals' timers before this component's. A failed stop does not end such a
+# leave early.
 DEPARTURE_TRANSITIONS: Final = Transitions({
     DepartureState.STAYING: {
         DepartureInput.LEAVE: DepartureState.LEAVING,
@@ -144,6 +153,7 @@ class Departure:
         is_needed: Callable[[], bool],
         may_run_any: Callable[[], bool],
         may_watchdog_fire: Callable[[], bool],
+        stop_problem: Callable[[UnitName], str],
     ) -> None:
         """Store the callbacks into other components.
 
@@ -151,6 +161,7 @@ class Departure:
         - ``is_needed`` returns whether this node is one of two voters, and the other voter has no majority
           without it.
         - ``may_run_any`` returns whether an exclusive unit may be running here.
+        - ``stop_problem`` returns why a unit cannot be stopped, or "".
         """
         self._view = view
         self._proposals = proposals
@@ -160,6 +171,7 @@ class Departure:
         self._is_needed = is_needed
         self._may_run_any = may_run_any
         self._may_watchdog_fire = may_watchdog_fire
+        self._stop_problem = stop_problem
         self._state = DepartureState.STAYING
         self._shutdown_clients: Final[Clients] = {}
         """Clients that wait, at the beginning of a shutdown, until ``leaving`` is committed."""
@@ -169,16 +181,22 @@ class Departure:
         self._is_unmanaging = False
         """Whether ``unmanaged`` was proposed for the waiting clients."""
         self._leave_clients: Final[Clients] = {}
+        self._leaving_proposal = 0
+        """The number of the pending proposal of ``leaving`` for a leave, or 0."""
+        self._is_left_proposed = False
+        self._check_at = self._quorate_at = Usec(0)
+        self._shown = ""
 
     @property
     def deadline(self) -> Usec | None:
-        """When the first client's wait ends; None if no client waits."""
+        """When the first client's wait ends or a leave is checked; None if no client waits."""
         if not (
             self._shutdown_clients or self._final_clients or self._agent_stop_clients or self._leave_clients
         ):
             return None
         tables = (self._shutdown_clients, self._final_clients, self._agent_stop_clients, self._leave_clients)
-        return min(until for clients in tables for until in clients.values())
+        first = min(until for clients in tables for until in clients.values())
+        return min(first, self._check_at) if self._leave_clients else first
 
     def reconcile(self) -> None:
         """Reply to the clients whose condition now holds, and advance a leave."""
@@ -209,10 +227,12 @@ class Departure:
         self._reply_overdue(self._final_clients, success, "" if self._is_done() else text)
         text = "the agent's stop was not committed and units still run: the watchdog will reset this node"
         self._reply_overdue(self._agent_stop_clients, success, text if self._may_watchdog_fire() else "")
+        if self._leave_clients and self._check_at <= self._view.now:
+            self._check_leave()
         if self._state is DepartureState.LEAVE_PROPOSED:
             self._reply_overdue(self._leave_clients, ExitStatus.OUTCOME_UNKNOWN, OUTCOME_UNKNOWN_TEXT)
         else:
-            self._reply_overdue(self._leave_clients, ExitStatus.TIMEOUT, self._explain_delay())
+            self._reply_overdue(self._leave_clients, ExitStatus.TIMEOUT, self._explain_timeout())
         if not self._leave_clients and (self._is_forced or self._state is DepartureState.LEAVING):
             self._time_out_leave()
 
@@ -311,9 +331,6 @@ class Departure:
         """Whether the log has recorded the stops of this node's shutdown."""
         return not self._view.state.may_run_exclusive(self._view.me) and not self._has_unreported_ends()
 
-    def _holds_grants(self) -> bool:
-        return any(row.grant_on(self._view.me) is not None for row in self._view.state.rows.values())
-
     def _has_unreported_ends(self) -> bool:
         """Whether a local instance of a per-node unit is down or stopping, but the log lists it as running.
 
@@ -326,22 +343,33 @@ class Departure:
 
     # Leaving the cluster
 
-    def leave(self, client: int, *, is_forced: bool = False) -> None:
-        """Stop this node's units, leave the cluster permanently, and reply.
+    def leave(self, client: int, *, is_forced: bool = False, is_trial: bool = False) -> None:
+        """Stop this node's units, leave the cluster permanently, and reply. A trial changes nothing.
 
         A forced leave commits nothing, so the other nodes still list this node. The reply is NOT_CONFIGURED
-        if this node is not a member, TIMEOUT after LEAVE_USEC, REFUSED if no administrator or no quorum
-        would remain or the log refuses ``left``, and OUTCOME_UNKNOWN if ``left`` was proposed and its commit
-        was not seen.
+        if this node is not a member, NOT_QUORATE without a quorum, FAILURE if a unit cannot be stopped,
+        TIMEOUT after LEAVE_USEC, REFUSED if no administrator or no quorum would remain or the log refuses
+        ``left``, and OUTCOME_UNKNOWN if ``left`` was proposed and its commit was not seen.
         """
         view = self._view
-        if not is_forced and not view.is_member:
+        is_first = not is_forced and self._state is DepartureState.STAYING
+        if is_first and view.has_log and not self._is_quorate():
+            self._reply(client, ExitStatus.NOT_QUORATE, NO_QUORUM_TEXT)
+        elif not is_forced and not view.is_member:
             self._reply(client, ExitStatus.NOT_CONFIGURED, "this node is not a member of a cluster")
-            return
-        if not is_forced and self._state is DepartureState.STAYING and (reason := self._leave_refusal()):
+        elif is_first and (reason := self._leave_refusal()):
             self._reply(client, ExitStatus.REFUSED, f"this node has not left the cluster: {reason}")
-            return
+        elif failure := self._failed_stop(is_forced=is_forced):
+            self._reply(client, ExitStatus.FAILURE, failure)
+        elif is_trial:
+            self._reply(client, ExitStatus.SUCCESS, "")
+        else:
+            self._begin_leave(client, is_forced=is_forced)
+
+    def _begin_leave(self, client: int, *, is_forced: bool) -> None:
+        view = self._view
         self._leave_clients[client] = Usec(view.now + LEAVE_USEC)
+        self._check_at, self._quorate_at, self._shown = Usec(view.now + CHECK_USEC), view.now, ""
         if is_forced:
             if not self._is_forced:
                 self._apply(DepartureInput.FORCE)
@@ -349,7 +377,37 @@ class Departure:
         elif self._state is DepartureState.STAYING:
             self._apply(DepartureInput.LEAVE)
             view.outbox.enqueue(view.specs)
-            self._propose(NodeState.LEAVING, LEAVE_USEC)
+            self._leaving_proposal = self._propose(NodeState.LEAVING, LEAVE_USEC, self._leaving_settled)
+
+    def _leaving_settled(self, _: Change | None) -> None:
+        self._leaving_proposal = 0
+
+    def _check_leave(self) -> None:
+        """End a leave that cannot succeed, or tell its clients what it waits for."""
+        view = self._view
+        self._check_at = Usec(view.now + CHECK_USEC)
+        if self._is_quorate() or self._state is not DepartureState.LEAVING:
+            self._quorate_at = view.now
+        if self._quorate_at + NO_QUORUM_USEC <= view.now:
+            self._reply_all(self._leave_clients, ExitStatus.NOT_QUORATE, NO_QUORUM_TEXT)
+        elif not self._is_left_proposed and (failure := self._failed_stop(is_forced=self._is_forced)):
+            self._reply_all(self._leave_clients, ExitStatus.FAILURE, failure)
+        elif (text := f"waiting for {self._awaited()}") != self._shown:
+            self._shown = text
+            for client in self._leave_clients:
+                view.outbox.put(ShowStatus(client=client, text=text))
+
+    def _units_to_stop(self, *, is_forced: bool) -> list[UnitName]:
+        view = self._view
+        if is_forced:
+            return [unit for unit in view.live_units if view.is_exclusive(unit)]
+        return [unit for unit, row in view.state.rows.items() if row.grant_on(view.me) is not None]
+
+    def _failed_stop(self, *, is_forced: bool) -> str:
+        for unit in self._units_to_stop(is_forced=is_forced):
+            if problem := self._stop_problem(unit):
+                return f"this node has not left the cluster, because '{unit}' cannot be stopped: {problem}"
+        return ""
 
     def _leave_refusal(self) -> str:
         """Return why the other nodes could not work without this node, or an empty string."""
@@ -361,7 +419,7 @@ class Departure:
         view, others = self._view, [name for name in self._voters() if name != self._view.me]
         absent = [name for name in others if name not in view.connected]
         would_lose_quorum = absent and len(others) - len(absent) < majority(len(others))
-        if would_lose_quorum and self._is_voter() and self._is_quorate():
+        if would_lose_quorum and self._is_voter():
             return f"the other voters would have no quorum; first bring back or remove: {', '.join(absent)}"
         return ""
 
@@ -378,12 +436,13 @@ class Departure:
             self._reconcile_forced()
             return
         is_leaving = self._state is DepartureState.LEAVING
-        if is_leaving and self._view.is_departure_committed and not self._holds_grants():
+        if is_leaving and self._view.is_departure_committed and not self._units_to_stop(is_forced=False):
             if self._is_last():
                 self._apply(DepartureInput.LAST_NODE)
             elif not self._is_voter() or self._has_successor():
                 self._apply(DepartureInput.GRANTS_RELEASED)
                 self._hand_over()
+                self._is_left_proposed = True
                 self._propose(NodeState.LEFT, LEAVE_USEC, self._left_settled)
         if self._state is DepartureState.LEAVE_COMMITTED and (not self._is_voter() or self._is_last()):
             self._finish_leave(DepartureInput.NOT_NEEDED_AS_VOTER)
@@ -394,7 +453,8 @@ class Departure:
             return
         for unit, spec in view.specs.items():
             seen = view.observed(unit)
-            if spec.is_exclusive and not seen.is_down and seen.active != "deactivating" and not seen.job:
+            is_waiting = seen.active == "deactivating" or seen.job or unit in view.stop_failed
+            if spec.is_exclusive and not seen.is_down and not is_waiting:
                 view.jobs.stop(unit)
         if not self._may_run_any() and not self._may_watchdog_fire():
             self._finish_leave(DepartureInput.UNITS_STOPPED)
@@ -403,6 +463,7 @@ class Departure:
         if change is not None and not change.refusal:
             self._apply(DepartureInput.COMMITTED)
             return
+        self._is_left_proposed = False
         self._apply(DepartureInput.NOT_COMMITTED)
         self._propose_online()
         if self._is_forced:
@@ -417,6 +478,9 @@ class Departure:
         row = self._view.state.nodes.get(self._view.me)
         # A forced leave proposes nothing, but an ordinary leave before it may have committed ``leaving``.
         needs_undo = not self._is_forced or (row is not None and row.state is NodeState.LEAVING)
+        if self._leaving_proposal:
+            needs_undo = True
+            self._proposals.withdraw(self._leaving_proposal)  # a retry could be committed after the undo
         self._apply(DepartureInput.TIMED_OUT)
         if needs_undo and self._state is DepartureState.STAYING:
             self._propose_online()
@@ -454,27 +518,34 @@ class Departure:
             for name, node in self._view.state.nodes.items()
         )
 
-    def _explain_delay(self) -> str:
+    def _explain_timeout(self) -> str:
         if self._state in (DepartureState.LEAVE_COMMITTED, DepartureState.FORCED_AFTER_COMMIT):
             return "this node has left, but is still a voter; keep it running until another node replaces it"
-        if not self._is_forced and not self._view.is_departure_committed:
-            return "this node has not left the cluster: the request was not committed; see: synodctl status"
-        if self._is_forced or self._holds_grants():
-            return "this node has not left the cluster: its units did not stop in time; see: synodctl status"
-        return "this node has not left the cluster: no other node is online to replace it as a voter"
+        return f"this node has not left the cluster: timed out while waiting for {self._awaited()}"
+
+    def _awaited(self) -> str:
+        """Return what a leave waits for, to follow "waiting for"."""
+        if not self._is_forced and not self._is_quorate():
+            return "a quorum; to leave without it, run: synodctl leave --force"
+        units = self._units_to_stop(is_forced=self._is_forced)
+        if units or self._is_forced:
+            return f"the stop of {', '.join(units) or 'the exclusive units'}"
+        is_uncommitted = self._leaving_proposal or self._state is DepartureState.LEAVE_PROPOSED
+        return "the commit of the request" if is_uncommitted else "another node to replace this voter"
 
     # Proposals and replies
 
     def _propose(
         self, state: NodeState, timeout_usec: Usec, settled: Callable[[Change | None], None] | None = None
-    ) -> None:
+    ) -> int:
         """Propose this node's new state, and withdraw the announcement of its watchdog.
 
         A departing node disarms the watchdog. A node that stays must arm it before announcing it again.
+        Returns the proposal's number.
         """
         view = self._view
         command = SetNode(node=view.me, state=state, boot=view.boot, has_watchdog=False, origin=view.origin)
-        self._proposals.put(command, settled or (lambda _: None), timeout_usec=timeout_usec)
+        return self._proposals.put(command, settled or (lambda _: None), timeout_usec=timeout_usec)
 
     def _reply_all(self, clients: Clients, status: ExitStatus = ExitStatus.SUCCESS, text: str = "") -> None:
         for client in clients:

@@ -52,6 +52,13 @@ class StopFailures:
         """The time of the next check."""
         return min(self._check_at.values()) if self._check_at else None
 
+    def problem(self, unit: UnitName) -> str:
+        """Return why a unit cannot be stopped; "" unless a stop command or a repeated stop has failed."""
+        if failed := self._view.observed(unit).failed_teardown:
+            return f"a stop command failed; clean up, then run: systemctl reset-failed {failed}"
+        is_stuck = unit in self._alarms and unit in self._view.live_units
+        return f"it has outlasted its stop job; see: systemctl status {unit}" if is_stuck else ""
+
     def job_done(self, job: int, result: str, seen: LocalUnit) -> None:
         """Check whether a unit has survived a stop job, as a busy mount does."""
         has_failed = result in ("failed", "timeout") and self._view.jobs.is_stop(job)

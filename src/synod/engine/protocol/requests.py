@@ -175,6 +175,8 @@ class Leave:
     """
 
     is_forced: bool = False
+    is_trial: bool = False
+    """Only reply whether the request would be refused."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
