@@ -86,7 +86,7 @@ GOLDEN: list[tuple[Command, str]] = [
     (
         SetNode(node=A, state=NodeState.ONLINE, boot="b1", has_watchdog=True, since=7, lease_usec=9_000_000,
                 level=2, origin=Origin(hardware="h", ended="b0")),
-        "9904a161a66f6e6c696e65a26231c307ce008954400292a168a26230",
+        "9a04a161a66f6e6c696e65a26231c307ce008954400292a168a26230c2",
     ),
     (DrainNode(node=A, is_drained=True), "9305a161c3"),
     (SetAddress(node=NodeName("a"), address="::1", serial=2), "9433a161a33a3a3102"),

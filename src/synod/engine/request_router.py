@@ -263,7 +263,7 @@ class RequestRouter:
         if row is None:
             text = f"'{request.node}' is not a node of this cluster"
             self._reply(client, ExitStatus.NO_SUCH_UNIT, text)
-        elif row.state is NodeState.LEFT and request.node in self._view.connected:
+        elif row.state in (NodeState.LEFT, NodeState.LEAVING) and self._view.is_reachable(request.node):
             self._reply(
                 client, ExitStatus.REFUSED, f"'{request.node}' is still connected; try again in a moment"
             )
@@ -284,7 +284,9 @@ class RequestRouter:
             text = f"cannot power off {missing}; nothing was changed; to continue anyway, add --force"
             self._reply(client, ExitStatus.REFUSED, text)
             return
-        fenced = [f"{name} (fenced)" for name, row in nodes.items() if row.state is NodeState.FENCED]
+        fenced = [
+            f"{name} ({row.state_text})" for name, row in nodes.items() if row.state is NodeState.FENCED
+        ]
         spared = ", ".join(filter(None, (missing, *fenced)))
         text = f"Powering off {', '.join(sorted(told))}{f', but not {spared}' if spared else ''}."
         self._commit(client, PowerOff(nodes=told), text)

@@ -60,6 +60,8 @@ def _node_state(node: Node, row: NodeRow) -> str:
         return "drained"
     if row.state is NodeState.ONLINE and (not is_connected or node.suspicions.accusers(row.name)):
         return "suspect"
+    if node.state.is_off(row) and not node.view.is_reachable(row.name):
+        return "off"
     return row.state.value
 
 

@@ -151,6 +151,8 @@ class SetNode:
     level: int | None = None
     """The feature level that a registering agent supports. None leaves the value unchanged."""
     origin: Origin = Origin()
+    is_shutdown: bool = False
+    """Whether the node is leaving because its machine shuts down."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -180,7 +182,7 @@ class RestoreDesired:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RemoveNode:
-    """Removes a node that has left or is fenced. Its certificate is no longer accepted."""
+    """Removes a node that has left, is off or is fenced. Its certificate is no longer accepted."""
 
     node: NodeName
 

@@ -361,6 +361,8 @@ class NodeRow:
 
     There is at most one other boot: a node may set attributes while it waits to register.
     """
+    is_going_off: bool = False
+    """Whether the node's own shutdown or ``confirm-off`` has set its state; see ``ClusterState.is_off``."""
 
     @property
     def is_former(self) -> bool:
@@ -410,6 +412,27 @@ class NodeRow:
     def is_worker(self) -> bool:
         """Whether the node is neither a witness nor has left, so that its unit files matter."""
         return self.role is not RequestedRole.WITNESS and self.state is not NodeState.LEFT
+
+    @property
+    def state_text(self) -> str:
+        """The node's state for a sentence that begins with "the node is"."""
+        if not self.is_going_off:
+            return self.state.value
+        return "off" if self.state is NodeState.FENCED else "off or shutting down"
+
+    @property
+    def removal_hint(self) -> str:
+        """What an administrator has to do before a node that may still run units can be removed."""
+        confirm = f"if it is powered off, run: synodctl confirm-off {self.name} --yes"
+        match self.state:
+            case NodeState.ONLINE:
+                return "first run 'synodctl leave' there, or shut it down"
+            case NodeState.LEAVING:
+                return f"wait until it has stopped them; {confirm}"
+            case NodeState.UNMANAGED:
+                return f"start its agent and run 'synodctl leave' there; {confirm}"
+            case _:
+                return f"bring it back and run 'synodctl leave' there; {confirm}"
 
     @property
     def may_be_granted(self) -> bool:

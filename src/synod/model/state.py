@@ -320,7 +320,7 @@ class ClusterState:
             row.apply_set_node(command)
         if NodeState.ONLINE in (command.state, row.state) and command.state is not row.state:
             units += node_changed(self.rows.values(), row.name, is_back=command.state is NodeState.ONLINE)
-        row.state, row.since = command.state, index
+        row.state, row.since, row.is_going_off = command.state, index, command.is_shutdown
         if row.state is NodeState.LEFT:
             self._end_tokens_of(row.name)
             units += give_up_waiting(self.rows.values(), row.name)
@@ -364,11 +364,8 @@ class ClusterState:
 
     def _remove(self, command: RemoveNode, index: int) -> Change:
         row = self.nodes[command.node]
-        if row.state not in (NodeState.LEFT, NodeState.FENCED):
-            return Change(
-                refusal=f"'{command.node}' is {row.state} and may still run units; "
-                f"run 'synodctl leave' there, or power it off and run: synodctl confirm-off {command.node}"
-            )
+        if row.state not in (NodeState.LEFT, NodeState.FENCED) and not self.is_off(row):
+            return Change(refusal=f"'{row.name}' is {row.state} and may still run units; {row.removal_hint}")
         del self.nodes[command.node]
         self.removal = index
         self._end_tokens_of(command.node)
@@ -397,6 +394,7 @@ class ClusterState:
             return Change(refusal=f"'{command.node}' is {row.state} and was reachable in the meantime")
         lost_at = row.since if command.proof is Proof.LEASE else None
         row.state, row.since, row.newcomer = NodeState.FENCED, index, None
+        row.is_going_off = command.proof is Proof.OPERATOR
         units = self._void(command.node, index, lost_at=lost_at)
         touched = dict.fromkeys([*units, *self._readopt_all(command.node, index)])
         return Change(units=tuple(touched), nodes=(command.node,))
@@ -544,6 +542,16 @@ class ClusterState:
     def may_run_exclusive(self, node: NodeName) -> bool:
         """Whether a node has a grant or a pre-existing instance."""
         return any(row.grant_on(node) is not None or node in row.found for row in self.rows.values())
+
+    def is_off(self, node: NodeRow) -> bool:
+        """Whether a node was confirmed off, or has reported its shutdown and the end of all its units.
+
+        The caller must also check that the node is not connected: its agent exits last.
+        """
+        if not node.is_going_off or self.may_run_exclusive(node.name):
+            return False
+        listed = (row for row in self.rows.values() if row.is_per_node and node.name in row.observed)
+        return all(row.has_ended_on(node.name) for row in listed)
 
     def awaits_proof(self, row: NodeRow, incarnation: str, origin: Origin) -> bool:
         """Whether an incarnation cannot register before the recorded incarnation is fenced.

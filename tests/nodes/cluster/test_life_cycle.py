@@ -42,7 +42,7 @@ def boot(cluster: Cluster, *nodes: str) -> None:
 def test_poweroff_of_the_provider_stops_the_dependent_first(running: Cluster) -> None:
     power_off(running, "node1")
     assert running.active("web.service") == []
-    assert running.states("node3")["node1"] == "leaving"
+    running.wait(lambda: running.states("node3")["node1"] == "off", "node1 is listed as off")
     rows = running.rows()
     assert (rows["db.service"]["desired"], rows["web.service"]["desired"]) == ("started", "started")
     boot(running, "node1")

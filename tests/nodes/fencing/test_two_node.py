@@ -114,7 +114,7 @@ def test_a_device_that_fails_needs_a_confirmation(tied: Cluster) -> None:
     assert tied.run(home, "synodctl", "stop", "web.service").returncode == 8
     tied.ok(home, *cure.split())
     assert voters(tied, home) == [home]
-    assert tied.states(home)[other] == "fenced"
+    assert tied.states(home)[other] == "off"
 
 
 def test_a_departure_is_no_tie(tied: Cluster) -> None:

@@ -110,7 +110,7 @@ def join(session: Session, member: tuple[str, int | None], join_token: str | Non
 @request_options
 @pass_session
 def remove(session: Session, node: str) -> None:
-    """Remove a node that has left or was fenced; its certificate is no longer accepted."""
+    """Remove a node that has left, is off or was fenced; its certificate is no longer accepted."""
     session.change("remove", {"node": node})
 
 

@@ -146,6 +146,7 @@ class Reporter:
             lease_usec=self._lease,
             origin=view.origin,
             level=view.level,
+            is_shutdown=view.is_shutting_down,
         )
         self._proposals.put(command, settled, timeout_usec=REGISTRATION_TIMEOUT_USEC)
 

@@ -94,7 +94,7 @@ def awaited(state: ClusterState, row: Row) -> NodeName | None:
 
 def _unfit(node: NodeRow) -> str:
     if node.state is not NodeState.ONLINE:
-        return f"the node is {node.state}"
+        return f"the node is {node.state_text}"
     return "the node is drained" if node.is_drained else ""
 
 

@@ -141,7 +141,7 @@ def bring_back(node: NodeRow) -> Suggestion:
     is_there = node.state in (NodeState.LOST, NodeState.UNMANAGED)
     boot = node.boot if is_there and node.boot else f"{node.boot}+"
     return Suggestion(
-        text=f"{node.name} is {node.state}",
+        text=f"{node.name} is {node.state_text}",
         otherwise=f"{node.name} were online",
         effort=Effort.MACHINE,
         commands=lambda _: [SetNode(node=node.name, state=NodeState.ONLINE, boot=boot)],
