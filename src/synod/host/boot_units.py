@@ -5,7 +5,7 @@
 timer, and a unit that an enabled unit requires. So this module follows the dependencies of default.target.
 It needs no agent.
 
-Source: bootup(7); systemctl(1), "show".
+Source: systemd.special(7); systemctl(1), "show".
 """
 
 import re
