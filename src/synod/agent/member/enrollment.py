@@ -55,6 +55,10 @@ FOUNDER_NOTE: Final = (
     "devices for each other. Two nodes alone cannot distinguish a lost node from a broken link."
 )
 WITNESS_NOTE: Final = "This witness gets a vote as soon as the cluster has two other nodes."
+WITNESS_VOTE_NOTE: Final = (
+    "A witness votes only if that makes the number of voters odd, so this join may give or take its vote. "
+    "See the voters with: synodctl status"
+)
 PAIR_NOTE: Final = (
     "Two nodes alone do not provide failover: only one of them votes, and if that node fails, the other "
     "cannot take over its units. To tolerate the loss of either node, add a third node or a witness "
@@ -65,8 +69,8 @@ UNHEARD_NOTE: Final = (
     "This node has not received the cluster's log yet, and starts no annotated unit until then. "
     "Check that the other nodes can reach its port, and run: synodctl status"
 )
-_ANYWHERE = "192.0.2.1"
-"""A documentation address (RFC 5737). Looking up the route to it sends no packet."""
+_ANYWHERE: Final = ("192.0.2.1", "2001:db8::1")
+"""Documentation addresses (RFC 5737 and 3849). Looking up the route to one sends no packet."""
 
 
 def found(
@@ -282,10 +286,10 @@ def _wire(member: Member) -> WireMember:
 
 
 def note_of_join(membership: Membership) -> str:
-    """Return the note for a node that has just joined. Only a cluster of two nodes has a note."""
-    if len(membership.members) != PAIR:
-        return ""
+    """Return the note for a node that has just joined. Most clusters have none."""
     has_witness = any(member.role is RequestedRole.WITNESS for member in membership.members)
+    if len(membership.members) != PAIR:
+        return WITNESS_VOTE_NOTE if has_witness and len(membership.members) > PAIR + 1 else ""
     return WITNESS_NOTE if has_witness else PAIR_NOTE
 
 
@@ -313,23 +317,31 @@ def own_address(towards: str | None, remedy: str = "--address") -> str:
     Without a route, use the address of this machine's host name. Raises UsageError if there is no address
     other than a loopback address.
     """
-    host = towards or _ANYWHERE
-    family = socket.AF_INET6 if ":" in host else socket.AF_INET
-    with socket.socket(family, socket.SOCK_DGRAM) as probe:
-        try:
-            probe.connect((host, 9))
-        except OSError:
-            address = _address_of_host_name()
-        else:
-            address = str(probe.getsockname()[0])
+    ipv4, ipv6 = _ANYWHERE
+    address = _source_towards(towards or ipv4) or _address_of_host_name() or _source_towards(towards or ipv6)
     if not address or address.startswith("127.") or address == "::1":
         raise UsageError(f"cannot determine this node's address; specify it with {remedy}")
     return address
 
 
+def _source_towards(host: str) -> str:
+    """Return the source address for packets to a host; "" without a route, or if it is only link-local."""
+    try:
+        with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, socket.SOCK_DGRAM) as probe:
+            probe.connect((host, 9))
+            address = str(probe.getsockname()[0])
+    except OSError:
+        return ""
+    return "" if address.startswith("fe80:") else address
+
+
 def _address_of_host_name() -> str:
+    """Return an address of the host name that this machine really has, or "". /etc/hosts may be stale."""
     try:
         found = socket.getaddrinfo(socket.gethostname(), None, type=socket.SOCK_STREAM)
     except OSError:
         return ""
-    return next((str(one[4][0]) for one in found if not str(one[4][0]).startswith("127.")), "")
+    addresses = (str(one[4][0]) for one in found)
+    # Not bind(2), which accepts any address with ip_nonlocal_bind, as is usual on a load balancer.
+    own = (one for one in addresses if _source_towards(one) == one)
+    return next((one for one in own if not ipaddress.ip_address(one).is_loopback), "")
