@@ -156,7 +156,7 @@ class RequestRouter:
         """Whether a confirm-off of ``node`` takes effect before its commit, by restoring the quorum."""
         return not self._is_quorate() and node == self._tiebreak.partner and not self._view.is_witness
 
-    def _handle_quorate(
+    def _handle_quorate(  # noqa: C901 (a table, one case per kind)
         self,
         client: int,
         request: KeepToken
