@@ -88,9 +88,9 @@ def _roll_back(paths: Paths) -> list[str]:
     for name in reversed(existed):
         path = path_of(paths, name)
         copy = _hidden(path, "old")
-        if not existed[name]:
+        if not existed[name] and path.is_file():
             _put(None, path)
-        elif _read(copy) not in (None, _read(path)):
+        elif existed[name] and _read(copy) not in (None, _read(path)):
             _put(copy, path)
     remove_file(paths.undo_record)
     _clean(paths, existed)

@@ -12,6 +12,7 @@ import click
 
 from synod.base.errors import RefusedError, StalePlanError, SynodError, UsageError
 from synod.base.exits import ExitStatus
+from synod.base.ids import UnitName
 from synod.cli.common.options import Session, json_option, pass_session, request_options
 from synod.cli.verbs.files import checks, distribution
 from synod.cli.verbs.files.plan import Proposal, propose, show
@@ -54,6 +55,9 @@ def apply_everywhere(
         warnings = [*checks.lint(units), *checks.load(units)]
         found = propose(session, contents, units)
     require_administrator(found)
+    for edit in found.edits:
+        if edit.was_annotated and edit.spec is None:
+            require_stopped(found, edit.unit)
     changed = _to_distribute(found)
     is_new = any(found.state.files.contents.get(name) != data for name, data in contents.items())
     if changed:
@@ -76,6 +80,15 @@ def require_administrator(found: Proposal) -> None:
     row = found.state.nodes.get(found.here)
     if row is not None and (reason := denial(Right.ADMINISTRATOR, row.name, row.role)):
         raise RefusedError(reason)
+
+
+def require_stopped(found: Proposal, unit: UnitName) -> None:
+    """Raise RefusedError if an exclusive unit, which is about to lose its annotation, has a grant."""
+    if unit in found.state.rows and found.state.rows[unit].grants:
+        raise RefusedError(
+            f"'{unit}' is running and would lose its annotation, so that any node could start a second "
+            f"instance; nothing was changed; stop it first with: synodctl stop --wait {unit}"
+        )
 
 
 def _to_distribute(found: Proposal) -> list[str]:

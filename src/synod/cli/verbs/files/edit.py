@@ -25,7 +25,7 @@ from synod.cli.common.client import AgentError
 from synod.cli.common.names import Unit
 from synod.cli.common.options import Session, no_pager_option, pass_session, request_options
 from synod.cli.verbs.files import distribution
-from synod.cli.verbs.files.apply import apply_everywhere, require_administrator
+from synod.cli.verbs.files.apply import apply_everywhere, require_administrator, require_stopped
 from synod.cli.verbs.files.plan import Proposal, propose
 from synod.config.dropins import UnitIndex, dropin_stems, follow, scan
 from synod.config.load import load_unit, parse_unit
@@ -197,7 +197,7 @@ def revert(session: Session, units: tuple[str, ...], *, full: bool) -> None:
     if not files:
         session.output.line("Nothing to do: there are no files to remove.")
         return
-    _require_stopped(found, index, {path_of(paths, name) for name in files})
+    _check_annotations(found, index, {path_of(paths, name) for name in files})
     distribution.distribute(session, files, list(files))
 
 
@@ -209,9 +209,9 @@ def _vendor_file(index: UnitIndex, name: str) -> Path | None:
     return next((path for path in places if path != local and path.is_file()), None)
 
 
-def _require_stopped(found: Proposal, index: UnitIndex, removed: set[Path]) -> None:
+def _check_annotations(found: Proposal, index: UnitIndex, removed: set[Path]) -> None:
     """Raise RefusedError if a running exclusive unit would lose its annotation, and with it its gate."""
-    for unit in (unit for unit, row in found.state.rows.items() if row.grants or row.found):
+    for unit in (unit for unit, row in found.state.rows.items() if row.grants):
         files = index.find(unit)
         fragment = files.fragment
         source = Path(load_unit(index, unit, Host()).value("Unit", "SourcePath"))
@@ -223,7 +223,4 @@ def _require_stopped(found: Proposal, index: UnitIndex, removed: set[Path]) -> N
             continue
         dropins = [path for path in files.dropins if path not in removed]
         if fragment is None or parse_unit(fragment, dropins, unit=unit).annotation is None:
-            raise RefusedError(
-                f"'{unit}' is running and would leave the cluster's control, so that any node could start "
-                f"it again; nothing was changed; stop it first with: synodctl stop --wait {unit}"
-            )
+            require_stopped(found, unit)
