@@ -104,7 +104,7 @@ def _reason(node: Node, row: Row) -> str:
         text = f"{text}; with Manage=no the cluster does not move, stop or recover it"
     if row.is_frozen and row.grants:
         text = f"{text}; it cannot start again without {lack(row, node.state.tickets)}"
-    others = adoption.differing(row, node.state.specs)
+    others = adoption.differing(row, node.state.nodes, node.state.specs)
     if not others:
         return text
     have = "have" if len(others) > 1 else "has"
@@ -162,7 +162,7 @@ def show(node: Node, unit: UnitName) -> dict[str, Json] | None:
         "revision": row.revision,
         "grants": grants,
         "reports": reports,
-        "differing": [str(name) for name in adoption.differing(row, node.state.specs)],
+        "differing": [str(name) for name in adoption.differing(row, node.state.nodes, node.state.specs)],
         "found": [str(name) for name in sorted(row.found)],
         "failure": failure,
         "failures": {str(name): fail_count.count for name, fail_count in sorted(row.fail_counts.items())},

@@ -10,6 +10,8 @@ Invariant 2: an annotation alone stops nothing, and starts no unit that is stopp
     Instances= from the entry that reports it, so that no additional instance is placed.
 Invariant 3: pre-existing instances get grants where they run, if Instances= allows them all. Otherwise the
     unit is in conflict, and no instance is started or stopped until an administrator stops one.
+Invariant 4: the annotations of witnesses and of nodes that have left do not count. A witness still reports
+    them, so that its pre-existing instances are known.
 
 Source: docs/safety.md, 7.1 and 7.2.
 """
@@ -62,9 +64,14 @@ def _forget_unless_reported(text: str | None, row: Row, specs: SpecIndex) -> Non
         specs.forget(text)
 
 
+def candidates(row: Row, nodes: Nodes) -> dict[NodeName, str]:
+    """Return the digests of the annotations that may be adopted, by node."""
+    return {node: text for node, text in row.reports.items() if nodes[node].is_worker}
+
+
 def readopt(row: Row, nodes: Nodes, specs: SpecIndex, edges: Edges, index: int) -> bool:
     """Adopt the spec that all online nodes report, if they agree. Return whether the spec changed."""
-    voices = [text for node, text in row.reports.items() if nodes[node].state is NodeState.ONLINE]
+    voices = [text for node, text in candidates(row, nodes).items() if nodes[node].state is NodeState.ONLINE]
     if len(dict.fromkeys(voices)) != 1 or (row.spec is not None and specs.is_same(voices[0], row.spec)):
         return False
     if _is_limited_by_the_silent(row, specs.get(voices[0]).instances, nodes, specs):
@@ -108,6 +115,8 @@ def replace(row: Row, text: str, nodes: Nodes, specs: SpecIndex, edges: Edges, i
 
 def _may_be_running(row: Row, node: NodeName, nodes: Nodes, specs: SpecIndex) -> bool:
     """Whether a formerly per-node unit may run on a node. A node that is not online may have started it."""
+    if not nodes[node].is_worker:
+        return row.observed.get(node, UNHEARD) not in (*DOWN_STATES, UNHEARD)
     is_silent = nodes[node].state in _SILENT and is_per_node(row, node, specs)
     return row.observed.get(node, "inactive") not in DOWN_STATES or is_silent
 
@@ -118,18 +127,18 @@ def is_per_node(row: Row, node: NodeName, specs: SpecIndex) -> bool:
     return text is not None and not specs.get(text).is_exclusive
 
 
-def differing(row: Row, specs: SpecIndex) -> list[NodeName]:
+def differing(row: Row, nodes: Nodes, specs: SpecIndex) -> list[NodeName]:
     """List the nodes whose annotation differs from the adopted annotation, sorted by name."""
     spec = row.spec
     if spec is None:
         return []
-    return sorted(node for node, text in row.reports.items() if not specs.is_same(text, spec))
+    return sorted(node for node, text in candidates(row, nodes).items() if not specs.is_same(text, spec))
 
 
 def limit(row: Row, nodes: Nodes, specs: SpecIndex) -> int | None:
     """Return the lowest Instances= of the adopted spec and of the online nodes; None for no limit."""
     said = [row.spec.instances] if row.spec is not None else []
-    said += [specs.get(text).instances for node, text in row.reports.items()
+    said += [specs.get(text).instances for node, text in candidates(row, nodes).items()
              if nodes[node].state is NodeState.ONLINE]  # fmt: skip
     return min((number for number in said if number is not None), default=None)
 

@@ -436,7 +436,8 @@ class ClusterState:
         """Repeat adoption after a node's state changed. Return units whose spec or limit may differ."""
         rows = [row for row in self.rows.values() if node in row.reports]
         changed = [row.unit for row in rows if self._readopt(row, index)]
-        return [*changed, *(row.unit for row in rows if row.found or adoption.differing(row, self.specs))]
+        unsettled = (row for row in rows if row.found or adoption.differing(row, self.nodes, self.specs))
+        return [*changed, *(row.unit for row in unsettled)]
 
     def _readopt(self, row: Row, index: int) -> bool:
         is_new = adoption.readopt(row, self.nodes, self.specs, self.edges, index)
@@ -448,6 +449,8 @@ class ClusterState:
         text = row.reports.get(command.node) if row is not None else None
         if row is None or text is None:
             return Change(refusal=f"'{command.node}' has no annotated unit '{command.unit}'")
+        if not self.nodes[command.node].is_worker:
+            return Change(refusal=f"'{command.node}' is a witness or has left; name a node that runs units")
         adoption.replace(row, text, self.nodes, self.specs, self.edges, index)
         note_lacks(row, self.tickets)
         return Change(units=(command.unit,))
@@ -571,7 +574,9 @@ class ClusterState:
                 "check its name and its [X-Synod] section, then run 'synodctl verify' and "
                 "'systemctl daemon-reload'"
             )
-        nodes = ", ".join(sorted(row.reports))
+        nodes = ", ".join(sorted(adoption.candidates(row, self.nodes)))
+        if not nodes:
+            return f"no node that runs units has '{unit}'; install it with: synodctl apply --all-nodes FILE"
         return (
             f"the annotations of '{unit}' differ between {nodes}; "
             f"make them equal, or choose one with: synodctl adopt {unit} --from NODE"

@@ -7,8 +7,9 @@ import pytest
 
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
+from synod.engine import status
 from synod.engine.protocol.events import DevicesLoaded, SpecsLoaded
-from synod.engine.protocol.requests import Adopt, ConfirmOff, Drain, StartUnits, StopUnits
+from synod.engine.protocol.requests import Adopt, ConfirmOff, Drain, Leave, StartUnits, StopUnits
 from synod.model.commands import NodeState
 from synod.sim.machine.unit_files import GRANT
 from synod.sim.world import World
@@ -19,6 +20,7 @@ from tests.scenarios.helpers import (
     becomes,
     behave,
     cluster,
+    node_of,
     on,
     row,
     said,
@@ -28,9 +30,29 @@ from tests.scenarios.helpers import (
     u,
     where,
 )
+from tests.scenarios.security.test_rights import W, with_witness
 from tests.scenarios.units.annotations import A, B, C, alarms, annotate, runs
 
 # Drift
+
+
+def test_a_witness_has_no_say_in_annotations() -> None:
+    world = with_witness()
+    annotate(world, on("db", "a", "b", instances=2), "ab")
+    assert systemctl(world, "a", "start", "db").status == 0
+    becomes(world, lambda: where(world, "db") == "ab", "the witness's Instances=1 is no limit")
+    assert status.show(node_of(world, "a"), u("db"))["differing"] == []
+    assert said(world["w"], MessageId.SPEC_DIFFERS, "db") == []
+    assert synodctl(world, "a", Adopt(unit=u("db"), node=W)).status == 12
+
+
+def test_a_node_that_has_left_has_no_say_in_annotations() -> None:
+    world = cluster(spec("db"))
+    world.run(3 * SEC)
+    assert synodctl(world, "c", Leave()).status == 0
+    annotate(world, spec("db", priority=5), "ab")
+    assert status.show(node_of(world, "a"), u("db"))["differing"] == []
+    assert synodctl(world, "a", Adopt(unit=u("db"), node=C)).status == 12
 
 
 def test_a_node_with_another_annotation_is_warned_and_gets_no_grant() -> None:

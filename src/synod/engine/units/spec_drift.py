@@ -34,14 +34,15 @@ class SpecDrift:
         self._check_error(unit)
         row = self._view.state.rows.get(unit)
         if row is not None:
-            self._check_own_annotation(row)
+            if not self._view.is_witness:
+                self._check_own_annotation(row)
             if self._view.is_leading:
                 self._check_instance_count(row)
 
     def _check_error(self, unit: UnitName) -> None:
         """Raise an alarm if the cluster cannot manage the unit here, or loses a node for its recovery."""
         view, error = self._view, self._view.errors.get(unit)
-        if error is None:
+        if error is None or view.is_witness:
             self._errors.pop(unit, None)
         elif self._errors.get(unit) != error and (unit not in view.specs or view.row(unit).is_wanted):
             self._errors[unit] = error

@@ -34,7 +34,8 @@ def everywhere(state: ClusterState, unit: UnitName) -> Iterator[Ways]:
     if row is None or adoption.conflict(row, state.nodes, state.specs):
         yield ()
     elif row.spec is None:
-        first = {text: node for node, text in sorted(row.reports.items(), reverse=True)}
+        reports = adoption.candidates(row, state.nodes)
+        first = {text: node for node, text in sorted(reports.items(), reverse=True)}
         yield tuple(suggestions.adopt(unit, node) for node in sorted(first.values()))
     else:
         if not is_asked_for(state, row):

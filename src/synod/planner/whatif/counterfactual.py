@@ -135,7 +135,7 @@ class _Search:
         """Yield for each site the changes that have no alternative; nothing for an unsatisfiable site."""
         state = self._dry_run.state
         row = state.rows.get(self._unit)
-        if row is None or adoption.differing(row, state.specs):
+        if row is None or adoption.differing(row, state.nodes, state.specs):
             yield ()  # another annotation may be adopted once more nodes are online
             return
         for name in self._sites:

@@ -118,7 +118,7 @@ def _note_obstacles(session: Session, found: Proposal) -> None:
         for node in online:
             if node in row.errors:
                 session.output.note(f"{row.unit} will not start on {node}: {row.errors[node]}")
-        if any(node in online for node in adoption.differing(row, state.specs)):
+        if any(node in online for node in adoption.differing(row, state.nodes, state.specs)):
             session.output.note(
                 f"The annotation of {row.unit} still differs between the nodes, because some have other "
                 f"files or defaults; compare the output of: systemctl cat {row.unit}"
@@ -172,7 +172,8 @@ def _differing(found: Proposal) -> Mapping[str, Sequence[str]]:
     state = found.state
     nodes = {
         one.unit: [name for name, text in sorted(state.rows[one.unit].reports.items())
-                   if name != found.here and not state.specs.is_same(text, one.spec)]
+                   if name != found.here and state.nodes[name].is_worker
+                   and not state.specs.is_same(text, one.spec)]
         for one in found.edits
         if one.spec is not None and one.unit in state.rows
     }  # fmt: skip
