@@ -57,6 +57,7 @@ from synod.model.commands import (
     TicketVerb,
     UnitExited,
 )
+from synod.model.files.aliases import Alias, ReportNames
 from synod.model.files.store import FileChange, ReportFiles, SetFiles
 from synod.model.replicas.encoding import COMMANDS, decode_command, encode_command
 from synod.model.spec import UnitSpec
@@ -78,6 +79,8 @@ GOLDEN: list[tuple[Command, str]] = [
     (SetFiles(changes=(FileChange(name="a", content=b"x"), FileChange(name="b", content=None))),
      "92279292a161c4017892a162c0"),
     (ReportFiles(node=A, revision=3, differing=("b",), error="e"), "9628a1610391a162a165c2"),
+    (ReportNames(node=A, aliases=(Alias(name="b", unit="c"),), templates=("d",)),
+     "9429a1619192a162a16391a164"),
     (
         Join(token="t", secret_hash=b"\x01\x02", node=B, address="10.0.0.2", port=7000, fingerprint="f1",
              role=RequestedRole.WITNESS, level=2, at_usec=3),

@@ -10,7 +10,7 @@ start the unit without its dependencies. This module does not check that the nam
 
 import difflib
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import PurePath
 from typing import Any, Final
 
@@ -203,6 +203,7 @@ class _Reader:
             try:
                 name = expand(word, self.unit, self.host)
                 selector, name, count = split_share(name) if key in SHARE_KEYS else ("", name, "")
+                name = self.host.resolve(name) if key in UNIT_KEYS and not check(name) else name
                 problem = check(name)
                 share = parse_share(selector, UnitName(name), count) if not problem else None
             except ValueError as error:
@@ -244,6 +245,8 @@ class _Reader:
             if problem:
                 self.complain_of_value(file, assignment, word, problem)
                 break  # the following words are usually the rest of the bad term
+            if isinstance(term, Affinity):
+                term = replace(term, unit=UnitName(self.host.resolve(term.unit)))
             name = _about(term)
             text = name if isinstance(term, Affinity) else str(term)
             mention = Mention(key=key, value=text, file=file, line=assignment.line)

@@ -2,7 +2,7 @@
 """Finds a unit's fragment, drop-ins, aliases and masks, by the rules of systemd.unit(5).
 
 The first directory that contains a name wins. Drop-ins are sorted by file name, regardless of their
-directory. A symlink to /dev/null or an empty file masks a unit. This module opens none of the files. A test
+directory. A symlink to /dev/null or an empty file masks a unit. This module opens no unit file. A test
 compares the resulting order with that of systemd-analyze verify.
 """
 
@@ -23,6 +23,9 @@ SEARCH_PATH: Final = (
     "usr/lib/systemd/system", "run/systemd/generator.late",
 )  # fmt: skip
 """Unit directories of the system manager below the root, highest precedence first."""
+
+CLUSTER_ALIASES: Final = "etc/synod/aliases"
+"""The agent keeps a line ``ALIAS UNIT`` in this file for each alias that the nodes have reported."""
 
 _ALIASABLE: Final = frozenset(("service", "socket", "target", "device", "timer", "path"))
 _HOPS_MAX: Final = 8
@@ -56,13 +59,24 @@ class UnitIndex:
     """Unit -> ("Wants" or "Requires", other unit) for each symlink in its .wants or .requires directory."""
     unread: list[Path] = field(default_factory=list)
     """Files and drop-in directories that systemd ignores because of their names."""
+    cluster_aliases: dict[str, str] = field(default_factory=dict)
+    """Alias -> unit, from CLUSTER_ALIASES."""
+
+    def cluster_name(self, name: str) -> str:
+        """Like resolve(), but a name without a file on this node may be an alias on other nodes."""
+        name = self.resolve(name)
+        if self._fragment(name)[1]:
+            return name
+        template = self.cluster_aliases.get(template_of(name) or "")
+        instance = _instantiate(template, split_name(name).instance or "") if template else name
+        return self.cluster_aliases.get(name, instance)
 
     def resolve(self, name: str) -> str:
         """Follow aliases, and return the unit's own name."""
         for _ in range(_HOPS_MAX):
             target = self.aliases.get(name)
             if target is None:
-                template = _template_of(name)
+                template = template_of(name)
                 alias = self.aliases.get(template) if template and name not in self.fragments else None
                 if alias is None:
                     return name
@@ -103,7 +117,7 @@ class UnitIndex:
         return tuple(sorted(name for name in names if name not in self.aliases))
 
     def _fragment(self, unit: str) -> tuple[Path | None, bool]:
-        template = _template_of(unit)
+        template = template_of(unit)
         for name in (unit, template):
             if name and name in self.fragments:
                 return self.fragments[name], True
@@ -129,7 +143,7 @@ def scan(root: Path) -> UnitIndex:
     """Index the unit directories below a root, skipping those that are missing or unreadable."""
     root = root.absolute()
     directories = tuple(root / name for name in SEARCH_PATH)
-    index = UnitIndex(root, directories)
+    index = UnitIndex(root, directories, cluster_aliases=read_cluster_aliases(root))
     for directory in directories:
         for entry in _entries(directory):
             kind, _, stem = entry.name[::-1].partition(".")
@@ -149,13 +163,23 @@ def scan(root: Path) -> UnitIndex:
     return index
 
 
+def read_cluster_aliases(root: Path) -> dict[str, str]:
+    """Return the valid lines of CLUSTER_ALIASES; none if the file cannot be read."""
+    try:
+        lines = (root / CLUSTER_ALIASES).read_text(encoding="ascii", errors="replace").splitlines()
+    except OSError:
+        return {}
+    pairs = (line.partition(" ") for line in lines)
+    return {name: unit for name, _, unit in pairs if _may_alias(name, unit)}
+
+
 def dropin_stems(name: str) -> Iterator[str]:
     """Yield the names whose ``.d`` directories apply to a unit, from the most specific one to the prefixes.
 
     ``a-b@i.service`` gives itself, ``a-b@.service``, ``a-@.service``, ``a-@i.service``, ``a-@.service``.
     """
     yield name
-    template = _template_of(name)
+    template = template_of(name)
     if template is not None:
         yield from dropin_stems(template)
     parts = split_name(name)
@@ -263,7 +287,7 @@ def _is_dropin(entry: os.DirEntry[str]) -> bool:
     )
 
 
-def _template_of(name: str) -> str | None:
+def template_of(name: str) -> str | None:
     """Return ``a@.service`` for ``a@i.service``, or None if the name is not an instance."""
     parts = split_name(name)
     return f"{parts.prefix}@.{parts.suffix}" if parts.instance else None

@@ -6,7 +6,7 @@ for a template or a prefix applies to all known units that match it.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from synod.base.errors import ConfigError, UsageError
@@ -48,13 +48,17 @@ def edits(root: Path, files: Sequence[Path], known: Iterable[UnitName], host: Ho
 
     Raises UsageError as subject() does, and ConfigError if a resulting annotation has an error.
     """
-    index, subjects = scan(root), {path: subject(path) for path in files}
+    index = scan(root)
+    host = replace(host, resolve=index.cluster_name)
+    subjects = {one: index.resolve(subject(one)) if one.suffix == ".conf" else subject(one) for one in files}
     names = [UnitName(name) for name in subjects.values() if not is_prefix_name(name)]
     plain = [name for name in names if split_name(name).instance != ""]
     found: list[Edit] = []
-    for name in dict.fromkeys((*plain, *known)):
+    queue = list(dict.fromkeys((*plain, *known)))
+    unnamed: list[UnitName] = []  # the instances that these files are the first to name
+    for name in queue:
         own = [path for path, stem in subjects.items() if stem in dropin_stems(name)]
-        if not own:
+        if not own and name not in unnamed:
             continue
         installed = index.find(name)
         fragment, dropins = installed.fragment, {path.name: path for path in installed.dropins}
@@ -65,7 +69,13 @@ def edits(root: Path, files: Sequence[Path], known: Iterable[UnitName], host: Ho
                 fragment = path
         before = parse_unit(installed.fragment, installed.dropins, unit=name, host=host)
         after = parse_unit(fragment, [dropins[key] for key in sorted(dropins)], unit=name, host=host)
-        found.append(_compare(before, after))
+        edit = _compare(before, after)
+        if own or edit.spec is not None:
+            found.append(edit)
+        if edit.spec is not None and name not in unnamed:
+            new = [one for one in edit.spec.named if split_name(one).instance and one not in queue]
+            unnamed += new
+            queue += new
     return found
 
 

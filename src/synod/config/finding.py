@@ -65,7 +65,6 @@ CODES: Final[dict[str, tuple[Severity, str]]] = {
     "unit-type": (Severity.ERROR, "[X-Synod] on a unit that cannot be started, such as a .device."),
     "name-too-long": (Severity.ERROR, "The unit name is too long for the names of its helper units."),
     "no-fragment": (Severity.WARNING, "Annotated by a drop-in only: this node has no such unit file."),
-    "alias": (Severity.ERROR, "A dependency names an alias; the cluster knows units by their own names."),
     "self-dependency": (Severity.ERROR, "A unit names itself in a dependency or placement setting."),
     "contradiction": (
         Severity.ERROR,

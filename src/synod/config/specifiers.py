@@ -5,7 +5,7 @@ Any other specifier is an error, because leaving it in place would silently name
 checks that the result is a valid name.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from string import hexdigits
 from typing import Any
@@ -24,6 +24,8 @@ class Host:
     machine_id: str = ""
     defaults: Mapping[str, Any] = field(default_factory=dict)
     """Field of UnitSpec -> default value. Default Where= conditions are added to the annotation's own."""
+    resolve: Callable[[str], str] = str
+    """Returns the unit's own name for an alias, and any other name unchanged."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -34,7 +34,6 @@ from synod.engine.protocol.requests import (
     ConfirmOff,
     Drain,
     DropToken,
-    FilesRequest,
     GateRequest,
     HoldRequest,
     InitRequest,
@@ -169,7 +168,6 @@ class RequestRouter:
         | MoveTo
         | Drain
         | Adopt
-        | FilesRequest
         | Remove
         | ConfirmOff
         | AttributeRequest
@@ -188,7 +186,7 @@ class RequestRouter:
                 self._commit(client, token)
             case DropToken():
                 self._commit(client, RevokeToken(token=request.token))
-            case FilesRequest() | Commit():
+            case Commit():
                 self._commit(client, request.command)
             case Admit():
                 self.admission.handle(client, request)

@@ -21,6 +21,7 @@ from typing import Final
 
 from synod.base.errors import StorageError
 from synod.base.ids import UnitName, is_unit_name
+from synod.config.dropins import CLUSTER_ALIASES
 from synod.host.paths import Paths
 
 DROP_IN: Final = "zzzz-synod.conf"
@@ -161,6 +162,7 @@ class Generated:
             self._forget()
 
     def _forget(self) -> None:
+        _remove(self._paths.root / CLUSTER_ALIASES)
         for unit in _copies(self._paths.last_generated):
             _remove(self._paths.last_generated / unit)
         for unit in _drop_ins(self._paths.runtime_units):

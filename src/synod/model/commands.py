@@ -12,6 +12,7 @@ from typing import Final
 
 from synod.base.ids import Epoch, NodeName, UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
+from synod.model.files.aliases import ReportNames
 from synod.model.files.store import ReportFiles, SetFiles
 from synod.model.spec import UnitSpec
 
@@ -508,6 +509,7 @@ Command = (
     | RevokeToken
     | SetFiles
     | ReportFiles
+    | ReportNames
     | Join
     | SetNode
     | DrainNode

@@ -35,6 +35,7 @@ from synod.model.commands import (
     SetNode,
     StopReason,
 )
+from synod.model.files.aliases import Alias, ReportNames
 from synod.model.files.store import FileStore, NodeFiles, ReportFiles
 from synod.model.placement import Affinity, Share, Spread, Use
 from synod.model.rows import FailCount, Failure, Grant, NodeRow, Row
@@ -64,6 +65,8 @@ _FIELDS: Final[dict[type, tuple[str, ...]]] = {
         FileStore,
         NodeFiles,
         ReportFiles,
+        ReportNames,
+        Alias,
         Grant,
         NodeRow,
         Preference,
@@ -190,9 +193,14 @@ def _make(record: type[_Record], values: Any, **others: object) -> _Record:
 
 
 def _files_in(values: Any) -> FileStore:
-    nodes = _named(_FIELDS[FileStore], values).get("nodes", {})
+    named = _named(_FIELDS[FileStore], values)
+    nodes = named.get("nodes", {})
     known = {name: _make(NodeFiles, one, report=_make(ReportFiles, one[1])) for name, one in nodes.items()}
-    return _make(FileStore, values, nodes=known)
+    names = {
+        node: _make(ReportNames, one, aliases=tuple(_make(Alias, alias) for alias in one[1]))
+        for node, one in named.get("names", {}).items()
+    }
+    return _make(FileStore, values, nodes=known, names=names)
 
 
 def _token_in(values: Any) -> AddToken:

@@ -183,9 +183,11 @@ class UnitSpec:
         return tuple(dict.fromkeys((*self.pulled_in, *self.stop_propagated_from)))
 
     @property
-    def triggered(self) -> tuple[UnitName, ...]:
-        """The units that this unit can cause to start: by its own start, its failure or its success."""
-        return tuple(dict.fromkeys((*self.pulled_in, *self.on_failure, *self.on_success)))
+    def named(self) -> tuple[UnitName, ...]:
+        """The units that any key of the annotation names."""
+        listed = (name for key in UNIT_LISTS for name in getattr(self, key))
+        scored = (one.unit for key in AFFINITY_FIELDS for one in getattr(self, key))
+        return tuple(dict.fromkeys((*listed, *scored)))
 
 
 _FIELDS: Final = sorted(fields(UnitSpec), key=lambda field: field.name)

@@ -59,7 +59,8 @@ from synod.model.commands import (
     StopReason,
     UnitExited,
 )
-from synod.model.files.store import FileStore, ReportFiles, SetFiles
+from synod.model.files.aliases import ReportNames
+from synod.model.files.store import FilesCommand, FileStore, ReportFiles, SetFiles
 from synod.model.grants import carry_out, give, observe, record_move, release, take_or_end, void
 from synod.model.recovery import (
     ask_again,
@@ -177,7 +178,7 @@ class ClusterState:
                 return Change(units=observe(self.rows, self.nodes, self._transaction(index), command))
             case ReportSpecs():
                 return self._report(command, index)
-            case SetFiles() | ReportFiles():
+            case SetFiles() | ReportFiles() | ReportNames():
                 return self._change_files(command, index)
             case AdoptSpec():
                 return self._adopt(command, index)
@@ -412,7 +413,7 @@ class ClusterState:
 
     # Specs
 
-    def _change_files(self, command: SetFiles | ReportFiles, index: int) -> Change:
+    def _change_files(self, command: FilesCommand, index: int) -> Change:
         refusal = self.files.apply(command, [n for n, row in self.nodes.items() if row.is_worker], index)
         nodes = (command.node,) if isinstance(command, ReportFiles) and not refusal else ()
         return Change(refusal=refusal, nodes=nodes)

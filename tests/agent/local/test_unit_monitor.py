@@ -67,9 +67,12 @@ async def test_what_the_log_says_during_a_reading_asks_for_no_other(monkeypatch:
     generated.home = home
     monkeypatch.setattr(home.jobs, "read", read)
     home.reread()
+    reading = asyncio.ensure_future(home.keep_read())
+    async with asyncio.timeout(30):
+        while not events:
+            await asyncio.wait([reading], timeout=0.01)
     with pytest.raises(TimeoutError):
-        async with asyncio.timeout(0.5):
-            await home.keep_read()
+        await asyncio.wait_for(reading, 0.5)
     assert generated.readings == 1
     (loaded,) = events
     assert isinstance(loaded, SpecsLoaded)

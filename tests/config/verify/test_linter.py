@@ -309,11 +309,11 @@ def test_affinities_that_have_no_effect(tmp_path, keys, other, message):
     assert [(finding.code, finding.message) for finding in verify(tmp_path)] == expected
 
 
-def test_an_alias(tmp_path):
-    put(tmp_path, **{"a.service": annotated("After=b.service"), "real.service": annotated()})
-    (tmp_path / ETC / "b.service").symlink_to("real.service")
-    (finding,) = [finding for finding in verify(tmp_path) if finding.code == "alias"]
-    assert finding.hint == "write After=real.service"
+def test_a_cycle_through_an_alias(tmp_path):
+    put(tmp_path, **{"a.service": annotated("After=b.service"), "c.service": annotated("After=a.service")})
+    (tmp_path / ETC / "b.service").symlink_to("c.service")
+    (finding,) = [finding for finding in verify(tmp_path) if finding.code == "cycle"]
+    assert "a.service after c.service" in finding.message
 
 
 def test_a_virtual_machine(tmp_path):

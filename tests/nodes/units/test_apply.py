@@ -98,6 +98,26 @@ def test_a_node_that_cannot_install_one_file_installs_none(trio: Cluster) -> Non
     assert trio.property("node2", "one.service", "Nice") == "0"
 
 
+def test_aliases_and_templates_that_only_another_node_has(trio: Cluster) -> None:
+    trio.path("node2", f"{UNIT_DIRECTORY}/mysql.service").symlink_to("maria.service")
+    needs = "BindsTo=mysql.service\nRequires=pool@a.service\nAfter=mysql.service pool@a.service\n"
+    trio.place({"shop.service": f"{SLEEP}[X-Synod]\n{needs}"}, ["node1"])
+    trio.place(dict.fromkeys(("maria.service", "pool@.service"), f"{SLEEP}[X-Synod]\n"), ["node2"])
+    trio.wait(lambda: "maria.service" in str(trio.show("shop.service")), "node1 has replaced the alias")
+    trio.wait_reported(["pool@a.service"], ["node2"])
+    trio.ok("node1", "systemctl", "start", "shop")
+    assert trio.active("maria") == trio.active("pool@a") == ["node2"]
+    trio.ok("node3", "synodctl", "stop", "--wait", "mysql")
+    assert trio.active("maria") == trio.active("shop") == []
+    trio.ok("node3", "synodctl", "start", "--wait", "pool@b")
+    trio.ok("node2", "synodctl", "restart", "pool@c")
+    assert trio.active("pool@b") == trio.active("pool@c") == ["node2"]
+    trio.ok("node1", "synodctl", "why", "synod-address@10.77.0.51-24")
+    assert trio.run("node1", "synodctl", "show", "none@a").returncode == 5
+    for instance in "abc":
+        trio.stop(f"pool@{instance}.service")
+
+
 def test_absent_refusing_and_new_nodes(trio: Cluster) -> None:
     setting, files = "/etc/synod/synod.conf", {"late.service": f"{SLEEP}[X-Synod]\nInstances=all\n"}
     trio.ok("node2", "systemctl", "stop", "synod.service")

@@ -10,14 +10,14 @@ from collections.abc import Mapping, Set
 from synod.agent.local.control_socket import Json
 from synod.base.errors import UsageError
 from synod.engine.node import Node
-from synod.engine.protocol.requests import FilesRequest
+from synod.engine.protocol.requests import Commit
 from synod.model.commands import NodeState
 from synod.model.files.names import stem_of
 from synod.model.files.store import FileChange, FileStore, SetFiles, change_problem
 from synod.model.rows import NodeRow
 
 
-def request(params: Mapping[str, Json]) -> FilesRequest:
+def request(params: Mapping[str, Json]) -> Commit:
     """Build the request for ``{"files": {NAME: CONTENT or null}}``. Raises UsageError."""
     given = params.get("files")
     if not isinstance(given, dict) or not given:
@@ -29,7 +29,7 @@ def request(params: Mapping[str, Json]) -> FilesRequest:
     if problem := change_problem(files):
         raise UsageError(problem)
     changes = tuple(FileChange(name=name, content=data) for name, data in files.items())
-    return FilesRequest(command=SetFiles(changes=changes))
+    return Commit(command=SetFiles(changes=changes))
 
 
 def query(node: Node, params: Mapping[str, Json]) -> Json:

@@ -189,6 +189,9 @@ class Handlers:
             if self._agent.degraded_mode is not None:
                 await self._ask_degraded_mode(self._agent.degraded_mode, client, method, params)
             else:
+                if self._agent.member is not None and method not in ("state", "times"):
+                    named = [_unit(params)] if params.get("unit") else _units(params)
+                    await self._agent.member.unit_names.introduce(named)
                 await self._method(client, method, params)
         except SynodError as error:
             client.answer(error.exit_status, str(error))

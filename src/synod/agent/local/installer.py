@@ -15,7 +15,7 @@ from typing import Final
 from synod.agent.local.unit_monitor import UnitMonitor
 from synod.base.errors import StorageError, SynodError
 from synod.engine.context.view import NodeView
-from synod.engine.protocol.requests import FilesRequest, Request
+from synod.engine.protocol.requests import Commit, Request
 from synod.host import unit_files
 from synod.host.paths import Paths
 from synod.model.files.names import is_quadlet
@@ -72,7 +72,7 @@ class Installer:
             report = await self._reconcile(view)
             failed = report if report.error else None
             while _revision(view) == report.revision and view.state.files.on(view.me).report != report:
-                status, _ = await ask(FilesRequest(command=report))
+                status, _ = await ask(Commit(command=report))
                 if status:
                     await asyncio.sleep(REPORT_RETRY_SEC)
 

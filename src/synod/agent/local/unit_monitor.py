@@ -19,6 +19,7 @@ from synod.agent.local.linter import lint
 from synod.base.errors import IndefiniteError, StorageError, SynodError
 from synod.base.ids import UnitName
 from synod.base.messages import MessageId
+from synod.config.dropins import scan, template_of
 from synod.config.load import LoadedUnit, host_below, parse_unit
 from synod.config.specifiers import Host, split_name
 from synod.config.verify.linter import errors as find_errors
@@ -88,6 +89,10 @@ class UnitMonitor:
         self._reread = asyncio.Event()
         self._retry: asyncio.TimerHandle | None = None
         self._problems: dict[str, None] = {}
+        self.aliases: Mapping[str, str] = {}
+        """Alias -> unit, for all units of this node, as of the last read."""
+        self.templates: list[UnitName] = []
+        """The annotated templates of this node, as of the last read."""
         self.called_off = asyncio.Event()
         """Set when a shutdown that had begun is canceled."""
         self.must_power_off = asyncio.Event()
@@ -134,7 +139,7 @@ class UnitMonitor:
         elif self._reported is None or unit in self._reported:
             return
         gated = self._generated.units() or ()
-        if unit not in gated and not (split_name(unit).instance and _template_of(unit) in gated):
+        if unit not in gated and not (split_name(unit).instance and template_of(unit) in gated):
             return
         try:
             async with asyncio.timeout(KNOW_SEC), self._reading:
@@ -229,7 +234,9 @@ class UnitMonitor:
             if names:
                 text = f"The generator left {', '.join(names)} without a gate; {result}."
                 self._journal.send(text, priority=Priority.ERR, message_id=MessageId.FALLBACK_REPAIRED)
-        host = replace(host_below(Path("/")), defaults=self._defaults)
+        index = await asyncio.to_thread(scan, Path("/"))
+        self.aliases = {name: index.resolve(name) for name in sorted(index.aliases)}
+        host = replace(host_below(Path("/")), defaults=self._defaults, resolve=index.cluster_name)
         units, parts = await self._load_all(host), self._generated.parts()
         specs = [spec for unit in units.values() if (spec := _spec_of(unit)) is not None]
         errors = await asyncio.to_thread(find_errors, units, Path("/"), host)
@@ -274,7 +281,7 @@ class UnitMonitor:
             new = [unit for unit in await self._annotated() if unit not in found]
             read = await _read_each(new, lambda unit: self._load(unit, host, is_loaded=unit in loaded))
             found |= zip(new, read, strict=True)
-            named = (name for spec in map(_spec_of, read) if spec is not None for name in spec.triggered)
+            named = (name for spec in map(_spec_of, read) if spec is not None for name in spec.named)
             self._mentioned |= dict.fromkeys(name for name in named if split_name(name).instance)
             if not new:
                 break
@@ -285,10 +292,10 @@ class UnitMonitor:
         names = self._generated.units()
         if names is None:  # the generator has failed, or is running again
             names = self._generated.saved_units()
-        templates = [name for name in names if "@." in name]
+        self.templates = templates = [name for name in names if "@." in name]
         patterns = [name.replace("@.", "@*.") for name in templates]
         loaded = [row.unit for row in await self.manager.list_units(patterns)] if patterns else []
-        mentioned = [unit for unit in self._mentioned if _template_of(unit) in templates]
+        mentioned = [unit for unit in self._mentioned if template_of(unit) in templates]
         return list(dict.fromkeys([*(name for name in names if "@." not in name), *loaded, *mentioned]))
 
     async def _load(self, unit: UnitName, host: Host, *, is_loaded: bool) -> LoadedUnit | None:
@@ -363,11 +370,6 @@ async def _read_each(units: list[UnitName], read: Callable[[UnitName], Awaitable
 
 def _spec_of(unit: LoadedUnit | None) -> UnitSpec | None:
     return unit.annotation.spec if unit is not None and unit.annotation is not None else None
-
-
-def _template_of(unit: UnitName) -> str:
-    parts = split_name(unit)
-    return f"{parts.prefix}@.{parts.suffix}"
 
 
 def host_name() -> str:

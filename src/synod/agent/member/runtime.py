@@ -24,6 +24,7 @@ from synod.agent.member.log_backend import Log
 from synod.agent.member.log_migration import Migration
 from synod.agent.member.membership import Member, Membership, MembershipFiles
 from synod.agent.member.streams import Streams, log_refusal
+from synod.agent.member.unit_names import UnitNames
 from synod.base.errors import (
     IndefiniteError,
     LostError,
@@ -122,7 +123,7 @@ class RunningMember:
             log_closed=migration.closed,
         )
         self._host = Host[Event, Effect](node, executor.perform, Tick())
-        self._sleep = SleepInhibitor()
+        self._sleep, self.unit_names = SleepInhibitor(), UnitNames(node.view, unit_monitor, self.ask)
         self._tasks: list[asyncio.Task[None]] = []
 
     def _make_gossip(self, journal: Journal) -> GossipService:
@@ -170,7 +171,7 @@ class RunningMember:
         self._streams.start("", self.membership.port, streams)
         work = (self._keep_members(), self._keep_files(), self._migration.run(), own_link.run())
         self._tasks = [spawn(one) for one in (*work, self.certificate.run(), self.discovery.run())]
-        self._tasks.append(spawn(self._installer.run(self.node.view, self.ask)))
+        self._tasks += [spawn(self._installer.run(self.node.view, self.ask)), spawn(self.unit_names.run())]
 
     def save_membership(self, membership: Membership) -> None:
         """Replace the membership, on disk first. Raises StorageError."""
@@ -202,6 +203,7 @@ class RunningMember:
         self._files_timer.note_wakeup()
         self._members_timer.note_wakeup()
         self._installer.notice(self.node.view)
+        self.unit_names.notice()
         if self.node.view.is_registered:
             self._registered.set()
         rows = self.node.state.rows

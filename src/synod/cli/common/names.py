@@ -17,6 +17,7 @@ from synod.base.errors import SynodError
 from synod.base.ids import UNIT_TYPES, is_node_name, is_ticket_name, is_unit_name
 from synod.base.usec import USEC_PER_SEC, Usec, parse_span
 from synod.cli.common.client import Question, ask
+from synod.host.paths import Paths
 
 PORT_MAX: Final = 65535
 COMPLETION_USEC: Final = Usec(2 * USEC_PER_SEC)
@@ -33,11 +34,13 @@ class Unit(click.ParamType):
     name = "unit"
 
     def convert(self, value: str, param: click.Parameter | None, ctx: click.Context | None) -> str:
-        """Return the full name."""
+        """Return the full name; for an alias, the unit's own name."""
+        from synod.config.dropins import scan  # verbs without a unit start faster without it
+
         unit = value if value.rpartition(".")[2] in UNIT_TYPES else f"{value}.service"
         if not is_unit_name(unit):
             self.fail(f"'{value[:80]}' is not a unit name", param, ctx)
-        return unit
+        return scan(Paths.from_environment().root).cluster_name(unit)
 
     def shell_complete(
         self, ctx: click.Context, param: click.Parameter, incomplete: str

@@ -37,21 +37,10 @@ def edges(view: View, unit: LoadedUnit, annotation: Annotation) -> Iterator[Find
             yield at_mention(mention, unit, _NEEDS[key], message, f"add After={name}")
 
 
-def aliases(view: View, unit: LoadedUnit, annotation: Annotation) -> Iterator[Finding]:
-    """Report the first dependency on each alias."""
-    seen: dict[str, Mention] = {}
-    for mention in sorted(annotation.mentions, key=lambda mention: mention.line):
-        key, name = mention.key, mention.value
-        is_first = key in UNIT_KEYS and seen.setdefault(name, mention) is mention
-        if is_first and (target := view.index.resolve(name)) != name:
-            message = f"{key}={name} is an alias of {target}"
-            yield at_mention(mention, unit, "alias", message, f"write {key}={target}")
-
-
 def _target(view: View, unit: LoadedUnit, mention: Mention) -> Iterator[Finding]:
     """Report a dependency on a unit that is not annotated on this node."""
     key, name = mention.key, mention.value
-    if view.annotation(name) is None and not is_own_unit(name) and view.index.resolve(name) == name:
+    if view.annotation(name) is None and not is_own_unit(name):
         other = view.units.get(UnitName(name))
         if other is None:
             what, hint = "is not known", view.similar(name)

@@ -9,6 +9,7 @@ They are therefore limited to what the files of the annotated units show; see er
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
@@ -21,7 +22,7 @@ from synod.config.keys import UNIT_KEYS
 from synod.config.load import LoadedUnit, load_unit, parse_unit
 from synod.config.settings import load_host
 from synod.config.specifiers import Host, split_name
-from synod.config.verify.dependencies import aliases, circles, edges
+from synod.config.verify.dependencies import circles, edges
 from synod.config.verify.files import (
     DROPIN,
     gate_removed,
@@ -63,6 +64,7 @@ def verify(
     """
     host, run = load_host(root), generator_run(root)
     index, findings = _scan(root)
+    host = replace(host, resolve=index.cluster_name)
     units = _load_all(index, host)
     subjects = dict.fromkeys(units)
     if files is not None:
@@ -191,6 +193,7 @@ def _insert(
         return
     parts = split_name(stem)
     name = f"{parts.prefix}@{SAMPLE_INSTANCE}.{parts.suffix}" if parts.instance == "" else stem
+    name = index.resolve(name) if is_dropin else name
     known = units.get(UnitName(name)) or load_unit(index, name, host)
     fragment = Path(known.fragment.path) if known.fragment else None
     dropins = [Path(dropin.path) for dropin in known.dropins]
@@ -211,7 +214,6 @@ def _check_strictly(view: View, unit: LoadedUnit) -> Iterator[Finding]:
     annotation = unit.annotation
     if annotation is not None:
         yield from annotation.findings
-        yield from aliases(view, unit, annotation)
         yield from placement(view, unit, annotation)
         yield from settings(view, unit, annotation)
         yield from gate_removed(unit)

@@ -12,6 +12,7 @@ from typing import assert_never
 from synod.base.ids import NodeName
 from synod.model import commands
 from synod.model.commands import Command, NodeState, Proof, RequestedRole
+from synod.model.files.aliases import ReportNames
 from synod.model.files.store import ReportFiles, SetFiles
 
 
@@ -53,6 +54,7 @@ def required(command: Command, sender: NodeName) -> Right:  # noqa: C901 (a tabl
             | commands.SetDesired()
             | commands.ReportSpecs()
             | ReportFiles()
+            | ReportNames()
             | commands.Observe()
             | commands.Release()
             | commands.StartLock()

@@ -6,7 +6,6 @@ from dataclasses import dataclass
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import Usec
 from synod.model.commands import Command, RequestedRole, TicketVerb
-from synod.model.files.store import ReportFiles, SetFiles
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -228,13 +227,6 @@ class PowerOffAll:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class FilesRequest:
-    """``synodctl apply --all-nodes``, or the agent's report on the files that it has installed."""
-
-    command: SetFiles | ReportFiles
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
 class PropertyRequest:
     """``synodctl set-property NAME=VALUE``; an empty value resets it."""
 
@@ -277,7 +269,6 @@ Request = (
     | MoveTo
     | Drain
     | Adopt
-    | FilesRequest
     | Leave
     | Remove
     | ConfirmOff

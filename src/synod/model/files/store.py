@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from synod.base.ids import NodeName
+from synod.model.files.aliases import ReportNames
 from synod.model.files.names import name_problem
 
 CHANGE_BYTES_MAX: Final = 512 << 10
@@ -58,6 +59,9 @@ class ReportFiles:
     """Whether the node has AcceptFiles=no."""
 
 
+FilesCommand = SetFiles | ReportFiles | ReportNames
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NodeFiles:
     """A node's pending names, and its last report."""
@@ -76,6 +80,8 @@ class FileStore:
     revision: int = 0
     """The index of the last SetFiles; 0 if there was none."""
     nodes: dict[NodeName, NodeFiles] = field(default_factory=dict)
+    names: Mapping[NodeName, ReportNames] = field(default_factory=dict)
+    """Each node's aliases and templates. A change replaces the mapping, so that the agent notices it."""
 
     def on(self, node: NodeName) -> NodeFiles:
         """Return the progress of a node."""
@@ -92,14 +98,22 @@ class FileStore:
         return self.is_due(node) and self.on(node).since < registered_at
 
     def forget(self, node: NodeName) -> None:
-        """Drop the progress of an earlier member with this name."""
+        """Drop the reports of an earlier member with this name."""
         self.nodes.pop(node, None)
+        self.names = {name: report for name, report in self.names.items() if name != node}
 
-    def apply(self, command: SetFiles | ReportFiles, receivers: Iterable[NodeName], index: int) -> str:
+    def apply(self, command: FilesCommand, receivers: Iterable[NodeName], index: int) -> str:
         """Apply a command; return why it is refused, or "". ``receivers`` are the nodes that get files."""
         if isinstance(command, SetFiles):
             return self._set({one.name: one.content for one in command.changes}, receivers, index)
-        return self._report(command) if command.node in receivers else f"'{command.node}' gets no files"
+        if command.node not in receivers:
+            return f"'{command.node}' runs no units"
+        if isinstance(command, ReportFiles):
+            return self._report(command)
+        if not command.is_valid:
+            return "the report has an invalid unit name, or too many names"
+        self.names = {**self.names, command.node: command}
+        return ""
 
     def _set(self, files: Files, receivers: Iterable[NodeName], index: int) -> str:
         contents = {name: data for name, data in {**self.contents, **files}.items() if data is not None}

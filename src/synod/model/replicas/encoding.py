@@ -6,6 +6,7 @@ from typing import Final
 from synod.base.codec import Codec, MalformedError
 from synod.model import commands
 from synod.model.commands import COMMAND_BYTES_MAX, Command
+from synod.model.files.aliases import ReportNames
 from synod.model.files.store import ReportFiles, SetFiles
 from synod.model.spec import UnitSpec
 
@@ -40,6 +41,7 @@ COMMANDS: Final = Codec(
         32: commands.PowerOff,
         39: SetFiles,
         40: ReportFiles,
+        41: ReportNames,
         50: commands.RevokeToken,
         51: commands.SetAddress,
         52: commands.RestoreDesired,

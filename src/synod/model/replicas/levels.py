@@ -15,7 +15,7 @@ from typing import Final
 from synod.base.codec import LEVEL
 from synod.model import commands
 from synod.model.commands import NodeState
-from synod.model.files import store
+from synod.model.files import aliases, store
 from synod.model.state import ClusterState
 
 SUPPORTED_LEVEL: Final = 1
@@ -43,6 +43,7 @@ COMMAND_LEVELS: Final[dict[type, int]] = {
     commands.RemoveNode: 1,
     commands.ReportDevices: 1,
     store.ReportFiles: 1,
+    aliases.ReportNames: 1,
     commands.ReportSpecs: 1,
     commands.RestoreDesired: 1,
     commands.RevokeToken: 1,

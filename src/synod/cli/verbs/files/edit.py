@@ -55,7 +55,7 @@ class UnitOrQuadlet(Unit):
 def cat(session: Session, units: tuple[str, ...]) -> None:
     """Print the unit files and drop-ins of units."""
     index, texts = scan(Paths.from_environment().root), []
-    for unit in map(index.resolve, units):
+    for unit in units:
         try:
             stored = distribution.query(session, stems=_stems(index, unit))
         except (NoAgentError, NotPermittedError, AgentError) as error:
@@ -120,7 +120,7 @@ def edit(
     found, paths = propose(session, {}, ()), Paths.from_environment()
     require_administrator(found)
     index, stored, drafts = scan(paths.root), found.state.files.contents, {}
-    for unit in map(index.resolve, units):
+    for unit in units:
         name = unit if full else f"{unit}.d/{(drop_in or 'override').removesuffix('.conf')}.conf"
         target, files = path_of(paths, name), _files(index, unit, stored)
         fragment = next((path for path in files if path.suffix != ".conf"), None)
@@ -184,7 +184,7 @@ def revert(session: Session, units: tuple[str, ...], *, full: bool) -> None:
     # With the pending names, a repeated command reports on the nodes that have not removed them yet.
     known = [*store.contents, *(name for node in found.state.nodes if node in store.nodes
                                 for name in store.on(node).pending)]  # fmt: skip
-    for unit in map(index.resolve, units):
+    for unit in units:
         own, stems = path_of(paths, unit), index.find(unit).names
         local = [f"{stem}.d/{one.name}" for stem in stems for one in own.parent.glob(f"{stem}.d/*.conf")]
         present = [name for name in (*known, *sorted(local)) if stem_of(name) in stems]

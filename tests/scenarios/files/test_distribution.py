@@ -3,16 +3,16 @@
 
 import pytest
 
-from synod.engine.protocol.requests import FilesRequest, StartUnits
+from synod.engine.protocol.requests import Commit, StartUnits
 from synod.model.files.store import FileChange, ReportFiles, SetFiles
 from synod.model.snapshot import decode_state, encode_state
 from tests.scenarios.helpers import SEC, becomes, cluster, spec, state, synodctl, u, where
 from tests.scenarios.units.annotations import C
 
 
-def store(*names: str) -> FilesRequest:
+def store(*names: str) -> Commit:
     changes = tuple(FileChange(name=name, content=b"[Unit]") for name in names)
-    return FilesRequest(command=SetFiles(changes=changes))
+    return Commit(command=SetFiles(changes=changes))
 
 
 @pytest.mark.parametrize("error", ["", "the disk is full"])
@@ -22,13 +22,13 @@ def test_a_node_that_missed_files_starts_nothing_until_it_has_reported(error: st
     world["c"].power_cut()
     assert synodctl(world, "a", store("web.service")).status == 0
     assert synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=False)).status == 0
-    world["c"].boot()
+    world["c"].power_on()
     world.run(10 * SEC)
     assert where(world, "web") == "ab"
     revision = state(world).files.revision
-    assert synodctl(world, "c", FilesRequest(command=ReportFiles(node=C, revision=revision - 1))).status
+    assert synodctl(world, "c", Commit(command=ReportFiles(node=C, revision=revision - 1))).status
     report = ReportFiles(node=C, revision=revision, error=error)
-    assert synodctl(world, "c", FilesRequest(command=report)).status == 0
+    assert synodctl(world, "c", Commit(command=report)).status == 0
     becomes(world, lambda: where(world, "web") == "abc", "web starts on c")
     assert state(world).files.on(C).pending == (("web.service",) if error else ())
     assert decode_state(encode_state(state(world))) == state(world)
