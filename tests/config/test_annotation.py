@@ -43,6 +43,24 @@ def test_an_empty_section_has_the_defaults():
     assert spec() == UnitSpec(unit="web.service")
 
 
+@pytest.mark.parametrize(
+    ("line", "problem"),
+    [
+        ("HealthCheck=sh -c 'true", "not closed"),
+        ("HealthCheck=-/bin/true", "without a prefix"),
+        ("HealthCheck=bin/check", "absolute path"),
+        ("HealthCheck=''", "absolute path"),
+        ("HealthCheck=curl localhost | grep ok", "write sh -c"),
+        ("HealthCheck=date +%s", "not a supported specifier"),
+        ("HealthCheckThreshold=0", "from 1 to"),
+    ],
+)
+def test_a_bad_health_check_is_an_error(line, problem):
+    found = parse_annotation("web.service", [parse(f"[X-Synod]\n{line}\n".encode(), "x")], Host())
+    assert found.spec is None
+    assert [problem in one.message for one in found.findings] == [True]
+
+
 def test_all_keys():
     found = spec(
         "After=a.service b.service",
@@ -90,6 +108,10 @@ def test_all_keys():
         "OnNodeShutdown=wait:10min",
         "MoveMode=start-first",
         "OnQuorumLoss=stop",
+        "HealthCheck=test -e '/run/%N ok'",
+        "HealthCheckIntervalSec=2",
+        "HealthCheckTimeoutSec=500ms",
+        "HealthCheckThreshold=5",
     )
     assert found == UnitSpec(
         unit="web.service",
@@ -145,6 +167,10 @@ def test_all_keys():
         shutdown_wait_usec=600_000_000,
         starts_first=True,
         stops_without_quorum=True,
+        health_check="test -e '/run/%N ok'",
+        health_interval_usec=2_000_000,
+        health_timeout_usec=500_000,
+        health_threshold=5,
     )
 
 

@@ -35,6 +35,7 @@ def test_the_set_is_complete():
         "synod-bound@.target",
         "synod-drain.service",
         "synod-gate@.service",
+        "synod-health@.service",
         "synod-hold@.service",
         "synod-mirror@.target",
         "synod-pending@.target",

@@ -90,6 +90,12 @@ specs = st.builds(
     shutdown_wait_usec=st.none() | st.integers(0, 9),
     starts_first=st.booleans(),
     stops_without_quorum=st.booleans(),
+    health_check=st.sampled_from(["", "true", "test -e /x"]),
+    health_interval_usec=st.integers(1, 9),
+    health_timeout_usec=st.integers(1, 9),
+    health_threshold=st.integers(1, 9),
+    kills_mount_users=st.booleans(),
+    retries_after_expiry=st.booleans(),
 )
 OTHERS = {
     "where": Condition(attribute="zzzz", operator=Operator.LESS, value="1"),
@@ -101,7 +107,10 @@ OTHERS = {
     "prefer_apart": Affinity(unit=UnitName("zzzz-other.slice"), score=1),
     "shares": Share(unit=UnitName("zzzz-other.slice"), count=2),
 }
-NUMBERS = ("stickiness", "priority", "failure_limit", "failure_expire_usec", "dependency_timeout_usec")
+NUMBERS = (
+    "stickiness", "priority", "failure_limit", "failure_expire_usec", "dependency_timeout_usec",
+    "health_interval_usec", "health_timeout_usec", "health_threshold",
+)
 
 
 def test_a_unit_without_keys_is_one_copy_anywhere():
@@ -220,6 +229,8 @@ def test_every_field_counts(spec):
             changed = replace(spec, **{field.name: not value})
         elif field.name == "when_failed":
             changed = replace(spec, when_failed=next(one for one in Reaction if one is not value))
+        elif field.name == "health_check":
+            changed = replace(spec, health_check=f"{value}x")
         elif field.name == "unit":
             changed = replace(spec, unit=UnitName("zzzz-other.slice"))
         else:

@@ -9,6 +9,7 @@ from typing import Final
 
 from synod.config.terms import (
     parse_affinity,
+    parse_command,
     parse_condition,
     parse_failure_limit,
     parse_instances,
@@ -23,6 +24,7 @@ from synod.config.terms import (
     parse_spread,
     parse_stickiness,
     parse_stop_failure,
+    parse_threshold,
     parse_use,
     parse_yes_no,
 )
@@ -80,6 +82,10 @@ SCALAR_KEYS: Final[dict[str, tuple[str, Callable[[str], int | str | None]]]] = {
     "OnNodeShutdown": ("shutdown_wait_usec", parse_node_shutdown),
     "MoveMode": ("starts_first", parse_move_mode),
     "OnQuorumLoss": ("stops_without_quorum", parse_quorum_loss),
+    "HealthCheck": ("health_check", parse_command),
+    "HealthCheckIntervalSec": ("health_interval_usec", parse_timeout),
+    "HealthCheckTimeoutSec": ("health_timeout_usec", parse_timeout),
+    "HealthCheckThreshold": ("health_threshold", parse_threshold),
 }
 """Key -> (field of UnitSpec, parser), for the keys whose last assignment wins."""
 

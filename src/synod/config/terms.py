@@ -6,13 +6,15 @@ the keys to these parsers. Source: synod-unit(5).
 """
 
 import re
+import shlex
 from typing import Final
 
 from synod.base.ids import UnitName, is_node_name, is_ticket_name
+from synod.config.specifiers import Host, expand
 from synod.config.values import parse_boolean, parse_timeout
 from synod.model.attributes import INFINITY, MEASURE, NAME, Condition, Operator, Preference
 from synod.model.placement import AMOUNT_MAX, MOST_MAX, Affinity, Share, Spread, Use
-from synod.model.spec import FAILURE_LIMIT_MAX, INSTANCES_MAX, Reaction
+from synod.model.spec import FAILURE_LIMIT_MAX, HEALTH_CHECK_LENGTH_MAX, INSTANCES_MAX, Reaction
 
 _SHOWN_MAX: Final = 80
 _CONDITION = re.compile(r"([^=!<>]*)(!=|<=|>=|=|<|>)(.*)", re.DOTALL)
@@ -51,6 +53,34 @@ def parse_failure_limit(text: str) -> int:
     if not _is_count(text, len(str(FAILURE_LIMIT_MAX))) or int(text) > FAILURE_LIMIT_MAX:
         raise ValueError(f"write a number from 0 to {FAILURE_LIMIT_MAX}")
     return int(text)
+
+
+def parse_threshold(text: str) -> int:
+    """Parse HealthCheckThreshold=."""
+    if not _is_count(text, len(str(FAILURE_LIMIT_MAX))) or not 1 <= int(text) <= FAILURE_LIMIT_MAX:
+        raise ValueError(f"write a number from 1 to {FAILURE_LIMIT_MAX}")
+    return int(text)
+
+
+def parse_command(text: str) -> str:
+    """Check the command line of HealthCheck=, and return it unchanged."""
+    if len(text) > HEALTH_CHECK_LENGTH_MAX:
+        raise ValueError(f"the command has more than {HEALTH_CHECK_LENGTH_MAX} characters; write a script")
+    split_command(text, UnitName("any@any.service"), Host())
+    return text
+
+
+def split_command(text: str, unit: UnitName, host: Host) -> list[str]:
+    """Split a command line at white space outside quotes, and expand the specifiers in each word."""
+    try:
+        found = shlex.split(text)
+    except ValueError:
+        raise ValueError("a quotation mark is not closed, or the line ends in a backslash") from None
+    if not found or not re.fullmatch(r"/.+|\w[^/=]*", found[0]):
+        raise ValueError("begin with the name or the absolute path of a program, without a prefix")
+    if any(word in ("|", "||", "&&", ">", ">/dev/null", "2>/dev/null", "2>&1") for word in found):
+        raise ValueError("no shell runs the command; write sh -c '...'")
+    return [expand(word, unit, host) for word in found]
 
 
 def parse_rogue_copy(text: str) -> bool:

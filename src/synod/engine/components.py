@@ -45,6 +45,7 @@ from synod.engine.request_router import RequestRouter
 from synod.engine.units.controllers import Controllers
 from synod.engine.units.exclusive import ExclusiveController
 from synod.engine.units.gates import Gates, StartLocks
+from synod.engine.units.health import HealthFailures
 from synod.engine.units.on_exit import ExitReporter
 from synod.engine.units.per_node import PerNodeController
 from synod.engine.units.reporter import Reporter
@@ -163,9 +164,10 @@ class Components:
         )
 
     def _request_router(self, view: NodeView, log_core: LogCore, log: LogAdapter) -> RequestRouter:
+        health = HealthFailures(view, self.exclusive, self.exit_reporter, self.proposals)
         return RequestRouter(
             view, self.proposals, self.moves, self.start_requests, self.stop_requests,
-            self.remote_jobs, self.departure, self.pause,
+            self.remote_jobs, health, self.departure, self.pause,
             self.fencing, self.tiebreak, lambda: log_core.quorate,
             lambda name: name in log_core.voters or name in log_core.learners, log.confirm,
         )  # fmt: skip

@@ -35,6 +35,7 @@ from synod.engine.protocol.requests import (
     Drain,
     DropToken,
     GateRequest,
+    HealthCheckFailed,
     HoldRequest,
     InitRequest,
     KeepToken,
@@ -54,6 +55,7 @@ from synod.engine.protocol.requests import (
     TicketRequest,
     Unmanage,
 )
+from synod.engine.units.health import HealthFailures
 from synod.model.commands import (
     AddToken,
     AdoptSpec,
@@ -90,6 +92,7 @@ class RequestRouter:
         start_requests: StartRequests,
         stop_requests: StopRequests,
         remote_jobs: RemoteJobs,
+        health: HealthFailures,
         departure: Departure,
         pause: PauseControl,
         fencing: Fencing,
@@ -104,6 +107,7 @@ class RequestRouter:
         self._start_requests = start_requests
         self._stop_requests = stop_requests
         self._remote_jobs = remote_jobs
+        self._health = health
         self._departure = departure
         self._pause = pause
         self._fencing = fencing
@@ -113,7 +117,7 @@ class RequestRouter:
         self._confirming: dict[int, ConfirmOff] = {}
         """confirm-off requests for the other of two voters. They wait for the resulting quorum."""
 
-    def handle(self, client: int, request: Request) -> None:
+    def handle(self, client: int, request: Request) -> None:  # noqa: C901 (a table)
         """Handle one request. The client gets exactly one Reply, in this step or in a later step."""
         match request:
             case GateRequest() | AwaitRequest():
@@ -122,6 +126,8 @@ class RequestRouter:
                 self._stop_requests.handle(client, request)
             case PassReload():
                 self._remote_jobs.pass_reload(client, request.unit)
+            case HealthCheckFailed():
+                self._health.handle(client, request, is_quorate=self._is_quorate())
             case LeaveForShutdown():
                 self._departure.shut_down(client)
             case Unmanage():

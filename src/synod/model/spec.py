@@ -25,6 +25,11 @@ A crashed unit is best restarted in place, near its colocated units and its warm
 within FAILURE_EXPIRE_DEFAULT, a fourth start is unlikely to help.
 """
 FAILURE_LIMIT_MAX: Final = 1000
+HEALTH_SPAN_DEFAULT: Final = Usec(10 * USEC_PER_SEC)
+"""The interval and the timeout of a health check: long enough that a busy service is not stopped."""
+HEALTH_THRESHOLD_DEFAULT: Final = 3
+HEALTH_CHECK_LENGTH_MAX: Final = 4096
+"""In characters. A longer command belongs in a script, because every node keeps a copy."""
 STICKINESS_DEFAULT: Final = 1
 """Keeps a unit in place when nothing else matters, and is smaller than any preference."""
 INSTANCES_MAX: Final = 1024
@@ -40,7 +45,9 @@ UNIT_LISTS: Final = (
 """The fields that list units."""
 NODE_LISTS: Final = ("nodes", "avoid_nodes")
 """The fields that list nodes."""
-SPANS: Final = ("dependency_timeout_usec", "failure_expire_usec")
+SPANS: Final = (
+    "dependency_timeout_usec", "failure_expire_usec", "health_interval_usec", "health_timeout_usec",
+)  # fmt: skip
 """The fields that hold a positive time span."""
 AFFINITY_FIELDS: Final = ("prefer_with", "prefer_apart")
 """The fields that list units with scores."""
@@ -128,6 +135,16 @@ class UnitSpec:
     """Whether a planned move starts the unit on the new node before stopping it on the old node."""
     stops_without_quorum: bool = False
     """Whether a node without a quorum stops the unit even if no other node can take it over."""
+    health_check: str = ""
+    """The command line of HealthCheck=, with its quotes and specifiers; empty if there is no check."""
+    health_interval_usec: Usec = HEALTH_SPAN_DEFAULT
+    health_timeout_usec: Usec = HEALTH_SPAN_DEFAULT
+    health_threshold: int = HEALTH_THRESHOLD_DEFAULT
+    """The number of consecutive failed checks that make a failure of the unit."""
+    kills_mount_users: bool = True
+    """Whether the processes that keep the cluster from unmounting the unit are killed."""
+    retries_after_expiry: bool = False
+    """Whether a unit that has reached its failure limit on all nodes waits for a fail count to expire."""
 
     def __post_init__(self) -> None:
         if not is_unit_name(self.unit):
@@ -217,6 +234,10 @@ def _check_numbers(spec: UnitSpec) -> None:
     check_score(spec.priority)
     if not 0 <= spec.failure_limit <= FAILURE_LIMIT_MAX:
         raise ValueError(f"failure_limit is {spec.failure_limit}, not within 0..{FAILURE_LIMIT_MAX}")
+    if not 1 <= spec.health_threshold <= FAILURE_LIMIT_MAX:
+        raise ValueError(f"health_threshold is {spec.health_threshold}, not within 1..{FAILURE_LIMIT_MAX}")
+    if len(spec.health_check) > HEALTH_CHECK_LENGTH_MAX or "\n" in spec.health_check:
+        raise ValueError(f"health_check is not one line of at most {HEALTH_CHECK_LENGTH_MAX} characters")
     for name in SPANS:
         if getattr(spec, name) <= 0:
             raise ValueError(f"{name} is not positive")

@@ -11,6 +11,7 @@ from synod import __version__
 from synod.agent.api import files
 from synod.agent.api.gate_first import GateFirst
 from synod.agent.local.control_socket import Client, Json
+from synod.agent.local.health import check_settings
 from synod.agent.local.jobs import JobRunner
 from synod.agent.member.degraded import DegradedMode
 from synod.agent.member.enrollment import wall_clock_usec
@@ -243,6 +244,9 @@ class Handlers:
                 client.answer(0, data=files.query(self._agent.require_member().node, params))
             case "backup" | "restore" | "recover":
                 client.answer(0, data=await self._serve_recovery(client, method, params))
+            case "health-check":
+                own = self._agent.require_member().node.view.specs
+                client.answer(0, data=check_settings(own.get(_unit(params))))
             case "migrate-log":
                 member = self._agent.require_member()
                 move = requests.MoveLog(successor=await member.require_ready_to_move())
@@ -358,6 +362,8 @@ def _request(method: str, params: Params) -> requests.Request:  # noqa: C901 (a 
         case "ticket":
             now_usec = wall_clock_usec()
             return requests.TicketRequest(ticket=_ticket(params), verb=_verb(params), at_usec=now_usec)
+        case "health-check-failed":
+            return requests.HealthCheckFailed(unit=_unit(params), reason=f"{_text(params, 'reason'):.80}")
         case "revoke-token":
             return requests.DropToken(token=_token_id(params))
         case "leave" | "check-leave":

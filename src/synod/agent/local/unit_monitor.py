@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any, Final, TypeVar
 
 from synod.agent.local.activation import ActivationFilter
+from synod.agent.local.health import HealthChecks
 from synod.agent.local.jobs import JobRunner
 from synod.agent.local.linter import lint
 from synod.base.errors import IndefiniteError, StorageError, SynodError
@@ -71,6 +72,7 @@ class UnitMonitor:
         self.manager = Manager(bus, self)
         self.activation_filter = ActivationFilter(Activation(bus), self.manager, journal)
         self.jobs = JobRunner(self.manager, feed)
+        self._health_checks = HealthChecks(self.manager)
         self._generated = generated
         self._gate_files = gate_files
         self._journal = journal
@@ -168,6 +170,7 @@ class UnitMonitor:
         """Pass on the state change of a watched unit."""
         if unit in self._watched or self.jobs.parts.owners(unit):
             self.jobs.seen(state)
+            self._health_checks.reconcile(unit)
 
     def on_job_new(self, unit: UnitName) -> None:
         """Watch a new part. Report a gate's new job, because the gate is likely to send a request soon."""
@@ -258,6 +261,7 @@ class UnitMonitor:
         texts = {unit: str(found)[:ERROR_CHARACTERS_MAX] for unit, found in errors.items()}
         self._feed(SpecsLoaded(specs=tuple(specs), units=await self._read_units(), errors=texts))
         self._reported = frozenset(units)
+        self._health_checks.load(specs)
 
     async def _write(self, change: Callable[[], _ReadT], instead: _ReadT) -> _ReadT:
         """Change drop-ins in a thread. If that fails, retry later: the engine needs the units meanwhile."""

@@ -22,7 +22,7 @@ _OURS: Final = (
     "Priority", "FailureLimit", "FailureExpireSec", "RogueCopy", "DependencyTimeoutSec", "RequiresAny",
     "AfterAny", "Serialize", "Uses", "Spread", "PreferWith", "PreferApart", "Manage", "Failback",
     "Ticket", "LossPolicy", "Influence", "OnUnitFailure", "OnStopFailure", "OnNodeShutdown", "MoveMode",
-    "OnQuorumLoss",
+    "OnQuorumLoss", "HealthCheck", "HealthCheckIntervalSec", "HealthCheckTimeoutSec", "HealthCheckThreshold",
 )  # fmt: skip
 """The keys of [X-Synod] that systemd does not have in [Unit], [Service] or [Install]."""
 

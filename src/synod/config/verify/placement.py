@@ -206,8 +206,12 @@ def _idle_keys(spec: UnitSpec) -> Iterator[tuple[str, str]]:
         yield "Influence", "without ColocateWith=, PreferWith= or PreferApart="
     if spec.is_exclusive and spec.instances != 1:
         yield "OnNodeShutdown", f"with Instances={spec.instances}"
+    if not spec.health_check:
+        settings = ("HealthCheckIntervalSec", "HealthCheckTimeoutSec", "HealthCheckThreshold")
+        yield from ((key, "without HealthCheck=") for key in settings)
     if not spec.is_exclusive:
-        yield from ((key, "with Instances=all") for key in _EXCLUSIVE_KEYS)
+        used = ("FailureLimit", "FailureExpireSec", "OnUnitFailure") if spec.health_check else ()
+        yield from ((key, "with Instances=all") for key in _EXCLUSIVE_KEYS if key not in used)
     elif not spec.is_managed:
         ours = ("OnUnitFailure", "OnStopFailure", "OnNodeShutdown")
         yield from ((key, "with Manage=no") for key in ours)

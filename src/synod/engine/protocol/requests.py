@@ -49,6 +49,15 @@ class HoldRequest:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class HealthCheckFailed:
+    """From synod-health@: the unit's last HealthCheckThreshold= checks have failed."""
+
+    unit: UnitName
+    reason: str
+    """How the last check ended, such as "exit status 7"."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class PassReload:
     """From the reload of synod-hold@: its unit was reloaded, so propagate the reload across the cluster."""
 
@@ -256,6 +265,7 @@ Request = (
     | AwaitRequest
     | HoldRequest
     | PassReload
+    | HealthCheckFailed
     | LeaveForShutdown
     | Unmanage
     | InitRequest

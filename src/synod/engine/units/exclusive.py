@@ -275,9 +275,12 @@ class ExclusiveController:
         """
         if seen.is_unclear:
             return  # it may be stopping: leave the gate as it is until PID 1 replies
-        if seen.failed_part and not run.has_job and not self._view.row(unit).is_left_alone:
+        failure = f"its part {seen.failed_part} has failed" if seen.failed_part else run.attempt.failed_check
+        if failure and seen.is_up and not run.has_job and not self._view.row(unit).is_left_alone:
             self._stop(unit, run, seen)
-            run.attempt.note_failure(f"its part {seen.failed_part} has failed")
+            run.attempt.note_failure(failure)
+            if not run.has_job and not seen.failed_part:
+                run.attempt.note_failed_check(failure)  # the stop job has to wait for the barrier
             return
         run.note_activity(seen)
         is_going_down = seen.job == "stop" or (seen.is_down and not seen.job and not run.has_job)
@@ -486,6 +489,14 @@ class ExclusiveController:
         """Whether this controller's own start job for the unit is unfinished."""
         run = self._runs.get(unit)
         return run is not None and run.is_starting
+
+    def fail(self, unit: UnitName, reason: str) -> bool:
+        """Have a running unit stopped and reported as failed. Return False if it has no such run here."""
+        if self.run_state(unit) is not RunState.RUNNING:
+            return False
+        self._runs[unit].attempt.note_failed_check(reason)
+        self._view.outbox.enqueue([unit])
+        return True
 
     def reset_run(self, unit: UnitName) -> None:
         """Reset the run after an administrator's stop, so that the stop is not taken for an exit.

@@ -155,6 +155,8 @@ class Attempt:
     """An earlier agent opened the gate, and this agent has observed no start."""
     failure: str = ""
     """Why the agent's last job failed, or why it stopped the unit as failed; otherwise empty."""
+    failed_check: str = ""
+    """How the unit's health check has failed, until the controller has requested the stop job."""
     was_up: bool = False
     """The unit was up in this attempt or in an earlier attempt under the same grant."""
     was_in_transition: bool = False
@@ -178,6 +180,10 @@ class Attempt:
         """Record that the unit has failed, although PID 1 will report a clean stop."""
         self.failure, self.was_up = reason, True
 
+    def note_failed_check(self, reason: str) -> None:
+        """Record that the unit is up, and must be stopped as failed."""
+        self.failed_check = reason
+
     def note_up(self) -> None:
         """Record that the unit is up, or was up under an earlier agent."""
         self.was_up = True
@@ -185,7 +191,7 @@ class Attempt:
     def note_activity(self, seen: LocalUnit) -> None:
         """Record that the unit has a process or a job, or that the agent has requested a job."""
         self.is_unsure = self.is_unsure and seen.is_gone
-        self.is_inherited = False
+        self.is_inherited, self.failed_check = False, ""
 
     def note_gate(self, seen: LocalUnit, *, was_open: bool, is_open: bool) -> None:
         """Record whether PID 1 may have skipped a start, after the controller has set the gate."""
@@ -196,6 +202,8 @@ class Attempt:
         elif not was_open and seen.is_down:
             self.was_gate_late = True
         self.was_up = self.was_up or seen.is_up
+        if is_open and seen.is_up:
+            self.failure = ""  # a start or restart job has replaced the agent's stop job
 
     def note_gate_passed(self) -> None:
         """Record that a start waited at the gate until it opened."""
@@ -228,7 +236,7 @@ class Attempt:
 
     def reset(self) -> None:
         """Forget the evidence from which a unit that is down would be considered to have exited."""
-        self.is_inherited, self.has_begun, self.failure = False, False, ""
+        self.is_inherited, self.has_begun, self.failure, self.failed_check = False, False, "", ""
 
 
 @dataclass(slots=True)

@@ -31,6 +31,12 @@ class ExitReporter:
         """Units whose hold has announced a stop to this agent, each with its ``jobs_done`` at that time."""
         self._unsettled: dict[UnitName, int] = {}
         """The number of unsettled UnitExited proposals for each unit."""
+        self._failing: dict[UnitName, None] = {}
+
+    def expect_failure(self, unit: UnitName) -> None:
+        """Record that the next exit of a per-node instance is a failure, even if it stops cleanly."""
+        if unit in self._last:
+            self._failing[unit] = None
 
     def expect(self, unit: UnitName) -> None:
         """Record that an exclusive unit is about to stop and will keep its grant."""
@@ -81,10 +87,13 @@ class ExitReporter:
         if spec is None or spec.is_exclusive or not (spec.on_failure or spec.on_success):
             return
         self._last[unit] = seen
-        has_failed = _was_failure(seen)
+        if not _has_ended(last, seen):
+            return
+        has_failed = _was_failure(seen) or unit in self._failing
+        self._failing.pop(unit, None)
         following = spec.on_failure if has_failed else spec.on_success
         # A stop during a shutdown is treated like a move, and triggers nothing.
-        if following and _has_ended(last, seen) and not view.is_shutting_down:
+        if following and not view.is_shutting_down:
             command = UnitExited(unit=unit, node=view.me, epoch=EPOCH_NONE, has_failed=has_failed)
             self._proposals.put(command, lambda _: None)
 

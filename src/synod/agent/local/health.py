@@ -1,0 +1,68 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Starts synod-health@ beside each active unit that has HealthCheck=, and supplies its settings.
+
+The agent starts that unit instead of a generated dependency, so that a check can be added to a running unit.
+PID 1 stops it. engine/units/health.py handles its reports.
+"""
+
+import logging
+from collections.abc import Iterable
+from pathlib import Path
+
+from synod.agent.local.control_socket import Json
+from synod.base.errors import SynodError, UsageError
+from synod.base.ids import UnitName
+from synod.config.load import host_below
+from synod.config.terms import split_command
+from synod.host.systemd.manager import Manager
+from synod.model.spec import UnitSpec
+from synod.tasks import spawn
+
+_logger = logging.getLogger(__name__)
+
+
+class HealthChecks:
+    """Keeps the checks of this node's active units running."""
+
+    def __init__(self, manager: Manager) -> None:
+        self._manager = manager
+        self._units: dict[UnitName, None] = {}
+
+    def load(self, specs: Iterable[UnitSpec]) -> None:
+        """Replace this node's annotations."""
+        self._units = {spec.unit: None for spec in specs if spec.health_check}
+        for unit in self._units:
+            self.reconcile(unit)
+
+    def reconcile(self, unit: UnitName) -> None:
+        """Start the check of a unit that was last seen active. This does not affect a running check."""
+        state = self._manager.last_state(unit) if unit in self._units else None
+        if state is not None and state.active_state == "active" and not state.job_id:
+            spawn(self._start(unit))
+
+    async def _start(self, unit: UnitName) -> None:
+        try:
+            # The mode keeps the job from replacing a stop job that the unit has just propagated.
+            await self._manager.start_unit(UnitName(f"synod-health@{unit}.service"), "fail")
+        except SynodError as error:
+            _logger.warning("Cannot start the health check of '%s': %s", unit, error)
+
+
+def check_settings(spec: UnitSpec | None) -> Json:
+    """Return the settings for libexec/synod-health, or None if the unit has no check.
+
+    ``spec`` must be this node's own annotation: root runs the command, so it must not come from the log.
+    Raises UsageError if a specifier cannot be expanded for the unit's name.
+    """
+    if spec is None or not spec.health_check:
+        return None
+    try:
+        argv = split_command(spec.health_check, spec.unit, host_below(Path("/")))
+    except ValueError as error:
+        raise UsageError(f"HealthCheck= of '{spec.unit}': {error}") from None
+    return {
+        "argv": list(argv),
+        "interval_usec": spec.health_interval_usec,
+        "timeout_usec": spec.health_timeout_usec,
+        "threshold": spec.health_threshold,
+    }

@@ -1,0 +1,80 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Turns a failed health check into a failure of its unit (HealthCheck= in synod-unit(5)).
+
+synod-health@ repeats its report for as long as the check fails. So a report that cannot be acted on now is
+dropped, and nothing is saved for the next agent.
+
+Invariants:
+
+1. A failed check stops a unit only with a job of this agent, so the stop is never taken for a user's.
+2. It stops no unit that the cluster could not start again because of a pause or a missing quorum.
+"""
+
+from dataclasses import dataclass
+
+from synod.base.exits import ExitStatus
+from synod.base.ids import UnitName
+from synod.base.messages import PRIORITY_WARNING, MessageId
+from synod.engine.context.proposals import Proposals, alarm
+from synod.engine.context.view import NodeView
+from synod.engine.protocol.effects import Reply
+from synod.engine.protocol.requests import HealthCheckFailed
+from synod.engine.units.exclusive import ExclusiveController
+from synod.engine.units.on_exit import ExitReporter
+from synod.model.spec import Reaction, UnitSpec
+
+
+@dataclass(frozen=True, slots=True)
+class _FailCount:
+    """The failures of a per-node instance since the request ``revision``."""
+
+    count: int
+    revision: int
+    forget_at: int
+
+
+class HealthFailures:
+    """Handles the reports of synod-health@."""
+
+    def __init__(
+        self, view: NodeView, exclusive: ExclusiveController, exits: ExitReporter, proposals: Proposals
+    ) -> None:
+        self._view = view
+        self._exclusive = exclusive
+        self._exits = exits
+        self._proposals = proposals
+        self._fail_counts: dict[UnitName, _FailCount] = {}
+
+    def handle(self, client: int, request: HealthCheckFailed, *, is_quorate: bool) -> None:
+        """Reply at once, and begin the recovery of the unit if the cluster manages it now."""
+        view, unit = self._view, request.unit
+        view.outbox.put(Reply(client=client, status=ExitStatus.SUCCESS))
+        spec = view.spec(unit)
+        if spec is None or spec.when_failed is Reaction.IGNORE or view.row(unit).is_left_alone:
+            return
+        has_job = view.jobs.is_being_started(unit) or view.jobs.is_being_stopped(unit)
+        if has_job or not (is_quorate and view.is_current and view.observed(unit).is_up):
+            return
+        reason = f"its health check failed ({request.reason})"
+        if not spec.is_exclusive:
+            self._recover_instance(spec, reason)
+        elif self._exclusive.fail(unit, reason):
+            self._report(unit, f"Stopping '{unit}': {reason}.")
+
+    def _recover_instance(self, spec: UnitSpec, reason: str) -> None:
+        """Restart a per-node instance, or stop it at FailureLimit=. The log counts only under grants."""
+        view, unit = self._view, spec.unit
+        last, revision = self._fail_counts.pop(unit, None), view.row(unit).revision
+        count = last.count + 1 if last and last.revision == revision and view.now < last.forget_at else 1
+        self._exits.expect_failure(unit)
+        if spec.when_failed is Reaction.RECOVER and count < spec.failure_limit:
+            self._fail_counts[unit] = _FailCount(count, revision, view.now + spec.failure_expire_usec)
+            self._report(unit, f"Restarting '{unit}': {reason}.")
+            view.jobs.run("restart", unit)
+        else:
+            text = f"'{unit}' was stopped on {view.me}: {reason}; repair it, then start it there."
+            alarm(view, self._proposals, MessageId.UNIT_UNHEALTHY, text, unit)
+            view.jobs.stop(unit)
+
+    def _report(self, unit: UnitName, text: str) -> None:
+        self._view.outbox.report(MessageId.UNIT_UNHEALTHY, PRIORITY_WARNING, text, unit)

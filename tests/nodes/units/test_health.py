@@ -1,0 +1,50 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""HealthCheck= with real commands, and the life cycle of synod-health@ under PID 1."""
+
+import pytest
+
+from harness.cluster import Cluster
+
+pytestmark = pytest.mark.system
+
+UNIT = "checked.service"
+CHECK = f"synod-health@{UNIT}.service"
+PLAIN = """[Service]
+ExecStart=/bin/sleep infinity
+Restart=always
+[X-Synod]
+Nodes=node1 node2
+Prefer=node1:100
+FailureLimit=2
+"""
+
+
+def with_check(command: str) -> dict[str, str]:
+    return {UNIT: f"{PLAIN}HealthCheck={command}\nHealthCheckIntervalSec=200ms\nHealthCheckThreshold=2\n"}
+
+
+def test_a_check_that_is_added_to_a_running_unit_moves_it(cluster: Cluster) -> None:
+    with cluster.units({UNIT: PLAIN}):
+        cluster.ok("node3", "systemctl", "start", UNIT)
+        first = cluster.invocation("node1", UNIT)
+        cluster.write_units(with_check("/nonexistent"))
+        cluster.wait(lambda: cluster.journal("node1", "-u", CHECK).count("cannot execute") > 2, "errors")
+        assert cluster.invocation("node1", UNIT) == first
+        cluster.write_units(with_check("sh -c 'echo %N is ill; test %H != node1'"))
+        cluster.wait(lambda: cluster.active(UNIT) == cluster.active(CHECK) == ["node2"], "it has moved")
+        assert cluster.show(UNIT)["failures"] == {"node1": 2}
+        assert "its health check failed (exit status 1)" in cluster.journal("node1", "-u", UNIT)
+        assert "checked is ill" in cluster.journal("node1", "-t", "synod-health")
+
+
+def test_the_check_follows_each_run_of_its_unit(cluster: Cluster) -> None:
+    with cluster.units(with_check("true")):
+        cluster.ok("node3", "systemctl", "start", UNIT)
+        cluster.wait(lambda: cluster.active(CHECK) == ["node1"], "the check runs")
+        for verb in (("restart",), ("kill", "--signal=KILL")):
+            old = ("", cluster.invocation("node1", CHECK))
+            cluster.ok("node1", "systemctl", *verb, UNIT)
+            cluster.wait(lambda old=old: cluster.invocation("node1", CHECK) not in old, "a new check runs")
+            assert cluster.active(UNIT) == cluster.active(CHECK) == ["node1"]
+        cluster.ok("node1", "systemctl", "stop", UNIT)
+        assert (cluster.active(CHECK), cluster.show(UNIT)["desired"]) == ([], "stopped")

@@ -1,0 +1,118 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""A failed health check is a failure of its unit. The tests send the reports of synod-health@."""
+
+import pytest
+
+from synod.base.messages import MessageId
+from synod.engine.protocol.requests import HealthCheckFailed, PauseAll, StartUnits
+from synod.model.commands import Desired
+from synod.model.spec import Reaction, UnitSpec
+from synod.sim.world import World
+from tests.scenarios.helpers import (
+    MSEC,
+    SEC,
+    Order,
+    becomes,
+    behave,
+    cluster,
+    on,
+    row,
+    said,
+    spec,
+    synodctl,
+    systemctl,
+    u,
+    where,
+    with_devices,
+)
+
+
+def checked(*others: UnitSpec, **keys: object) -> World:
+    """Return a cluster in which db runs on b."""
+    world = cluster(spec("db", prefer="b:10", health_check="true", **keys), *others)
+    world.run(3 * SEC)
+    synodctl(world, "a", StartUnits(unit=u("db"), is_waiting=True))
+    world.run(SEC)
+    return world
+
+
+def fail(world: World, node: str = "b", usec: int = 3 * SEC) -> None:
+    synodctl(world, node, HealthCheckFailed(unit=u("db"), reason="exit status 7"))
+    world.run(usec)
+
+
+def test_the_unit_is_restarted_in_place_and_then_moves_with_its_address() -> None:
+    world = checked(spec("ip"), requires="ip", after="ip", colocate_with="ip", failure_limit=2)
+    fail(world)
+    assert (where(world, "db"), world["b"].services.runs(u("db"))) == ("b", 2)
+    assert row(world, "db").fail_counts["b"].reason == "its health check failed (exit status 7)"
+    fail(world)
+    assert where(world, "db") == where(world, "ip") in ("a", "c")
+
+
+@pytest.mark.parametrize("key", ["requires", "binds_to", "part_of"])
+def test_a_dependent_stops_first_and_comes_back(key: str) -> None:
+    world = checked(on("web", "a", after="db", **{key: "db"}))
+    systemctl(world, "a", "start", "web")
+    order = Order(world)
+    fail(world)
+    assert order.index("web inactive") < order.index("db deactivating")
+    assert (where(world, "db"), where(world, "web")) == ("b", "a")
+
+
+@pytest.mark.parametrize("instances", [1, None])
+def test_it_triggers_on_failure(instances: int | None) -> None:
+    others = on("bad", "a"), on("good", "a")
+    world = checked(*others, on_failure="bad", on_success="good", instances=instances)
+    fail(world)
+    assert (where(world, "bad"), where(world, "good")) == ("a", "")
+
+
+@pytest.mark.parametrize(("reaction", "place"), [(Reaction.STOP, ""), (Reaction.IGNORE, "b")])
+def test_on_unit_failure_applies(reaction: Reaction, place: str) -> None:
+    world = checked(when_failed=reaction)
+    fail(world)
+    assert (where(world, "db"), world["b"].services.runs(u("db"))) == (place, 1)
+
+
+def test_a_report_in_a_pause_or_on_another_node_has_no_effect() -> None:
+    world = checked()
+    fail(world, "a")
+    synodctl(world, "b", PauseAll(is_paused=True))
+    fail(world)
+    synodctl(world, "b", PauseAll(is_paused=False))
+    world.run(3 * SEC)
+    assert (where(world, "db"), world["b"].services.runs(u("db"))) == ("b", 1)
+
+
+def test_a_unit_is_not_stopped_without_a_quorum() -> None:
+    world = checked()
+    with_devices(world, "b", "works", "a")
+    for node in "ac":
+        world[node].power_cut()
+    world.run(10 * SEC)
+    fail(world)
+    assert where(world, "db") == "b"
+
+
+@pytest.mark.parametrize("delay_msec", [1, 500, 1500, 2500])
+def test_a_new_agent_does_not_take_the_stop_for_a_user_s(delay_msec: int) -> None:
+    world = checked(on("web", "a", requires="db", after="db"))
+    for name in ("db", "web"):
+        behave(world, name, stop_usec=SEC)
+    systemctl(world, "a", "start", "web")
+    fail(world, usec=delay_msec * MSEC)
+    world["b"].kill_agent()
+    world.run(10 * SEC)
+    assert (where(world, "db"), where(world, "web"), row(world, "db").desired) == ("b", "a", Desired.STARTED)
+
+
+def test_a_per_node_instance_is_restarted_and_then_loses_its_follower() -> None:
+    address = spec("ip", prefer="b:10", requires="db", after="db", colocate_with="db")
+    world = checked(address, instances=None, failure_limit=2)
+    systemctl(world, "a", "start", "ip")
+    fail(world)
+    assert (where(world, "db"), where(world, "ip"), world["b"].services.runs(u("db"))) == ("abc", "b", 2)
+    fail(world)
+    becomes(world, lambda: where(world, "db") == "ac" and where(world, "ip") in ("a", "c"), "the move")
+    assert "was stopped on b" in said(world["b"], MessageId.UNIT_UNHEALTHY)[-1]
