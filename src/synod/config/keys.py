@@ -86,6 +86,7 @@ SCALAR_KEYS: Final[dict[str, tuple[str, Callable[[str], int | str | None]]]] = {
     "HealthCheckIntervalSec": ("health_interval_usec", parse_timeout),
     "HealthCheckTimeoutSec": ("health_timeout_usec", parse_timeout),
     "HealthCheckThreshold": ("health_threshold", parse_threshold),
+    "KillMountUsers": ("kills_mount_users", parse_yes_no),
 }
 """Key -> (field of UnitSpec, parser), for the keys whose last assignment wins."""
 

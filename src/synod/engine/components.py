@@ -167,7 +167,7 @@ class Components:
         health = HealthFailures(view, self.exclusive, self.exit_reporter, self.proposals)
         return RequestRouter(
             view, self.proposals, self.moves, self.start_requests, self.stop_requests,
-            self.remote_jobs, health, self.departure, self.pause,
+            self.remote_jobs, health, self.stop_failures.busy_mounts, self.departure, self.pause,
             self.fencing, self.tiebreak, lambda: log_core.quorate,
             lambda name: name in log_core.voters or name in log_core.learners, log.confirm,
         )  # fmt: skip

@@ -18,6 +18,7 @@ from synod.engine.cluster.departure import Departure
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
 from synod.engine.dependencies.remote_jobs import RemoteJobs
+from synod.engine.fencing.busy_mounts import BusyMounts
 from synod.engine.fencing.fence import Fencing
 from synod.engine.fencing.pause import PauseControl
 from synod.engine.fencing.two_node import TieBreak
@@ -41,6 +42,7 @@ from synod.engine.protocol.requests import (
     KeepToken,
     Leave,
     LeaveForShutdown,
+    MountBusy,
     MoveLog,
     MoveTo,
     PassReload,
@@ -93,6 +95,7 @@ class RequestRouter:
         stop_requests: StopRequests,
         remote_jobs: RemoteJobs,
         health: HealthFailures,
+        busy_mounts: BusyMounts,
         departure: Departure,
         pause: PauseControl,
         fencing: Fencing,
@@ -108,6 +111,7 @@ class RequestRouter:
         self._stop_requests = stop_requests
         self._remote_jobs = remote_jobs
         self._health = health
+        self._busy_mounts = busy_mounts
         self._departure = departure
         self._pause = pause
         self._fencing = fencing
@@ -128,6 +132,8 @@ class RequestRouter:
                 self._remote_jobs.pass_reload(client, request.unit)
             case HealthCheckFailed():
                 self._health.handle(client, request, is_quorate=self._is_quorate())
+            case MountBusy():
+                self._busy_mounts.handle(client, request)
             case LeaveForShutdown():
                 self._departure.shut_down(client)
             case Unmanage():

@@ -371,3 +371,18 @@ def test_a_role_is_a_unit_of_its_own(cib: Path) -> None:
     lost = [one["what"] for one in found["dropped"]]
     assert [what for what in lost if "pg" in what] == ["promotion of pg-clone"]
     assert [what for what in lost if "r7" in what]
+
+
+@pytest.mark.parametrize(("force", "is_killing"), [("true", True), ("safe", True), ("false", False)])
+def test_a_file_system_keeps_its_force_unmount(cib: Path, force: str, is_killing: bool) -> None:
+    resource = f"""<primitive id="fs" class="ocf" provider="heartbeat" type="Filesystem">
+    <instance_attributes id="f"><nvpair id="f1" name="directory" value="/srv"/>
+    <nvpair id="f2" name="force_unmount" value="{force}"/></instance_attributes>
+    <operations><op id="f3" name="monitor" interval="20"/></operations></primitive>"""
+    cib.write_text(CIB.replace("<resources>", f"<resources>{resource}"))
+    found = json.loads(call(cib, "--json=short"))
+    text = found["files"]["etc/systemd/system/srv.mount.d/50-cib.conf"]
+    assert ("KillMountUsers=no" not in text) is is_killing
+    hints = {one["what"]: one["hint"] for one in found["dropped"]}
+    assert "fs: force_unmount" not in hints
+    assert "HealthCheck=" in hints["fs: operation monitor"]

@@ -18,7 +18,8 @@ SERVICE = "[Service]\nExecStart=/bin/sleep infinity\n"
 
 
 def mount(*lines: str) -> str:
-    return "\n".join(("[X-Synod]", *lines, TMPFS))
+    """Return a mount that stays busy, unless the lines say otherwise."""
+    return "\n".join(("[X-Synod]", "KillMountUsers=no", *lines, TMPFS))
 
 
 @contextlib.contextmanager
@@ -39,6 +40,17 @@ def refusals(cluster: Cluster, node: str) -> int:
     return cluster.journal(node, "-t", "umount").count("target is busy")
 
 
+def test_its_users_are_ended_for_a_move(cluster: Cluster) -> None:
+    keys = ("Nodes=node1 node2", "Prefer=node1:100", "OnStopFailure=fence", "KillMountUsers=")
+    with cluster.units({MOUNT: mount(*keys)}):
+        cluster.ok("node3", "systemctl", "start", MOUNT)
+        cursor = cluster.cursor("node1")
+        with in_use(cluster, "node1"):
+            cluster.ask("node3", "move", unit=MOUNT, node="node2")
+            cluster.wait(lambda: cluster.active(MOUNT) == ["node2"], "it has moved")
+        assert "cannot be stopped" not in cluster.since("node1", cursor)
+
+
 def test_it_is_mounted_nowhere_else_before_it_is_free(cluster: Cluster) -> None:
     with cluster.units({MOUNT: mount("Nodes=node1 node2", "Prefer=node1:100")}):
         cluster.ok("node3", "systemctl", "start", MOUNT)
@@ -47,6 +59,7 @@ def test_it_is_mounted_nowhere_else_before_it_is_free(cluster: Cluster) -> None:
             cluster.ask("node3", "move", unit=MOUNT, node="node2")
             cluster.wait(lambda: "cannot be stopped" in cluster.since("node1", cursor), "the alarm")
             assert (cluster.active(MOUNT), refusals(cluster, "node1")) == (["node1"], before + 2)
+            assert "in use by sleep (PID " in cluster.since("node1", cursor)
         cluster.wait(lambda: cluster.active(MOUNT) == ["node2"], "it has moved")
         assert cluster.last("node1", MOUNT, STOPPED) <= cluster.last("node2", MOUNT, STARTED)
 

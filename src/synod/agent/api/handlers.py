@@ -364,6 +364,8 @@ def _request(method: str, params: Params) -> requests.Request:  # noqa: C901 (a 
             return requests.TicketRequest(ticket=_ticket(params), verb=_verb(params), at_usec=now_usec)
         case "health-check-failed":
             return requests.HealthCheckFailed(unit=_unit(params), reason=f"{_text(params, 'reason'):.80}")
+        case "mount-busy":
+            return requests.MountBusy(unit=_unit(params), users=_text(params, "users"))
         case "revoke-token":
             return requests.DropToken(token=_token_id(params))
         case "leave" | "check-leave":

@@ -18,6 +18,7 @@ from synod.base.messages import MessageId
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.context.proposals import Proposals, alarm
 from synod.engine.context.view import NodeView
+from synod.engine.fencing.busy_mounts import BusyMounts
 from synod.engine.fencing.lease import Lease
 from synod.log.protocol.quorum import majority
 from synod.log.protocol.two_node import PAIR
@@ -46,6 +47,7 @@ class StopFailures:
         self._alarms: dict[UnitName, str] = {}
         self._fence_for: dict[UnitName, None] = {}
         """The units because of which this node must fence itself."""
+        self.busy_mounts: Final = BusyMounts(view, self._retry_now)
 
     @property
     def deadline(self) -> Usec | None:
@@ -73,7 +75,14 @@ class StopFailures:
         self._check_at[unit] = Usec(self._view.now + TIMEOUT_USEC)
         self._failures[unit] = self._failures.get(unit, 0) + 1
         if self._failures[unit] > 1:
-            self._escalate(unit, "it is still active after a stop job")
+            self._escalate(unit, f"it is still active after a stop job{self.busy_mounts.describe(unit)}")
+        self.busy_mounts.search(unit)
+
+    def _retry_now(self, unit: UnitName) -> None:
+        """End the pause after the first failed stop. Later pauses stay, or the retries could be a loop."""
+        if self._failures.get(unit) == 1:
+            self._stop_failed.pop(unit, None)
+            self._view.outbox.enqueue(self.busy_mounts.owners(unit))
 
     def reconcile(self, unit: UnitName) -> None:
         """Check whether a unit that is down has left processes behind."""
@@ -102,13 +111,20 @@ class StopFailures:
         view = self._view
         for unit in [unit for unit, check_at in self._check_at.items() if check_at <= view.now]:
             self._check_at[unit] = Usec(view.now + TIMEOUT_USEC)
-            if (seen := view.observed(unit)).is_down:
+            seen = view.observed(unit)
+            if any(self._awaits_first_search(one.unit) for one in (seen, *seen.parts)):
+                continue
+            if seen.is_down:
                 self._check_remains(seen)
             elif unit in self._stop_failed:
                 del self._stop_failed[unit]
                 view.outbox.enqueue([unit])
             elif view.observed(unit).is_up and not view.jobs.is_being_stopped(unit):
                 self._forget(unit)  # its stop is no longer wanted
+
+    def _awaits_first_search(self, unit: UnitName) -> bool:
+        """Whether the users of a mount are being ended. Its node must not be fenced before that is over."""
+        return self.busy_mounts.is_searching(unit) and self._failures.get(unit) == 1
 
     def _check_remains(self, seen: LocalUnit) -> None:
         """Escalate for a unit that is down, unless PID 1 is stopping its parts within their own timeouts."""
@@ -117,6 +133,7 @@ class StopFailures:
             self._view.outbox.enqueue([seen.unit])  # the controller repeats a failed stop of a part
         if not seen.has_busy_part:
             problem = f"its part {left[0]} remains" if left else "processes remain in its control group"
+            problem += self.busy_mounts.describe(left[0]) if left else ""
             if failed := seen.failed_teardown:
                 problem = f"a stop command failed; clean up, then run 'systemctl reset-failed {failed}'"
             self._escalate(seen.unit, problem)

@@ -50,11 +50,20 @@ class HoldRequest:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HealthCheckFailed:
-    """From synod-health@: the unit's last HealthCheckThreshold= checks have failed."""
+    """From synod-health@ or synod-address@: the unit is active, but has not worked for too long."""
 
     unit: UnitName
     reason: str
     """How the last check ended, such as "exit status 7"."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MountBusy:
+    """From synod-mount-users@: processes use a mount. The reply SUCCESS tells the caller to end them."""
+
+    unit: UnitName
+    users: str
+    """Their names and PIDs, for display."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -266,6 +275,7 @@ Request = (
     | HoldRequest
     | PassReload
     | HealthCheckFailed
+    | MountBusy
     | LeaveForShutdown
     | Unmanage
     | InitRequest

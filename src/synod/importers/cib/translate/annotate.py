@@ -27,6 +27,11 @@ _KEPT: Final = ("shutdown-lock", "shutdown-lock-limit", "maintenance-mode")
 """Cluster options that are translated to keys of units, or to a command."""
 _PACKAGED: Final = ("systemd", "service", "lsb")
 """The resource classes whose agent is a unit that is already installed."""
+_PARAMETERS: Final = {
+    ("ocf", "IPaddr2"): {"ip", "cidr_netmask"},
+    ("ocf", "Filesystem"): {"directory", "force_unmount"},
+}
+"""The parameters of resource agents that are translated."""
 _QUORUM: Final = "no-quorum-policy"
 _POLICIES: Final = ("freeze", "stop")
 """The values of no-quorum-policy that OnQuorumLoss= also has."""
@@ -53,7 +58,8 @@ def unit_of(inventory: Inventory, one: Configured) -> tuple[str, str]:
         width = parameters.get("cidr_netmask") or ("128" if ":" in parameters.get("ip", "") else "32")
         return f"synod-address@{parameters.get('ip', '')}-{width}.service", ""
     if (kind, agent) == ("ocf", "Filesystem") and parameters.get("directory"):
-        return f"{_escape(parameters['directory'])}.mount", "add an fstab entry or write a mount unit"
+        hint = "write an fstab entry or a mount unit; for fsck and busy mounts see MOUNTS in synod-unit(5)"
+        return f"{_escape(parameters['directory'])}.mount", hint
     name = re.sub(r"[^A-Za-z0-9:_.\\-]", "-", one.facts.name)
     return f"{name}.service", f"write a unit to replace {kind}:{provider}:{agent}"
 
@@ -215,6 +221,10 @@ class _Translator:
         self.result.dropped.append(Dropped(line=top.element.line, what=what, hint=hint))
 
     def _react(self, unit: str, one: Configured) -> None:
+        if one.agent[2] == "Filesystem" and unit.endswith(".mount"):
+            force = self.inventory.parameters(one, "").get("force_unmount", "true")
+            if force not in ("safe", "move") and not is_true(force):
+                self.result.say(unit, "KillMountUsers", "no")
         for key, value in reactions.keys(one, self.loaded.options):
             self.result.say(unit, key, value)
         self.result.tick(*reactions.sources(one, self.loaded.options))
@@ -254,9 +264,7 @@ class _Translator:
         if one.facts.id in self.result.primaries:
             translated |= {"promotable", "promoted-max", "master-max"}
         agent = one.element.get("class") or "", one.element.get("type") or ""
-        parameters = {("ocf", "IPaddr2"): {"ip", "cidr_netmask"}, ("ocf", "Filesystem"): {"directory"}}.get(
-            agent, set()
-        )
+        parameters = _PARAMETERS.get(agent, set())
         defaults = self.loaded.options.resource_defaults
         for block in (*one.element.children, *defaults.children):
             names = translated if block.tag == "meta_attributes" else parameters

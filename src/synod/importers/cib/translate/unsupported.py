@@ -49,7 +49,8 @@ def leftovers(configuration: Element, used: Container[int]) -> Iterator[Dropped]
                 if name in _INFORMATIVE:
                     continue
                 name = f"{name}={element.get('value')}"
-            yield Dropped(line=element.line, what=f"{owner}: {name}" if owner else name)
+            hint = "see HealthCheck= in synod-unit(5)" if name == "operation monitor" else ""
+            yield Dropped(line=element.line, what=f"{owner}: {name}" if owner else name, hint=hint)
 
 
 def _owned(element: Element, owner: str) -> Iterator[tuple[Element, str]]:

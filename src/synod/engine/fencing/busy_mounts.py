@@ -1,0 +1,62 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Runs synod-mount-users@ for a mount that has survived a stop job (KillMountUsers= in synod-unit(5)).
+
+That unit reports the processes that use the mount, and ends them if this module agrees. It runs only after a
+stop job of the agent has failed, so an ordinary move does not wait for it.
+"""
+
+from collections.abc import Callable
+
+from synod.base.exits import ExitStatus
+from synod.base.ids import UnitName
+from synod.engine.context.view import NodeView
+from synod.engine.protocol.effects import Reply
+from synod.engine.protocol.requests import MountBusy
+
+
+class BusyMounts:
+    """The searches for the users of this node's mounts, and their results."""
+
+    def __init__(self, view: NodeView, on_freed: Callable[[UnitName], None]) -> None:
+        """``on_freed`` is called for a mount whose users were sent signals."""
+        self._view = view
+        self._on_freed = on_freed
+        self._searching: dict[UnitName, None] = {}
+        self._users: dict[UnitName, str] = {}
+
+    def search(self, unit: UnitName) -> None:
+        """Begin a search, if the unit is a mount."""
+        if unit.endswith(".mount") and unit not in self._searching:
+            self._searching[unit] = None
+            self._users.pop(unit, None)
+            helper = UnitName(f"synod-mount-users@{unit.removesuffix('.mount')}.service")
+            self._view.jobs.run("start", helper, lambda _: self._job_done(unit))
+
+    def is_searching(self, unit: UnitName) -> bool:
+        """Whether synod-mount-users@ still has its job."""
+        return unit in self._searching
+
+    def describe(self, unit: UnitName) -> str:
+        """Return a clause for an alarm that names the users from the last search, or ""."""
+        return f", in use by {self._users[unit]}" if unit in self._users else ""
+
+    def owners(self, unit: UnitName) -> list[UnitName]:
+        """List the units of which a mount is a part, or else the mount itself."""
+        observed = self._view.observed_units.values()
+        return [seen.unit for seen in observed if any(part.unit == unit for part in seen.parts)] or [unit]
+
+    def handle(self, client: int, request: MountBusy) -> None:
+        """Record the users, and reply whether they are to be ended."""
+        status = ExitStatus.FAILURE
+        if request.unit in self._searching:
+            self._users[request.unit] = request.users
+            status = ExitStatus.SUCCESS if self._may_kill(request.unit) else status
+        self._view.outbox.put(Reply(client=client, status=status))
+
+    def _may_kill(self, unit: UnitName) -> bool:
+        return all(spec and spec.kills_mount_users for spec in map(self._view.spec, self.owners(unit)))
+
+    def _job_done(self, unit: UnitName) -> None:
+        del self._searching[unit]
+        if unit in self._users and self._may_kill(unit):
+            self._on_freed(unit)
