@@ -112,6 +112,8 @@ def test_all_keys():
         "HealthCheckIntervalSec=2",
         "HealthCheckTimeoutSec=500ms",
         "HealthCheckThreshold=5",
+        "KillMountUsers=no",
+        "FailureRetry=yes",
     )
     assert found == UnitSpec(
         unit="web.service",
@@ -171,6 +173,8 @@ def test_all_keys():
         health_interval_usec=2_000_000,
         health_timeout_usec=500_000,
         health_threshold=5,
+        kills_mount_users=False,
+        retries_after_expiry=True,
     )
 
 

@@ -70,6 +70,7 @@ SCALAR_KEYS: Final[dict[str, tuple[str, Callable[[str], int | str | None]]]] = {
     "Priority": ("priority", parse_score),
     "FailureLimit": ("failure_limit", parse_failure_limit),
     "FailureExpireSec": ("failure_expire_usec", parse_timeout),
+    "FailureRetry": ("retries_after_expiry", parse_yes_no),
     "StopWhenUnneeded": ("stops_when_unneeded", parse_yes_no),
     "RogueCopy": ("stops_rogue_copies", parse_rogue_copy),
     "DependencyTimeoutSec": ("dependency_timeout_usec", parse_timeout),

@@ -7,6 +7,7 @@ Invariant 1: a unit is restarted in place only if it has been up since its start
 Invariant 2: after FailureLimit= failures on a node, the unit is not placed there until the fail count
     expires (FailureExpireSec=, on the leader's clock) or a new start request resets it.
 Invariant 3: when the limit is reached on every node that may ever run the unit, the unit stays failed.
+    With FailureRetry=yes, a unit that has been up waits for a fail count to expire instead.
 Invariant 4: with OnUnitFailure=stop or ignore, a failed unit is not started again.
 Invariant 5: while the cluster is paused, no unit is recovered. Recovery takes place when the pause ends.
 Invariant 6: with OnNodeShutdown=wait, a unit stays down while the node on which it ran is shut down. The
@@ -49,6 +50,8 @@ def note_failure(
         others = (nodes[name] for name in eligible_nodes(row, nodes, specs) if not row.is_given_up_on(name))
         # A user waits for the result of a first start, so that does not wait for an absent node.
         if any(node.may_be_granted or not is_first_start for node in others):
+            return
+        if spec is not None and spec.retries_after_expiry and row.has_been_up:
             return
     row.failure = Failure(
         node=release.node, ending=release.ending, reason=release.reason, was_skipped=release.was_skipped,

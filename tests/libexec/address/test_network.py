@@ -159,16 +159,71 @@ def test_neighbours_are_told_and_learn_it(cable, instance, expected):
     assert MACS["left"] in cable.ip("right", "neigh", "show", host)
 
 
+@contextlib.contextmanager
+def watching(cable, tmp_path, instance, timeout="infinity"):
+    """Run the program as systemd does. Yield it, and a function that waits for a status with some text."""
+    argv = ("ip", "netns", "exec", cable.name("left"), cable.program, "start", instance)
+    environment = {"NOTIFY_SOCKET": str(tmp_path / "notify"), "SYNOD_LINK_TIMEOUT_SEC": timeout}
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
+        manager.bind(environment["NOTIFY_SOCKET"])
+        manager.settimeout(30)
+
+        def says(text):
+            assert any(text in manager.recv(1000).decode() for _ in range(20))
+
+        with subprocess.Popen(argv, env=os.environ | environment) as process:
+            try:
+                says(f"READY=1\nSTATUS={instance.replace('-', '/')} is on eth0")
+                yield process, says
+            finally:
+                process.kill()
+
+
 def test_it_is_ready_first_and_tells_the_neighbours_twice_more(cable, tmp_path):
-    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager, cable.overhearing("right") as heard:
-        manager.bind(str(tmp_path / "notify"))
-        manager.settimeout(10)
-        argv = ("ip", "netns", "exec", cable.name("left"), cable.program, "start", V4)
-        with subprocess.Popen(argv, env=os.environ | {"NOTIFY_SOCKET": str(tmp_path / "notify")}) as process:
-            assert manager.recv(1000) == b"READY=1\nSTATUS=192.0.2.10/24 is on eth0"
-            assert process.poll() is None
-            assert [next(heard) for _ in range(6)].count("arp 1 192.0.2.10") == 3
-            assert process.wait(10) == 0
+    with cable.overhearing("right") as heard, watching(cable, tmp_path, V4):
+        assert [next(heard) for _ in range(6)].count("arp 1 192.0.2.10") == 3
+
+
+@pytest.mark.parametrize("instance", [V4, V6])
+def test_a_lost_address_is_added_again_when_no_other_host_has_it(cable, tmp_path, instance):
+    shown = instance.replace("-", "/")
+    with watching(cable, tmp_path, instance) as (_, says):
+        cable.ok("right", "start", instance, SYNOD_PROBE_MSEC="0")
+        cable.ip("left", "addr", "del", shown, "dev", "eth0")
+        says("already in use on the network")
+        assert shown not in cable.ip("left", "addr")
+        cable.ok("right", "stop", instance)
+        says("is on eth0")
+        assert shown in cable.ip("left", "addr")
+
+
+@pytest.mark.parametrize(("instance", "own"), [(V4, "192.0.2.1/24"), (V6, "2001:db8::1/64")])
+def test_a_link_that_is_created_again_gets_the_address_after_its_own(cable, tmp_path, instance, own):
+    with watching(cable, tmp_path, instance) as (_, says):
+        cable.ip("left", "link", "del", "eth0")
+        says("no longer exists")
+        cable.ip("left", "link", "add", "eth0", "up", "type", "veth", "peer", "name", "peer0")
+        cable.ip("left", "link", "set", "peer0", "up")
+        says("no longer has an address")
+        cable.ip("left", "addr", "add", own, "dev", "eth0")
+        says("is on eth0")
+        assert instance.replace("-", "/") in cable.ip("left", "addr", "show", "eth0")
+
+
+def test_it_fails_when_the_carrier_stays_away(cable, tmp_path):
+    with watching(cable, tmp_path, V4, timeout="1") as (process, says):
+        cable.ip("right", "link", "set", "eth0", "down")
+        says("has no carrier")
+        assert process.wait(30) == 1
+
+
+def test_the_stop_of_a_primary_address_leaves_the_secondary_addresses(cable):
+    script = "for one in all eth0; do echo 0 >/proc/sys/net/ipv4/conf/$one/promote_secondaries; done"
+    subprocess.run(("ip", "netns", "exec", cable.name("left"), "sh", "-ec", script), check=True, timeout=30)
+    cable.ok("left", "start", "198.51.100.7-24", SYNOD_INTERFACE="eth0")
+    cable.ip("left", "addr", "add", "198.51.100.8/24", "dev", "eth0")
+    cable.ok("left", "stop", "198.51.100.7-24")
+    assert [host in cable.ip("left", "addr") for host in ("198.51.100.7", "198.51.100.8")] == [False, True]
 
 
 def test_a_refusal_is_put_to_systemd_as_well(cable, tmp_path):

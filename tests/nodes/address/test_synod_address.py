@@ -155,12 +155,11 @@ def test_how_long_a_start_takes(lab, instance):
         assert times[0] < START_SEC_MAX * 1000
 
 
-def test_no_process_stays(lab):
+def test_a_removed_address_comes_back(lab):
     lab.exec("node1", ("systemctl", "start", unit(V4)))
     assert property_of(lab, "node1", V4, "StatusText") == "10.77.0.100/24 is on eth0"
-    wait(lambda: property_of(lab, "node1", V4, "SubState") == "exited")
-    assert property_of(lab, "node1", V4, "Result") == "success"
-    assert "10.77.0.100/24" in addresses(lab, "node1")
+    lab.exec("node1", ("ip", "addr", "del", "10.77.0.100/24", "dev", "eth0"))
+    wait(lambda: "10.77.0.100/24" in addresses(lab, "node1"))
     lab.exec("node1", ("systemctl", "reload", unit(V4)))
     lab.exec("node1", ("systemctl", "stop", unit(V4)))
     assert "10.77.0.100" not in addresses(lab, "node1")

@@ -116,3 +116,27 @@ def test_a_per_node_instance_is_restarted_and_then_loses_its_follower() -> None:
     fail(world)
     becomes(world, lambda: where(world, "db") == "ac" and where(world, "ip") in ("a", "c"), "the move")
     assert "was stopped on b" in said(world["b"], MessageId.UNIT_UNHEALTHY)[-1]
+
+
+@pytest.mark.parametrize("retries", [False, True])
+def test_failure_retry_brings_a_group_back_after_a_failure_on_all_nodes(retries: bool) -> None:
+    web = spec("web", requires="db", after="db", colocate_with="db")
+    world = checked(web, retries_after_expiry=retries, failure_expire_usec=20 * SEC)
+    systemctl(world, "a", "start", "web")
+    behave(world, "db", failures=1000)
+    fail(world, usec=30 * SEC)
+    assert where(world, "db") == where(world, "web") == ""
+    behave(world, "db", failures=0)
+    world.run(22 * SEC)
+    assert where(world, "db") == where(world, "web")
+    assert bool(where(world, "db")) is retries
+
+
+@pytest.mark.parametrize("follows", ["", "disk"])
+def test_a_group_moves_when_a_member_no_longer_starts_on_its_node(follows: str) -> None:
+    web = spec("web", requires="db disk", after="db disk", colocate_with="db disk")
+    world = checked(spec("disk", prefer="b:10"), web, requires=follows, colocate_with=follows)
+    systemctl(world, "a", "start", "web")
+    behave(world, "db", "b", failures=1000)
+    fail(world)
+    assert where(world, "db") == where(world, "disk") == where(world, "web") in ("a", "c")

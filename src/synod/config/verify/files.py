@@ -23,7 +23,7 @@ _OURS: Final = (
     "AfterAny", "Serialize", "Uses", "Spread", "PreferWith", "PreferApart", "Manage", "Failback",
     "Ticket", "LossPolicy", "Influence", "OnUnitFailure", "OnStopFailure", "OnNodeShutdown", "MoveMode",
     "OnQuorumLoss", "HealthCheck", "HealthCheckIntervalSec", "HealthCheckTimeoutSec", "HealthCheckThreshold",
-    "KillMountUsers",
+    "KillMountUsers", "FailureRetry",
 )  # fmt: skip
 """The keys of [X-Synod] that systemd does not have in [Unit], [Service] or [Install]."""
 

@@ -24,7 +24,7 @@ _EXCLUSIVE_KEYS: Final = (
     "Prefer", "Stickiness", "Priority", "ColocateWith", "SeparateFrom", "FailureLimit", "FailureExpireSec",
     "StopWhenUnneeded", "Serialize", "Uses", "Spread", "PreferWith", "PreferApart",
     "Manage", "Failback", "OnUnitFailure", "OnStopFailure", "OnNodeShutdown", "MoveMode",
-    "OnQuorumLoss",
+    "OnQuorumLoss", "FailureRetry",
 )  # fmt: skip
 """Keys that apply only to exclusive units.
 
