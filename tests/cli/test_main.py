@@ -44,6 +44,10 @@ CHANGES = {
         "set-attribute", {"node": "node2", "name": "lag", "value": "3", "runtime": True}),
     ("ticket", "grant", "booth:north"): ("ticket", {"ticket": "booth:north", "verb": "grant"}),
     ("ticket", "standby", "north"): ("ticket", {"ticket": "north", "verb": "standby"}),
+    ("reset-failed",): ("reset-failed", {"units": []}),
+    ("reset-failed", "db", "a.mount"): ("reset-failed", {"units": ["db.service", "a.mount"]}),
+    ("acknowledge", "7", "9"): ("acknowledge", {"ids": [7, 9]}),
+    ("acknowledge", "--all"): ("acknowledge", {"ids": []}),
     ("pause",): ("pause", {}),
     ("set-property", "Strategy=balanced"): ("set-property", {"name": "Strategy", "value": "balanced"}),
     ("set-property", "Strategy="): ("set-property", {"name": "Strategy", "value": ""}),
@@ -69,6 +73,7 @@ QUERIES = {
     ("list-tokens",): ("list-tokens", {}, []),
     ("list-tickets",): ("list-tickets", {}, []),
     ("status",): ("status", {}, {"member": True, "quorate": True, "nodes": [], "units": [], "alarms": []}),
+    ("status", "db"): ("show", {"unit": "db.service"}, {"instances": [{"node": "n", "state": "active"}]}),
     ("show", "db"): ("show", {"unit": "db.service"}, {}),
     ("get-attribute", "n"): ("list-nodes", {}, [{"name": "n", "attributes": {"rack": "r1"}}]),
     ("plan",): ("state", {"units": []}, {"node": "n", "active": [], "image": IMAGE}),
@@ -149,6 +154,7 @@ def test_every_query_that_breaks_off_is_exit_7(
                                    "it; try: synodctl set-property --help"),
     (("set-property", "Speed=9"), "Invalid value for 'NAME=VALUE': 'Speed' is not a cluster property; "
                                   "use one of: Strategy; try: synodctl set-property --help"),
+    (("acknowledge",), "give either the IDs of alarms or --all; 'synodctl status' shows the IDs"),
     (("init",), "Missing option '--name'; try: synodctl init --help"),
     (("join", "h:x", "--token", "T"), "Invalid value for 'ADDR': 'h:x' is not an address; write HOST, "
                                       "HOST:PORT, or [IPv6]:PORT; try: synodctl join --help"),
@@ -165,7 +171,7 @@ def test_usage_errors_are_one_line_and_exit_2(
     assert (ran.status, ran.out, ran.err) == (2, "", f"synodctl: {reason}\n")
 
 
-@pytest.mark.parametrize("words", [("list-units", "--josn"), ("list-units", "--json=long"), ("status", "x")])
+@pytest.mark.parametrize("words", [("list-units", "--josn"), ("list-units", "--json=long"), ("bounds", "x")])
 def test_other_usage_errors_are_one_line_too(root: Path, synodctl: Synodctl, words: tuple[str, ...]) -> None:
     """Their wording is click's, and differs between its releases."""
     ran = synodctl(*words)

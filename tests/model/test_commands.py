@@ -12,9 +12,11 @@ from synod.base.ids import Epoch, NodeName, UnitName
 from synod.model.attributes import Condition, Operator, Preference
 from synod.model.commands import (
     COMMAND_BYTES_MAX,
+    AcknowledgeAlarms,
     AddToken,
     AdoptSpec,
     Alarm,
+    ClearAlarm,
     CloseLog,
     Command,
     ConfirmPause,
@@ -42,6 +44,7 @@ from synod.model.commands import (
     ReportDevices,
     ReportSpecs,
     RequestedRole,
+    ResetFailed,
     RestoreDesired,
     Revocation,
     RevokeToken,
@@ -127,7 +130,10 @@ GOLDEN: list[tuple[Command, str]] = [
         )),
         "940da1619194aa64622e73657276696365a6616374697665c39205c307",
     ),
-    (Alarm(node=A, unit=DB, text="t"), "940ea161aa64622e73657276696365a174"),
+    (Alarm(node=A, unit=DB, text="t", at_usec=7), "970ea161aa64622e73657276696365a174a56576656e7407c2"),
+    (ClearAlarm(node=A, index=7), "932ca16107"),
+    (AcknowledgeAlarms(indexes=(7,)), "922d9107"),
+    (ResetFailed(units=(DB,)), "922e91aa64622e73657276696365"),
     (
         Fenced(node=A, boot="b1", proof=Proof.DEVICE, by=B, text="off", since=7),
         "970fa161a26231a6646576696365a162a36f666607",
@@ -150,6 +156,7 @@ GOLDEN: list[tuple[Command, str]] = [
 OLDER: list[tuple[Command, str]] = [
     (MoveUnit(unit=DB, node=B), "930aaa64622e73657276696365a162"),
     (SetAttribute(node=A, name="rack", value="r1"), "9414a161a47261636ba27231"),
+    (Alarm(node=A, unit=DB, text="t"), "940ea161aa64622e73657276696365a174"),
     (
         ReportSpecs(node=A, reports=(SpecReport(unit=DB, spec=UnitSpec(unit=DB, after=(X,), instances=None),
                                                 is_running=True),

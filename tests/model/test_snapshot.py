@@ -117,7 +117,8 @@ anything = st.one_of(
     builds(commands.Observe, node=nodes, observations=st.lists(st.builds(
         commands.Observation, unit=units, active=st.sampled_from(["active", "inactive", "failed"])),
         max_size=3).map(tuple)),
-    builds(commands.Alarm, node=nodes, unit=units, text=st.just("something")),
+    st.builds(commands.Alarm, node=nodes, unit=units, text=st.just("something"), kind=...),
+    builds(commands.ResetFailed, units=st.just(()) | st.tuples(units)),
     builds(commands.ReportDevices, node=nodes, targets=st.lists(nodes, unique=True).map(tuple),
            auxiliary=st.lists(nodes, unique=True).map(tuple), timeout_usec=st.integers(1, 10**9)),
     builds(commands.SetAttribute, node=nodes, name=st.sampled_from(["cpu", "name"]),

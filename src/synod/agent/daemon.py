@@ -134,6 +134,11 @@ class Daemon:
         return self.control.clients
 
     @property
+    def journal(self) -> Journal:
+        """The journal of this machine."""
+        return self._journal
+
+    @property
     def jobs(self) -> JobRunner:
         """The job runner, through which handlers query PID 1."""
         return self._unit_monitor.jobs

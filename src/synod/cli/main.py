@@ -18,7 +18,7 @@ from synod import __version__
 from synod.base.errors import SynodError
 from synod.base.exits import ExitStatus
 from synod.cli.common.client import AgentError
-from synod.cli.common.options import SETTINGS, data_options, request_options
+from synod.cli.common.options import SETTINGS, data_options, request_options, with_json_mode
 from synod.cli.common.output import error as print_error
 from synod.cli.common.output import finish
 from synod.cli.verbs import cluster, unit
@@ -28,6 +28,19 @@ INTERRUPTED: Final = 128 + signal.SIGINT
 _OUTPUT_FAILED: Final = "cannot write to standard output; is the disk full?"
 
 LATER: Final[Mapping[str, tuple[str, str]]] = {
+    "status": (
+        "synod.cli.verbs.status.screen:status",
+        "Show what is wrong, the nodes and the units; or the state of one unit.",
+    ),
+    "is-healthy": (
+        "synod.cli.verbs.status.problems:is_healthy",
+        "Check the cluster as a monitoring plugin: exit with 0, 1 or 2.",
+    ),
+    "acknowledge": ("synod.cli.verbs.status.cleanup:acknowledge", "Acknowledge alarms."),
+    "reset-failed": (
+        "synod.cli.verbs.status.cleanup:reset_failed",
+        "Forget the failures of units on all nodes, and recover the units.",
+    ),
     "why": (
         "synod.cli.verbs.why:why",
         "Explain why a unit runs where it does, or why it is not running, node by node.",
@@ -89,6 +102,7 @@ LATER: Final[Mapping[str, tuple[str, str]]] = {
 
 GROUPS: Final = (
     ("Inspection", ("status", "list-nodes", "list-units", "list-tickets", "show", "why", "bounds")),
+    ("Problems", ("is-healthy", "acknowledge", "reset-failed")),
     ("Units", ("start", "stop", "restart", "move", "adopt")),
     ("Nodes", ("drain", "undrain", "set-attribute", "get-attribute", "confirm-off", "remove")),
     ("Membership", ("init", "token", "list-tokens", "revoke-token", "join", "leave")),
@@ -168,8 +182,9 @@ def main() -> NoReturn:
 
 def run(arguments: Sequence[str]) -> int:
     """Run synodctl and return its exit status. Every expected error is printed as a single line."""
+    words = with_json_mode(arguments)
     try:
-        result: object = synodctl.main(list(arguments), prog_name=PROGRAM, standalone_mode=False)
+        result: object = synodctl.main(words, prog_name=PROGRAM, standalone_mode=False)
     except click.UsageError as error:
         line = _one_line(error.format_message())
         # A question is click's own suggestion ("Did you mean ...?"), which says what to try.

@@ -10,6 +10,7 @@ from typing import Final, Protocol
 
 from synod.base.ids import Epoch, UnitName
 from synod.base.usec import Usec, sooner
+from synod.engine.alarms import LocalAlarms
 from synod.engine.cluster.authorization import Authorization
 from synod.engine.cluster.departure import Departure
 from synod.engine.cluster.leader import LeaderTasks
@@ -111,8 +112,7 @@ class Components:
         )
         self.stop_requests: Final = StopRequests(
             view, self.barriers, self.start_check, self.exclusive, self.proposals, kept,
-            self.start_requests.restarts,
-            self.exit_reporter, self.pending_starts, restart_deps,
+            self.start_requests.restarts, self.exit_reporter, self.pending_starts, restart_deps,
         )  # fmt: skip
         self.moves: Final = MoveReplies(view, self.readiness, self.start_check, lambda: log_core.quorate)
         self.remote_jobs: Final = RemoteJobs(view, self.readiness)
@@ -122,11 +122,9 @@ class Components:
         self.pause: Final = PauseControl(view, self.proposals, lambda: self.watchdog.may_fire)
         self.stop_failures: Final = StopFailures(view, self.lease, self.proposals, lambda: log_core.voters)
         self.departure: Final = self._departure(view, log_core, log)
+        self.alarms: Final = LocalAlarms(view, self.proposals, self.stop_failures, self.drift)
         self.fencing: Final = Fencing(view, self.proposals, self.authorization)
-        self.failure_detector: Final = FailureDetector(
-            view, self.lease, self.suspicions, self.proposals, self.fencing, log.hand_over_to, log.offer_to,
-            lambda: log_core.voters,
-        )  # fmt: skip
+        self.failure_detector: Final = self._failure_detector(view, log_core, log)
         self.tiebreak: Final = TieBreak(view, log_core, self.failure_detector, self.fencing, log.peer_off)
         self.leader_tasks: Final = LeaderTasks(view, self.proposals, log.change_members)
         self.request_router: Final = self._request_router(view, log_core, log)
@@ -149,6 +147,12 @@ class Components:
             open_gates, saved,
         )  # fmt: skip
         return Controllers(view, exclusive, per_node, publisher, self.barriers, self.start_check, saved)
+
+    def _failure_detector(self, view: NodeView, log_core: LogCore, log: LogAdapter) -> FailureDetector:
+        return FailureDetector(
+            view, self.lease, self.suspicions, self.proposals, self.fencing, log.hand_over_to, log.offer_to,
+            lambda: log_core.voters,
+        )  # fmt: skip
 
     def _departure(self, view: NodeView, log_core: LogCore, log: LogAdapter) -> Departure:
         return Departure(

@@ -45,6 +45,7 @@ from synod.engine.protocol import events
 from synod.engine.protocol.effects import Effect, LogClosed
 from synod.engine.protocol.messages import LeaseReply
 from synod.engine.units.exclusive_state import RunState
+from synod.engine.units.reset import reset_local_units
 from synod.log.protocol import events as log_events
 from synod.log.protocol.effects import Committed, Install
 from synod.log.protocol.entries import ReqId
@@ -52,12 +53,14 @@ from synod.log.protocol.events import Answered
 from synod.log.protocol.interface import LogCore
 from synod.model.commands import (
     CloseLog,
+    Command,
     NodeState,
     NoOp,
     Observe,
     Origin,
     Plan,
     Release,
+    ResetFailed,
     SetDesired,
 )
 from synod.model.replicas.levels import SUPPORTED_LEVEL
@@ -215,6 +218,10 @@ class Node:
     def deadline(self) -> Usec | None:
         """The time at which the host must call step() with a Tick; None if no timer is running."""
         return sooner(self.log_core.deadline, self._components_deadline)
+
+    def set_boot_time(self, usec: int) -> None:
+        """Set when CLOCK_BOOTTIME was 0, in microseconds since 1970. Only the times of alarms use it."""
+        self._components.proposals.set_boot_time(usec)
 
     def step(self, event: events.Event, now: Usec) -> tuple[Effect, ...]:
         """Handle one event, and return the effects in the order in which they must be executed.
@@ -402,6 +409,7 @@ class Node:
             self._peer_router.greet_again()
         components.reporter.reconcile()
         components.pause.reconcile()
+        components.alarms.reconcile()
         components.failure_detector.reconcile()
         components.tiebreak.reconcile()
         components.request_router.reconcile()
@@ -474,8 +482,7 @@ class Node:
                 components.lease.registered(name)
         if self.view.me in change.nodes:
             self.view.outbox.enqueue(self.view.specs)
-        if isinstance(command, CloseLog) and not change.refusal:
-            self._close(entry.index, entry.term)
+        self._carry_out(command, change, entry)
         self.log_core.avoids_leading = self.view.is_witness
         components.leader_tasks.note(change)
         components.proposals.settle(entry.req, change)
@@ -483,6 +490,13 @@ class Node:
             components.peers.replayed()
         elif change.nodes:
             components.peers.reconcile()
+
+    def _carry_out(self, command: Command, change: Change, entry: Committed) -> None:
+        """Perform the local action of a command that does more than change the replicated state."""
+        if isinstance(command, ResetFailed):
+            reset_local_units(self.view, change.units)
+        elif isinstance(command, CloseLog) and not change.refusal:
+            self._close(entry.index, entry.term)
 
     def denied(self, req: ReqId, reason: str) -> None:
         """Settle a proposal that the leader will never accept."""

@@ -27,6 +27,7 @@ from synod.engine.jobs.start import StartRequests
 from synod.engine.jobs.stop import StopRequests
 from synod.engine.protocol.effects import Reply
 from synod.engine.protocol.requests import (
+    Acknowledge,
     Admit,
     Adopt,
     AttributeRequest,
@@ -51,6 +52,7 @@ from synod.engine.protocol.requests import (
     PropertyRequest,
     Remove,
     Request,
+    ResetFailures,
     RestartUnits,
     StartUnits,
     StopUnits,
@@ -58,7 +60,9 @@ from synod.engine.protocol.requests import (
     Unmanage,
 )
 from synod.engine.units.health import HealthFailures
+from synod.engine.units.reset import failed_stops
 from synod.model.commands import (
+    AcknowledgeAlarms,
     AddToken,
     AdoptSpec,
     CloseLog,
@@ -71,6 +75,7 @@ from synod.model.commands import (
     PowerOff,
     Proof,
     RemoveNode,
+    ResetFailed,
     RevokeToken,
     SetAttribute,
     SetProperty,
@@ -180,6 +185,8 @@ class RequestRouter:
         | MoveTo
         | Drain
         | Adopt
+        | ResetFailures
+        | Acknowledge
         | Remove
         | ConfirmOff
         | AttributeRequest
@@ -204,6 +211,10 @@ class RequestRouter:
                 self.admission.handle(client, request)
             case Drain():
                 self._drain(client, request)
+            case ResetFailures():
+                self._reset_failed(client, request.units)
+            case Acknowledge():
+                self._acknowledge(client, request.indexes)
             case Remove():
                 self._remove(client, request)
             case ConfirmOff():
@@ -279,6 +290,23 @@ class RequestRouter:
             )
         else:
             self._commit(client, RemoveNode(node=request.node))
+
+    def _reset_failed(self, client: int, units: tuple[UnitName, ...]) -> None:
+        stops = failed_stops(self._view.state, units)
+        if unknown := [unit for unit in units if not self._is_known(unit)]:
+            self._reply(client, ExitStatus.NO_SUCH_UNIT, self._view.state.absence(unknown[0]))
+        elif stops and units:
+            self._reply(client, ExitStatus.REFUSED, f"a failed stop must be repaired on its node: {stops}")
+        else:
+            self._commit(client, ResetFailed(units=units), stops and f"Failed stops were not reset: {stops}")
+
+    def _acknowledge(self, client: int, indexes: tuple[int, ...]) -> None:
+        known = tuple(index for index, _ in self._view.state.alarms)
+        if unknown := [index for index in indexes if index not in known]:
+            text = f"there is no alarm {unknown[0]}; nothing was changed; see: synodctl status"
+            self._reply(client, ExitStatus.NO_SUCH_UNIT, text)
+        else:
+            self._commit(client, AcknowledgeAlarms(indexes=indexes or known))
 
     def _power_off(self, client: int, request: PowerOffAll) -> None:
         """Power all nodes off, unless a node that may run units cannot be told."""

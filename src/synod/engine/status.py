@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Builds a node's replies to queries, as plain values in the JSON shapes that synodctl(1) documents.
 
-These functions only read this node's state. They need no quorum, so their results may be out of date.
+These functions only read this node's state. Without a quorum, they report the states of other nodes and of
+their units as unknown.
 """
 
-from collections.abc import Mapping, Sequence
 from dataclasses import fields
 from typing import Final
 
@@ -13,18 +13,17 @@ from synod.base.ids import UnitName
 from synod.engine.cluster.suspicion import KERNEL, OS, VERSION
 from synod.engine.fencing.takeover_time import bounds, is_survived, tolerance
 from synod.engine.node import Node
+from synod.engine.unit_status import Json, describe_unit
 from synod.log.protocol.effects import Role
 from synod.model import adoption
 from synod.model.attributes import PROPERTIES, value_of
 from synod.model.commands import NodeState, RequestedRole
 from synod.model.rows import NodeRow, Row
-from synod.model.tickets import Ticket, lack
+from synod.model.tickets import Ticket
 from synod.planner.whatif.explain import as_data
 
 PAIR: Final = 2
 """The size of a failover pair, which needs a third voter or fence devices (docs/safety.md, 7.4)."""
-
-Json = None | bool | int | str | Sequence["Json"] | Mapping[str, "Json"]
 
 
 def list_nodes(node: Node) -> list[Json]:
@@ -40,7 +39,7 @@ def _node(node: Node, row: NodeRow) -> Json:
         "role": _role(node, row),
         "joined_as": row.role.value,
         "state": _node_state(node, row),
-        "leader": node.log_core.leader == row.name,
+        "leader": node.log_core.quorate and node.log_core.leader == row.name,
         "feature_level": row.level,
         "attributes": dict(sorted(row.current_attributes.items())),
         "suspected_by": [str(name) for name in node.suspicions.accusers(row.name)],
@@ -56,6 +55,9 @@ def _role(node: Node, row: NodeRow) -> str:
 
 def _node_state(node: Node, row: NodeRow) -> str:
     is_connected = row.name == node.view.me or row.name in node.view.connected
+    may_be_outdated = row.state in (NodeState.ONLINE, NodeState.LOST, NodeState.FENCED)
+    if may_be_outdated and not is_connected and not node.log_core.quorate:
+        return "unknown"
     if row.state is NodeState.ONLINE and row.is_drained:
         return "drained"
     if row.state is NodeState.ONLINE and (not is_connected or node.suspicions.accusers(row.name)):
@@ -67,49 +69,8 @@ def _node_state(node: Node, row: NodeRow) -> str:
 
 def list_units(node: Node) -> list[Json]:
     """Describe every annotated unit of the cluster, sorted by name."""
-    return [_unit(node, row) for _, row in sorted(node.state.rows.items()) if row.reports or row.grants]
-
-
-def _unit(node: Node, row: Row) -> dict[str, Json]:
-    holders = node.readiness.holders(row.unit)
-    observed = {
-        name: state for name, state in row.observed.items() if state != "inactive" and name not in holders
-    }
-    states = dict.fromkeys(holders, "active") | observed
-    # The last report of a lost node is outdated.
-    lost = [name for name in states if node.state.nodes[name].state is NodeState.LOST]
-    states |= dict.fromkeys(lost, "unknown")
-    instances: list[Json] = [{"node": name, "state": states[name], "role": ""} for name in sorted(states)]
-    placed = sorted(str(grant.node) for grant in row.grants.values())
-    if row.is_per_node:
-        placed = [str(name) for name in holders]
-    return {
-        "unit": row.unit,
-        "desired": row.desired.value if row.desired is not None else "stopped",
-        "instances": instances,
-        "placed_on": placed,
-        "conflict": bool(_conflict(node, row)),
-        "reason": _reason(node, row),
-    }
-
-
-def _conflict(node: Node, row: Row) -> str:
-    return adoption.conflict(row, node.state.nodes, node.state.specs)
-
-
-def _reason(node: Node, row: Row) -> str:
-    """Return where a unit runs or why it does not, and any disagreement between nodes about it."""
-    text = _conflict(node, row) or node.start_check.evaluate(row.unit).text
-    if row.spec is not None and not row.spec.is_managed and row.grants:
-        text = f"{text}; with Manage=no the cluster does not move, stop or recover it"
-    if row.is_frozen and row.grants:
-        text = f"{text}; it cannot start again without {lack(row, node.state.tickets)}"
-    others = adoption.differing(row, node.state.nodes, node.state.specs)
-    if not others:
-        return text
-    have = "have" if len(others) > 1 else "has"
-    drift = f"{', '.join(others)} {have} a different annotation and cannot start the unit"
-    return f"{text}; {drift}; to use that annotation: synodctl adopt {row.unit} --from {others[0]}"
+    rows = sorted(node.state.rows.items())
+    return [describe_unit(node, row) for _, row in rows if row.reports or row.grants]
 
 
 def list_tickets(node: Node) -> list[Json]:
@@ -157,7 +118,7 @@ def show(node: Node, unit: UnitName) -> dict[str, Json] | None:
             "reason": row.failure.reason,
         }
     reports: dict[str, Json] = dict(sorted(row.reports.items()))
-    return _unit(node, row) | {
+    return describe_unit(node, row) | {
         "spec": _spec(row),
         "revision": row.revision,
         "grants": grants,
@@ -165,6 +126,7 @@ def show(node: Node, unit: UnitName) -> dict[str, Json] | None:
         "differing": [str(name) for name in adoption.differing(row, node.state.nodes, node.state.specs)],
         "found": [str(name) for name in sorted(row.found)],
         "failure": failure,
+        "alarms": _alarms(node, unit),
         "failures": {str(name): fail_count.count for name, fail_count in sorted(row.fail_counts.items())},
         "local_run_state": _local_run_state(node, unit),
     }
@@ -191,21 +153,20 @@ def why(node: Node, unit: UnitName) -> dict[str, Json] | None:
     if unit not in node.state.rows:
         return None
     row = node.state.rows[unit]
+    reason = describe_unit(node, row)["reason"]
+    if not node.log_core.quorate:
+        return {"unit": unit, "text": reason, "nodes": {}, "quorate": False}
     scores = {
         str(name): {**as_data(score), "placed": row.grant_on(name) is not None}
         for name, score in node.start_check.eligibility.scores(unit).items()
     }
     is_paused = row.is_paused and bool(row.grants)
     pause = "; the cluster is paused and does not move, stop or recover it" if is_paused else ""
-    return {"unit": unit, "text": f"{_reason(node, row)}{pause}", "nodes": scores}
+    return {"unit": unit, "text": f"{reason}{pause}", "nodes": scores}
 
 
 def status(node: Node, *troubles: str) -> dict[str, Json]:
     """Describe the cluster as this node sees it. ``troubles`` are additional warnings from the host."""
-    alarms: list[Json] = [
-        {"index": index, "node": alarm.node, "unit": alarm.unit, "text": alarm.text}
-        for index, alarm in node.state.alarms
-    ]
     voters: list[Json] = list(node.log_core.voters)
     troubles += _failed_teardowns(node)
     return {
@@ -222,11 +183,27 @@ def status(node: Node, *troubles: str) -> dict[str, Json]:
         "voters": voters,
         "nodes": list_nodes(node),
         "units": list_units(node),
-        "alarms": alarms,
+        "alarms": _alarms(node),
         "warnings": [*filter(None, troubles), *_newcomers(node), *_warnings(node), *_version_warnings(node)],
         "feature_level": node.state.level,
         "applied_index": node.state.applied,
     }
+
+
+def _alarms(node: Node, unit: UnitName | None = None) -> list[Json]:
+    return [
+        {
+            "index": index,
+            "node": alarm.node,
+            "unit": alarm.unit,
+            "text": alarm.text,
+            "kind": alarm.kind.value,
+            "time": alarm.at_usec or None,
+            "acknowledged": alarm.is_acknowledged,
+        }
+        for index, alarm in node.state.alarms
+        if unit in (None, alarm.unit)
+    ]
 
 
 def _failed_teardowns(node: Node) -> tuple[str, ...]:

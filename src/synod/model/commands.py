@@ -20,6 +20,8 @@ COMMAND_BYTES_MAX: Final = 1 << 20
 """The maximum size of an encoded command: enough for a few thousand units, but a limit for a faulty peer."""
 FENCE_TIMEOUT_USEC: Final = Usec(20 * USEC_PER_SEC)
 """The TimeoutSec= of a fence device that states none, and whose agent needs no more (synod.fence(5))."""
+FINISHED_NORMALLY: Final = "it finished normally"
+"""The reason of a Release after a run that ended by itself and with success."""
 
 
 class Desired(StrEnum):
@@ -339,13 +341,50 @@ class Observe:
     """The last entry that the node had applied when it reported. The commit may come much later."""
 
 
+class AlarmKind(StrEnum):
+    """The cause of an alarm. problems/alarms.py describes how each kind ends."""
+
+    EVENT = "event"
+    FENCING_FAILED = "fencing-failed"
+    CONFLICT = "conflict"
+    STOP_FAILED = "stop-failed"
+    ROGUE = "rogue"
+    FILE_ERROR = "file-error"
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Alarm:
-    """Reports a problem to administrators, such as a violated stop order. History and status show it."""
+    """Reports a problem to administrators. The state keeps this command until the alarm ends."""
 
     node: NodeName
     unit: UnitName
     text: str
+    kind: AlarmKind = AlarmKind.EVENT
+    at_usec: int = 0
+    """Microseconds since 1970 on the proposer's clock, for display only."""
+    is_acknowledged: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ClearAlarm:
+    """Ends the alarm of the entry at ``index``, because its cause on ``node`` is gone."""
+
+    node: NodeName
+    index: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AcknowledgeAlarms:
+    """Records that an administrator knows of the alarms of these entries."""
+
+    indexes: tuple[int, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ResetFailed:
+    """Forgets the failures of these units on all nodes; of every unit if none is named."""
+
+    units: tuple[UnitName, ...]
 
 
 class Proof(StrEnum):
@@ -524,6 +563,9 @@ Command = (
     | Release
     | Observe
     | Alarm
+    | ClearAlarm
+    | AcknowledgeAlarms
+    | ResetFailed
     | Fenced
     | ReportDevices
     | SetAttribute

@@ -56,6 +56,7 @@ def note_failure(
     row.failure = Failure(
         node=release.node, ending=release.ending, reason=release.reason, was_skipped=release.was_skipped,
         is_done=release.ending is StopReason.FINISHED and (release.has_worked or release.was_skipped),
+        is_failed_oneshot=release.is_failed_oneshot,
     )  # fmt: skip
 
 

@@ -69,6 +69,8 @@ class Failure:
     """Whether the unit is recovered when the pause of the cluster ends."""
     is_done: bool = False
     """Whether the unit ran to completion or was skipped, so that its dependents may start."""
+    is_failed_oneshot: bool = False
+    """See ``Release``. A reset of this failure does not repeat the job."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

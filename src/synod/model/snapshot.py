@@ -24,6 +24,7 @@ from synod.model.attributes import Condition, Operator, Preference
 from synod.model.commands import (
     AddToken,
     Alarm,
+    AlarmKind,
     Command,
     Desired,
     Fenced,
@@ -170,7 +171,7 @@ def _state(head: Any, rows: Any, known: Mapping[str, UnitSpec]) -> ClusterState:
     named["files"] = _files_in(named.get("files", ()))
     state = ClusterState(**named)
     state.nodes = {node.name: node for node in map(_node_in, nodes)}
-    state.alarms = [(index, _make(Alarm, alarm)) for index, alarm in alarms]
+    state.alarms = [(index, _alarm_in(alarm)) for index, alarm in alarms]
     for reported, *values in rows:
         specs = [(text, known.get(text) or _spec_in(spec)) for text, spec in reported]
         row = _row_in(values, specs)
@@ -201,6 +202,10 @@ def _files_in(values: Any) -> FileStore:
         for node, one in named.get("names", {}).items()
     }
     return _make(FileStore, values, nodes=known, names=names)
+
+
+def _alarm_in(values: Any) -> Alarm:
+    return _make(Alarm, values, kind=AlarmKind(_named(_FIELDS[Alarm], values).get("kind", AlarmKind.EVENT)))
 
 
 def _token_in(values: Any) -> AddToken:

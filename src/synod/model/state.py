@@ -19,9 +19,11 @@ from hmac import compare_digest
 from synod.base.ids import NodeName, UnitName, is_unit_name
 from synod.model import adoption
 from synod.model.commands import (
+    AcknowledgeAlarms,
     AddToken,
     AdoptSpec,
     Alarm,
+    ClearAlarm,
     CloseLog,
     Command,
     ConfirmPause,
@@ -46,6 +48,7 @@ from synod.model.commands import (
     ReportDevices,
     ReportSpecs,
     RequestedRole,
+    ResetFailed,
     RestoreDesired,
     RevokeToken,
     SetAddress,
@@ -62,6 +65,8 @@ from synod.model.commands import (
 from synod.model.files.aliases import ReportNames
 from synod.model.files.store import FilesCommand, FileStore, ReportFiles, SetFiles
 from synod.model.grants import carry_out, give, observe, record_move, release, take_or_end, void
+from synod.model.problems.alarms import ALARM_LENGTH_MAX, apply_alarm_command, uncured
+from synod.model.problems.failures import reset_failed
 from synod.model.recovery import (
     ask_again,
     forget,
@@ -75,10 +80,6 @@ from synod.model.spec_index import Edges, SpecIndex
 from synod.model.tickets import Ticket, apply_set_ticket, note_lacks
 from synod.model.transaction import Transaction, is_needed
 
-ALARMS_MAX = 100
-"""The number of alarms kept for ``synodctl status``. Older alarms are in the journal."""
-ALARM_LENGTH_MAX = 1000
-"""The most characters in each field of an alarm. The journal of its author has the whole text."""
 _MOVING = "the cluster's log is being migrated; try again in a moment"
 
 
@@ -131,6 +132,8 @@ class ClusterState:
         self.applied = index
         if not change.refusal and not isinstance(command, Observe | Alarm | AddToken | RevokeToken | NoOp):
             self.revision = index
+        if self.alarms and not change.refusal:
+            self.alarms = uncured(self.alarms, self.rows, self.nodes, self.specs)
         if change.nodes:
             levels = (row.level for row in self.nodes.values() if row.state is not NodeState.LEFT)
             self.level = max(self.level, min(levels, default=1))
@@ -196,9 +199,11 @@ class ClusterState:
                 return self._remove(command, index)
             case AddToken() | RevokeToken():
                 return self._change_tokens(command)
-            case Alarm():
-                self.alarms = [*self.alarms[-(ALARMS_MAX - 1) :], (index, command)]
-                return Change(units=(command.unit,))
+            case Alarm() | ClearAlarm() | AcknowledgeAlarms():
+                self.alarms = apply_alarm_command(self.alarms, command, index)
+                return Change(units=(command.unit,) if isinstance(command, Alarm) else ())
+            case ResetFailed():
+                return Change(units=reset_failed(self.rows, self.nodes, command, index))
             case InitCluster():
                 return self._found(command)
             case Fenced():

@@ -33,9 +33,10 @@ from synod.model.commands import (
     SpecReport,
     StopReason,
 )
+from synod.model.problems.alarms import ALARM_LENGTH_MAX, ALARMS_MAX
 from synod.model.rows import FailCount, Failure, Grant
 from synod.model.spec import UnitSpec
-from synod.model.state import ALARM_LENGTH_MAX, ALARMS_MAX, ClusterState
+from synod.model.state import ClusterState
 from tests.model.state.helpers import APP, DB, DB_SPEC, SECRET, WEB, WEB_SPEC, A, B, Log, found, join
 
 # Plans and proofs

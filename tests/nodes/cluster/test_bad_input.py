@@ -28,9 +28,9 @@ def refused(cluster: Cluster, node: str, status: ExitStatus, *argv: str) -> str:
     """Run what must fail with this status and one line on standard error, and return the line."""
     result = cluster.run(node, "synodctl", *argv)
     assert (result.returncode, result.stdout) == (status, ""), result.stderr
-    assert result.stderr.startswith("synodctl: ")
-    assert result.stderr.count("\n") == 1
-    return result.stderr.removeprefix("synodctl: ").rstrip("\n")
+    (line,) = (line for line in result.stderr.splitlines() if not line.startswith("Still waiting for "))
+    assert line.startswith("synodctl: ")
+    return line.removeprefix("synodctl: ")
 
 
 # Unit files

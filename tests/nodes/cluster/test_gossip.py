@@ -62,7 +62,9 @@ def test_a_frozen_agent_is_suspected_by_all_and_suspects_nobody_when_it_goes_on(
                 f"{node} knows that node3 is suspected",
                 timeout=SUSPICION_SEC,
             )
-            assert cluster.states(node)["node3"] in ("suspect", "lost")
+            status = cluster.status(node)  # there is no quorum for a moment if node3 was the leader
+            (state,) = (row["state"] for row in status["nodes"] if row["name"] == "node3")
+            assert state in ("suspect", "lost" if status["quorate"] else "unknown")
     finally:
         cluster.kill_agent("node3", "-CONT")
     cluster.settle()

@@ -141,7 +141,7 @@ def test_a_provider_that_fails_refuses_the_start_with_the_reason(cluster: Cluste
         assert cluster.systemctl("node3", "start", "web.service") != 0
         reason = "db.service failed on node1"
         assert reason in cluster.journal("node3", "-u", "web.service")
-        assert reason in cluster.ok("node3", "synodctl", "why", "web.service")
+        assert "db.service, which failed on node1" in cluster.ok("node3", "synodctl", "why", "web.service")
         assert cluster.active("web.service") == []
     finally:
         cluster.ok("node1", "rm", "/run/systemd/system/db.service.d/broken.conf")

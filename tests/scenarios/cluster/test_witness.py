@@ -120,6 +120,7 @@ def test_confirm_off_is_a_proof_where_there_is_no_other() -> None:
         assert reason.endswith("synodctl confirm-off b --yes")
     assert synodctl(world, "c", ConfirmOff(node=B)).status == 0
     becomes(world, lambda: where(world, "db") == "c", "it is taken over")
+    assert node_of(world, "c").state.alarms == []
     # The machine was off; when it is back it is another incarnation, and nothing of it runs.
     world["b"].power_on()
     world.run_until(lambda: node_of(world, "c").state.nodes[B].state is NodeState.ONLINE, "b is back")

@@ -142,4 +142,4 @@ def test_an_auxiliary_device_is_used_but_the_node_keeps_its_watchdog(behaviour: 
     world.run_until(lambda: where(world, "db") == "c", "db runs on c", 30 * SEC)
     (line,) = (text for machine in world.machines.values() for text in said(machine, MessageId.NODE_FENCED))
     assert ("a fence device confirmed it" if behaviour == "works" else "its lease has expired") in line
-    assert not [alarm for _, alarm in state(world).alarms if "cannot be fenced" in alarm.text]
+    assert "cannot be fenced" not in str([said(world[name], MessageId.FENCING_FAILED) for name in "abc"])

@@ -55,6 +55,11 @@ def alarms(world: World, name: str = "db") -> list[str]:
     return [alarm.text for _, alarm in node_of(world, leader.name).state.alarms if alarm.unit == u(name)]
 
 
+def raised(world: World, node: str = "b", name: str = "db") -> list[str]:
+    """Return the alarms that a node has raised, including those that have ended."""
+    return said(world[node], MessageId.STOP_FAILED, name)
+
+
 @pytest.mark.parametrize("stuck", STUCK, ids=str)
 def test_nobody_takes_over_while_something_is_left(stuck: dict[str, int]) -> None:
     world = running(on("db", "b", "c"))
@@ -83,7 +88,8 @@ def test_its_node_is_reset(stuck: dict[str, int], home: str) -> None:
     becomes(world, lambda: where(world, "db") == "c", "db runs elsewhere", 20 * SEC)
     assert len(where(world, "web")) == 1
     assert world["b"].boots == 2 or not world["b"].is_on
-    assert "this node will be reset (OnStopFailure=fence)" in alarms(world)[-1]
+    assert "this node will be reset (OnStopFailure=fence)" in raised(world)[-1]
+    assert alarms(world) == []
 
 
 def without_a_watchdog() -> World:
@@ -105,7 +111,8 @@ def test_a_unit_that_ends_before_the_watchdog_is_armed_causes_no_reset() -> None
     behave(world, "db", "b", linger_usec=15 * SEC)
     synodctl(world, "a", Drain(node=NodeName("b"), is_drained=True))
     becomes(world, lambda: where(world, "db") == "c", "db runs elsewhere", 20 * SEC)
-    assert "this node will be reset" in alarms(world)[-1]
+    assert "this node will be reset" in raised(world)[-1]
+    assert alarms(world) == []
     world["b"].set_watchdog_running(is_running=True)
     world.run(20 * SEC)
     assert world["b"].boots == 1
@@ -147,7 +154,7 @@ def test_a_unit_that_ends_late_is_no_stop_failure() -> None:
     synodctl(world, "a", Drain(node=NodeName("b"), is_drained=True))
     becomes(world, lambda: where(world, "db") == "c", "db runs elsewhere")
     world.run(10 * SEC)
-    assert (world["b"].boots, alarms(world)) == (1, [])
+    assert (world["b"].boots, raised(world)) == (1, [])
 
 
 def test_why_names_the_leftover_processes() -> None:
@@ -173,7 +180,8 @@ def test_the_unit_that_has_to_stop_first_may_fail_to_stop(home: str, fences: boo
     world.run(30 * SEC)
     assert where(world, "db") == ("c" if fences else "b")
     assert world[home].boots == 1 + fences
-    assert any("'web.service' cannot be stopped on " in text for text in alarms(world, "web"))
+    assert any("'web.service' cannot be stopped on " in text for text in raised(world, home, "web"))
+    assert bool(alarms(world, "web")) is not fences
     assert len([line for line in order.lines if line == f"web deactivating {home}"]) < 15, "not hammered"
 
 
@@ -431,4 +439,4 @@ def test_a_failed_teardown_keeps_the_grant_until_the_node_is_reset(is_fenced: bo
     world.run_until(lambda: not world["b"].is_on, "b is reset")
     assert where(world, "db") == ""
     becomes(world, lambda: where(world, "db") == "c", "c takes over")
-    assert "systemctl reset-failed db.service" in alarms(world)[0]
+    assert "systemctl reset-failed db.service" in raised(world)[0]

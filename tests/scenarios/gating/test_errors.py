@@ -3,7 +3,7 @@
 
 import pytest
 
-from synod.model.state import ALARM_LENGTH_MAX
+from synod.model.problems.alarms import ALARM_LENGTH_MAX
 from synod.sim.world import World
 from tests.scenarios.helpers import SEC, becomes, cluster, gate_text, spec, state, systemctl, u, where
 
@@ -49,6 +49,8 @@ def test_a_running_unit_keeps_running_and_is_recovered_elsewhere() -> None:
     assert [alarm.text for _, alarm in state(world).alarms] == [f"'db.service' will not start on b: {ERROR}"]
     world["b"].services.crash(u("db"))
     becomes(world, lambda: where(world, "db") == "c", "it runs on a node without the error")
+    set_error(world, "b", "")
+    becomes(world, lambda: not state(world).alarms, "the alarm ends with the error")
 
 
 def test_the_alarm_about_a_long_error_is_shortened_and_not_repeated() -> None:

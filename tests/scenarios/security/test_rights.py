@@ -169,6 +169,9 @@ def test_the_leader_keeps_a_satellite_from_administering() -> None:
         commands.CloseLog(successor="etcd"),
         commands.ReportDevices(node=S, targets=(C,)),
         commands.Alarm(node=C, unit=DB, text="text"),
+        commands.ClearAlarm(node=C, index=1),
+        commands.AcknowledgeAlarms(indexes=(1,)),
+        commands.ResetFailed(units=()),
         fenced(world, Proof.OPERATOR, S),
     ]  # fmt: skip
     for count, command in enumerate(forbidden, 1):

@@ -90,7 +90,7 @@ def test_more_copies_than_may_run_are_a_conflict() -> None:
     systemctl(world, "b", "stop", "db")
     world.run(5 * SEC)
     assert (where(world, "db"), runs(world, "db")) == ("a", 2)
-    assert len(alarms(world, "db")) == 1
+    assert alarms(world, "db") == []
 
 
 def test_a_copy_that_is_annotated_later_is_no_rogue() -> None:
@@ -183,3 +183,5 @@ def test_a_rogue_copy_that_is_only_alarmed() -> None:
     assert where(world, "db") == "b"
     (alarm,) = alarms(world, "db")
     assert "RogueCopy=alarm" in alarm
+    systemctl(world, "b", "stop", "db")
+    becomes(world, lambda: not alarms(world, "db"), "the alarm ends with the instance")

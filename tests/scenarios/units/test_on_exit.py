@@ -133,7 +133,8 @@ def test_an_end_that_the_log_has_not_got_outlives_the_agent() -> None:
 
 
 @pytest.mark.parametrize(("setting", "reason"), [
-    ("is_brief", "it finished normally"), ("is_skipped", "its start was skipped or canceled"),
+    ("is_brief", "finished successfully on b"),
+    ("is_skipped", "ended on b: its start was skipped or canceled"),
 ])  # fmt: skip
 def test_an_end_without_a_failure_does_not_read_like_a_fault(setting: str, reason: str) -> None:
     world = cluster(on("report", "b"))
@@ -142,4 +143,4 @@ def test_an_end_without_a_failure_does_not_read_like_a_fault(setting: str, reaso
     world.run(SEC)
     found = status.why(node_of(world, "a"), u("report"))
     assert found is not None
-    assert found["text"] == f"report.service ended on b: {reason}"
+    assert found["text"] == f"report.service {reason}"

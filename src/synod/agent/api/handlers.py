@@ -10,6 +10,7 @@ from typing import Final, Protocol
 from synod import __version__
 from synod.agent.api import files
 from synod.agent.api.gate_first import GateFirst
+from synod.agent.api.long_waits import LongWaits
 from synod.agent.local.control_socket import Client, Json
 from synod.agent.local.health import check_settings
 from synod.agent.local.jobs import JobRunner
@@ -24,6 +25,7 @@ from synod.base.usec import USEC_PER_SEC, Usec, format_span
 from synod.engine import status as views
 from synod.engine.protocol import requests
 from synod.engine.protocol.events import ClientGone, RequestReceived
+from synod.host.journal import Journal
 from synod.host.watchdog import hardware_timeout
 from synod.model.attributes import check_property
 from synod.model.commands import RequestedRole, TicketVerb
@@ -50,6 +52,10 @@ class Agent(Protocol):
     @property
     def clients(self) -> dict[int, Client]:
         """The open client connections, by number."""
+
+    @property
+    def journal(self) -> Journal:
+        """The journal of this machine."""
 
     @property
     def jobs(self) -> JobRunner:
@@ -95,6 +101,10 @@ class Handlers:
         self._leaving: dict[int, None] = {}
         """The clients of ``leave``. Their success is reported only after the membership was deleted."""
         self._precedence = GateFirst(agent.jobs.gated)
+        self._long_waits = LongWaits(
+            lambda: agent.journal,
+            lambda: agent.member is not None and not agent.member.node.log_core.quorate,
+        )
 
     # Replies from the engine
 
@@ -153,6 +163,7 @@ class Handlers:
             if isinstance(request, requests.GateRequest):
                 self._precedence.heard(request.unit, client)
             member.feed(RequestReceived(client=client.number, request=request))
+            self._long_waits.watch(client, unit)
 
     async def _waiter_request(self, verb: str, unit: UnitName) -> requests.Request:
         match verb:
@@ -196,6 +207,7 @@ class Handlers:
                 await self._method(client, method, params)
         except SynodError as error:
             client.answer(error.exit_status, str(error))
+        self._long_waits.watch(client)
 
     async def _ask_degraded_mode(
         self, degraded_mode: DegradedMode, client: Client, method: str, params: Params
@@ -342,6 +354,10 @@ def _request(method: str, params: Params) -> requests.Request:  # noqa: C901 (a 
         case "drain" | "undrain":
             is_waiting = params.get("wait") is True
             return requests.Drain(node=_node(params), is_drained=method == "drain", is_waiting=is_waiting)
+        case "reset-failed":
+            return requests.ResetFailures(units=tuple(_units(params)))
+        case "acknowledge":
+            return requests.Acknowledge(indexes=_alarm_ids(params))
         case "adopt":
             return requests.Adopt(unit=_unit(params), node=_node(params))
         case "set-files":
@@ -430,6 +446,13 @@ def _token_limits(params: Params) -> tuple[RequestedRole, int]:
     if not isinstance(lifetime, int) or not 0 < lifetime <= LIFETIME_USEC_MAX:
         raise UsageError(f"a token needs a lifetime above 0 and up to {format_span(LIFETIME_USEC_MAX)}")
     return RequestedRole(role), lifetime
+
+
+def _alarm_ids(params: Params) -> tuple[int, ...]:
+    ids = params.get("ids")
+    if not isinstance(ids, list) or not all(type(one) is int for one in ids):
+        raise UsageError("'ids' is not a list of alarm IDs")
+    return tuple(ids)
 
 
 def _token_id(params: Params) -> str:

@@ -53,6 +53,7 @@ class Client:
         self.number = number
         self.is_waiter = True
         self.is_answered = False
+        self.last_status = ""
         self._writer = writer
         self._kept: dict[str, str] | None = None
         """While status is deferred: the last line of each kind."""
@@ -80,6 +81,11 @@ class Client:
 
     def status(self, text: str) -> None:
         """Send a status line, which describes the reason for the wait."""
+        self.last_status = text
+        self.send_status(text)
+
+    def send_status(self, text: str) -> None:
+        """Send a status line without changing ``last_status``."""
         if self.is_waiter:
             self._tell("status", _line(text))
         else:

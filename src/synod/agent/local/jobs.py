@@ -99,6 +99,15 @@ class JobRunner:
                 await self._manager.kill_unit(unit)
         del self._killing[unit]
 
+    def reset_failed(self, unit: UnitName) -> None:
+        """Execute ResetFailedUnit in the background."""
+        spawn(self._reset_failed(unit))
+
+    async def _reset_failed(self, unit: UnitName) -> None:
+        with contextlib.suppress(SynodError):  # the read below reports the outcome
+            await self._manager.reset_failed_unit(unit)
+        await self._report(unit)
+
     def glance(self, unit: UnitName) -> None:
         """Read a watched unit in the background, so that a deferred update is delivered now."""
         spawn(self.read(unit))

@@ -82,6 +82,8 @@ class Executor:
                 self._jobs.run(effect)
             case effects.KillUnit(unit=unit):
                 self._jobs.kill(unit)
+            case effects.ResetFailedUnit(unit=unit):
+                self._jobs.reset_failed(unit)
             case effects.Prepare(unit=unit):
                 self._jobs.prepare(unit)
             case effects.RefreshUnit():

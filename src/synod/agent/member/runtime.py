@@ -9,7 +9,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Final
 
-from synod.agent.local.clock import CoalescedTimer, hardware_id
+from synod.agent.local.clock import CoalescedTimer, hardware_id, wall_clock
 from synod.agent.local.fencer import Fencer
 from synod.agent.local.installer import Installer
 from synod.agent.local.unit_monitor import UnitMonitor
@@ -199,6 +199,7 @@ class RunningMember:
 
     def feed(self, event: Event) -> None:
         """Pass an event to the engine, and execute the resulting effects."""
+        self.node.set_boot_time(wall_clock() - now())  # the time of day may be set at any moment
         self._host.feed(event)
         self._files_timer.note_wakeup()
         self._members_timer.note_wakeup()

@@ -5,7 +5,8 @@ As with systemctl, these options are accepted both before and after the verb. ``
 implement their effects.
 """
 
-from collections.abc import Callable, Mapping
+import sys
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, TypeVar
 
@@ -54,7 +55,8 @@ class Session:
         question = Question(
             method=method, params=params, timeout_usec=self.timeout_usec or timeout, is_query=is_query
         )
-        return ask(question, self.output.progress)
+        with self.output.waiting("the agent" if is_query else f"'{method}'"):
+            return ask(question, self.output.progress)
 
 
 pass_session = click.make_pass_decorator(Session, ensure=True)
@@ -68,6 +70,20 @@ def _stores(act: Callable[[Session, Any], None]) -> Callable[[click.Context, cli
             act(context.ensure_object(Session), value)
 
     return callback
+
+
+def with_json_mode(arguments: Sequence[str]) -> list[str]:
+    """Give a bare --json its mode: pretty on a terminal and short otherwise, like -j of systemd's tools.
+
+    An optional value in click would take the verb of ``--json status`` for the mode.
+    """
+    words = list(arguments)
+    for place, (word, following) in enumerate(zip(arguments, [*arguments[1:], ""], strict=False)):
+        if word == "--" or (word, following) == ("lab", "exec"):
+            break
+        if word == "--json" and following not in JSON_MODES:
+            words[place] = "--json=pretty" if sys.stdout.isatty() else "--json=short"
+    return words
 
 
 def _set_json(session: Session, value: str) -> None:
@@ -96,7 +112,7 @@ def _ignore(_: Session, __: bool) -> None:
 
 json_option = click.option(
     "--json", type=click.Choice(JSON_MODES), default=None, expose_value=False, callback=_stores(_set_json),
-    help="Print data as JSON, on one line or indented.")
+    help="Print data as JSON, on one line or indented; the mode is optional.")
 no_legend_option = click.option(
     "--no-legend", is_flag=True, expose_value=False, callback=_stores(_hide_legend),
     help="Do not print column headers and totals.")

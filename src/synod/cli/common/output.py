@@ -10,20 +10,22 @@ import json
 import os
 import sys
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final, TextIO
 
 import click
+
+from synod.cli.common.progress import Progress
 
 JSON_MODES: Final = ("short", "pretty", "off")
 NOTHING: Final = "-"
 """Printed for an empty cell, so that scripts can split a table into columns."""
 
 _COLOURS: Final = {
-    **dict.fromkeys(("active", "online", "started"), "green"),
-    **dict.fromkeys(("failed", "lost", "error", "no"), "red"),
+    **dict.fromkeys(("active", "online", "started", "ok"), "green"),
+    **dict.fromkeys(("failed", "lost", "fenced", "error", "conflict", "critical"), "red"),
     **dict.fromkeys(("suspect", "leaving", "unmanaged", "drained", "activating", "deactivating",
-                     "auto-restart", "warning"), "yellow"),
+                     "auto-restart", "warning", "unknown"), "yellow"),
 }  # fmt: skip
 _SWITCHED_OFF: Final = ("0", "no", "n", "false", "f", "off")
 
@@ -36,6 +38,7 @@ class Output:
     has_legend: bool = True
     is_quiet: bool = False
     is_verbose: bool = False
+    _progress: Progress = field(default_factory=Progress)
 
     @property
     def is_json(self) -> bool:
@@ -46,12 +49,12 @@ class Output:
         """Print a value as JSON: on one line, or indented."""
         _write(json.dumps(value, indent="\t" if self.json_mode == "pretty" else None))
 
-    def line(self, text: str) -> None:
-        """Print one line of data."""
-        _write(clean(text))
+    def line(self, text: str, *, like: str = "") -> None:
+        """Print one line of data, in the colour of the state ``like``."""
+        _write(_styled(clean(text), like) if like and wants_colours(sys.stdout) else clean(text))
 
     def table(self, header: Sequence[str], rows: Iterable[Sequence[object]], noun: str) -> None:
-        """Print aligned columns, with a header and a row count unless the legend is off."""
+        """Print aligned columns, and as their legend a header and, given a ``noun``, a row count."""
         from tabulate import simple_separated_format, tabulate  # most verbs print no table
 
         lines = [[cell(value) for value in row] for row in rows]
@@ -62,7 +65,7 @@ class Output:
         shown = [list(header), *lines] if self.has_legend else lines
         if shown:
             _write(tabulate(shown, tablefmt=simple_separated_format(" "), disable_numparse=True))
-        if self.has_legend:
+        if self.has_legend and noun:
             plural = noun if len(lines) == 1 else f"{noun}s"
             _write(f"\n{len(lines)} {plural} listed.")
 
@@ -92,8 +95,13 @@ class Output:
         if text and not self.is_quiet:
             _write(clean(text), sys.stderr)
 
+    def waiting(self, subject: str) -> contextlib.AbstractContextManager[None]:
+        """Return a context that prints "Still waiting for SUBJECT" and the last progress at intervals."""
+        return self._progress.waiting(subject, self.note)
+
     def progress(self, text: str) -> None:
         """Print a progress message, if standard error is a terminal or verbose output is on."""
+        self._progress.reason = text
         if self.is_verbose or sys.stderr.isatty():
             self.note(text)
 
@@ -149,6 +157,11 @@ def _write(line: str, stream: TextIO | None = None) -> None:
     (stream or sys.stdout).write(f"{line}\n")
 
 
-def _coloured(word: str) -> str:
-    colour = _COLOURS.get(word)
-    return click.style(word, fg=colour, bold=True if colour == "red" else None) if colour else word
+def _coloured(text: str) -> str:
+    """Colour a cell that is a state, or a list such as ``node1:failed,node2:active``."""
+    return ",".join(_styled(item, item.rpartition(":")[2]) for item in text.split(","))
+
+
+def _styled(text: str, state: str) -> str:
+    colour = _COLOURS.get(state)
+    return click.style(text, fg=colour, bold=True if colour == "red" else None) if colour else text

@@ -2,24 +2,19 @@
 """Verbs for the cluster and its nodes. Each sends a request to the agent and prints the reply."""
 
 from collections.abc import Mapping
-from datetime import UTC, datetime
 from typing import BinaryIO
 
 import click
 
 from synod.base.errors import (
     NoSuchObjectError,
-    NotConfiguredError,
-    NotQuorateError,
     RefusedError,
     UsageError,
 )
-from synod.base.usec import USEC_PER_SEC, Usec, format_span
-from synod.cli.common.client import AgentError
 from synod.cli.common.names import Address, Node, Span
 from synod.cli.common.options import Session, data_options, json_option, pass_session, request_options
 from synod.cli.common.output import Output
-from synod.cli.verbs.unit import Rows, an_object, local_fallback, objects, print_units
+from synod.cli.verbs.unit import an_object, objects
 
 ROLES = ("automatic", "voter", "satellite", "witness")
 TOKEN_LINE_BYTES_MAX = 256
@@ -226,101 +221,19 @@ def list_nodes(session: Session) -> None:
     if session.output.is_json:
         session.output.data(data)
     else:
-        _print_nodes(session.output, data)
+        print_nodes(session.output, data)
 
 
-@click.command()
-@request_options
-@data_options
-@pass_session
-def status(session: Session) -> None:
-    """Show the cluster as this node sees it: members, quorum, units, alarms."""
-    with local_fallback(session.output, _print_local_status):
-        answer = session.inquire("status")
-    data = an_object(answer.data)
-    is_member = data.get("member") is True
-    if session.output.is_json:
-        session.output.data(data)
-    elif is_member:
-        _print_status(session.output, data)
-    if not is_member:
-        raise NotConfiguredError(str(data.get("trouble") or (
-            "this node is not a member of a cluster; try: synodctl init --name CLUSTER, "
-            "or: synodctl join ADDR --token TOKEN"
-        )))
-    if data.get("quorate") is not True:
-        raise NotQuorateError("no quorum: nothing can be changed until a majority of voters is reachable")
-    if answer.status:
-        raise AgentError(answer.text or "the agent reports a problem", answer.status)
-
-
-COMMANDS = (init, token, join, remove, confirm_off, status, list_nodes, drain, undrain,
+COMMANDS = (init, token, join, remove, confirm_off, list_nodes, drain, undrain,
             set_attribute, get_attribute, pause, resume, poweroff)
 
 
-def _print_local_status(output: Output, rows: Rows) -> None:
-    output.fields((("Cluster", "unknown: no agent answers; systemd reports these units on this node"),))
-    output.line("")
-    print_units(output, rows)
-
-
-def _print_status(output: Output, data: Mapping[str, object]) -> None:
-    pause = "paused: no automatic starts, stops, moves or recovery; end the pause with: synodctl resume"
-    refused = [f"{kind} {count}" for kind, count in an_object(data.get("refused", {})).items() if count]
-    output.fields((
-        ("Cluster", f"{data.get('cluster')} ({data.get('cluster_id')})"),
-        *([("State", pause)] if data.get("paused") is True else []),
-        ("Node", data.get("node")),
-        ("Leader", data.get("leader")),
-        ("Quorate", data.get("quorate")),
-        ("Voters", data.get("voters")),
-        *([("Watchdog", _watchdog(data))] if "watchdog" in data else []),
-        *an_object(data.get("properties", {})).items(),
-        ("Log", f"{data.get('log')}, term {data.get('term')}, applied up to {data.get('applied_index')}"),
-        ("Version", data.get("version")),
-        *([("Refused", ", ".join(refused))] if refused else []),
-        *_certificate_field(data.get("certificate_expires")),
-    ))
-    output.line("")
-    _print_nodes(output, data.get("nodes"))
-    warnings = data.get("warnings")
-    for text in warnings if isinstance(warnings, list) else ():
-        output.line("")
-        output.line(f"Warning: {text}")
-    units = objects(data.get("units"))
-    if units:
-        output.line("")
-        print_units(output, units)
-    alarms = objects(data.get("alarms"))
-    if alarms:
-        output.line("")
-        columns = ("index", "node", "unit", "text")
-        output.table([name.upper() for name in columns], [[row.get(c) for c in columns] for row in alarms],
-                     "alarm")
-
-
-def _certificate_field(expiry_usec: object) -> list[tuple[str, str]]:
-    if not isinstance(expiry_usec, int):
-        return []
-    return [("Certificate", f"valid until {datetime.fromtimestamp(expiry_usec / USEC_PER_SEC, UTC):%F}")]
-
-
-def _watchdog(data: Mapping[str, object]) -> str:
-    state, hardware = data.get("watchdog"), data.get("hardware_watchdog_usec")
-    if state == "missing":
-        return "missing: its process does not run; see: systemctl status synod-watchdog.service"
-    if state != "armed":
-        return str(state)
-    if isinstance(hardware, int):
-        return f"armed; a hardware watchdog ends a hung kernel after {format_span(Usec(hardware))}"
-    return "armed; no hardware watchdog, so a takeover assumes that the kernel does not hang"
-
-
-def _print_nodes(output: Output, data: object) -> None:
+def print_nodes(output: Output, data: object, noun: str = "node") -> None:
+    """Print the rows of list-nodes; without their number if ``noun`` is empty."""
     output.table(NODE_COLUMNS, [
         (row.get("name"), _endpoint(row), row.get("role"), row.get("state"), row.get("leader"))
         for row in objects(data)
-    ], "node")
+    ], noun)
 
 
 def _endpoint(row: Mapping[str, object]) -> str:

@@ -9,6 +9,7 @@ from pathlib import Path
 import click
 
 from synod.base.errors import SynodError
+from synod.cli.common.output import Output
 from synod.lab import remains, sources, state
 from synod.lab.cluster import Lab
 
@@ -48,7 +49,8 @@ def up(name: str, nodes: int, release: str, packages: tuple[str, ...], deb: Path
     if deb is None:
         click.echo("no Synod package found, so the nodes run without Synod; see --deb", err=True)
     made = Lab(name)
-    made.up(nodes, release, packages, deb, on_reset)
+    with Output().waiting("the nodes to be built and booted"):
+        made.up(nodes, release, packages, deb, on_reset)
     for node in made.state.nodes:
         click.echo(f"{node}\t{made.state.address(node)}\t{made.status(node)}")
 
@@ -82,7 +84,8 @@ def kill(name: str, nodes: tuple[str, ...]) -> None:
 @click.argument("nodes", nargs=-1, required=True, metavar="NODE...")
 def boot(name: str, nodes: tuple[str, ...]) -> None:
     """Power nodes on and wait until they have booted; their disks keep their contents."""
-    _for_each(Lab.attach(name).boot, nodes)
+    with Output().waiting("the nodes to boot"):
+        _for_each(Lab.attach(name).boot, nodes)
 
 
 @lab.command()

@@ -26,12 +26,12 @@ def migrate(session: Session) -> None:
     before = _moves(session)
     session.change("migrate-log", {})
     deadline = time.monotonic() + MOVE_SEC
-    while _moves(session) in (before, None):
-        if time.monotonic() > deadline:
-            raise IndefiniteError(
-                "the migration has begun, but this node does not use the new log yet; see: synodctl status"
-            )
-        time.sleep(POLL_SEC)
+    with session.output.waiting("a quorum in the new log"):
+        while _moves(session) in (before, None):
+            if time.monotonic() > deadline:
+                text = "the migration has begun, but this node does not use the new log yet"
+                raise IndefiniteError(f"{text}; see: synodctl status")
+            time.sleep(POLL_SEC)
     session.output.note("The log was migrated.")
 
 

@@ -97,14 +97,15 @@ def _confirm(*, yes: bool) -> None:
 def _wait_for_generation(session: Session, generation: object) -> None:
     session.output.progress("Waiting for the agent to restart.")
     deadline = time.monotonic() + RESTART_SEC
-    while time.monotonic() < deadline:
-        with contextlib.suppress(SynodError):
-            data = an_object(session.inquire("status").data)
-            if data.get("generation") == generation and data.get("quorate") is True:
-                session.output.note(
-                    "The cluster works again, with only this node. To add a former member, run "
-                    "'synodctl leave --force' and 'synodctl join' on it."
-                )
-                return
-        time.sleep(POLL_SEC)
+    with session.output.waiting("the agent to restart"):
+        while time.monotonic() < deadline:
+            with contextlib.suppress(SynodError):
+                data = an_object(session.inquire("status").data)
+                if data.get("generation") == generation and data.get("quorate") is True:
+                    session.output.note(
+                        "The cluster works again, with only this node. To add a former member, run "
+                        "'synodctl leave --force' and 'synodctl join' on it."
+                    )
+                    return
+            time.sleep(POLL_SEC)
     raise IndefiniteError("the recovery is saved, but this node has no quorum yet; see: synodctl status")

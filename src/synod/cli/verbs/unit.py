@@ -14,6 +14,7 @@ from synod.cli.common.names import Node, Unit
 from synod.cli.common.options import Session, data_options, pass_session, request_options
 from synod.cli.common.output import NOTHING, Output
 from synod.cli.common.output import error as print_error
+from synod.cli.common.reasons import without_subject
 from synod.host.paths import Paths
 
 unit_argument = click.argument("unit", type=Unit())
@@ -28,13 +29,18 @@ Rows = list[Mapping[str, object]]
 
 
 @click.command("list-units")
+@click.option("--failed", is_flag=True, help="List only the units that have failed on some node.")
 @request_options
 @data_options
 @pass_session
-def list_units(session: Session) -> None:
+def list_units(session: Session, failed: bool) -> None:
     """List the units that the cluster manages, where they are placed and why."""
-    with local_fallback(session.output, print_units):
-        data = session.query("list-units")
+
+    def selected(rows: Rows) -> Rows:
+        return [row for row in rows if not failed or row.get("failed") is True]
+
+    with local_fallback(session.output, lambda output, rows: print_units(output, selected(rows))):
+        data = selected(objects(session.query("list-units")))
     if session.output.is_json:
         session.output.data(data)
     else:
@@ -197,14 +203,14 @@ def _local_rows() -> Rows:
     node = os.uname().nodename.partition(".")[0]
     return [
         {"unit": unit, "desired": UNKNOWN, "instances": [{"node": node, "state": state, "role": ""}],
-         "placed_on": UNKNOWN, "reason": LOCAL_ONLY}
+         "placed_on": UNKNOWN, "reason": LOCAL_ONLY, "failed": state == "failed"}
         for unit, state in active_states(Paths.from_environment()).items()
     ]  # fmt: skip
 
 
-def print_units(output: Output, data: object) -> None:
-    """Print the rows of list-units."""
-    output.table(UNIT_COLUMNS, [_unit_row(row) for row in objects(data)], "unit")
+def print_units(output: Output, data: object, noun: str = "unit") -> None:
+    """Print the rows of list-units; without their number if ``noun`` is empty."""
+    output.table(UNIT_COLUMNS, [_unit_row(row) for row in objects(data)], noun)
 
 
 def an_object(value: object) -> Mapping[str, object]:
@@ -222,7 +228,12 @@ def objects(value: object) -> list[Mapping[str, object]]:
 
 
 def _unit_row(row: Mapping[str, object]) -> tuple[object, ...]:
-    instances = objects(row.get("instances") or [])
-    states = dict.fromkeys(str(instance.get("state") or NOTHING) for instance in instances)
-    state = "conflict" if row.get("conflict") is True else ",".join(states)
-    return row.get("unit"), row.get("desired"), row.get("placed_on"), state, row.get("reason")
+    unit, instances = str(row.get("unit")), objects(row.get("instances") or [])
+    states = {str(one.get("node")): str(one.get("state") or NOTHING) for one in instances}
+    distinct = set(states.values())
+    state = ",".join(distinct if len(distinct) == 1 else map(":".join, states.items()))
+    reason = without_subject(unit, str(row.get("reason") or ""))
+    if row.get("health") == UNKNOWN:
+        return unit, UNKNOWN, UNKNOWN, state or UNKNOWN, reason
+    state = "conflict" if row.get("conflict") is True else state
+    return unit, row.get("desired"), row.get("placed_on"), state, reason

@@ -11,11 +11,12 @@ from collections.abc import Mapping
 import click
 
 from synod.base.codec import MalformedError
-from synod.base.errors import NoSuchObjectError
+from synod.base.errors import NoSuchObjectError, NotQuorateError
 from synod.base.ids import NodeName, UnitName
 from synod.cli.common.client import BAD_REPLY, BadReplyError
 from synod.cli.common.names import Node
 from synod.cli.common.options import Session, data_options, pass_session, request_options
+from synod.cli.common.reasons import condensed
 from synod.cli.verbs.history import recall
 from synod.cli.verbs.unit import an_object, objects, unit_argument
 from synod.model.attributes import format_score
@@ -38,22 +39,37 @@ def why(session: Session, unit: str, node: str | None, when: str | None) -> None
         answer = recall(session, UnitName(unit), when)
     else:
         answer = dict(an_object(session.query("why", {"unit": unit})))
+    if answer.get("quorate") is False:
+        _print_without_quorum(session, unit, str(answer.get("text", "")))
+        raise NotQuorateError("no quorum, so the placement is unknown; ask a node that has the quorum")
     nodes = an_object(answer.get("nodes", {}))
     if node is not None and node not in nodes:
         raise NoSuchObjectError(f"'{node}' is not a node of this cluster; see: synodctl list-nodes")
     image = answer.pop("state", None)
-    least = _find(image, unit, node) if isinstance(image, str) else Answer(found=None, is_proved=False)
+    least = Answer(found=None, is_proved=False)
+    if isinstance(image, str):
+        with session.output.waiting("the planner"):
+            least = _find(image, unit, node)
     if session.output.is_json:
         data = _data(least.found) if least.found is not None else None
         session.output.data(answer | {"counterfactual": data, "proved": least.is_proved})
         return
-    session.output.line(str(answer.get("text", "")))
+    session.output.line(condensed(str(answer.get("text", ""))))
     if said := _sentence(least, node, is_past=when is not None):
         session.output.line(said)
     rows = [_node_row(name, an_object(row)) for name, row in nodes.items()]
     if rows:
         session.output.line("")
         session.output.table(("NODE", "SCORE", "PLACED", "REASONS"), rows, "node")
+
+
+def _print_without_quorum(session: Session, unit: str, text: str) -> None:
+    output = session.output
+    if output.is_json:
+        output.data({"unit": unit, "text": text, "nodes": {}, "counterfactual": None, "proved": False})
+    else:
+        output.line(text)
+    output.flush()
 
 
 def _find(image: str, unit: str, node: str | None) -> Answer:

@@ -22,9 +22,10 @@ from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.engine.context.rights import Right, denial, required
 from synod.engine.context.view import NO_UNIT, NodeView
 from synod.log.protocol.entries import ReqId
-from synod.model.commands import Alarm, Command, Desired, RequestedRole, SetDesired
+from synod.model.commands import Alarm, AlarmKind, Command, Desired, RequestedRole, SetDesired
+from synod.model.problems.alarms import shortened
 from synod.model.replicas.encoding import encode_command
-from synod.model.state import ALARM_LENGTH_MAX, Change
+from synod.model.state import Change
 
 RETRY_USEC: Final = Usec(500 * USEC_PER_MSEC)
 """The retry interval: longer than a commit, shorter than an election."""
@@ -62,6 +63,12 @@ class Proposals:
         self._desired: dict[UnitName, tuple[int, Desired]] = {}
         """The desired state last proposed for each unit, with the proposal's number."""
         self._now = Usec(0)
+        self.boot_time_usec = 0
+        """When the monotonic time was 0, in microseconds since 1970. No decision may depend on it."""
+
+    def set_boot_time(self, usec: int) -> None:
+        """Set the difference between the time of day and the monotonic time, for the times of alarms."""
+        self.boot_time_usec = usec
 
     def set_time(self, now: Usec) -> None:
         """Set the monotonic time of the current step."""
@@ -147,17 +154,16 @@ def alarm(
     text: str,
     unit: UnitName = NO_UNIT,
     *,
+    kind: AlarmKind = AlarmKind.EVENT,
     node: NodeName | None = None,
     priority: int = PRIORITY_ERROR,
 ) -> None:
     """Write a journal record here, and propose its text, shortened, as an alarm that every node can show.
 
-    The alarm is about ``unit``, if given, on ``node``, which defaults to this node.
+    The alarm is about ``unit``, if given, on ``node``, which defaults to this node. ``kind`` decides how
+    the alarm ends (model/problems/alarms.py).
     """
     view.outbox.report(message_id, priority, text, unit or None)
-    proposals.put(Alarm(node=node or view.me, unit=unit, text=shortened(text)), lambda _: None)
-
-
-def shortened(text: str) -> str:
-    """Return a text as an alarm holds it: with at most ALARM_LENGTH_MAX characters."""
-    return text if len(text) <= ALARM_LENGTH_MAX else f"{text[: ALARM_LENGTH_MAX - 3]}..."
+    at_usec = proposals.boot_time_usec + view.now
+    command = Alarm(node=node or view.me, unit=unit, text=shortened(text), kind=kind, at_usec=at_usec)
+    proposals.put(command, lambda _: None)

@@ -41,9 +41,7 @@ def required(command: Command, sender: NodeName) -> Right:  # noqa: C901 (a tabl
             return Right.MEMBER
         case commands.Plan() | commands.ForgetFailures() | commands.GiveUpWaiting():
             return Right.LEADER
-        case commands.SetNode(boot="", state=NodeState.LOST):
-            return Right.LEADER
-        case commands.SetDesired(only_if_unneeded=True):
+        case commands.SetNode(boot="", state=NodeState.LOST) | commands.SetDesired(only_if_unneeded=True):
             return Right.LEADER
         case commands.Fenced():
             right = Right.ADMINISTRATOR if command.proof is Proof.OPERATOR else Right.LEADER
@@ -56,6 +54,7 @@ def required(command: Command, sender: NodeName) -> Right:  # noqa: C901 (a tabl
             | ReportFiles()
             | ReportNames()
             | commands.Observe()
+            | commands.ClearAlarm()
             | commands.Release()
             | commands.StartLock()
             | commands.ConfirmPause()
@@ -80,6 +79,8 @@ def required(command: Command, sender: NodeName) -> Right:  # noqa: C901 (a tabl
             | commands.RestoreDesired()
             | commands.AdoptSpec()
             | SetFiles()
+            | commands.AcknowledgeAlarms()
+            | commands.ResetFailed()
             | commands.MoveUnit()
             | commands.SetTicket()
             | commands.Pause()

@@ -22,8 +22,8 @@ from synod.engine.context.view import NodeView
 from synod.engine.dependencies.readiness import Readiness
 from synod.model.adoption import UNHEARD
 from synod.model.commands import Desired, NodeState
+from synod.model.problems.alarms import ALARMS_MAX
 from synod.model.rows import NodeRow, Row, barred
-from synod.model.state import ALARMS_MAX
 from synod.model.unit_state import DOWN_JOBS
 
 SHUTDOWN_JOB_USEC: Final = Usec(2 * USEC_PER_SEC)

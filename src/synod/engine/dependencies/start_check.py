@@ -26,7 +26,7 @@ from synod.engine.dependencies.graph import all_dependencies, pending_stop
 from synod.engine.dependencies.readiness import Readiness
 from synod.engine.dependencies.stop_barrier import StopBarriers
 from synod.engine.dependencies.stop_cause import StopCauses
-from synod.model.commands import Desired, NodeState
+from synod.model.commands import AlarmKind, Desired, NodeState
 from synod.model.grants import start_lock_holder
 from synod.model.rows import Row
 from synod.model.spec import UnitSpec
@@ -84,8 +84,8 @@ def _node_delay(state: ClusterState, node: NodeName, action: str) -> str:
     row = state.nodes[node]
     match row.state:
         case NodeState.LOST:
-            texts = [alarm.text for index, alarm in state.alarms
-                    if alarm.node == node and alarm.unit == NO_UNIT and index > row.since]  # fmt: skip
+            texts = [alarm.text for _, alarm in state.alarms
+                    if alarm.node == node and alarm.kind is AlarmKind.FENCING_FAILED]  # fmt: skip
             trouble = f": {texts[-1]}" if texts else ""
             return f"which is lost; the unit {action} elsewhere once {node} is fenced{trouble}"
         case NodeState.UNMANAGED:
@@ -506,6 +506,8 @@ class StartCheck:
         for node in nodes:
             if delay := delay_on(self._view.state, row, node):
                 return CheckResult(Outlook.WAITING, f"{unit} is granted to {node}, {delay}")
+        if nodes and all(grant.is_revoked for grant in row.grants.values()):
+            return CheckResult(Outlook.WAITING, f"{unit} is stopping on {', '.join(nodes)}")
         if nodes:
             return CheckResult(Outlook.WAITING, f"{unit} is starting on {', '.join(nodes)}")
         if row.desired is None:

@@ -17,7 +17,7 @@ from synod.engine.context.proposals import Proposals, alarm
 from synod.engine.context.view import NodeView
 from synod.engine.protocol.effects import Fence
 from synod.engine.protocol.messages import FenceDone, FenceOrder
-from synod.model.commands import Fenced, NodeState, Proof
+from synod.model.commands import AlarmKind, Fenced, NodeState, Proof
 from synod.model.rows import NodeRow
 from synod.model.state import ClusterState
 
@@ -138,7 +138,8 @@ class Fencing:
             return
         attempts.alarmed = text
         message = f"'{name}' cannot be fenced: {text}. {hint(name)}"
-        alarm(self._view, self._proposals, MessageId.FENCING_FAILED, message, node=name)
+        kind = AlarmKind.FENCING_FAILED
+        alarm(self._view, self._proposals, MessageId.FENCING_FAILED, message, kind=kind, node=name)
 
     def receive_result(self, peer: NodeName, message: FenceDone) -> None:
         """Handle the result of a fence request, unless that peer has no such request to answer."""

@@ -22,6 +22,7 @@ from synod.engine.fencing.busy_mounts import BusyMounts
 from synod.engine.fencing.lease import Lease
 from synod.log.protocol.quorum import majority
 from synod.log.protocol.two_node import PAIR
+from synod.model.commands import AlarmKind
 from synod.model.unit_state import LocalUnit
 
 TIMEOUT_USEC: Final = Usec(5 * USEC_PER_SEC)
@@ -92,6 +93,12 @@ class StopFailures:
         elif seen.is_down:
             self._forget(unit)
 
+    def is_cured(self, unit: UnitName) -> bool:
+        """Whether a unit has stopped, or is up and no longer has to stop."""
+        seen = self._view.observed(unit)
+        stays_up = seen.is_up and unit not in self._check_at and not self._view.jobs.is_being_stopped(unit)
+        return seen.is_still or stays_up
+
     def _forget(self, unit: UnitName) -> None:
         for known in (self._check_at, self._failures, self._alarms, self._stop_failed):
             known.pop(unit, None)
@@ -155,7 +162,7 @@ class StopFailures:
         text = f"'{unit}' cannot be stopped on {view.me}: {problem}; {consequence}."
         if self._alarms.get(unit) != text:
             self._alarms[unit] = text
-            alarm(view, self._proposals, MessageId.STOP_FAILED, text, unit)
+            alarm(view, self._proposals, MessageId.STOP_FAILED, text, unit, kind=AlarmKind.STOP_FAILED)
 
     @property
     def _have_others_quorum(self) -> bool:

@@ -21,6 +21,7 @@ from synod.engine.dependencies.readiness import Readiness
 from synod.engine.dependencies.start_check import FAILURE_USEC, CheckResult, Outlook, StartCheck
 from synod.engine.jobs.request_state import PendingAwait, PendingCommand, PendingRequest
 from synod.engine.jobs.waiters import Waiters
+from synod.engine.units.reset import failed_stops
 from synod.model.adoption import UNHEARD
 from synod.model.commands import Desired, NodeState
 from synod.model.rows import Row, barred
@@ -57,7 +58,9 @@ class StopWait:
             self._end_superseded(command, row)
         elif remaining != lost or row.grants:
             where = [*remaining, *(grant.node for grant in row.grants.values())]
-            self._waiters.show(command, f"{command.unit} has not stopped on {', '.join(where)} yet")
+            text = f"{command.unit} has not stopped on {', '.join(where)} yet"
+            stops = failed_stops(self._view.state, [command.unit])
+            self._waiters.show(command, f"{text}: {stops}" if stops else text)
         elif (dependent := self._running_dependent(command.unit)) is not None:
             self._waiters.show(command, f"{dependent}, which needs {command.unit}, has not stopped yet")
         elif self._readiness.is_up(command.unit) or self._view.now < command.grace_until:

@@ -70,6 +70,13 @@ class KillUnit:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class ResetFailedUnit:
+    """Reset a unit's failed state and its start rate counter in PID 1. No event follows but its update."""
+
+    unit: UnitName
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Prepare:
     """Make PID 1 load the files of a unit that will start here as soon as another unit is up.
 
@@ -264,6 +271,7 @@ Effect = (
     | Disconnect
     | RunJob
     | KillUnit
+    | ResetFailedUnit
     | Prepare
     | RefreshUnit
     | WriteGrant

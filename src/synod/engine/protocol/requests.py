@@ -176,6 +176,20 @@ class Drain:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class ResetFailures:
+    """``synodctl reset-failed``; for all units if none is named."""
+
+    units: tuple[UnitName, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Acknowledge:
+    """``synodctl acknowledge``; for all alarms that this node knows if no ID is given."""
+
+    indexes: tuple[int, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Adopt:
     """``synodctl adopt UNIT --from NODE``."""
 
@@ -289,6 +303,8 @@ Request = (
     | MoveTo
     | Drain
     | Adopt
+    | ResetFailures
+    | Acknowledge
     | Leave
     | Remove
     | ConfirmOff

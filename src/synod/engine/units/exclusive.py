@@ -33,7 +33,7 @@ from synod.engine.units.gates import Gates, StartLocks
 from synod.engine.units.per_node import PerNodeController
 from synod.engine.units.rogue import RogueInstances
 from synod.model import adoption
-from synod.model.commands import Desired, Release, StopReason
+from synod.model.commands import FINISHED_NORMALLY, Desired, Release, StopReason
 from synod.model.rows import Grant
 from synod.model.saved_state import SavedExclusiveRun
 from synod.model.unit_state import AUTO_RESTART, DOWN_JOBS, UP_STATES, LocalUnit, hold_of
@@ -376,7 +376,7 @@ class ExclusiveController:
             run.exited(self._release_command(unit, run, StopReason.FAILED, reason))
         else:
             has_run = attempt.was_up or self._has_worked(unit, run, seen)
-            reason = "it finished normally" if has_run else "its start was skipped or canceled"
+            reason = FINISHED_NORMALLY if has_run else "its start was skipped or canceled"
             run.exited(self._release_command(unit, run, StopReason.FINISHED, reason))
         attempt.note_evaluated()
 

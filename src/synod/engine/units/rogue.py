@@ -14,7 +14,7 @@ from synod.base.ids import NodeName, UnitName
 from synod.base.messages import MessageId
 from synod.engine.context.proposals import Proposals, alarm
 from synod.engine.context.view import NodeView
-from synod.model.commands import Desired
+from synod.model.commands import AlarmKind, Desired
 from synod.model.rows import Row
 from synod.model.unit_state import DOWN_JOBS, LocalUnit
 
@@ -86,6 +86,8 @@ class RogueInstances:
         hint = f"It keeps running because of RogueCopy=alarm; stop it there with: systemctl stop {unit}"
         action = "Stopping the rogue instance." if is_stopped else hint
         text = f"'{unit}' runs on {self._view.me} without a grant; {held}. {action}"
-        alarm(self._view, self._proposals, MessageId.ROGUE_COPY, text, unit)
+        # An instance that is stopped at once may have damaged data, so its alarm must outlast it.
+        kind = AlarmKind.EVENT if is_stopped else AlarmKind.ROGUE
+        alarm(self._view, self._proposals, MessageId.ROGUE_COPY, text, unit, kind=kind)
         if is_stopped:
             self._stop(unit, seen)

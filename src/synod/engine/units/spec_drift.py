@@ -8,9 +8,11 @@ when an error in a unit's files keeps the unit from starting there. This module 
 
 from synod.base.ids import UnitName
 from synod.base.messages import PRIORITY_WARNING, MessageId
-from synod.engine.context.proposals import Proposals, alarm, shortened
+from synod.engine.context.proposals import Proposals, alarm
 from synod.engine.context.view import NodeView
 from synod.model import adoption
+from synod.model.commands import Alarm, AlarmKind
+from synod.model.problems.alarms import shortened
 from synod.model.rows import Row
 
 
@@ -26,7 +28,8 @@ class SpecDrift:
 
     def became_leader(self) -> None:
         """Check the pre-existing instances for conflicts, without repeating the alarms in the log."""
-        self._conflicts = {alarm.unit: alarm.text for _, alarm in self._view.state.alarms}
+        alarms = self._view.state.alarms
+        self._conflicts = {known.unit: known.text for _, known in alarms if known.kind is AlarmKind.CONFLICT}
         self._view.outbox.enqueue(unit for unit, row in self._view.state.rows.items() if row.found)
 
     def reconcile(self, unit: UnitName) -> None:
@@ -46,9 +49,18 @@ class SpecDrift:
             self._errors.pop(unit, None)
         elif self._errors.get(unit) != error and (unit not in view.specs or view.row(unit).is_wanted):
             self._errors[unit] = error
-            text = f"'{unit}' will not start on {view.me}: {error}"
+            text = self._error_text(unit, error)
             if all(known.text != shortened(text) for _, known in view.state.alarms):
-                alarm(view, self._proposals, MessageId.GENERATOR_PROBLEM, text, unit)
+                kind = AlarmKind.FILE_ERROR
+                alarm(view, self._proposals, MessageId.GENERATOR_PROBLEM, text, unit, kind=kind)
+
+    def is_cured(self, known: Alarm) -> bool:
+        """Whether the error that a FILE_ERROR alarm of this node reports is gone."""
+        error = self._view.errors.get(known.unit)
+        return error is None or shortened(self._error_text(known.unit, error)) != known.text
+
+    def _error_text(self, unit: UnitName, error: str) -> str:
+        return f"'{unit}' will not start on {self._view.me}: {error}"
 
     def _check_own_annotation(self, row: Row) -> None:
         unit, spec, mine = row.unit, row.spec, row.reports.get(self._view.me)
@@ -70,4 +82,5 @@ class SpecDrift:
             self._conflicts.pop(row.unit, None)
         elif self._conflicts.get(row.unit) != shortened(text):
             self._conflicts[row.unit] = shortened(text)
-            alarm(self._view, self._proposals, MessageId.UNIT_CONFLICT, text, row.unit)
+            kind = AlarmKind.CONFLICT
+            alarm(self._view, self._proposals, MessageId.UNIT_CONFLICT, text, row.unit, kind=kind)

@@ -129,6 +129,10 @@ class Manager:
         """Send SIGKILL to all processes of a unit."""
         await self._call("KillUnit", "ssi", unit, "all", int(SIGKILL))
 
+    async def reset_failed_unit(self, unit: UnitName) -> None:
+        """Reset a unit's failed state and its start rate counter."""
+        await self._call("ResetFailedUnit", "s", unit)
+
     async def ref_unit(self, unit: UnitName) -> None:
         """Load a unit, and keep it loaded until unref_unit() or the end of this connection."""
         await self._call("RefUnit", "s", unit)

@@ -22,9 +22,11 @@ SUPPORTED_LEVEL: Final = 1
 """The highest level that this version can apply. It rises by one in a release that changes the log."""
 
 COMMAND_LEVELS: Final[dict[type, int]] = {
+    commands.AcknowledgeAlarms: 1,
     commands.AddToken: 1,
     commands.AdoptSpec: 1,
     commands.Alarm: 1,
+    commands.ClearAlarm: 1,
     commands.CloseLog: 1,
     commands.ConfirmPause: 1,
     commands.DrainNode: 1,
@@ -45,6 +47,7 @@ COMMAND_LEVELS: Final[dict[type, int]] = {
     store.ReportFiles: 1,
     aliases.ReportNames: 1,
     commands.ReportSpecs: 1,
+    commands.ResetFailed: 1,
     commands.RestoreDesired: 1,
     commands.RevokeToken: 1,
     commands.SetAddress: 1,

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, MutableMapping
 from synod.base.ids import NodeName, UnitName
 from synod.model import adoption
 from synod.model.attributes import INFINITY, format_score, is_number
-from synod.model.commands import Desired, NodeState, StopReason
+from synod.model.commands import FINISHED_NORMALLY, Desired, NodeState, StopReason
 from synod.model.rows import NodeRow, Row, barred
 from synod.model.spec import Reaction, UnitSpec
 from synod.model.state import ClusterState
@@ -244,6 +244,8 @@ def stands_in_the_way(state: ClusterState, unit: UnitName) -> str:
         return state.absence(unit)
     if row.failure is not None:
         where = f"on {row.failure.node}"
+        if row.failure.reason == FINISHED_NORMALLY:
+            return f"{unit} finished successfully {where}{_abandoned(row)}"
         verb = "failed" if row.failure.ending == "failed" else "ended"
         tried = ", ".join(sorted(node for node in row.fail_counts if row.is_given_up_on(node)))
         limit = f"; FailureLimit={row.spec.failure_limit} is reached on {tried}" if tried else ""

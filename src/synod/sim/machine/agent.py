@@ -332,6 +332,8 @@ class Agent:
                 self.bus.run(effect)
             case effects.KillUnit(unit=unit):
                 self.bus.kill(unit)
+            case effects.ResetFailedUnit(unit=unit):
+                self.bus.reset_failed(unit)
             case effects.Prepare():
                 pass  # the simulator does not model the loading of units
             case effects.RefreshUnit():

@@ -263,10 +263,18 @@ class Bus:
         self._later(self._called_until - self._clock.now, lambda: self._call(effect))
 
     def kill(self, unit: UnitName) -> None:
-        """Request the kill of a unit, in order with the jobs. It is lost during a daemon-reexec."""
+        """Request the kill of a unit."""
+        self._request(lambda: self._host.services.kill(unit))
+
+    def reset_failed(self, unit: UnitName) -> None:
+        """Request the reset of a unit's failed state."""
+        self._request(lambda: self._host.services.reset_failed(unit))
+
+    def _request(self, action: Callable[[], None]) -> None:
+        """Make a call without a reply, in order with the jobs. It is lost during a daemon-reexec."""
         self._called_until = max(self._called_until, self._clock.now + self._rng.below(USEC_PER_MSEC))
         delay = self._called_until - self._clock.now
-        self._later(delay, lambda: None if self._host.is_reexecuting else self._host.services.kill(unit))
+        self._later(delay, lambda: None if self._host.is_reexecuting else action())
 
     def _call(self, effect: effects.RunJob) -> None:
         self._calls[effect.job] = (effect, self._clock.now)

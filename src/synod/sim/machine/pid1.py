@@ -146,6 +146,14 @@ class ServiceManager:
             self._fail(unit)
             self._settle()
 
+    def reset_failed(self, unit: UnitName) -> None:
+        """Make a failed unit inactive, as ``systemctl reset-failed`` does."""
+        known = self._unit(unit)
+        if known.active == "failed":
+            known.result = "success"
+            self._move(unit, "inactive", "dead")
+            self._settle()
+
     def time_out(self, unit: UnitName) -> None:
         """End a unit's job as JobTimeoutSec= does. The operation that the job has begun continues."""
         self._finish(self._jobs[unit], "timeout")

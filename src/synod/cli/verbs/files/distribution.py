@@ -86,14 +86,15 @@ def _wait(session: Session, files: Files, changed: Sequence[str]) -> Stored:
     deadline = time.monotonic() + (session.timeout_usec or CHANGE_USEC) / USEC_PER_SEC
     stored, awaited = None, ""
     try:
-        while True:
-            stored = query(session, names=files)
-            before, awaited = awaited, stored.nodes_in("installing")
-            if not awaited or time.monotonic() >= deadline:
-                return stored
-            if awaited != before:
-                session.output.note(f"Waiting for {awaited}.")
-            time.sleep(POLL_SEC)
+        with session.output.waiting("the nodes to install the files"):
+            while True:
+                stored = query(session, names=files)
+                before, awaited = awaited, stored.nodes_in("installing")
+                if not awaited or time.monotonic() >= deadline:
+                    return stored
+                if awaited != before:
+                    session.output.note(f"Waiting for {awaited}.")
+                time.sleep(POLL_SEC)
     except NoAgentError:
         raise IndefiniteError(f"this node's agent has stopped; {_GOES_ON}") from None
     except KeyboardInterrupt:

@@ -1,0 +1,41 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Explains the requests that wait for long, whichever component they wait for.
+
+synodctl prints the status lines of its request. systemctl cannot, so the reason for which a gate, an await
+or a hold waits goes to the journal of its unit, where ``systemctl status`` shows it.
+"""
+
+import asyncio
+from collections.abc import Callable
+from typing import Final
+
+from synod.agent.local.control_socket import Client
+from synod.host.journal import Journal
+from synod.tasks import reported
+
+INTERVAL_SEC: Final = 4.0
+"""Longer than an election, and shorter than the time after which synodctl repeats the last status."""
+NO_QUORUM: Final = "no quorum: this node cannot reach a majority of the voters"
+
+
+class LongWaits:
+    """Checks each waiting client every INTERVAL_SEC, and reports the reason when it has changed."""
+
+    def __init__(self, journal: Callable[[], Journal], lacks_quorum: Callable[[], bool]) -> None:
+        self._journal = journal
+        self._lacks_quorum = lacks_quorum
+
+    def watch(self, client: Client, unit: str = "", last: str = "") -> None:
+        """Watch a client until its reply. ``unit`` is a waiter's unit, ``last`` the last reported reason."""
+        if client.is_waiting:
+            asyncio.get_running_loop().call_later(INTERVAL_SEC, self._check, client, unit, last)
+
+    def _check(self, client: Client, unit: str, last: str) -> None:
+        with reported():
+            text = NO_QUORUM if self._lacks_quorum() else client.last_status
+            if client.is_waiting and text != last:
+                if NO_QUORUM in (text, last):
+                    client.send_status(text)
+                if unit and text:
+                    self._journal().send(f"Still waiting: {text}", unit=unit)
+            self.watch(client, unit, text)

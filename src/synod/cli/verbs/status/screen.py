@@ -1,0 +1,168 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""``synodctl status``: what is wrong, then the cluster, its nodes and its units; or a single unit."""
+
+from collections.abc import Mapping
+from datetime import UTC, datetime
+from typing import Final
+
+import click
+
+from synod.base.errors import NotConfiguredError, NotQuorateError
+from synod.base.exits import ExitStatus
+from synod.base.usec import USEC_PER_SEC, Usec, format_span
+from synod.cli.common.client import AgentError, Answer
+from synod.cli.common.names import Unit
+from synod.cli.common.options import Session, data_options, pass_session, request_options
+from synod.cli.common.output import Output
+from synod.cli.common.reasons import without_subject
+from synod.cli.verbs.cluster import print_nodes
+from synod.cli.verbs.status import problems
+from synod.cli.verbs.status.problems import Data, Problem
+from synod.cli.verbs.status.watch import watch
+from synod.cli.verbs.unit import UNKNOWN, Rows, an_object, local_fallback, objects, print_units
+
+UNITS_MAX: Final = 20
+"""A longer table would scroll the problems off the screen."""
+
+
+@click.command()
+@click.argument("unit", type=Unit(), required=False)
+@click.option("--watch", "is_watching", is_flag=True, help="Show every change, until interrupted.")
+@request_options
+@data_options
+@pass_session
+def status(session: Session, unit: str | None, is_watching: bool) -> int:
+    """Show what is wrong, the nodes and the units; or the state of one unit."""
+    if is_watching:
+        watch(session.output, lambda: _show_unit(session, unit) if unit else _show_cluster(session))
+    if unit is not None:
+        return _show_unit(session, unit)
+    answer = _show_cluster(session)
+    session.output.flush()
+    if an_object(answer.data).get("quorate") is not True:
+        raise NotQuorateError(problems.NO_QUORUM)
+    if answer.status:
+        raise AgentError(answer.text or "the agent reports a problem", answer.status)
+    return ExitStatus.SUCCESS
+
+
+def _show_cluster(session: Session) -> Answer:
+    output = session.output
+    with local_fallback(output, _print_local):
+        answer = session.inquire("status")
+    data = an_object(answer.data)
+    found = problems.find_problems(data)
+    if data.get("member") is not True:
+        if output.is_json:
+            output.data(data)
+        raise NotConfiguredError(found[0].text)
+    if output.is_json:
+        output.data({**data, **problems.as_data(found)})
+    else:
+        _print_problems(output, found, has_alarms=_has_new_alarms(data))
+        _print_summary(output, data, problems.worst(found).word)
+        output.line("")
+        print_nodes(output, data.get("nodes"), "")
+        _print_some_units(output, objects(data.get("units")))
+    return answer
+
+
+def _show_unit(session: Session, unit: str) -> ExitStatus:
+    def print_local(output: Output, rows: Rows) -> None:
+        _print_local(output, [row for row in rows if row["unit"] == unit])
+
+    with local_fallback(session.output, print_local):
+        data = an_object(session.query("show", {"unit": unit}))
+    states = {str(one.get("node")): one.get("state") for one in objects(data.get("instances"))}
+    if session.output.is_json:
+        session.output.data(data)
+    else:
+        _print_unit(session.output, data, states)
+    if data.get("health") == UNKNOWN:
+        return ExitStatus.NOT_QUORATE
+    return ExitStatus.SUCCESS if "active" in states.values() else ExitStatus.NOT_ACTIVE
+
+
+def _print_unit(output: Output, data: Data, states: Data) -> None:
+    unit, is_known = str(data.get("unit")), data.get("health") != UNKNOWN
+    alarms = [problems.alarm_problem(alarm) for alarm in objects(data.get("alarms", []))]
+    _print_problems(output, alarms, has_alarms=_has_new_alarms(data))
+    output.fields((
+        ("Unit", unit),
+        ("Health", data.get("health")),
+        ("Desired", data.get("desired") if is_known else UNKNOWN),
+        ("Placed", data.get("placed_on") if is_known else UNKNOWN),
+        ("Reason", without_subject(unit, str(data.get("reason")))),
+    ))
+    counts = an_object(data.get("failures", {}))
+    output.line("")
+    output.table(("NODE", "STATE", "FAILURES"), [
+        (node, states.get(node, "inactive"), counts.get(node)) if is_known
+        else (node, states.get(node, UNKNOWN), UNKNOWN)
+        for node in sorted({*states, *an_object(data.get("reports", {}))})
+    ], "")
+
+
+def _has_new_alarms(data: Data) -> bool:
+    return not all(alarm.get("acknowledged") for alarm in objects(data.get("alarms", [])))
+
+
+def _print_problems(output: Output, found: list[Problem], *, has_alarms: bool) -> None:
+    for problem in found:
+        output.line(problem.line, like=problem.health.word if problem.health else "")
+    if has_alarms and output.has_legend:
+        output.line("To acknowledge an alarm, run: synodctl acknowledge ID")
+    if found:
+        output.line("")
+
+
+def _print_local(output: Output, rows: Rows) -> None:
+    output.fields((("Cluster", "unknown: no agent answers; systemd reports these units on this node"),))
+    output.line("")
+    print_units(output, rows)
+
+
+def _print_summary(output: Output, data: Data, health: str) -> None:
+    refused = [f"{kind} {count}" for kind, count in an_object(data.get("refused", {})).items() if count]
+    output.fields((
+        ("Cluster", f"{data.get('cluster')} ({data.get('cluster_id')})"),
+        ("Health", health),
+        ("Node", data.get("node")),
+        ("Leader", data.get("leader") if data.get("quorate") is True else UNKNOWN),
+        ("Quorate", data.get("quorate")),
+        ("Voters", data.get("voters")),
+        *([("Watchdog", _watchdog(data))] if "watchdog" in data else []),
+        *an_object(data.get("properties", {})).items(),
+        ("Log", f"{data.get('log')}, term {data.get('term')}, applied up to {data.get('applied_index')}"),
+        ("Version", data.get("version")),
+        *([("Refused", ", ".join(refused))] if refused else []),
+        *_certificate_field(data.get("certificate_expires")),
+    ))
+
+
+def _print_some_units(output: Output, units: Rows) -> None:
+    if not units:
+        return
+    shown = sorted(units, key=lambda row: (-problems.health_of(row), row.get("desired") != "started"))
+    rows = [{**row, "reason": "see above"} if problems.health_of(row) else row for row in shown[:UNITS_MAX]]
+    output.line("")
+    print_units(output, rows, "")
+    if len(units) > UNITS_MAX:
+        output.line(f"... and {len(units) - UNITS_MAX} more; see: synodctl list-units")
+
+
+def _certificate_field(expiry_usec: object) -> list[tuple[str, str]]:
+    if not isinstance(expiry_usec, int):
+        return []
+    return [("Certificate", f"valid until {datetime.fromtimestamp(expiry_usec / USEC_PER_SEC, UTC):%F}")]
+
+
+def _watchdog(data: Mapping[str, object]) -> str:
+    state, hardware = data.get("watchdog"), data.get("hardware_watchdog_usec")
+    if state == "missing":
+        return "missing: its process does not run; see: systemctl status synod-watchdog.service"
+    if state != "armed":
+        return str(state)
+    if isinstance(hardware, int):
+        return f"armed; a hardware watchdog ends a hung kernel after {format_span(Usec(hardware))}"
+    return "armed; no hardware watchdog, so a takeover assumes that the kernel does not hang"

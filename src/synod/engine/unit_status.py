@@ -1,0 +1,143 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Describes a unit for ``synodctl``: the state of each instance, the reason, and the unit's health."""
+
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from synod.base.health import Health
+from synod.base.ids import NodeName
+from synod.engine.dependencies.start_check import CheckResult, Outlook
+from synod.engine.node import Node
+from synod.model import adoption
+from synod.model.commands import AlarmKind, Desired, NodeState
+from synod.model.problems.failures import has_failures, is_failed, is_job
+from synod.model.rows import Row, barred
+from synod.model.tickets import lack
+from synod.model.unit_state import AUTO_RESTART
+
+Json = None | bool | int | str | Sequence["Json"] | Mapping[str, "Json"]
+States = dict[NodeName, str]
+
+UNKNOWN: Final = "unknown"
+
+
+def describe_unit(node: Node, row: Row) -> dict[str, Json]:
+    """Return the unit's object of ``list-units`` (synodctl(1), JSON OUTPUT)."""
+    conflict = adoption.conflict(row, node.state.nodes, node.state.specs)
+    is_stuck = any(
+        alarm.unit == row.unit and alarm.kind is AlarmKind.STOP_FAILED for _, alarm in node.state.alarms
+    )
+    if node.log_core.quorate:
+        states, result = _states(node, row), node.start_check.evaluate(row.unit)
+        defects = _defects(node, row, states)
+        reason = "; ".join([conflict or _summary(row, result), *_limits(node, row), *defects])
+        health = Health.CRITICAL if conflict or is_stuck else _availability(node, row, result, states)
+        health = max(health, Health.WARNING if defects else Health.OK)
+    else:
+        states, reason, health = _local_states(node, row), _reason_without_quorum(node, row), None
+    return {
+        "unit": row.unit,
+        "desired": row.desired.value if row.desired is not None else "stopped",
+        "instances": [{"node": name, "state": states[name], "role": ""} for name in sorted(states)],
+        "placed_on": sorted(node.readiness.holders(row.unit) if row.is_per_node else row.hosts()),
+        "conflict": bool(conflict),
+        "reason": reason,
+        "failed": has_failures(row) or is_stuck or "failed" in states.values(),
+        "health": UNKNOWN if health is None else health.word,
+    }
+
+
+def _states(node: Node, row: Row) -> States:
+    """Return the state of each instance that is not inactive. A node without an agent reports nothing."""
+    states = {name: state for name, state in row.observed.items() if state != "inactive"}
+    states |= dict.fromkeys(node.readiness.holders(row.unit), "active")
+    for name in [*states, *(grant.node for grant in row.grants.values())]:
+        if node.state.nodes[name].state in (NodeState.LOST, NodeState.UNMANAGED):
+            states[name] = UNKNOWN
+    return states
+
+
+def _local_states(node: Node, row: Row) -> States:
+    """Return the state that PID 1 reports here, and UNKNOWN where the unit was last known to be."""
+    view, states = node.view, dict.fromkeys(_states(node, row), UNKNOWN)
+    if view.me in states or not view.observed(row.unit).is_still or view.observed(row.unit).has_failed:
+        states[view.me] = view.observed(row.unit).active if view.are_units_read else UNKNOWN
+    return states
+
+
+def _reason_without_quorum(node: Node, row: Row) -> str:
+    view, unit = node.view, row.unit
+    cause = f"no quorum, {view.me} reaches no majority of the voters"
+    if view.observed(unit).is_up:
+        return f"{unit} runs here; its state elsewhere is unknown: {cause}"
+    if row.grant_on(view.me) is not None and view.must_stop_for_lease(unit):
+        verb = "was stopped" if view.observed(unit).is_still else "must stop"
+        return f"{unit} {verb} here: {cause}; its state elsewhere is unknown"
+    return f"{unit} has an unknown state on the other nodes: {cause}"
+
+
+def _summary(row: Row, result: CheckResult) -> str:
+    """Return where a unit runs or why it does not. The start check describes only starts."""
+    if row.desired is Desired.STOPPED and row.grants:
+        return f"{row.unit} has not stopped on {', '.join(sorted(row.hosts()))} yet"
+    if row.desired is None and result.outlook is Outlook.WAITING and not row.is_seen_alive:
+        return f"{row.unit} has no start request"
+    return result.text
+
+
+def _limits(node: Node, row: Row) -> list[str]:
+    """List what an administrator has told the cluster not to do with a running unit."""
+    found = []
+    if row.spec is not None and not row.spec.is_managed and row.grants:
+        found.append("with Manage=no the cluster does not move, stop or recover it")
+    if row.is_frozen and row.grants:
+        found.append(f"it cannot start again without {lack(row, node.state.tickets)}")
+    return found
+
+
+def _defects(node: Node, row: Row, states: States) -> list[str]:
+    """List the problems that a unit may have although it runs."""
+    found = []
+    failed = sorted({*row.fail_counts, *(name for name, state in states.items() if state == "failed")})
+    if failed and not is_failed(row) and not (row.is_left_down and row.is_wanted):  # else the summary has it
+        found.append(f"it has failed on {', '.join(failed)}")
+    if "active" in states.values() and (missing := _missing_instances(node, row)):
+        found.append(missing)
+    if others := adoption.differing(row, node.state.nodes, node.state.specs):
+        have = "have" if len(others) > 1 else "has"
+        drift = f"{', '.join(others)} {have} a different annotation and cannot start the unit"
+        found.append(f"{drift}; to use that annotation: synodctl adopt {row.unit} --from {others[0]}")
+    return found
+
+
+def _missing_instances(node: Node, row: Row) -> str:
+    spec, nodes = row.spec, node.state.nodes
+    if spec is None or not row.comes_back or row.found:
+        return ""
+    if spec.instances is not None:
+        count, wanted = len(row.counted), min(row.kept or spec.instances, spec.instances)
+        return f"only {count} of {wanted} instances are placed" if 0 < count < wanted else ""
+    down = [
+        name for name, state in sorted(row.observed.items())
+        if state == "inactive" and name in row.reports and not row.is_done_on(name)
+        and nodes[name].may_be_granted and not barred(spec, nodes[name])
+    ]  # fmt: skip
+    return f"it is inactive on {', '.join(down)}" if down else ""
+
+
+def _availability(node: Node, row: Row, result: CheckResult, states: States) -> Health:
+    """Rate whether a unit runs if it should. A start or a move in progress is no problem."""
+    if result.outlook is Outlook.UP:
+        return Health.WARNING if is_failed(row) else Health.OK
+    if is_failed(row):
+        return Health.CRITICAL
+    if row.desired is not Desired.STARTED or row.is_done or row.lacks:
+        return Health.OK
+    if row.failure is not None:  # an exit without an error is normal for a job, but not for a daemon
+        return Health.OK if is_job(node.state.rows, row) else Health.WARNING
+    if node.view.stopped_with(row.unit) is not None:
+        return Health.OK  # the other unit is reported if it has failed
+    has_no_node = row.awaited is not None or (row.is_per_node and not node.start_check.may_come_up(row.unit))
+    is_blocked = result.outlook is Outlook.UNSATISFIABLE or result.stalled or has_no_node
+    is_interrupted = any(state in (UNKNOWN, AUTO_RESTART) for state in states.values())
+    return Health.CRITICAL if is_blocked or is_interrupted else Health.OK

@@ -1,0 +1,92 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The alarms in the replicated state, and how they end.
+
+An alarm of the kind EVENT reports something that has happened, or whose end no node can observe. It ends
+when an administrator acknowledges it. Every other alarm reports a *condition*, and ends with its cause:
+
+- The replicated state shows the end of FENCING_FAILED and CONFLICT, so the entry that cures them ends them.
+- Only the affected node sees the end of LOCAL_KINDS, and proposes ClearAlarm (engine/alarms.py).
+
+An acknowledged condition stays in the state, because it still explains why units wait.
+"""
+
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Final
+
+from synod.base.ids import UnitName
+from synod.model import adoption
+from synod.model.commands import AcknowledgeAlarms, Alarm, AlarmKind, ClearAlarm, NodeState
+from synod.model.rows import Row
+from synod.model.spec_index import SpecIndex
+
+ALARMS_MAX: Final = 100
+"""The number of alarms kept for ``synodctl status``. The journal has all alarms."""
+ALARM_LENGTH_MAX: Final = 1000
+"""The most characters in each field of an alarm. The journal of its author has the whole text."""
+LOCAL_KINDS: Final = (AlarmKind.STOP_FAILED, AlarmKind.ROGUE, AlarmKind.FILE_ERROR)
+
+Alarms = list[tuple[int, Alarm]]
+"""Alarms with the indexes of their entries, oldest first. Users see the index as the alarm's ID."""
+AlarmCommand = Alarm | ClearAlarm | AcknowledgeAlarms
+
+
+def shortened(text: str) -> str:
+    """Return a text as an alarm holds it: with at most ALARM_LENGTH_MAX characters."""
+    return text if len(text) <= ALARM_LENGTH_MAX else f"{text[: ALARM_LENGTH_MAX - 3]}..."
+
+
+def apply_alarm_command(alarms: Alarms, command: AlarmCommand, index: int) -> Alarms:
+    """Return the alarms after the entry at ``index``. An ID of an alarm that has ended is ignored."""
+    match command:
+        case Alarm():
+            return _add(alarms, command, index)
+        case ClearAlarm():
+            return [
+                (at, alarm) for at, alarm in alarms
+                if (at, alarm.node) != (command.index, command.node) or alarm.kind not in LOCAL_KINDS
+            ]  # fmt: skip
+        case AcknowledgeAlarms():
+            named = frozenset(command.indexes)
+            return [
+                (at, replace(alarm, is_acknowledged=True) if at in named else alarm)
+                for at, alarm in alarms
+                if at not in named or alarm.kind is not AlarmKind.EVENT
+            ]
+
+
+def _add(alarms: Alarms, new: Alarm, index: int) -> Alarms:
+    """Add an alarm in place of those that it supersedes. A full list drops events before conditions."""
+    kept = Alarms()
+    for at, old in alarms:
+        is_same_subject = (old.kind, old.node, old.unit) == (new.kind, new.node, new.unit)
+        if not is_same_subject or (new.kind is AlarmKind.EVENT and old.text != new.text):
+            kept.append((at, old))
+        elif new.kind is not AlarmKind.EVENT and old.text == new.text:
+            new = old  # a new agent or leader repeats it: keep the time and the acknowledgment
+    if len(kept) >= ALARMS_MAX:
+        kept.remove(next((item for item in kept if item[1].kind is AlarmKind.EVENT), kept[0]))
+    return [*kept, (index, new)]
+
+
+def uncured(alarms: Alarms, rows: Mapping[UnitName, Row], nodes: adoption.Nodes, specs: SpecIndex) -> Alarms:
+    """Return the alarms without those whose end the replicated state shows."""
+    return [(at, alarm) for at, alarm in alarms if not _is_cured(alarm, rows.get(alarm.unit), nodes, specs)]
+
+
+def _is_cured(alarm: Alarm, row: Row | None, nodes: adoption.Nodes, specs: SpecIndex) -> bool:
+    state = nodes[alarm.node].state if alarm.node in nodes else NodeState.LEFT
+    match alarm.kind:
+        case AlarmKind.EVENT:
+            return False
+        case AlarmKind.FENCING_FAILED:
+            return state not in (NodeState.LOST, NodeState.LEAVING)
+        case AlarmKind.CONFLICT:
+            # The text names the nodes on which to stop the unit, so an outdated text would do harm.
+            return row is None or shortened(adoption.conflict(row, nodes, specs)) != alarm.text
+        case AlarmKind.STOP_FAILED | AlarmKind.ROGUE:
+            # Fencing drops the observed state of each unit whose end it proves.
+            is_proved_down = state is NodeState.FENCED and (row is None or alarm.node not in row.observed)
+            return is_proved_down or state is NodeState.LEFT
+        case AlarmKind.FILE_ERROR:
+            return state is NodeState.LEFT

@@ -1,0 +1,201 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""What ``synodctl status`` reports about an ill cluster, and how alarms and failures end."""
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from synod.base.exits import ExitStatus
+from synod.base.health import Health
+from synod.base.ids import NodeName, UnitName
+from synod.cli.verbs.status.problems import find_problems, worst
+from synod.engine import status
+from synod.engine.protocol.events import Forged
+from synod.engine.protocol.requests import Acknowledge, Drain, PauseAll, ResetFailures, StartUnits
+from synod.model.spec import UnitSpec
+from synod.sim.world import World
+from tests.scenarios.helpers import (
+    SEC,
+    becomes,
+    behave,
+    cluster,
+    node_of,
+    on,
+    row,
+    spec,
+    synodctl,
+    systemctl,
+    u,
+    where,
+)
+
+B = NodeName("b")
+DB = spec("db", prefer="b:10 c:5", failure_limit=1)
+ONLY_B = on("db", "b", failure_limit=1)
+TIMER = UnitSpec(unit=UnitName("db.timer"))
+
+
+def running(*specs: UnitSpec) -> World:
+    world = cluster(*specs)
+    world.run(3 * SEC)
+    synodctl(world, "a", StartUnits(unit=u("db"), is_waiting=True))
+    world.run(SEC)
+    assert health(world) is Health.OK
+    return world
+
+
+def crashed(*specs: UnitSpec) -> World:
+    world = running(*specs)
+    world["b"].services.crash(u("db"))
+    world.run(3 * SEC)
+    return world
+
+
+def report(world: World, node: str = "a") -> Any:
+    return status.status(node_of(world, node))
+
+
+def db(world: World, node: str = "a") -> Any:
+    return status.show(node_of(world, node), u("db"))
+
+
+def health(world: World, node: str = "a") -> Health:
+    return worst(find_problems(report(world, node)))
+
+
+def reset(world: World) -> None:
+    assert synodctl(world, "c", ResetFailures()).status == 0
+    world.run(3 * SEC)
+
+
+def test_without_a_quorum_only_the_local_state_is_known() -> None:
+    world = running(DB, on("web", "c"))
+    systemctl(world, "a", "start", "web")
+    world.run(SEC)
+    for name in "ac":
+        world[name].power_cut()
+    world.run(20 * SEC)
+    own, other = report(world, "b")["units"]
+    assert [one["state"] for one in (*own["instances"], *other["instances"])] == ["inactive", "unknown"]
+    assert "was stopped here: no quorum" in own["reason"]
+    assert [one["state"] for one in report(world, "b")["nodes"]] == ["unknown", "online", "unknown"]
+    assert (status.why(node_of(world, "b"), u("db")) or {})["nodes"] == {}
+    assert health(world, "b") is Health.CRITICAL
+
+
+def test_a_lost_node_is_critical_until_the_takeover_and_a_warning_until_it_returns() -> None:
+    world = running(DB)
+    world["b"].power_cut()
+    world.run_until(lambda: db(world)["health"] == "critical", "the loss is known")
+    becomes(world, lambda: where(world, "db") == "c", "the takeover")
+    assert [problem.line for problem in find_problems(report(world))] == ["Warning: b is fenced"]
+    world["b"].power_on()
+    becomes(world, lambda: health(world) is Health.OK, "b is back")
+
+
+def test_a_recovered_failure_is_a_warning_until_it_is_reset() -> None:
+    world = crashed(DB)
+    assert (health(world), db(world)["failed"]) == (Health.WARNING, True)
+    assert db(world)["reason"] == "db.service runs on c; it has failed on b"
+    reset(world)
+    assert (health(world), db(world)["failed"], where(world, "db")) == (Health.OK, False, "c")
+    assert world["b"].services.show(u("db")).active == "inactive"
+
+
+def test_a_reset_recovers_a_failed_unit_and_the_units_bound_to_it() -> None:
+    world = running(ONLY_B, on("web", "c", binds_to="db", after="db"))
+    systemctl(world, "a", "start", "web")
+    world["b"].services.crash(u("db"))
+    world.run(3 * SEC)
+    assert (health(world), where(world, "web")) == (Health.CRITICAL, "")
+    reset(world)
+    assert (health(world), where(world, "db"), where(world, "web")) == (Health.OK, "b", "c")
+
+
+@pytest.mark.parametrize("specs", [(ONLY_B, TIMER), (replace(ONLY_B, is_managed=False),)])
+def test_a_reset_starts_no_timer_job_and_no_unmanaged_unit(specs: tuple[UnitSpec, ...]) -> None:
+    world = crashed(*specs)
+    reset(world)
+    assert (where(world, "db"), db(world)["failed"]) == ("", False)
+    assert systemctl(world, "a", "start", "db").status == 0
+    assert where(world, "db") == "b"
+
+
+def test_a_reset_does_not_repeat_a_failed_oneshot() -> None:
+    world = cluster(ONLY_B)
+    world.run(3 * SEC)
+    behave(world, "db", is_brief=True, failures=1)
+    assert systemctl(world, "a", "start", "db").status != 0
+    reset(world)
+    assert db(world)["reason"] == "db.service ended on b: its failure was reset"
+    assert health(world) is Health.OK
+
+
+def test_a_reset_during_a_pause_starts_the_unit_after_the_pause() -> None:
+    world = crashed(ONLY_B)
+    synodctl(world, "a", PauseAll(is_paused=True))
+    reset(world)
+    assert where(world, "db") == ""
+    synodctl(world, "a", PauseAll(is_paused=False))
+    becomes(world, lambda: where(world, "db") == "b", "the recovery")
+
+
+def test_a_reset_does_not_hide_a_missing_instance() -> None:
+    world = crashed(spec("db", instances=None))
+    reset(world)
+    assert db(world)["reason"] == "db.service runs on a, c; it is inactive on b"
+    assert health(world) is Health.WARNING
+
+
+def test_a_new_agent_does_not_repeat_an_old_reset() -> None:
+    world = crashed(ONLY_B)
+    reset(world)
+    world["b"].services.crash(u("db"))
+    world.run(SEC)
+    world["b"].kill_agent()
+    world.run(5 * SEC)
+    assert world["b"].services.show(u("db")).active == "failed"
+
+
+def test_a_successful_job_is_healthy_throughout() -> None:
+    world = cluster(DB, TIMER)
+    world.run(3 * SEC)
+    behave(world, "db", is_brief=True)
+    world.systemctl("a", "start", u("db"))
+    world.run_until(lambda: health(world) is not Health.OK or row(world, "db").is_done, "the job ends")
+    assert (health(world), db(world)["reason"]) == (Health.OK, "db.service finished successfully on b")
+
+
+def test_a_failed_teardown_outlasts_resets_and_its_alarm_ends_with_it() -> None:
+    world = running(replace(DB, fences_when_stuck=False))
+    behave(world, "db", "b", needs_teardown=True, is_unclean=True)
+    synodctl(world, "a", Drain(node=B, is_drained=True))
+    world.run(SEC)
+    reset(world)  # before the alarm
+    world.run(5 * SEC)
+    assert synodctl(world, "a", ResetFailures(units=(u("db"),))).status == ExitStatus.REFUSED
+    (before,) = report(world)["alarms"]
+    assert synodctl(world, "c", Acknowledge(indexes=(before["index"],))).status == 0
+    world["b"].kill_agent()
+    world.run(15 * SEC)
+    (after,) = report(world)["alarms"]
+    assert (after["time"], after["acknowledged"]) == (before["time"], True)
+    assert (where(world, "db"), health(world)) == ("", Health.CRITICAL)
+    world["b"].kill_agent()
+    world["b"].services.reset_failed(u("db"))
+    becomes(world, lambda: where(world, "db") == "c" and not report(world)["alarms"], "the cure")
+
+
+def test_an_event_has_a_time_and_stays_until_it_is_acknowledged() -> None:
+    world = running(DB)
+    agent, boot_time = world["b"].agent, 1_800_000_000 * SEC
+    assert agent is not None
+    agent.node.set_boot_time(boot_time)
+    agent.step(Forged(text="a file was forged"))
+    raised = boot_time + agent.node.view.now
+    world.run(10 * SEC)
+    assert synodctl(world, "a", Acknowledge(indexes=(1,))).status == ExitStatus.NO_SUCH_UNIT
+    assert ([one["time"] for one in report(world)["alarms"]], health(world)) == ([raised], Health.WARNING)
+    assert synodctl(world, "a", Acknowledge()).status == 0
+    assert (report(world)["alarms"], health(world)) == ([], Health.OK)
