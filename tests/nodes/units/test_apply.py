@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """``synodctl apply --all-nodes``, ``cat``, ``edit`` and ``revert`` on two nodes, a witness and a spare."""
 
+import fcntl
 import json
 import os
 from collections.abc import Iterator
@@ -82,6 +83,13 @@ def test_edit_cat_and_revert(trio: Cluster) -> None:
     assert trio.run("node3", "synodctl", "revert", "fstrim").returncode == 12
     trio.ok("node1", "synodctl", "revert", "fstrim")
     assert not has(trio, "node2", "fstrim.service.d")
+    said = trio.ok("node1", "synodctl", "edit", "--force", "--full", "--stdin", "own", stdin=SLEEP)
+    print(said)
+    assert f"Distributed {UNIT_DIRECTORY}/own.service." in said
+    trio.ok("node2", "synodctl", "revert", "own")
+    assert has(trio, "node1", "own.service")
+    trio.ok("node2", "synodctl", "revert", "--full", "own")
+    assert not has(trio, "node1", "own.service")
 
 
 def test_a_node_that_cannot_install_one_file_installs_none(trio: Cluster) -> None:
@@ -89,6 +97,7 @@ def test_a_node_that_cannot_install_one_file_installs_none(trio: Cluster) -> Non
     trio.ok("node2", "systemctl", "mask", "two.service")
     assert apply(trio, files, status=1) == {"node1": "new installed", "node2": "old failed"}
     assert not has(trio, "node2", "one.service")
+    assert "node2 cannot install unit files" in str(trio.status("node1"))
     trio.ok("node2", "systemctl", "unmask", "two.service")
     assert apply(trio, files)["node2"] == "new installed"
     trio.write_units({"one.service": f"{SLEEP}Nice=1\n"}, ["node2"])
@@ -132,3 +141,20 @@ def test_absent_refusing_and_new_nodes(trio: Cluster) -> None:
     join(trio, "node4", "satellite")
     for node in "node2", "node4":
         trio.wait(lambda node=node: trio.systemctl(node, "is-active", "late") == 0, f"late runs on {node}")
+
+
+def test_a_node_that_loses_power_during_the_command_starts_with_the_new_files(trio: Cluster) -> None:
+    def version(number: int) -> dict[str, str]:
+        mark = f"ExecStartPre=/bin/sh -c 'echo {number} >>/run/versions'\n"
+        return {"each.service": f"{SLEEP}{mark}[X-Synod]\nInstances=all\n"}
+
+    apply(trio, version(1))
+    trio.ok("node1", "synodctl", "start", "--wait", "each")
+    with trio.path("node2", "/var/lib/synod/files-undo.lock").open() as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)  # holds the installation up
+        assert apply(trio, version(2), "--timeout=4s", status=124)["node2"] == "unknown installing"
+        trio.cut_power("node2")
+    trio.repair()
+    trio.wait(lambda: "node2" in trio.active("each"), "the unit runs on node2 again")
+    assert trio.ok("node2", "cat", "/run/versions") == "2"
+    assert apply(trio, version(2), "--dry-run")["node2"] == "new installed"

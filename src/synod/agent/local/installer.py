@@ -20,6 +20,7 @@ from synod.host import unit_files
 from synod.host.paths import Paths
 from synod.model.files.names import is_quadlet
 from synod.model.files.store import ERROR_LENGTH_MAX, FILES_MAX, Files, ReportFiles
+from synod.model.state import ClusterState
 
 INSTALL_RETRY_SEC: Final = 30.0
 """The interval between attempts after an error. An administrator usually has to remove its cause."""
@@ -113,6 +114,12 @@ class Installer:
         for name in unit_files.replace(self._paths, files):
             action = "Removed" if files[name] is None else "Installed"
             _logger.info("%s %s for the cluster.", action, unit_files.path_of(self._paths, name))
+
+
+def failures(state: ClusterState) -> list[str]:
+    """Return a warning of ``synodctl status`` for each node that cannot install its files."""
+    reports = (state.files.on(name).report for name, row in state.nodes.items() if row.is_worker)
+    return [f"{one.node} cannot install unit files: {one.error}" for one in reports if one.error]
 
 
 def _revision(view: NodeView) -> int:

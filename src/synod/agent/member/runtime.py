@@ -11,7 +11,7 @@ from typing import Final
 
 from synod.agent.local.clock import CoalescedTimer, hardware_id, wall_clock
 from synod.agent.local.fencer import Fencer
-from synod.agent.local.installer import Installer
+from synod.agent.local.installer import Installer, failures
 from synod.agent.local.unit_monitor import UnitMonitor
 from synod.agent.local.watchdog import WatchdogMonitor
 from synod.agent.member.certificate import CertificateRenewal
@@ -287,8 +287,9 @@ class RunningMember:
 
     @property
     def warnings(self) -> list[str]:
-        """The problems of the address, the certificate and the fence devices, for ``synodctl status``."""
-        return [*filter(None, [self.discovery.warning, self.certificate.warning]), *self._fencer.warnings]
+        """The problems of the address, certificate, fence devices and files, for ``synodctl status``."""
+        own = filter(None, [self.discovery.warning, self.certificate.warning])
+        return [*own, *self._fencer.warnings, *failures(self.node.state)]
 
     @property
     def refused(self) -> dict[str, int]:
