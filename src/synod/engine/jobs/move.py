@@ -14,6 +14,7 @@ from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import Usec, format_span, sooner
 from synod.engine.context.view import NodeView
+from synod.engine.dependencies.graph import all_dependencies
 from synod.engine.dependencies.readiness import Readiness
 from synod.engine.dependencies.start_check import FAILURE_USEC, CheckResult, Outlook, StartCheck, delay_on
 from synod.engine.protocol.effects import Reply, ShowStatus
@@ -94,7 +95,9 @@ class MoveReplies:
         self, client: int, node: NodeName, units: list[UnitName], success: str, *, is_drain: bool = False
     ) -> _Wait:
         view = self._view
-        expected = dict.fromkeys(filter(self._is_expected, affected(view.state, units)))
+        found = filter(self._is_expected, affected(view.state, units))
+        # In start order, so that the progress names the unit that is starting, not those that wait for it.
+        expected = dict.fromkeys(sorted(found, key=lambda unit: len(all_dependencies(view, unit))))
         spans = (spec.dependency_timeout_usec for spec in map(view.spec, expected) if spec is not None)
         timeout = Usec(max(spans, default=DEPENDENCY_TIMEOUT_DEFAULT))
         self._waits[client] = _Wait(
@@ -141,7 +144,7 @@ class MoveReplies:
         """Return the outlook of a whole move."""
         if not self._is_quorate() or not self._view.is_current:
             return CheckResult(Outlook.WAITING, "waiting for a quorum")
-        units = wait.moved | wait.expected
+        units = wait.expected | wait.moved
         rows = [self._view.row(unit) for unit in units]
         if text := self._stops(rows):
             return CheckResult(Outlook.WAITING, text)
