@@ -21,6 +21,7 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Final, Protocol
 
+from synod.agent.local.clock import CoalescedTimer
 from synod.agent.member.inquiry import Hint, Inquiries, Party, Report
 from synod.agent.member.membership import Member, Membership
 from synod.agent.member.streams import Streams
@@ -95,6 +96,7 @@ class Discovery:
         """What each member has said of itself. Only this is passed on, so no old hint circulates."""
         self._resolved: dict[NodeName, list[str]] = {}
         self._resolving: dict[NodeName, asyncio.Task[None]] = {}
+        self.timer: Final = CoalescedTimer(REPEAT_SEC)
         self.warning = ""
         """The problem with this node's address, for ``synodctl status``; empty if there is none."""
         streams.serve_inquiries(self._inquiries.serve)
@@ -123,7 +125,7 @@ class Discovery:
                 _logger.warning("%s", warning)
             self.warning = warning
             await self._reconcile_log()
-            await asyncio.sleep(REPEAT_SEC)
+            await self.timer.take()
 
     async def _find_missing(self) -> str:
         """Inquire at the members without a stream. Return a warning if they take this node for a copy."""

@@ -203,6 +203,7 @@ class RunningMember:
         self._host.feed(event)
         self._files_timer.note_wakeup()
         self._members_timer.note_wakeup()
+        self.discovery.timer.note_wakeup()
         self._installer.notice(self.node.view)
         self.unit_names.notice()
         if self.node.view.is_registered:

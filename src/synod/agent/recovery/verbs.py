@@ -113,8 +113,8 @@ class Recovery:
                 "synodctl(1) if it is lost"
             )
         async with self._enrolling:
-            others = await member.discovery.survey()
             await self._wait_disarmed(member, progress)
+            others = await member.discovery.survey()
             state = await self._saved_state(member)
             reports = {own.node: member.discovery.report, **others}
             if obstacle := recovery_obstacle(state, node.log_core.voters, own.node, reports):
@@ -259,4 +259,9 @@ def _consequences(state: ClusterState, me: NodeName, harmless: Collection[NodeNa
         if name not in harmless and row.state is not NodeState.LEFT:
             units = [unit for unit, one in sorted(state.rows.items()) if one.grant_on(name) is not None]
             lines.append(f"  {name} ({row.address})" + (f", last with {' '.join(units)}" if units else ""))
-    return [*lines, "  any node that has joined later"]
+    lines.append("  any node that has joined later")
+    if state.is_paused:
+        lines.append("The cluster stays paused. To start its units afterwards, run: synodctl resume")
+    if me in state.nodes and state.nodes[me].is_drained:
+        lines.append(f"This node stays drained. To start units here afterwards, run: synodctl undrain {me}")
+    return lines
