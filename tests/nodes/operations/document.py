@@ -1,0 +1,52 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Runs the commands of a README or a manual page on lab nodes, as they are written.
+
+A command is an indented line with a prompt, such as ``node1,node2# systemctl stop db``. Consecutive commands
+form a block. Two things are replaced: the documentation network by the lab's, and TOKEN by the output of the
+previous command. The test performs the steps that the text gives in prose, such as switching a machine on.
+"""
+
+import contextlib
+import re
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Final
+
+from harness.cluster import Cluster
+
+DOCUMENTATION_NETWORK: Final = "192.0.2."
+LAB_NETWORK: Final = "10.77.0."
+COMMAND_SEC: Final = 120
+
+_TITLE: Final = re.compile(r"^(?:#+ (.+)|(\S.*)\n[-=]{3,})$", re.M)
+_BLOCK: Final = re.compile(r"(?:^ +[\w,]+# .+\n)+", re.M)
+
+
+def for_lab(text: str) -> str:
+    """Replace the documentation network by the lab's."""
+    return text.replace(DOCUMENTATION_NETWORK, LAB_NETWORK)
+
+
+def read_blocks(path: Path) -> dict[str, list[str]]:
+    """Return the blocks of each section that has any, by the section's title."""
+    _, *pieces = _TITLE.split(for_lab(path.read_text(encoding="utf-8")))
+    sections = zip(pieces[::3], pieces[1::3], map(_BLOCK.findall, pieces[2::3]), strict=True)
+    return {markdown or rst: blocks for markdown, rst, blocks in sections if blocks}
+
+
+@contextlib.contextmanager
+def following(cluster: Cluster, blocks: list[str], directory: str = "/root") -> Iterator[Callable[[], str]]:
+    """Yield a function that runs the next block and returns its last output. Fail if a block is left."""
+    pending = list(blocks)
+
+    def run_next() -> str:
+        output = ""
+        for line in pending.pop(0).splitlines():
+            nodes, _, command = line.strip().partition("# ")
+            script = f"cd {directory}; {command.replace('TOKEN', output)}"
+            for node in nodes.split(","):
+                output = cluster.ok(node, "sh", "-ec", script, timeout=COMMAND_SEC)
+        return output
+
+    yield run_next
+    assert pending == [], "the test does not run these commands"
