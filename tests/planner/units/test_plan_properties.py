@@ -60,6 +60,7 @@ def in_the_way(
         *standing(state, unit, node),
         node not in placed.get(unit, ()),
         all(node in placed.get(other, ()) for other in spec.colocate_with),
+        all(state.rows[other].desired is not Desired.STOPPED for other in spec.colocate_with),
     ]
     found = [FIRM] * rules.count(False)
     for other in state.rows:
