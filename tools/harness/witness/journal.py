@@ -26,7 +26,8 @@ ENDED: Final = "d9b373ed55a64feb8242e02dbe79a49c"
 
 _STEPS: Final = {STARTING: Step.STARTING, STARTED: Step.ACTIVE, STOPPED: Step.GONE, INACTIVE: Step.GONE,
                  ENDED: Step.GONE}
-_SKIPPED: Final = " was skipped because "
+_SKIPPED: Final = (" was skipped because ", " skipped, unmet condition ", " skipped, no trigger condition ")
+"""The first text is that of systemd 252, and the others are those of 257.13."""
 _LAST_LINES: Final = 20
 
 
@@ -79,4 +80,4 @@ def stamp(entry: dict[str, str]) -> int:
 
 def is_skipped(entry: dict[str, str]) -> bool:
     """Return whether a start job found its conditions unmet: only the text tells it from a start."""
-    return entry["MESSAGE_ID"] == STARTED and _SKIPPED in entry["MESSAGE"]
+    return entry["MESSAGE_ID"] == STARTED and any(text in entry["MESSAGE"] for text in _SKIPPED)

@@ -4,6 +4,8 @@
 import json
 from pathlib import Path
 
+import pytest
+
 from harness.witness import journal
 from harness.witness.copies import Step
 
@@ -23,9 +25,13 @@ def test_the_stamp_of_pid_1_counts_where_there_is_one():
         (42, "node1", "b", "db.service", Step.ACTIVE), (70, "node1", "b", "db.service", Step.GONE)]
 
 
-def test_a_start_job_that_was_skipped_has_started_nothing():
-    text = line(STARTED, "db was skipped because of an unmet condition check (ConditionPathExists=/run/x).")
-    assert journal.events("node1", text) == []
+@pytest.mark.parametrize("message", [
+    "db was skipped because of an unmet condition check (ConditionPathExists=/run/x).",
+    "db skipped, unmet condition check ConditionPathExists=/run/x",
+    "db skipped, no trigger condition checks were met.",
+])
+def test_a_start_job_that_was_skipped_has_started_nothing(message):
+    assert journal.events("node1", line(STARTED, message)) == []
 
 
 def test_the_program_asks_for_whole_seconds_and_both_units():
