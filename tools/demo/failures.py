@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Scenarios with failures: killed agents, and a node that loses its power.
+"""Scenarios with failures: a service that hangs, killed agents, and a node that loses its power.
 
 The evidence is the client's own log, the journals, and the nodes' processes and addresses; it is never the
 cluster's own status.
@@ -27,6 +27,24 @@ _LOOKS = 15
 """How often all nodes are looked at after the lost one has come back, before it counts as settled."""
 _KILL = ("systemctl", "kill", "--kill-whom=main", "--signal=SIGKILL", "synod.service")
 _ITEM = "mirror"
+
+
+def hang(session: Session) -> None:
+    """Suspend web's process, which systemd does not notice."""
+    testbed, console, node = session.testbed, session.console, session.home
+    old = session.cluster.invocation(node, WEB)
+    done = console.command(testbed.run(node, ("systemctl", "kill", "--signal=SIGSTOP", WEB)))
+    took = session.cluster.wait(
+        lambda: session.cluster.invocation(node, WEB) not in ("", old) and testbed.curl().status == 0,
+        "web has started again and answers", timeout=_TAKEOVER_SEC,
+    )
+    moments = testbed.moments(done.begin)
+    console.happened(moments, done.begin)
+    cause = [line for line in testbed.messages(node, WEB, done.begin) if "health check failed" in line]
+    console.quote(f"{node}, journal of {WEB}: {line}" for line in cause[:1])
+    console.promise(bool(cause), "web's journal names the health check as the cause")
+    console.promise({moment.unit for moment in moments} == {WEB}, "only web was restarted")
+    session.figures.append(("web hangs, until it answers again", f"{took:.2f} s"))
 
 
 def kill_agents(session: Session) -> None:
@@ -171,11 +189,9 @@ def _skipped(session: Session, node: str, since: Mark) -> list[Moment]:
 
 
 def _running(session: Session) -> dict[str, tuple[str, ...]]:
-    # The address needs no process: what announces it ends by itself after a second.
-    places = ((DB, "node1", ("InvocationID", "MainPID")), (VIP, session.home, ("InvocationID",)),
-              (WEB, session.home, ("InvocationID", "MainPID")))
+    places, names = ((DB, "node1"), (VIP, session.home), (WEB, session.home)), ("InvocationID", "MainPID")
     return {f"{node} {unit}": tuple(session.cluster.property(node, unit, name) for name in names)
-            for unit, node, names in places}
+            for unit, node in places}
 
 
 def _agents(session: Session) -> dict[str, str]:
