@@ -9,7 +9,7 @@ from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
 from synod.engine.fencing.stop_failure import StopFailures
 from synod.engine.units.spec_drift import SpecDrift
-from synod.model.commands import Alarm, AlarmKind, ClearAlarm
+from synod.model.commands import Alarm, AlarmKind, ClearAlarm, Desired
 
 
 class LocalAlarms:
@@ -43,6 +43,9 @@ class LocalAlarms:
                 return self._stop_failures.is_cured(unit)
             case AlarmKind.FILE_ERROR:
                 return self._drift.is_cured(alarm)
+            case AlarmKind.UNHEALTHY:
+                is_back = view.observed(unit).is_up and not view.jobs.is_own_stop(unit)
+                return is_back or unit not in view.specs or view.row(unit).desired is Desired.STOPPED
             case AlarmKind.ROGUE:
                 may_run = view.grant(unit) is not None or not view.is_exclusive(unit)
                 return may_run or view.observed(unit).is_still

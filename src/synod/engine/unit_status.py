@@ -100,7 +100,9 @@ def _defects(node: Node, row: Row, states: States) -> list[str]:
     found = []
     failed = sorted({*row.fail_counts, *(name for name, state in states.items() if state == "failed")})
     if failed and not is_failed(row) and not (row.is_left_down and row.is_wanted):  # else the summary has it
-        found.append(f"it has failed on {', '.join(failed)}")
+        # systemd shows no failure after a failed health check, so the cause is known only here.
+        causes = ", ".join(sorted({fail_count.reason for fail_count in row.fail_counts.values()}))
+        found.append(f"it has failed on {', '.join(failed)}{f': {causes}' if causes else ''}")
     if "active" in states.values() and (missing := _missing_instances(node, row)):
         found.append(missing)
     if others := adoption.differing(row, node.state.nodes, node.state.specs):

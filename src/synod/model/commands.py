@@ -350,6 +350,7 @@ class AlarmKind(StrEnum):
     STOP_FAILED = "stop-failed"
     ROGUE = "rogue"
     FILE_ERROR = "file-error"
+    UNHEALTHY = "unhealthy"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -33,6 +33,7 @@ def test_a_check_that_is_added_to_a_running_unit_moves_it(cluster: Cluster) -> N
         cluster.write_units(with_check("sh -c 'echo %N is ill; test %H != node1'"))
         cluster.wait(lambda: cluster.active(UNIT) == cluster.active(CHECK) == ["node2"], "it has moved")
         assert cluster.show(UNIT)["failures"] == {"node1": 2}
+        assert "node1: its health check failed" in cluster.show(UNIT)["reason"]
         assert "its health check failed (exit status 1)" in cluster.journal("node1", "-u", UNIT)
         assert "checked is ill" in cluster.journal("node1", "-t", "synod-health")
 

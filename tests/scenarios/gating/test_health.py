@@ -19,6 +19,7 @@ from tests.scenarios.helpers import (
     row,
     said,
     spec,
+    state,
     synodctl,
     systemctl,
     u,
@@ -116,6 +117,9 @@ def test_a_per_node_instance_is_restarted_and_then_loses_its_follower() -> None:
     fail(world)
     becomes(world, lambda: where(world, "db") == "ac" and where(world, "ip") in ("a", "c"), "the move")
     assert "was stopped on b" in said(world["b"], MessageId.UNIT_UNHEALTHY)[-1]
+    assert len(state(world).alarms) == 1
+    systemctl(world, "b", "start", "db")
+    becomes(world, lambda: not state(world).alarms, "the alarm ends")
 
 
 @pytest.mark.parametrize("retries", [False, True])

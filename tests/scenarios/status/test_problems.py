@@ -97,7 +97,7 @@ def test_a_lost_node_is_critical_until_the_takeover_and_a_warning_until_it_retur
 def test_a_recovered_failure_is_a_warning_until_it_is_reset() -> None:
     world = crashed(DB)
     assert (health(world), db(world)["failed"]) == (Health.WARNING, True)
-    assert db(world)["reason"] == "db.service runs on c; it has failed on b"
+    assert db(world)["reason"] == "db.service runs on c; it has failed on b: result 'exit-code'"
     reset(world)
     assert (health(world), db(world)["failed"], where(world, "db")) == (Health.OK, False, "c")
     assert world["b"].services.show(u("db")).active == "inactive"

@@ -21,6 +21,7 @@ from synod.engine.protocol.effects import Reply
 from synod.engine.protocol.requests import HealthCheckFailed
 from synod.engine.units.exclusive import ExclusiveController
 from synod.engine.units.on_exit import ExitReporter
+from synod.model.commands import AlarmKind
 from synod.model.spec import Reaction, UnitSpec
 
 
@@ -73,7 +74,7 @@ class HealthFailures:
             view.jobs.run("restart", unit)
         else:
             text = f"'{unit}' was stopped on {view.me}: {reason}; repair it, then start it there."
-            alarm(view, self._proposals, MessageId.UNIT_UNHEALTHY, text, unit)
+            alarm(view, self._proposals, MessageId.UNIT_UNHEALTHY, text, unit, kind=AlarmKind.UNHEALTHY)
             view.jobs.stop(unit)
 
     def _report(self, unit: UnitName, text: str) -> None:

@@ -24,7 +24,7 @@ ALARMS_MAX: Final = 100
 """The number of alarms kept for ``synodctl status``. The journal has all alarms."""
 ALARM_LENGTH_MAX: Final = 1000
 """The most characters in each field of an alarm. The journal of its author has the whole text."""
-LOCAL_KINDS: Final = (AlarmKind.STOP_FAILED, AlarmKind.ROGUE, AlarmKind.FILE_ERROR)
+LOCAL_KINDS: Final = (AlarmKind.STOP_FAILED, AlarmKind.ROGUE, AlarmKind.FILE_ERROR, AlarmKind.UNHEALTHY)
 
 Alarms = list[tuple[int, Alarm]]
 """Alarms with the indexes of their entries, oldest first. Users see the index as the alarm's ID."""
@@ -88,5 +88,5 @@ def _is_cured(alarm: Alarm, row: Row | None, nodes: adoption.Nodes, specs: SpecI
             # Fencing drops the observed state of each unit whose end it proves.
             is_proved_down = state is NodeState.FENCED and (row is None or alarm.node not in row.observed)
             return is_proved_down or state is NodeState.LEFT
-        case AlarmKind.FILE_ERROR:
+        case AlarmKind.FILE_ERROR | AlarmKind.UNHEALTHY:
             return state is NodeState.LEFT
