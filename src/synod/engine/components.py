@@ -104,14 +104,14 @@ class Components:
         self.exit_reporter: Final = ExitReporter(view, self.proposals, kept)
         self.rechecks: Final = Rechecks(view, self.start_check)
         self.start_requests: Final = StartRequests(
-            view, self.readiness, self.start_check, self.exclusive, self.per_node, self.mirrors,
-            self.proposals, self.prefetch, kept,
+            view, self.readiness, self.start_check, self.stop_causes, self.exclusive, self.per_node,
+            self.mirrors, self.proposals, self.prefetch, kept,
         )  # fmt: skip
         self.pending_starts: Final = PendingStarts(
-            view, self.barriers, self.controllers, self.proposals, kept
+            view, self.barriers, self.stop_causes, self.controllers, self.proposals, kept
         )
         self.stop_requests: Final = StopRequests(
-            view, self.barriers, self.start_check, self.exclusive, self.proposals, kept,
+            view, self.barriers, self.stop_causes, self.exclusive, self.proposals, kept,
             self.start_requests.restarts, self.exit_reporter, self.pending_starts, restart_deps,
         )  # fmt: skip
         self.moves: Final = MoveReplies(view, self.readiness, self.start_check, lambda: log_core.quorate)
@@ -141,7 +141,7 @@ class Components:
         self, view: NodeView, publisher: Publisher, open_gates: dict[UnitName, Epoch], saved: SavedStates
     ) -> Controllers:
         gates, start_locks = Gates(view, self.proposals, open_gates), StartLocks(view, self.proposals)
-        per_node = PerNodeController(view, gates, self.barriers, self.start_check, saved)
+        per_node = PerNodeController(view, gates, self.barriers, self.stop_causes, self.start_check, saved)
         exclusive = ExclusiveController(
             view, gates, per_node, self.barriers, self.start_check, self.proposals, self.rogues, start_locks,
             open_gates, saved,

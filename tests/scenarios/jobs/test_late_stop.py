@@ -8,9 +8,12 @@ import pytest
 
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import Usec
+from synod.engine.context.saved_state import SavedStates
 from synod.engine.context.view import NodeView
 from synod.engine.dependencies.mirror_stops import MirrorStops
-from synod.engine.jobs.stop import StopOrigin
+from synod.engine.dependencies.readiness import Readiness
+from synod.engine.dependencies.stop_barrier import StopBarriers
+from synod.engine.dependencies.stop_cause import StopCauses
 from synod.engine.protocol.events import JobDone, JobDropped
 from synod.engine.protocol.requests import HoldRequest, MoveTo, RestartUnits, StartUnits
 from synod.model.commands import Desired
@@ -33,6 +36,12 @@ def running(key: str, home: str) -> World:
     world.run(SEC)
     assert where(world, "web") == "c"
     return world
+
+
+def causes_of(view: NodeView) -> tuple[StopCauses, MirrorStops]:
+    readiness = Readiness(view, (), {})
+    barriers = StopBarriers(view, readiness, None)  # type: ignore[arg-type]  # no barrier is raised
+    return StopCauses(view, readiness, barriers, SavedStates(view, {})), barriers.mirror_stops
 
 
 def stays_stopped(world: World) -> None:
@@ -107,7 +116,8 @@ def test_a_stop_that_pid_1_may_have_propagated_is_not_first(cause: str, is_first
     """The simulator's units have no keys in [Unit], and their files are never older than their specs."""
     stops = (u("other"),) if "earlier agent" in cause else ()
     view = NodeView(me=NodeName("a"), boot="1", agent=1, is_booting=False, stops=stops)
-    mirror_stops, view.specs = MirrorStops(view), {u("web"): BOUND_WEB}
+    causes, mirror_stops = causes_of(view)
+    view.specs = {u("web"): BOUND_WEB}
     view.now = Usec(10 * SEC + (MSEC if "later" in cause else -MSEC))
     view.set_observed(replace(BOUND, active="inactive") if "bound target" in cause else BOUND)
     view.set_observed(replace(PROVIDER, job="stop") if "its provider" in cause else PROVIDER)
@@ -118,8 +128,8 @@ def test_a_stop_that_pid_1_may_have_propagated_is_not_first(cause: str, is_first
     if cause.endswith(("of a mirror", "of its bound target")):
         mirror_stops.stop(u("db"), mirror_of(u("db")) if "mirror" in cause else BOUND.unit, lambda _: None)
     request = HoldRequest(unit=u("web"), job="stop", since=Usec(10 * SEC))
-    assert StopOrigin(view, mirror_stops).is_first(request) is is_first
-    assert not StopOrigin(view, mirror_stops).is_first(replace(request, since=None))
+    assert causes.is_first(request) is is_first
+    assert not causes.is_first(replace(request, since=None))
 
 
 @pytest.mark.parametrize("second", [bound_of, mirror_of])
@@ -129,7 +139,8 @@ def test_a_second_stop_of_a_target_does_not_hide_the_first(
 ) -> None:
     """A provider is seen to be down, and its barrier comes; the hold began to stop in between."""
     view = NodeView(me=NodeName("a"), boot="1", agent=1, is_booting=False)
-    mirror_stops, view.specs, view.now = MirrorStops(view), {u("web"): BOUND_WEB}, Usec(10 * SEC)
+    causes, mirror_stops = causes_of(view)
+    view.specs, view.now = {u("web"): BOUND_WEB}, Usec(10 * SEC)
     view.set_observed(BOUND)
     job = mirror_stops.stop(u("db"), BOUND.unit, lambda _: None)
     view.now = Usec(view.now + 4 * MSEC)
@@ -139,18 +150,19 @@ def test_a_second_stop_of_a_target_does_not_hide_the_first(
     mirror_stops.stop(u("db"), second(u("db")), lambda _: None)
     view.jobs.stop(u("web"))
     request = HoldRequest(unit=u("web"), job="stop", since=Usec(10 * SEC + MSEC))
-    assert not StopOrigin(view, mirror_stops).is_first(request)
+    assert not causes.is_first(request)
 
 
 def test_the_stop_of_a_target_that_has_been_up_since_is_no_cause() -> None:
     view = NodeView(me=NodeName("a"), boot="1", agent=1, is_booting=False)
-    mirror_stops, view.specs, view.now = MirrorStops(view), {u("web"): BOUND_WEB}, Usec(SEC)
+    causes, mirror_stops = causes_of(view)
+    view.specs, view.now = {u("web"): BOUND_WEB}, Usec(SEC)
     job = mirror_stops.stop(u("db"), BOUND.unit, lambda _: None)
     view.jobs.job_done(JobDone(job=job, result="done", unit=view.observed(BOUND.unit)))
     view.set_observed(BOUND)
     view.now = Usec(10 * SEC)
     mirror_stops.stop(u("db"), BOUND.unit, lambda _: None)
-    assert StopOrigin(view, mirror_stops).is_first(
+    assert causes.is_first(
         HoldRequest(unit=u("web"), job="stop", since=Usec(9 * SEC))
     )
 

@@ -11,6 +11,7 @@ from synod.engine.dependencies.publisher import Publisher
 from synod.engine.dependencies.readiness import Readiness
 from synod.engine.dependencies.start_check import StartCheck
 from synod.engine.dependencies.stop_barrier import StopBarriers
+from synod.engine.dependencies.stop_cause import StopCause, StopCauses
 from synod.engine.fencing.failure_detector import FailureDetector
 from synod.engine.fencing.fence import Fencing
 from synod.engine.fencing.lease import Lease, LeaseTiming
@@ -263,8 +264,8 @@ def boots_over_what_was_said(patch: Patch) -> None:
 
 
 def takes_every_stop_for_a_request(patch: Patch) -> None:
-    patch.setattr(StopRequests, "_is_user_request", lambda self, unit, **_: True)
-    patch.setattr(StopRequests, "_is_ours", lambda self, unit: False)
+    patch.setattr(StopRequests, "_may_request_stop", lambda self, unit: True)
+    patch.setattr(StopCauses, "at_arrival", lambda self, request: StopCause.USER)
 
 
 def request_for_one_alone(self: ClusterState, command: SetDesired, index: Index) -> Change:

@@ -7,6 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from synod.engine.dependencies.stop_cause import StopCause, StopCauses
 from synod.engine.jobs.stop import StopRequests
 from synod.log.protocol.dedup import EffectiveRequests
 from synod.sim import fuzz
@@ -48,8 +49,8 @@ def test_a_fuzz_run_over_a_broken_log_is_shrunk(monkeypatch: pytest.MonkeyPatch)
 
 
 def test_a_fuzz_run_over_broken_machines_is_shrunk(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(StopRequests, "_is_user_request", lambda self, unit, **_: True)
-    monkeypatch.setattr(StopRequests, "_is_ours", lambda self, unit: False)
+    monkeypatch.setattr(StopRequests, "_may_request_stop", lambda self, unit: True)
+    monkeypatch.setattr(StopCauses, "at_arrival", lambda self, request: StopCause.USER)
     seed = next(seed for seed in range(40) if fails(seed))
     with pytest.raises(AssertionError, match=r"^desired state: unrequested stop") as short:
         endure(fuzz.make_fuzz_run, fuzz.play, seed, tries=20)

@@ -18,7 +18,7 @@ from enum import Enum, auto
 from typing import Final
 
 from synod.base.ids import NodeName, UnitName
-from synod.base.usec import NEVER, USEC_PER_SEC, Usec
+from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.context.view import NO_UNIT, NodeView
 from synod.engine.dependencies.conflicts import conflicting_unit, why_not_down
 from synod.engine.dependencies.eligibility import Eligibility
@@ -31,7 +31,7 @@ from synod.model.grants import start_lock_holder
 from synod.model.rows import Row
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
-from synod.model.unit_state import AUTO_RESTART, MOVING_STATES, bound_of, mirror_of
+from synod.model.unit_state import AUTO_RESTART, MOVING_STATES
 from synod.planner.units.constraints import awaited, stands_in_the_way
 
 FAILURE_USEC: Final = Usec(1 * USEC_PER_SEC)
@@ -550,38 +550,4 @@ class StartCheck:
         outlook = Outlook.UNSATISFIABLE if since + FAILURE_USEC <= self._view.now else Outlook.WAITING
         return CheckResult(
             outlook, f"{unit} has failed on {failed[0]}; start it with: systemctl start {unit}"
-        )
-
-    def is_stopped_by_a_dependency(self, unit: UnitName) -> bool:
-        """Whether a stop job of the unit was propagated from a provider, and so is not a stop request."""
-        spec = self._view.spec(unit)
-        is_bound = spec is not None and not all(
-            self._readiness.is_up(name) or self._readiness.is_presumed_up(name) for name in spec.binds_to
-        )
-        return (
-            is_bound or unit in self._barriers.stopped_by or self.stops_with_provider(unit, is_running=True)
-        )
-
-    def stops_with_provider(self, unit: UnitName, *, is_running: bool = False, since: Usec = NEVER) -> bool:
-        """Whether the stop of a provider is stopping the unit, or may have canceled its start.
-
-        ``since`` is a time at which that start job existed. ``is_running`` means that the caller examines a
-        stop of the running unit, not a canceled start.
-        """
-        spec = self._view.spec(unit)
-        if spec is None:
-            return False
-        if self.has_propagated_stop(unit):
-            return True
-        needed = spec.needed
-        if not self._barriers.providers.isdisjoint(needed):
-            return True
-        # PID 1 may report a canceled start after the provider is up again. In contrast, the stop of a
-        # running unit reaches the agent immediately.
-        late = [name for name in needed if not (is_running and self._readiness.is_confirmed(name))]
-        if self._barriers.mirror_stops.expects_updates(late, since):
-            return True
-        stopping = self._view.stopping_units  # an earlier agent may have begun these stops
-        return bool(stopping) and any(
-            mirror_of(name) in stopping or bound_of(name) in stopping for name in needed
         )

@@ -1,15 +1,50 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Decides who stopped a local unit (docs/safety.md, 6.4)."""
+"""Decides who stopped a local unit. Only a user's stop changes the desired state (docs/safety.md, 6.4).
+
+PID 1 does not report who requested a job. So a stop is a user's if nothing else explains it: see of().
+
+PID 1 also merges a user's stop job with the agent's. An agent that was hanging or not running may find its
+own reason to stop a unit before it reads the request of the unit's hold. The stop is then the user's only if
+the hold provably began to stop first: see of_hold().
+"""
 
 from collections.abc import Iterable
 from dataclasses import replace
+from enum import Enum, auto
 
 from synod.base.ids import UnitName
+from synod.base.usec import NEVER, Usec
 from synod.engine.context.saved_state import SavedStates
 from synod.engine.context.view import NodeView
 from synod.engine.dependencies.graph import all_dependencies
 from synod.engine.dependencies.readiness import Readiness
 from synod.engine.dependencies.stop_barrier import StopBarriers
+from synod.engine.protocol.requests import HoldRequest
+from synod.model.unit_state import DRAIN, bound_of, mirror_of
+
+
+class StopCause(Enum):
+    """The origin of a stop job, or of the cancellation of a start job."""
+
+    USER = auto()
+    CLUSTER = auto()
+    DEPENDENCY = auto()
+    LEASE = auto()
+    SHUTDOWN = auto()
+    """The node shuts down or leaves the cluster."""
+    UNKNOWN = auto()
+
+
+class Phase(Enum):
+    """How far a unit's start had come when the unit was stopped."""
+
+    PENDING = auto()
+    """The unit waits for the cluster to start it. Its providers may have been down for long."""
+    QUEUED = auto()
+    """Its start job waits at the gate. Neither a move nor an expiring lease ends that job."""
+    STARTING = auto()
+    """Its start or restart job has begun."""
+    RUNNING = auto()
 
 
 class StopCauses:
@@ -22,6 +57,114 @@ class StopCauses:
         self._readiness = readiness
         self._barriers = barriers
         self._saved = saved
+        self._dropped: dict[UnitName, Usec] = {}
+
+    def of(self, unit: UnitName, phase: Phase, since: Usec = NEVER) -> StopCause:
+        """Return who stops a unit now. ``since`` is a time at which its canceled job existed."""
+        return self._circumstance(unit, phase, since) or self._own_cause(unit, phase) or StopCause.USER
+
+    def _own_cause(self, unit: UnitName, phase: Phase) -> StopCause | None:
+        """Return the cause if this agent has requested the stop, or has to."""
+        view, has_begun = self._view, phase in (Phase.STARTING, Phase.RUNNING)
+        if has_begun and view.must_stop_for_lease(unit) and not view.row(unit).is_per_node:
+            return StopCause.LEASE
+        return StopCause.CLUSTER if view.jobs.is_own_stop(unit) else None
+
+    def _circumstance(self, unit: UnitName, phase: Phase, since: Usec = NEVER) -> StopCause | None:
+        view, grant = self._view, self._view.grant(unit)
+        if self._stops_with_provider(unit, phase, since):
+            return StopCause.DEPENDENCY
+        if view.is_shutting_down or view.is_leaving:
+            return StopCause.SHUTDOWN
+        if phase in (Phase.STARTING, Phase.RUNNING) and grant is not None and grant.is_revoked:
+            return StopCause.CLUSTER
+        is_informed = unit in view.specs and (view.is_current or phase is Phase.PENDING)
+        return None if is_informed or phase is Phase.RUNNING else StopCause.UNKNOWN
+
+    def _stops_with_provider(self, unit: UnitName, phase: Phase, since: Usec) -> bool:
+        view, barriers, spec = self._view, self._barriers, self._view.spec(unit)
+        if spec is None:
+            return False
+        if phase is Phase.PENDING:  # PID 1 propagates a stop through an inactive unit that has a start job
+            return barriers.mirror_stops.expects_updates(view.specs.get(unit, spec).needed, view.now)
+        bound = (self._readiness.is_up(one) or self._readiness.is_presumed_up(one) for one in spec.binds_to)
+        if phase is not Phase.QUEUED and (unit in barriers.stopped_by or not all(bound)):
+            return True
+        needed = spec.needed
+        if view.stopped_with(unit) is not None or not barriers.providers.isdisjoint(needed):
+            return True
+        # PID 1 may report a canceled start after the provider is up again. In contrast, the stop of a
+        # running unit reaches the agent immediately.
+        late = (one for one in needed if phase is not Phase.RUNNING or not self._readiness.is_confirmed(one))
+        if barriers.mirror_stops.expects_updates(late, since):
+            return True
+        stopping = view.stopping_units  # an earlier agent may have begun these stops
+        return bool(stopping) and any(of(one) in stopping for one in needed for of in (mirror_of, bound_of))
+
+    # A stop for which no hold calls
+
+    def recheck(self, unit: UnitName) -> None:
+        """Read the unit and synod-drain.service again.
+
+        A start may have followed the stop. And a shutdown cancels jobs as a user does, but the agent may be
+        notified of it later.
+        """
+        self._view.jobs.invalidate(unit)
+        self._view.jobs.invalidate(DRAIN)
+
+    def rechecked(self, unit: UnitName) -> StopCause | None:
+        """Return None until PID 1 has answered recheck(), and then SHUTDOWN or USER."""
+        if self._view.jobs.is_stale(unit) or self._view.jobs.is_stale(DRAIN):
+            return None
+        return StopCause.USER if self._view.observed(DRAIN).is_up else StopCause.SHUTDOWN
+
+    # A stop for which the hold calls
+
+    def job_dropped(self, unit: UnitName) -> None:
+        """Record that a job of the unit was canceled, was replaced or has timed out.
+
+        A hold that began to stop for a restart keeps stopping when the agent's stop job replaces the
+        restart. So the time at which it began no longer shows the origin of the stop.
+        """
+        self._dropped[unit] = self._view.now
+
+    def at_arrival(self, request: HoldRequest) -> StopCause | None:
+        """Return the cause if this agent has caused the stop. Otherwise of_hold() decides, possibly later.
+
+        The evidence is gone once the unit is down, and a lease that expires later is not the cause.
+        """
+        return None if self._is_before_ours(request) else self._own_cause(request.unit, Phase.RUNNING)
+
+    def of_hold(self, request: HoldRequest) -> StopCause:
+        """Return the cause of a stop that at_arrival() has left open. The units must have been read."""
+        if self.is_first(request) and not (self._view.is_shutting_down or self._view.is_leaving):
+            return StopCause.USER
+        return self._circumstance(request.unit, Phase.RUNNING) or StopCause.USER
+
+    def _is_before_ours(self, request: HoldRequest) -> bool:
+        """Whether the hold began to stop before every unfinished stop that this agent requested."""
+        since, ours = request.since, self._view.jobs.stopping_since
+        if since is None or since <= self._dropped.get(request.unit, 0):
+            return False
+        return ours is None or since < ours
+
+    def is_first(self, request: HoldRequest) -> bool:
+        """Whether the stop began before the agent's own stops, and no provider can have caused it."""
+        view, spec, since = self._view, self._view.spec(request.unit), request.since
+        if spec is None or since is None or not self._is_before_ours(request):
+            return False
+        mirror_stops, bound = self._barriers.mirror_stops, map(bound_of, spec.binds_to)
+        if any(mirror_stops.begun(target) <= since and not view.observed(target).is_up for target in bound):
+            return False
+        targets = (*map(bound_of, spec.needed), *map(mirror_of, spec.needed))
+        is_stop_propagated = any(mirror_stops.was_stopping(target, since) for target in targets)
+        return not is_stop_propagated and not any(map(self._is_going_down, spec.needed))
+
+    def _is_going_down(self, provider: UnitName) -> bool:
+        """Whether a local provider is stopping or down, and the cluster did not stop it."""
+        seen = self._view.observed(provider)
+        is_here = seen.has_failed or not seen.is_still or self._view.grant(provider) is not None
+        return is_here and not seen.is_up and not self._view.jobs.is_own_stop(provider)
 
     # Stops that PID 1 propagates through dependencies in [Unit]
 

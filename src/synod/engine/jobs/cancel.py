@@ -19,11 +19,11 @@ from typing import Final
 
 from synod.base.exits import ExitStatus
 from synod.base.ids import UnitName
-from synod.base.usec import NEVER, USEC_PER_MSEC, Usec
+from synod.base.usec import USEC_PER_MSEC, Usec
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
 from synod.engine.dependencies.conflicts import is_contested
-from synod.engine.dependencies.start_check import StartCheck
+from synod.engine.dependencies.stop_cause import Phase, StopCause, StopCauses
 from synod.engine.jobs.request_state import JobInput, JobState, PendingGate, RequestState
 from synod.engine.protocol.effects import Reply
 from synod.engine.protocol.requests import GateRequest
@@ -44,10 +44,10 @@ class Cancellations:
     """Distinguishes a start job that a user has canceled from a job that the cluster has ended."""
 
     def __init__(
-        self, view: NodeView, start_check: StartCheck, exclusive: ExclusiveController, proposals: Proposals
+        self, view: NodeView, causes: StopCauses, exclusive: ExclusiveController, proposals: Proposals
     ) -> None:
         self._view = view
-        self._start_check = start_check
+        self._causes = causes
         self._exclusive = exclusive
         self._proposals = proposals
         self._followed: dict[UnitName, PendingGate] = {}
@@ -165,7 +165,7 @@ class Cancellations:
         if seen.active == "activating":
             gate.note_joined()
         is_done = gate.has_joined and seen.is_gone and seen.has_worked
-        if is_done or is_past or self.has_other_cause(gate.unit, gate.received_at):
+        if is_done or is_past or self.has_other_cause(gate):
             _ignore_job(gate)
         elif seen.job and gate.job_state is JobState.UNSEEN:
             gate.advance_job(JobInput.JOB_SEEN)
@@ -191,17 +191,9 @@ class Cancellations:
             gate.advance_job(JobInput.STILL_GONE)
         return gate.job_state is JobState.CANCELED and is_log_ready
 
-    def has_other_cause(self, unit: UnitName, since: Usec = NEVER) -> bool:
-        """Whether something other than a user's command may end a start job that existed at ``since``.
-
-        Such causes are a stop by this agent or by a provider, a shutdown, ``synodctl leave``, and the
-        removal of the annotation. The result is also true while ``view.is_current`` is false. A missing
-        lease is no such cause: the start keeps waiting at its gate.
-        """
-        view = self._view
-        is_ours = view.jobs.is_own_stop(unit) or self._start_check.stops_with_provider(unit, since=since)
-        is_departing = view.is_shutting_down or view.is_leaving or not view.is_current
-        return is_ours or is_departing or unit not in view.specs
+    def has_other_cause(self, gate: PendingGate) -> bool:
+        """Whether the end of the gate's start job would not count as a user's cancellation now."""
+        return self._causes.of(gate.unit, Phase.QUEUED, gate.received_at) is not StopCause.USER
 
     def revert(self, gate: PendingGate) -> None:
         """Revert the request of a canceled start, unless the unit's last entry is from another request."""
@@ -210,8 +202,8 @@ class Cancellations:
 
     def revert_without_gate(self, unit: UnitName, revision: int, done: Callable[[UnitName], None]) -> None:
         """Like revert(), for a start that ended while no agent was running. ``done`` is always called."""
-        is_canceled = self._view.observed(unit).is_gone and not self.has_other_cause(unit)
-        if is_canceled and self._is_own_request(unit, revision):
+        is_by_user = self._causes.of(unit, Phase.QUEUED) is StopCause.USER
+        if is_by_user and self._view.observed(unit).is_gone and self._is_own_request(unit, revision):
             self._propose_stop(unit, done)
         else:
             done(unit)

@@ -8,10 +8,6 @@ following cases, so the agent watches the job itself:
   start request.
 - A stop job that replaces a restart causes no call, because the hold has already called for the restart.
 - A stop job that replaces a start causes no call either, because the hold starts only after its unit.
-
-A shutdown cancels a job in the same way as a user's stop, and the agent may be notified of the shutdown
-later. Treating that as a stop request would keep the unit from starting on another node. So the agent first
-reads synod-drain.service, which gets a stop job at the same time in a shutdown.
 """
 
 from synod.base.ids import UnitName
@@ -19,12 +15,12 @@ from synod.base.usec import NEVER, Usec
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
 from synod.engine.dependencies.start_check import StartCheck
-from synod.engine.jobs.cancel import Cancellations
+from synod.engine.dependencies.stop_cause import Phase, StopCause, StopCauses
 from synod.engine.jobs.request_state import PendingGate
 from synod.engine.units.exclusive import ExclusiveController
 from synod.model.commands import Desired
 from synod.model.transaction import is_stopped_since
-from synod.model.unit_state import DRAIN, RESTART_JOBS, LocalUnit, hold_of
+from synod.model.unit_state import RESTART_JOBS, LocalUnit, hold_of
 
 
 class Restarts:
@@ -35,13 +31,13 @@ class Restarts:
         view: NodeView,
         start_check: StartCheck,
         exclusive: ExclusiveController,
-        cancellations: Cancellations,
+        causes: StopCauses,
         proposals: Proposals,
     ) -> None:
         self._view = view
         self._start_check = start_check
         self._exclusive = exclusive
-        self._cancellations = cancellations
+        self._causes = causes
         self._proposals = proposals
         self._begun: dict[UnitName, Usec] = {}
         self._pulling: dict[UnitName, int] = {}
@@ -129,10 +125,9 @@ class Restarts:
             begun = NEVER
         if begun is None or is_late or unit in self._dropped or view.grant(unit) is None:
             return
-        if not self._has_other_cause(unit, begun):
+        if self._causes.of(unit, Phase.STARTING, begun) is StopCause.USER:
             self._dropped[unit] = (begun, view.row(unit).revision)
-            view.jobs.invalidate(unit)
-            view.jobs.invalidate(DRAIN)
+            self._causes.recheck(unit)
 
     def take_ended(self) -> dict[UnitName, int]:
         """Return the units whose start or restart a user has canceled, each with its revision at that time.
@@ -141,18 +136,15 @@ class Restarts:
         """
         view, ended = self._view, dict[UnitName, int]()
         for unit in list(self._dropped):
-            if view.jobs.is_stale(unit) or view.jobs.is_stale(DRAIN):
+            if (cause := self._causes.rechecked(unit)) is None:
                 continue
             (begun, revision), seen = self._dropped.pop(unit), view.observed(unit)
             view.outbox.enqueue([unit])
             is_stopped = _is_stopped(seen, is_restart=begun != NEVER)
-            is_by_user = view.observed(DRAIN).is_up and not self._has_other_cause(unit, begun)
+            is_by_user = cause is self._causes.of(unit, Phase.STARTING, begun) is StopCause.USER
             if is_stopped and is_by_user and seen.load != "masked":
                 ended[unit] = revision
         return ended
-
-    def _has_other_cause(self, unit: UnitName, begun: Usec) -> bool:
-        return self._view.must_stop_for_lease(unit) or self._cancellations.has_other_cause(unit, begun)
 
 
 def _is_stopped(seen: LocalUnit, *, is_restart: bool) -> bool:

@@ -50,7 +50,7 @@ class Resumption:
         """Update the saved state of a waiting gate."""
         if not self._view.is_current:
             return
-        has_other_cause = self._cancellations.has_other_cause(gate.unit, gate.received_at)
+        has_other_cause = self._cancellations.has_other_cause(gate)
         gate.note_cause(has_job=bool(self._view.observed(gate.unit).job), has_other_cause=has_other_cause)
         if gate.state is RequestState.COMMITTED:  # without an entry there is nothing to revert
             index = 0 if gate.has_other_cause else gate.revision

@@ -28,6 +28,7 @@ from synod.engine.dependencies.conflicts import is_contested, is_tied
 from synod.engine.dependencies.mirrors import Mirrors
 from synod.engine.dependencies.readiness import Readiness
 from synod.engine.dependencies.start_check import CheckResult, Outlook, StartCheck
+from synod.engine.dependencies.stop_cause import StopCauses
 from synod.engine.jobs.cancel import NO_START, Cancellations, LingeringGates
 from synod.engine.jobs.desired_state import BootRequests, DesiredStateProposer, GracePeriod
 from synod.engine.jobs.prefetch import Prefetch
@@ -72,6 +73,7 @@ class StartRequests:
         view: NodeView,
         readiness: Readiness,
         start_check: StartCheck,
+        stop_causes: StopCauses,
         exclusive: ExclusiveController,
         per_node: PerNodeController,
         mirrors: Mirrors,
@@ -87,9 +89,9 @@ class StartRequests:
         self._mirrors = mirrors
         self.grace: Final = GracePeriod(view)
         self._boot = BootRequests(view, proposals, per_node.pending)
-        self.cancellations: Final = Cancellations(view, start_check, exclusive, proposals)
+        self.cancellations: Final = Cancellations(view, stop_causes, exclusive, proposals)
         self.stale_awaits: Final = StaleAwaits(view, mirrors)
-        self.restarts: Final = Restarts(view, start_check, exclusive, self.cancellations, proposals)
+        self.restarts: Final = Restarts(view, start_check, exclusive, stop_causes, proposals)
         self._resumption = Resumption(view, saved, exclusive, self.cancellations, self.stale_awaits)
         self.waiters: Final = Waiters(view, mirrors, self._resumption)
         self._proposer = DesiredStateProposer(

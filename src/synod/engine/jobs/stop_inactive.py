@@ -22,9 +22,10 @@ from synod.engine.context.proposals import Proposals
 from synod.engine.context.saved_state import NO_PENDING_TARGET, SavedStates
 from synod.engine.context.view import EPOCH_NONE, NodeView
 from synod.engine.dependencies.stop_barrier import StopBarriers
+from synod.engine.dependencies.stop_cause import Phase, StopCause, StopCauses
 from synod.engine.units.controllers import Controllers
 from synod.model.saved_state import SavedPendingTarget
-from synod.model.unit_state import DRAIN, pending_of
+from synod.model.unit_state import pending_of
 
 WAIT_USEC: Final = Usec(1 * USEC_PER_SEC)
 """The delay before the target is started for a unit that has not run here. Most starts end sooner."""
@@ -37,12 +38,14 @@ class PendingStarts:
         self,
         view: NodeView,
         barriers: StopBarriers,
+        causes: StopCauses,
         controllers: Controllers,
         proposals: Proposals,
         saved: SavedStates,
     ) -> None:
         self._view = view
         self._barriers = barriers
+        self._causes = causes
         self._controllers = controllers
         self._proposals = proposals
         self._saved = saved
@@ -97,7 +100,7 @@ class PendingStarts:
 
     def job_dropped(self, unit: UnitName) -> None:
         """Record that a start job was canceled. The agent may not have observed that job."""
-        if self._is_stop_propagated(unit):
+        if self._causes.of(unit, Phase.PENDING) is not StopCause.USER:
             self._forget(unit)
 
     def _is_at_its_gate(self, unit: UnitName) -> bool:
@@ -109,17 +112,7 @@ class PendingStarts:
         view, seen = self._view, self._view.observed(unit)
         is_waiting = seen.is_down and seen.job == "start" and unit not in view.open_gates
         is_same = self._saved.pending_target(unit).revision == view.row(unit).revision
-        return is_waiting and is_same and not self._is_stop_propagated(unit)
-
-    def _is_stop_propagated(self, unit: UnitName) -> bool:
-        """Whether a stop by the cluster may reach the target.
-
-        PID 1 propagates a stop through an inactive unit if that unit has a start job.
-        """
-        view, spec = self._view, self._view.specs.get(unit)
-        if spec is None or view.jobs.is_own_stop(unit):
-            return True
-        return self._barriers.mirror_stops.expects_updates(spec.needed, view.now)
+        return is_waiting and is_same and self._causes.of(unit, Phase.PENDING) is StopCause.USER
 
     def _forget(self, unit: UnitName) -> None:
         """Ignore the state of a unit's target: a job that was not a user's stop may have reached it."""
@@ -199,8 +192,7 @@ class PendingStarts:
     def _note_stop(self, unit: UnitName) -> None:
         if self._view.is_exclusive(unit):
             self._user_stops[unit] = False
-            self._view.jobs.invalidate(unit)  # a start may have followed
-            self._view.jobs.invalidate(DRAIN)  # a shutdown also cancels a start (see restart.py)
+            self._causes.recheck(unit)
         elif self._view.is_current:
             if self._saved.pending_target(unit).revision == self._view.row(unit).revision:
                 self._controllers.per_node.cancel(unit)
@@ -215,10 +207,10 @@ class PendingStarts:
         for unit in [unit for unit, is_proposed in self._user_stops.items() if not is_proposed]:
             seen, was = view.observed(unit), self._saved.pending_target(unit)
             is_stopping = seen.job == "stop" or view.jobs.is_own_stop(unit)
-            is_unread = view.jobs.is_stale(unit) or view.jobs.is_stale(DRAIN) or seen.is_unclear
-            if not view.is_current or is_unread or is_stopping:
+            cause = self._causes.rechecked(unit)
+            if cause is None or not view.is_current or seen.is_unclear or is_stopping:
                 continue
-            if self._expected(unit).epoch == was.epoch != EPOCH_NONE and view.observed(DRAIN).is_up:
+            if self._expected(unit).epoch == was.epoch != EPOCH_NONE and cause is StopCause.USER:
                 self._user_stops[unit] = True
                 yield unit, was.revision
             else:

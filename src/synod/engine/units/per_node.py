@@ -21,6 +21,7 @@ from synod.engine.context.view import EPOCH_NONE, NodeView
 from synod.engine.dependencies.conflicts import has_claim, is_contested
 from synod.engine.dependencies.start_check import StartCheck
 from synod.engine.dependencies.stop_barrier import StopBarriers
+from synod.engine.dependencies.stop_cause import Phase, StopCause, StopCauses
 from synod.engine.protocol.events import JobDone
 from synod.engine.units.gates import Gates
 from synod.model import adoption
@@ -144,12 +145,14 @@ class PerNodeController:
         view: NodeView,
         gates: Gates,
         barriers: StopBarriers,
+        causes: StopCauses,
         start_check: StartCheck,
         saved: SavedStates,
     ) -> None:
         self._view = view
         self._gates = gates
         self._barriers = barriers
+        self._causes = causes
         self._start_check = start_check
         self._saved = saved
         self._upheld = UpheldInstances(view)
@@ -220,8 +223,7 @@ class PerNodeController:
         """Let an instance restart with its provider only if the provider's stop has ended its run."""
         if (cause := self._barriers.mirror_stops.take_stop_cause(unit)) is not None:
             self._barriers.note_stopped_by(unit, cause)
-        is_ours = self._view.jobs.is_own_stop(unit)
-        if seen.job == "stop" and not is_ours and not self._start_check.is_stopped_by_a_dependency(unit):
+        if seen.job == "stop" and self._causes.of(unit, Phase.RUNNING) is StopCause.USER:
             self._stopped_by_hand[unit] = None
         if unit in self._stopped_by_hand and (seen.job == "stop" or (seen.is_down and not seen.job)):
             self._barriers.forget_stopped_by(unit)
@@ -418,8 +420,8 @@ class PerNodeController:
     def _start_done(self, done: JobDone) -> None:
         unit = done.unit.unit
         self.oneshot_results.job_done(unit, done.result)
-        is_canceled_by_provider = done.result == "canceled" and self._start_check.stops_with_provider(unit)
-        if is_canceled_by_provider or self._must_repeat(unit, done.result):
+        cause = self._causes.of(unit, Phase.QUEUED) if done.result == "canceled" else None
+        if cause is StopCause.DEPENDENCY or self._must_repeat(unit, done.result):
             self.reopen_request(unit)
 
     def _stop_done(self, done: JobDone) -> None:
