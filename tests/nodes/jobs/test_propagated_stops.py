@@ -36,9 +36,14 @@ def test_services_return_with_their_mount(cluster: Cluster, placement: str) -> N
         wait_for()
         cluster.ask("node3", "start", unit=MOUNT)
         wait_for("node1")
+        cluster.ok("node3", "synodctl", "move", "--wait", MOUNT, "node2")
         if "ColocateWith" in placement:
-            cluster.ok("node3", "synodctl", "move", MOUNT, "node2")
             wait_for("node2")
+        else:
+            assert f"was stopped with {MOUNT}" in cluster.run("node1", "synodctl", "why", SERVICES[0]).stdout
+            assert list(map(cluster.active, SERVICES)) == [[], []]
+            cluster.ok("node3", "synodctl", "move", MOUNT, "node1")
+            wait_for("node1")
         (node,) = cluster.active(MOUNT)
         cluster.ok(node, "systemctl", "stop", "direct.service")
         assert cluster.show("direct.service", node)["desired"] == "stopped"

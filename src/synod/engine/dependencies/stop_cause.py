@@ -180,14 +180,15 @@ class StopCauses:
                 self._saved.save(unit, replace(self._saved.hold(unit), stopped_by=provider))
 
     def awaited_provider(self, unit: UnitName) -> UnitName | None:
-        """Return the unit with which PID 1 has stopped this unit, until it is up again on any node.
+        """Return the unit with which PID 1 has stopped this unit, until it is up again.
 
         An earlier start would pull that provider in, and so undo its stop. A user's start job does not wait.
         """
         view, provider = self._view, self._barriers.stopped_by.get(unit)
         if provider is None or provider != self._saved.hold(unit).stopped_by or provider not in view.specs:
             return None
-        is_back = self._readiness.is_up(provider) or view.row(provider).is_done
-        may_start = is_back or unit in all_dependencies(view, provider)
+        # Beside a mount that has moved away, the unit would write into the empty mount point.
+        is_up = self._readiness.exported if provider.endswith(".mount") else self._readiness.is_up
+        may_start = is_up(provider) or view.row(provider).is_done or unit in all_dependencies(view, provider)
         is_over = may_start and not view.jobs.is_own_stop(provider)
         return provider if view.observed(unit).is_gone and not is_over else None
