@@ -49,6 +49,6 @@ def test_tokens_are_listed(agent: ScriptedAgent, synodctl: Synodctl) -> None:
 
 
 def test_the_status_counts_refusals(agent: ScriptedAgent, synodctl: Synodctl) -> None:
-    refused = {"connections": 0, "joins": 3, "messages": 1}
-    agent.answers(final(data={"member": True, "quorate": True, "nodes": [], "refused": refused}))
+    counts = {"connections": 0, "joins": 3, "messages": 1}
+    agent.answers(final(data={"member": True, "quorate": True, "nodes": [], "units": [], "refused": counts}))
     assert "Refused: joins 3, messages 1\n" in synodctl("status").out

@@ -30,9 +30,10 @@ def describe_unit(node: Node, row: Row) -> dict[str, Json]:
     if node.log_core.quorate:
         states, result = _states(node, row), node.start_check.evaluate(row.unit)
         defects = _defects(node, row, states)
-        reason = "; ".join([conflict or _summary(row, result), *_limits(node, row), *defects])
+        summary = conflict or _with_failures(_summary(row, result), row, states)
+        reason = "; ".join([summary, *_limits(node, row), *defects])
         health = Health.CRITICAL if conflict or is_stuck else _availability(node, row, result, states)
-        health = max(health, Health.WARNING if defects else Health.OK)
+        health = max(health, Health.WARNING if defects or _failed_nodes(row, states) else Health.OK)
     else:
         states, reason, health = _local_states(node, row), _reason_without_quorum(node, row), None
     return {
@@ -85,6 +86,23 @@ def _summary(row: Row, result: CheckResult) -> str:
     return result.text
 
 
+def _failed_nodes(row: Row, states: States) -> list[NodeName]:
+    return sorted({*row.fail_counts, *(name for name, state in states.items() if state == "failed")})
+
+
+def _with_failures(summary: str, row: Row, states: States) -> str:
+    """Add the nodes on which the unit has failed, unless the summary is about that failure."""
+    failed = _failed_nodes(row, states)
+    if not failed or is_failed(row) or (row.is_left_down and row.is_wanted):
+        return summary
+    if row.lacks or row.desired is Desired.STOPPED:  # the summary ends with a command to copy
+        return f"{row.unit} has failed on {', '.join(failed)}; {summary.replace(row.unit, 'it', 1)}"
+    where = "there before" if states == dict.fromkeys(failed, "active") else f"on {', '.join(failed)}"
+    # systemd shows no failure after a failed health check, so the cause is known only here.
+    causes = ", ".join(sorted({fail_count.reason for fail_count in row.fail_counts.values()}))
+    return f"{summary}; it has failed {where}{f': {causes}' if causes else ''}"
+
+
 def _limits(node: Node, row: Row) -> list[str]:
     """List what an administrator has told the cluster not to do with a running unit."""
     found = []
@@ -98,11 +116,6 @@ def _limits(node: Node, row: Row) -> list[str]:
 def _defects(node: Node, row: Row, states: States) -> list[str]:
     """List the problems that a unit may have although it runs."""
     found = []
-    failed = sorted({*row.fail_counts, *(name for name, state in states.items() if state == "failed")})
-    if failed and not is_failed(row) and not (row.is_left_down and row.is_wanted):  # else the summary has it
-        # systemd shows no failure after a failed health check, so the cause is known only here.
-        causes = ", ".join(sorted({fail_count.reason for fail_count in row.fail_counts.values()}))
-        found.append(f"it has failed on {', '.join(failed)}{f': {causes}' if causes else ''}")
     if "active" in states.values() and (missing := _missing_instances(node, row)):
         found.append(missing)
     if others := adoption.differing(row, node.state.nodes, node.state.specs):

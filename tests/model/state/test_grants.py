@@ -106,7 +106,8 @@ def test_an_end_that_nobody_asked_for_is_remembered(log: Log, ending: StopReason
     log.grant(DB, A)
     epoch = log.state.rows[DB].grants[0].epoch
     log.add(Release(unit=DB, node=A, epoch=epoch, ending=ending, reason="exit-code", is_failed_oneshot=True))
-    assert log.state.rows[DB].failure == Failure(node=A, ending=ending, reason="exit-code")
+    failure = Failure(node=A, ending=ending, reason="exit-code", is_failed_oneshot=True)
+    assert log.state.rows[DB].failure == failure
     assert not log.state.rows[DB].is_wanted
 
 

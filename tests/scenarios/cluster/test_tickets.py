@@ -107,7 +107,7 @@ def test_frozen_it_runs_on_and_is_not_started_anew() -> None:
     world[home].services.crash(u("db"))
     world.run(10 * SEC)
     assert (where(world, "db"), row(world, "db").grants) == ("", {})
-    assert reason(world) == MISSING
+    assert reason(world) == MISSING.replace("db.service", "db.service has failed on a; it")
     set_ticket(world, "grant")
     becomes(world, lambda: len(where(world, "db")) == 1, "db runs")
 

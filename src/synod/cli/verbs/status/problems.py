@@ -49,7 +49,7 @@ def find_problems(status: Data) -> list[Problem]:
     """List the problems in the agent's reply to ``status``, the worst first. Raises BadReplyError."""
     if status.get("member") is not True:
         return [Problem(Health.CRITICAL, str(status.get("trouble") or NO_MEMBER))]
-    alarms = map(alarm_problem, reversed(objects(status.get("alarms"))))
+    alarms = map(alarm_problem, reversed(objects(status.get("alarms", []))))
     found = [*_of_cluster(status), *_of_units(status), *alarms]
     return sorted(found, key=lambda problem: -problem.health)
 
@@ -85,7 +85,7 @@ def _of_cluster(status: Data) -> Iterator[Problem]:
 
 
 def _of_units(status: Data) -> Iterator[Problem]:
-    alarms = [row.get("text") for row in objects(status.get("alarms")) if not row.get("acknowledged")]
+    alarms = [row.get("text") for row in objects(status.get("alarms", [])) if not row.get("acknowledged")]
     for row in objects(status.get("units")):
         if (health := health_of(row)) and row.get("reason") not in alarms:
             unit, text = str(row.get("unit")), condensed(str(row.get("reason")))

@@ -3,6 +3,7 @@
 
 from collections.abc import Mapping
 from datetime import UTC, datetime
+from functools import partial
 from typing import Final
 
 import click
@@ -34,7 +35,8 @@ UNITS_MAX: Final = 20
 def status(session: Session, unit: str | None, is_watching: bool) -> int:
     """Show what is wrong, the nodes and the units; or the state of one unit."""
     if is_watching:
-        watch(session.output, lambda: _show_unit(session, unit) if unit else _show_cluster(session))
+        show = partial(_show_unit, session, unit) if unit else partial(_show_cluster, session, is_brief=True)
+        watch(session.output, show)
     if unit is not None:
         return _show_unit(session, unit)
     answer = _show_cluster(session)
@@ -46,7 +48,7 @@ def status(session: Session, unit: str | None, is_watching: bool) -> int:
     return ExitStatus.SUCCESS
 
 
-def _show_cluster(session: Session) -> Answer:
+def _show_cluster(session: Session, *, is_brief: bool = False) -> Answer:
     output = session.output
     with local_fallback(output, _print_local):
         answer = session.inquire("status")
@@ -60,7 +62,7 @@ def _show_cluster(session: Session) -> Answer:
         output.data({**data, **problems.as_data(found)})
     else:
         _print_problems(output, found, has_alarms=_has_new_alarms(data))
-        _print_summary(output, data, problems.worst(found).word)
+        _print_summary(output, data, problems.worst(found).word, is_brief=is_brief)
         output.line("")
         print_nodes(output, data.get("nodes"), "")
         _print_some_units(output, objects(data.get("units")))
@@ -122,13 +124,16 @@ def _print_local(output: Output, rows: Rows) -> None:
     print_units(output, rows)
 
 
-def _print_summary(output: Output, data: Data, health: str) -> None:
+def _print_summary(output: Output, data: Data, health: str, *, is_brief: bool) -> None:
     refused = [f"{kind} {count}" for kind, count in an_object(data.get("refused", {})).items() if count]
-    output.fields((
+    brief = (
         ("Cluster", f"{data.get('cluster')} ({data.get('cluster_id')})"),
         ("Health", health),
         ("Node", data.get("node")),
         ("Leader", data.get("leader") if data.get("quorate") is True else UNKNOWN),
+    )
+    output.fields(brief if is_brief else (
+        *brief,
         ("Quorate", data.get("quorate")),
         ("Voters", data.get("voters")),
         *([("Watchdog", _watchdog(data))] if "watchdog" in data else []),
