@@ -52,6 +52,8 @@ def test_an_empty_section_has_the_defaults():
         ("HealthCheck=''", "absolute path"),
         ("HealthCheck=curl localhost | grep ok", "write sh -c"),
         ("HealthCheck=date +%s", "not a supported specifier"),
+        ("HealthCheck=sh -c 'test -e %I'", "use %i or %p"),
+        ("HealthCheck=test -e %%%''P", "use %i or %p"),
         ("HealthCheckThreshold=0", "from 1 to"),
     ],
 )

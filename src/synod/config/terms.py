@@ -80,6 +80,9 @@ def split_command(text: str, unit: UnitName, host: Host) -> list[str]:
         raise ValueError("begin with the name or the absolute path of a program, without a prefix")
     if any(word in ("|", "||", "&&", ">", ">/dev/null", "2>/dev/null", "2>&1") for word in found):
         raise ValueError("no shell runs the command; write sh -c '...'")
+    if any(letter in "IP" for word in found for letter in re.findall("%(.)", word)):
+        # Root runs the command, and any node can choose the name of an instance.
+        raise ValueError("%I and %P can expand to shell syntax; use %i or %p")
     return [expand(word, unit, host) for word in found]
 
 
