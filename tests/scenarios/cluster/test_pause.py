@@ -6,6 +6,7 @@ from synod.engine import status
 from synod.engine.protocol.requests import (
     ConfirmOff,
     Drain,
+    Leave,
     MoveTo,
     PauseAll,
     StartUnits,
@@ -144,6 +145,19 @@ def test_a_unit_with_manage_no_stays_down_afterwards() -> None:
     world.run(10 * SEC)
     assert where(world, "db") == ""
     assert row(world, "db").failure is not None
+
+
+def test_a_node_cannot_leave_with_a_unit_that_no_node_takes_over() -> None:
+    world, home = paused(spec("db", is_managed=False))
+    assert "db.service before 'synodctl resume'" in synodctl(world, home, Leave()).answer
+    resume(world)
+    world.run(5 * SEC)
+    assert "db.service with Manage=no" in synodctl(world, home, Leave()).answer
+    assert where(world, "db") == home
+    target = "abc".replace(home, "")[0]
+    synodctl(world, "a", MoveTo(unit=u("db"), node=NodeName(target)))
+    becomes(world, lambda: where(world, "db") == target, "db has moved")
+    assert synodctl(world, home, Leave()).status == 0
 
 
 def test_status_shows_the_pause() -> None:

@@ -348,8 +348,8 @@ class Departure:
 
         A forced leave commits nothing, so the other nodes still list this node. The reply is NOT_CONFIGURED
         if this node is not a member, NOT_QUORATE without a quorum, FAILURE if a unit cannot be stopped,
-        TIMEOUT after LEAVE_USEC, REFUSED if no administrator or no quorum would remain or the log refuses
-        ``left``, and OUTCOME_UNKNOWN if ``left`` was proposed and its commit was not seen.
+        TIMEOUT after LEAVE_USEC, REFUSED if no administrator or no quorum would remain, a unit is left
+        alone or the log refuses ``left``, and OUTCOME_UNKNOWN if the commit of ``left`` was not seen.
         """
         view = self._view
         is_first = not is_forced and self._state is DepartureState.STAYING
@@ -421,6 +421,11 @@ class Departure:
         would_lose_quorum = absent and len(others) - len(absent) < majority(len(others))
         if would_lose_quorum and self._is_voter():
             return f"the other voters would have no quorum; first bring back or remove: {', '.join(absent)}"
+        rows = map(view.row, self._units_to_stop(is_forced=False))
+        stranded = ", ".join(row.unit for row in rows if row.is_left_alone and row.is_wanted)
+        if stranded and not self._is_last():
+            cause = "before 'synodctl resume'" if view.state.is_paused else "with Manage=no"
+            return f"no node takes over {stranded} {cause}; first use 'synodctl move' or 'synodctl stop'"
         return ""
 
     def _apply(self, cause: DepartureInput) -> None:
