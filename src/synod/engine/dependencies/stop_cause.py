@@ -185,10 +185,15 @@ class StopCauses:
         An earlier start would pull that provider in, and so undo its stop. A user's start job does not wait.
         """
         view, provider = self._view, self._barriers.stopped_by.get(unit)
-        if provider is None or provider != self._saved.hold(unit).stopped_by or provider not in view.specs:
+        # The barriers have the cause of the current stop, whether it came through [Unit] or [X-Synod]. The
+        # hold has only causes in [Unit], but may still have that of an earlier stop.
+        is_propagated = provider == self._saved.hold(unit).stopped_by
+        if provider is None or not is_propagated or provider not in view.specs:
             return None
         # Beside a mount that has moved away, the unit would write into the empty mount point.
         is_up = self._readiness.exported if provider.endswith(".mount") else self._readiness.is_up
-        may_start = is_up(provider) or view.row(provider).is_done or unit in all_dependencies(view, provider)
-        is_over = may_start and not view.jobs.is_own_stop(provider)
+        is_back = is_up(provider) or view.row(provider).is_done
+        # A provider that needs this unit, or is ordered after it, cannot come up while this unit waits.
+        would_deadlock = unit in all_dependencies(view, provider)
+        is_over = (is_back or would_deadlock) and not view.jobs.is_own_stop(provider)
         return provider if view.observed(unit).is_gone and not is_over else None

@@ -280,7 +280,9 @@ class ExclusiveController:
             self._stop(unit, run, seen)
             run.attempt.note_failure(failure)
             if not run.has_job and not seen.failed_part:
-                run.attempt.note_failed_check(failure)  # the stop job has to wait for the barrier
+                # _stop() has reset the attempt, but requests no job before the barrier has ended. Record the
+                # failed check again, so that the next call continues the stop. A failed part is in `seen`.
+                run.attempt.note_failed_check(failure)
             return
         run.note_activity(seen)
         is_going_down = seen.job == "stop" or (seen.is_down and not seen.job and not run.has_job)
