@@ -9,8 +9,10 @@ from pathlib import Path
 import pytest
 
 from synod.base.errors import RefusedError, StorageError
+from synod.config.dropins import dropin_stems
 from synod.host.paths import Paths
-from synod.host.unit_files import replace, roll_back
+from synod.host.unit_files import replace, roll_back, without_masked
+from synod.model.files.names import name_problem
 
 OLD = {"a.service": b"old", "gone.service.d/x.conf": b"old"}
 NEW = {"a.service": b"new", "b.service": b"new", "b.service.d/x.conf": b"new"}
@@ -80,3 +82,18 @@ def test_nothing_is_written_for_a_forbidden_name(tmp_path: Path, name: str) -> N
     with pytest.raises(RefusedError):
         replace(paths, {"b.service": b"new", name: b"new"})
     assert sorted(tmp_path.rglob("*")) == before
+
+
+def test_a_mask_stays_and_the_other_files_are_installed(tmp_path: Path) -> None:
+    paths = Paths(root=tmp_path)
+    replace(paths, OLD)
+    (paths.local_units / "b.service").symlink_to(os.devnull)
+    replace(paths, without_masked(paths, CHANGE))
+    assert visible(paths) == {"a.service": b"new", "b.service.d/x.conf": b"new"}
+    assert (paths.local_units / "b.service").is_symlink()
+
+
+def test_of_the_packaged_units_only_the_address_takes_drop_ins() -> None:
+    units = (Path(__file__).parents[2] / "units").iterdir()
+    stems = {stem for unit in units for stem in dropin_stems(unit.name)}
+    assert {stem for stem in stems if not name_problem(f"{stem}.d/x.conf")} == {"synod-address@.service"}

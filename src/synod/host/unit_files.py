@@ -9,6 +9,7 @@ exists while no transaction runs, the last was interrupted, and roll_back() rest
 import contextlib
 import fcntl
 import json
+import os
 from collections.abc import Iterable, Iterator
 from hashlib import sha256
 from pathlib import Path
@@ -36,6 +37,15 @@ def differing(paths: Paths, files: Files) -> list[str]:
     return [name for name, data in files.items() if not _is_installed(path_of(paths, name), data)]
 
 
+def without_masked(paths: Paths, files: Files) -> Files:
+    """Omit the unit files that would replace a mask. A masked unit cannot start, so its file can wait."""
+    return {
+        name: data
+        for name, data in files.items()
+        if data is None or "/" in name or os.path.realpath(path_of(paths, name)) != os.devnull
+    }
+
+
 def require_replaceable(paths: Paths, names: Iterable[str]) -> None:
     """Raise RefusedError if replacing one of the files would destroy or follow a symbolic link."""
     for name in names:
@@ -51,8 +61,7 @@ def replace(paths: Paths, files: Files) -> Files:
     """
     with _locked(paths):
         _roll_back(paths)
-        # A boot may come before the rollback. It must not find a unit without the drop-in that annotates it.
-        names = sorted(differing(paths, files), key=lambda name: ("/" in name) == (files[name] is None))
+        names = _in_safe_order(differing(paths, files), files)
         require_replaceable(paths, names)
         old = {name: _read(path_of(paths, name)) for name in names}
         try:
@@ -67,6 +76,19 @@ def replace(paths: Paths, files: Files) -> Files:
             _roll_back(paths)
             _clean(paths, names)
     return old
+
+
+def _in_safe_order(names: Iterable[str], files: Files) -> list[str]:
+    """Install drop-ins before unit files, and remove them after unit files.
+
+    A boot may come before the rollback. It must not find a unit without the drop-in that annotates it.
+    """
+
+    def comes_last(name: str) -> bool:
+        is_dropin, is_removed = "/" in name, files[name] is None
+        return is_removed if is_dropin else not is_removed
+
+    return sorted(names, key=comes_last)
 
 
 def roll_back(paths: Paths) -> list[str]:

@@ -92,11 +92,11 @@ def test_edit_cat_and_revert(trio: Cluster) -> None:
     assert not has(trio, "node1", "own.service")
 
 
-def test_a_node_that_cannot_install_one_file_installs_none(trio: Cluster) -> None:
+def test_a_mask_delays_only_the_file_of_its_unit(trio: Cluster) -> None:
     files = {"one.service": SLEEP, "two.service": SLEEP}
     trio.ok("node2", "systemctl", "mask", "two.service")
     assert apply(trio, files, status=1) == {"node1": "new installed", "node2": "old failed"}
-    assert not has(trio, "node2", "one.service")
+    assert has(trio, "node2", "one.service")
     assert "node2 cannot install unit files" in str(trio.status("node1"))
     trio.ok("node2", "systemctl", "unmask", "two.service")
     assert apply(trio, files)["node2"] == "new installed"

@@ -3,6 +3,8 @@
 
 import pytest
 
+from synod.agent.api.files import progress
+from synod.agent.local.installer import failures
 from synod.engine.protocol.requests import Commit, StartUnits
 from synod.model.files.store import FileChange, ReportFiles, SetFiles
 from synod.model.snapshot import decode_state, encode_state
@@ -38,3 +40,14 @@ def test_a_command_with_one_invalid_name_stores_nothing() -> None:
     world = cluster()
     assert synodctl(world, "a", store("web.service", "../../shadow")).status == 12
     assert state(world).files.contents == {}
+
+
+def test_only_a_skipped_file_stays_pending() -> None:
+    world, names = cluster(), ("masked.service", "web.service")
+    assert synodctl(world, "a", store(*names)).status == 0
+    report = ReportFiles(node=C, revision=state(world).files.revision, differing=names[:1])
+    assert synodctl(world, "c", Commit(command=report)).status == 0
+    now = state(world)
+    assert now.files.on(C).pending == names[:1]
+    assert [progress(now.files, now.nodes[C], {name})["state"] for name in names] == ["failed", "installed"]
+    assert failures(now) == ["c cannot install unit files: it masks masked.service"]

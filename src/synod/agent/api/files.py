@@ -55,6 +55,8 @@ def progress(store: FileStore, row: NodeRow, names: Set[str]) -> Mapping[str, st
         files, state, reason = "unknown", "installing", "it has not reported yet"
     elif is_pending and report.error:
         files, state, reason = "old" if differing else "unknown", "failed", report.error
+    elif masked := ", ".join(name for name in known.masked if name in names):
+        files, state, reason = "old", "failed", f"it masks {masked}, and has installed any other files"
     elif differing and report.is_refusing:
         files, state, reason = "old", "refused", f"it has AcceptFiles=no; change {differing} there"
     elif differing:

@@ -91,9 +91,10 @@ class Installer:
         revision, known = store.revision, store.on(view.me)
         pending = {name: store.contents.get(name) for name in known.pending}
         wanted = {**pending, **store.contents}
-        if pending and not self._is_refusing:
+        unmasked = await asyncio.to_thread(unit_files.without_masked, self._paths, pending)
+        if unmasked and not self._is_refusing:
             try:
-                await asyncio.to_thread(self._install, pending)
+                await asyncio.to_thread(self._install, unmasked)
                 await self._unit_monitor.reload()
                 await _wait_for_annotations(view)
             except SynodError as failure:
@@ -118,8 +119,12 @@ class Installer:
 
 def failures(state: ClusterState) -> list[str]:
     """Return a warning of ``synodctl status`` for each node that cannot install its files."""
-    reports = (state.files.on(name).report for name, row in state.nodes.items() if row.is_worker)
-    return [f"{one.node} cannot install unit files: {one.error}" for one in reports if one.error]
+    nodes = {name: state.files.on(name) for name, row in state.nodes.items() if row.is_worker}
+    return [
+        f"{name} cannot install unit files: {known.report.error or 'it masks ' + ', '.join(known.masked)}"
+        for name, known in nodes.items()
+        if known.report.error or known.masked
+    ]
 
 
 def _revision(view: NodeView) -> int:

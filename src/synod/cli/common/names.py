@@ -33,6 +33,10 @@ class Unit(click.ParamType):
 
     name = "unit"
 
+    def __init__(self, *, is_local: bool = False) -> None:
+        """With ``is_local``, ignore the aliases of other nodes, which must not decide what files change."""
+        self._is_local = is_local
+
     def convert(self, value: str, param: click.Parameter | None, ctx: click.Context | None) -> str:
         """Return the full name; for an alias, the unit's own name."""
         from synod.config.dropins import scan  # verbs without a unit start faster without it
@@ -40,7 +44,8 @@ class Unit(click.ParamType):
         unit = value if value.rpartition(".")[2] in UNIT_TYPES else f"{value}.service"
         if not is_unit_name(unit):
             self.fail(f"'{value[:80]}' is not a unit name", param, ctx)
-        return scan(Paths.from_environment().root).cluster_name(unit)
+        index = scan(Paths.from_environment().root)
+        return index.resolve(unit) if self._is_local else index.cluster_name(unit)
 
     def shell_complete(
         self, ctx: click.Context, param: click.Parameter, incomplete: str

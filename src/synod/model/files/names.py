@@ -13,7 +13,10 @@ from synod.base.ids import is_unit_name
 QUADLET_TYPES: Final = ("container", "pod", "kube", "volume", "network", "image", "build")
 
 _DROPIN: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.:@+-]{0,200}\.conf")
-_OWN: Final = re.compile(r"synod(?:-|-(?:mirror|bound|await|gate|hold|pending|drain|watchdog|pre))?[.@]")
+_OWN: Final = re.compile(
+    r"synod(?:-|-(?:mirror|bound|await|gate|hold|pending|drain|watchdog|pre|health|mount-|mount-users))?[.@]"
+)
+"""Synod's units except synod-address@, and the prefixes whose drop-ins apply to them."""
 
 
 def stem_of(name: str) -> str:

@@ -3,7 +3,7 @@
 
 Invariant 1: the store has only valid names (names.py). A command changes all of its files or none.
 Invariant 2: a name that a command sets or removes is *pending* on a node until the node reports that it has
-    installed the latest revision. On a node that joins later, every stored name is pending.
+    installed its latest version. On a node that joins later, every stored name is pending.
 Invariant 3: a node changes only pending files. A later local change is reported, and not undone.
 
 Source: docs/decisions/configuration.md.
@@ -47,7 +47,10 @@ class SetFiles:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReportFiles:
-    """Reports that a node has installed and loaded its pending files, unless it refuses or has an error."""
+    """Reports that a node has installed and loaded its pending files, except those in ``differing``.
+
+    After an error, all of them stay pending.
+    """
 
     node: NodeName
     revision: int
@@ -70,6 +73,13 @@ class NodeFiles:
     report: ReportFiles
     since: int = 0
     """The index of the first SetFiles after that report; 0 if the node joined after it."""
+
+    @property
+    def masked(self) -> list[str]:
+        """The pending names that the node has skipped, because it masks their units."""
+        if self.since or self.report.error or self.report.is_refusing:
+            return []
+        return [name for name in self.pending if name in self.report.differing]
 
 
 @dataclass(slots=True, kw_only=True)
@@ -141,8 +151,8 @@ class FileStore:
             return f"the report is for revision {report.revision} of the files, not {self.revision}"
         if len(report.error) > ERROR_LENGTH_MAX or len(report.differing) > FILES_MAX:
             return "the report is too long"
-        refused = set(report.differing if report.is_refusing else ())
-        pending = tuple(name for name in self.on(report.node).pending if report.error or name in refused)
+        skipped = set(report.differing)
+        pending = tuple(name for name in self.on(report.node).pending if report.error or name in skipped)
         self.nodes[report.node] = NodeFiles(pending=pending, report=report)
         return ""
 

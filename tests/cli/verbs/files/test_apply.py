@@ -5,8 +5,9 @@ from pathlib import Path
 
 import pytest
 
+from synod.config.dropins import CLUSTER_ALIASES
 from tests.cli.scripted_agent import ScriptedAgent, Synodctl
-from tests.cli.verbs.files.test_plan import write
+from tests.cli.verbs.files.test_plan import answer, write
 
 SERVICE = "[Service]\nExecStart=/bin/true\n"
 
@@ -28,3 +29,13 @@ def test_one_bad_file_keeps_all_from_the_agent(
     (line,) = ran.err.splitlines()
     assert reason in line
     assert (ran.status, agent.heard) == (status, [])
+
+
+@pytest.mark.parametrize("verb", ["edit", "revert"])
+def test_an_alias_of_another_node_does_not_choose_the_files(
+    agent: ScriptedAgent, synodctl: Synodctl, root: Path, verb: str
+) -> None:
+    (root / CLUSTER_ALIASES).parent.mkdir(parents=True)
+    (root / CLUSTER_ALIASES).write_text("web.service db.service\n")
+    agent.answers(answer())
+    assert "no files found for 'web.service'" in synodctl(verb, "web").err

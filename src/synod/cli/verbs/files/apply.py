@@ -55,9 +55,7 @@ def apply_everywhere(
         warnings = [*checks.lint(units), *checks.load(units)]
         found = propose(session, contents, units)
     require_administrator(found)
-    for edit in found.edits:
-        if edit.was_annotated and edit.spec is None:
-            require_stopped(found, edit.unit)
+    require_gates_kept(found)
     changed = _to_distribute(found)
     is_new = any(found.state.files.contents.get(name) != data for name, data in contents.items())
     if changed:
@@ -80,6 +78,13 @@ def require_administrator(found: Proposal) -> None:
     row = found.state.nodes.get(found.here)
     if row is not None and (reason := denial(Right.ADMINISTRATOR, row.name, row.role)):
         raise RefusedError(reason)
+
+
+def require_gates_kept(found: Proposal) -> None:
+    """Raise RefusedError if the proposed files remove the annotation of a running exclusive unit."""
+    for edit in found.edits:
+        if edit.was_annotated and edit.spec is None:
+            require_stopped(found, edit.unit)
 
 
 def require_stopped(found: Proposal, unit: UnitName) -> None:
@@ -105,7 +110,7 @@ def _to_distribute(found: Proposal) -> list[str]:
             unit_files.require_replaceable(paths, differing)
             differing += known.report.differing  # it was changed back, but without a reload
         names |= set(differing) - set(known.pending)
-        if known.report.error and row.state is NodeState.ONLINE:
+        if (known.report.error or known.masked) and row.state is NodeState.ONLINE:
             names |= set(known.pending)
     return [name for name in found.files if name in names]
 

@@ -104,7 +104,7 @@ def _listing(files: Mapping[Path, bytes]) -> bytes:
 
 
 @click.command()
-@click.argument("units", nargs=-1, required=True, metavar="UNIT...", type=UnitOrQuadlet())
+@click.argument("units", nargs=-1, required=True, metavar="UNIT...", type=UnitOrQuadlet(is_local=True))
 @click.option("--full", is_flag=True, help="Edit a copy of the unit file instead of a drop-in.")
 @click.option("--force", is_flag=True, help="Also edit a unit that does not exist yet.")
 @click.option("--drop-in", metavar="NAME", default=None, help="Edit this drop-in instead of override.conf.")
@@ -172,7 +172,7 @@ def _edit(directory: Path, drafts: Mapping[str, bytes], *, has_editor: bool) -> 
 
 
 @click.command()
-@click.argument("units", nargs=-1, required=True, metavar="UNIT...", type=UnitOrQuadlet())
+@click.argument("units", nargs=-1, required=True, metavar="UNIT...", type=UnitOrQuadlet(is_local=True))
 @click.option("--full", is_flag=True, help="Also remove a unit file that has no vendor version.")
 @request_options
 @pass_session
