@@ -4,11 +4,12 @@
 import pytest
 
 from synod.base.ids import Index, Term
-from synod.engine.protocol.requests import AttributeRequest, Commit, Drain, StopUnits
+from synod.engine.protocol.requests import AttributeRequest, Commit, Drain, StopUnits, TicketRequest
 from synod.log.protocol.entries import Durable, HardState
 from synod.log.protocol.membership import Configuration
 from synod.log.protocol.snapshot import Snapshot
 from synod.log.protocol.stored import Stored
+from synod.model.commands import TicketVerb
 from synod.model.replicas.generation import begin_generation, restoring
 from synod.model.snapshot import decode_state, encode_state
 from synod.model.state import ClusterState
@@ -75,6 +76,25 @@ def test_a_unit_that_runs_without_a_quorum_keeps_its_grant() -> None:
     recover(world)
     world.run(5 * SEC)
     assert row(world, "db").grants == {0: before}
+
+
+@pytest.mark.parametrize("instances", [1, None])
+def test_a_ticket_must_be_granted_again(instances: int | None) -> None:
+    world = cluster(spec("db"), spec("web"), spec("site", tickets=("north",), instances=instances))
+    world.run(3 * SEC)
+    grant = TicketRequest(ticket="north", verb=TicketVerb.GRANT)
+    synodctl(world, "a", grant)
+    for name in ("site", "db", "web"):
+        assert systemctl(world, "a", "start", name).status == 0
+    world.run(3 * SEC)  # until the log lists the instances as active
+    for name in "bc":
+        world[name].power_cut()
+    world.run(20 * SEC)
+    recover(world)
+    world.run(5 * SEC)
+    assert not where(world, "site")
+    synodctl(world, "a", grant)
+    becomes(world, lambda: where(world, "site") == "a", "site runs again")
 
 
 def test_a_restore_starts_no_unit_that_the_backup_stops() -> None:

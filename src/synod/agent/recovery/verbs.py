@@ -30,7 +30,7 @@ from synod.host.watchdog import WatchdogFiles
 from synod.log.wal.inspect import newest_state
 from synod.log.wal.wal import FILE
 from synod.model.commands import Command, NodeState, NoOp, RestoreDesired
-from synod.model.replicas.generation import begin_generation, differences, restoring, revoke_tickets
+from synod.model.replicas.generation import begin_generation, differences, restoring
 from synod.model.rows import NodeRow
 from synod.model.snapshot import encode_state
 from synod.model.state import ClusterState
@@ -57,14 +57,43 @@ def recovery_obstacle(
     alive = sorted(name for name in voters if name in reports)
     if len(alive) > len(voters) // 2:
         return f"a majority of the voters is running ({', '.join(alive)}); see 'synodctl status' on each"
-    newest = reports[me].last_term, reports[me].last_index
+    newer = _newer_logs(me, reports)
     for name, report in reports.items():
         if name != me and report.may_run_exclusive:
             return f"'{name}' runs exclusive units; power it off, or run 'synodctl leave --force' there"
         may_recover = name in state.nodes and state.nodes[name].role.may_administer
-        if may_recover and (report.last_term, report.last_index) > newest:
+        if may_recover and name in newer:
             return f"'{name}' has a newer log than this node; recover the cluster there"
     return ""
+
+
+def _newer_logs(me: NodeName, reports: Mapping[NodeName, Report]) -> list[NodeName]:
+    own = reports[me].last_term, reports[me].last_index
+    return sorted(name for name, report in reports.items() if (report.last_term, report.last_index) > own)
+
+
+def lost_changes(me: NodeName, reports: Mapping[NodeName, Report]) -> list[str]:
+    """Warn of each newer log. That of a witness or a satellite is no obstacle, as these cannot recover."""
+    return [
+        f"'{name}' has a newer log, whose changes will be lost. To keep them, first run 'synodctl backup' "
+        "there, and after the recovery 'synodctl restore' here."
+        for name in _newer_logs(me, reports)
+    ]
+
+
+def remaining_steps(state: ClusterState, me: NodeName) -> list[str]:
+    """List what will keep units down in a new generation that ``me`` begins from this state."""
+    steps = [
+        f"The new generation lacks the ticket '{name}'. If no other site has it, run: "
+        f"synodctl ticket grant {name}"
+        for name, ticket in sorted(state.tickets.items())
+        if ticket.is_granted
+    ]
+    if state.is_paused:
+        steps.append("The cluster is paused, and takes over no unit until you run: synodctl resume")
+    if me in state.nodes and state.nodes[me].is_drained:
+        steps.append(f"'{me}' is drained, and takes over no unit until you run: synodctl undrain {me}")
+    return steps
 
 
 class Recovery:
@@ -105,7 +134,10 @@ class Recovery:
     async def recover(
         self, member: RunningMember, progress: Callable[[str], None], *, is_confirmed: bool
     ) -> Json:
-        """Begin a new generation with this node's log. Returns ``lines`` to confirm, or ``generation``."""
+        """Begin a new generation with this node's log.
+
+        Returns ``lines`` to confirm, or ``generation`` and the ``steps`` that remain for the administrator.
+        """
         own, node = member.membership, member.node
         if own.log != EMBEDDED or node.state.successor:
             raise RefusedError(
@@ -125,14 +157,16 @@ class Recovery:
                     "node, or run 'synodctl backup' here and 'synodctl restore' on a new machine"
                 )
             index = _first_index(state.applied)
+            steps = remaining_steps(state, own.node)
             if not is_confirmed:
-                return {"lines": _consequences(state, own.node, reports)}
+                warnings = lost_changes(own.node, reports)
+                return {"lines": [*_consequences(state, own.node, reports), *warnings, *steps]}
             founder = NodeRow(
                 name=own.node, address=own.address, port=own.port, address_serial=own.address_serial,
                 fingerprint=fingerprint(load_identity(self._files.keys).certificate_pem),
             )  # fmt: skip
             begin_generation(state, founder, index, running=node.view.boot if node.may_run_exclusive else "")
-            return self._begin(state)
+            return self._begin(state, steps)
 
     async def _wait_disarmed(self, member: RunningMember, progress: Callable[[str], None]) -> None:
         """Let the stops for an expiring lease finish. A restart of the agent could end them in a reset."""
@@ -150,8 +184,9 @@ class Recovery:
     ) -> Json:
         """Restore the backup at ``path``, which the administrator knows as ``name``.
 
-        Returns ``lines`` to confirm, ``changes`` on a member, or ``generation`` on another machine. On a
-        member, IndefiniteError means that the outcome of one change is unknown.
+        A member returns ``lines`` to confirm with the ``files`` that it would install (in base64, by name),
+        or the number of ``changes``. IndefiniteError then means that the outcome of one change is unknown.
+        Another machine replies as recover() does.
         """
         try:
             backup, state = decode_backup(read_file(path, BACKUP_BYTES_MAX))
@@ -172,7 +207,11 @@ class Recovery:
             raise NotQuorateError("no quorum; if the majority is lost for good, first run: synodctl recover")
         await _commit(member, NoOp())
         if not is_confirmed:
-            return {"lines": [heading, *differences(member.node.state, state)]}
+            changed = sorted(state.files.contents.items() - member.node.state.files.contents.items())
+            return {
+                "lines": [heading, *differences(member.node.state, state)],
+                "files": {file: b64encode(content).decode("ascii") for file, content in changed},
+            }
         commands = restoring(member.node.state, state)
         for done, command in enumerate(commands):
             if isinstance(command, RestoreDesired):
@@ -197,24 +236,24 @@ class Recovery:
                 "or run 'synodctl leave --force' there"
             )
         index = _first_index(max(state.applied, backup.created_usec))
+        steps = remaining_steps(state, node)
         if not is_confirmed:
             replaced = [row.name for row in rows if row.address == address]
-            return {"lines": [heading, *_consequences(state, node, replaced)]}
+            return {"lines": [heading, *_consequences(state, node, replaced), *steps]}
         if backup.authority_key_pem is None:
             authority = create_authority(state.cluster, cluster_id=state.cluster_id)
         else:
             authority = Authority(key_pem=backup.authority_key_pem, certificate_pem=backup.authority_pem)
         key = create_keys(self._files, authority, node, address)
-        revoke_tickets(state, index)
         founder = NodeRow(name=node, address=address, port=settings.port, fingerprint=key)
         begin_generation(state, founder, index)
-        return self._begin(state)
+        return self._begin(state, steps)
 
-    def _begin(self, state: ClusterState) -> Json:
+    def _begin(self, state: ClusterState, steps: list[str]) -> Json:
         commit_generation(self._files, state)
         _logger.warning("Beginning a new generation of '%s' with only this node.", state.cluster)
         self.is_committed.set()
-        return {"generation": state.applied}
+        return {"generation": state.applied, "steps": [*steps]}
 
 
 async def _commit(member: RunningMember, command: Command, context: str = "") -> None:

@@ -13,9 +13,12 @@ from typing import Final
 
 import click
 
-from synod.base.errors import IndefiniteError, RefusedError, SynodError, UsageError
+from synod.base.errors import ConfigError, IndefiniteError, RefusedError, SynodError, UsageError
 from synod.cli.common.client import BAD_REPLY, BadReplyError
 from synod.cli.common.options import Session, pass_session, request_options
+from synod.cli.verbs.files import checks
+from synod.cli.verbs.files.apply import require_gates_kept
+from synod.cli.verbs.files.plan import propose
 from synod.cli.verbs.unit import an_object
 from synod.host.paths import Paths
 from synod.net.files import write_file
@@ -57,11 +60,13 @@ def restore(session: Session, file: Path, yes: bool) -> None:
     with tempfile.NamedTemporaryFile(dir=Paths.from_environment().state, prefix="restore.") as copy:
         shutil.copyfile(file, copy.name)
         params = {"path": copy.name, "name": str(file)}
-        _describe(session, "restore", params)
+        files = an_object(_describe(session, "restore", params).get("files", {}))
         _confirm(yes=yes)
+        if files:  # after the question, because a unit may start while it waits for the answer
+            _check_files(session, {name: b64decode(str(text)) for name, text in files.items()})
         data = an_object(session.change("restore", {**params, "confirmed": True}).data)
     if "generation" in data:
-        _wait_for_generation(session, data["generation"])
+        _wait_for_generation(session, data)
     elif data.get("changes"):
         session.output.note("The backup was restored.")
 
@@ -79,14 +84,29 @@ def recover(session: Session, force: bool, yes: bool) -> None:
         raise RefusedError("nothing was changed; when those machines are off, run: synodctl recover --force")
     _confirm(yes=yes)
     data = an_object(session.change("recover", {"confirmed": True}).data)
-    _wait_for_generation(session, data.get("generation"))
+    _wait_for_generation(session, data)
 
 
-def _describe(session: Session, method: str, params: Mapping[str, object]) -> None:
-    """Let the agent check a request, and print what the request would do."""
-    lines = an_object(session.check(method, params)).get("lines")
-    for line in lines if isinstance(lines, list) else ():
-        session.output.line(str(line))
+def _describe(session: Session, method: str, params: Mapping[str, object]) -> Mapping[str, object]:
+    """Let the agent check a request, print what the request would do, and return the agent's reply."""
+    reply = an_object(session.check(method, params))
+    for line in _texts(reply.get("lines")):
+        session.output.line(line)
+    return reply
+
+
+def _texts(value: object) -> list[str]:
+    return list(map(str, value)) if isinstance(value, list) else []
+
+
+def _check_files(session: Session, contents: Mapping[str, bytes]) -> None:
+    """Raise RefusedError if the files of a backup would remove a running unit's gate, or ConfigError."""
+    with checks.copies(contents) as directory:
+        try:
+            with checks.unit_files([directory / name for name in contents]) as units:
+                require_gates_kept(propose(session, contents, units))
+        except ConfigError as error:
+            raise ConfigError(str(error).replace(f"{directory}/", "the backup's ")) from None
 
 
 def _confirm(*, yes: bool) -> None:
@@ -94,18 +114,20 @@ def _confirm(*, yes: bool) -> None:
         raise RefusedError("nothing was changed; to confirm the above, repeat this command with --yes")
 
 
-def _wait_for_generation(session: Session, generation: object) -> None:
+def _wait_for_generation(session: Session, reply: Mapping[str, object]) -> None:
     session.output.progress("Waiting for the agent to restart.")
     deadline = time.monotonic() + RESTART_SEC
     with session.output.waiting("the agent to restart"):
         while time.monotonic() < deadline:
             with contextlib.suppress(SynodError):
                 data = an_object(session.inquire("status").data)
-                if data.get("generation") == generation and data.get("quorate") is True:
+                if data.get("generation") == reply.get("generation") and data.get("quorate") is True:
                     session.output.note(
-                        "The cluster works again, with only this node. To add a former member, run "
+                        "The cluster has a quorum again, with only this node. To add a former member, run "
                         "'synodctl leave --force' and 'synodctl join' on it."
                     )
+                    for step in _texts(reply.get("steps")):
+                        session.output.note(step)
                     return
             time.sleep(POLL_SEC)
     raise IndefiniteError("the recovery is saved, but this node has no quorum yet; see: synodctl status")

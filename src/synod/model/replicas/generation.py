@@ -30,14 +30,18 @@ from synod.model.state import ClusterState
 def begin_generation(state: ClusterState, founder: NodeRow, index: int, *, running: str = "") -> None:
     """Change a state so that ``founder`` is its only member, and ``index`` its last entry.
 
-    ``index`` must be above every index of the earlier generations. Every other node is fenced, and keeps
-    only a row without a key, which a join under its name takes over.
+    ``index`` is the time in microseconds since 1970, and above every index of the earlier generations. Every
+    other node is fenced, and keeps only a row without a key, which a join under its name takes over.
 
     ``running`` is the founder's incarnation if it runs exclusive units that need no lease. No other node can
     have taken those over, so it keeps its grants. Otherwise it is fenced too: the lost part of the log may
     have later grants for its units, which must not start again with their old epochs.
+
+    All tickets are revoked, because the lost part of the log may have given them up to another site.
     """
     state.successor, state.poweroff, state.tokens = "", 0, {}
+    for name in list(state.tickets):
+        state.apply(SetTicket(ticket=name, verb=TicketVerb.REVOKE, at_usec=index), index)
     own = state.nodes.get(founder.name)
     if own is not None and (own.fingerprint != founder.fingerprint or own.state is NodeState.LEFT):
         own = None
@@ -62,12 +66,6 @@ def begin_generation(state: ClusterState, founder: NodeRow, index: int, *, runni
 def _fence(state: ClusterState, row: NodeRow, proof: Proof, by: NodeName, index: int) -> None:
     row.state, row.since = NodeState.LOST, index
     state.apply(Fenced(node=row.name, boot=row.boot, proof=proof, by=by, since=index), index)
-
-
-def revoke_tickets(state: ClusterState, at_usec: int) -> None:
-    """Revoke the tickets of a backup, because another site may have got them since."""
-    for name in list(state.tickets):
-        state.apply(SetTicket(ticket=name, verb=TicketVerb.REVOKE, at_usec=at_usec), state.applied)
 
 
 def restoring(state: ClusterState, backup: ClusterState) -> list[Command]:
