@@ -43,6 +43,7 @@ class LeavingNode:
             is_needed=lambda: False,
             may_run_any=lambda: self.may_run_any,
             may_watchdog_fire=lambda: False,
+            stop_problem=lambda _: "",
         )
         self.departure.leave(ORDINARY)
         self.departure.reconcile()
@@ -146,13 +147,15 @@ def test_a_leave_that_times_out_is_undone_except_in_a_shutdown(
 
 
 @pytest.mark.parametrize(("state", "is_forced", "cause"), [
-    (NodeState.LEAVING, False, "no other node is online"),
-    (NodeState.ONLINE, False, "the request was not committed"),
-    (NodeState.LEAVING, True, "its units did not stop in time"),
+    (NodeState.LEAVING, False, "another node to replace this voter"),
+    (NodeState.ONLINE, False, "the commit of the request"),
+    (NodeState.LEAVING, True, "the stop of the exclusive units"),
 ])  # fmt: skip
 def test_a_leave_that_times_out_names_the_cause(state: NodeState, cause: str, *, is_forced: bool) -> None:
     node = LeavingNode(other=NodeState.LOST)
     node.view.state.nodes[A].state = state
+    if state is NodeState.LEAVING:
+        node.commit()
     if is_forced:
         node.force()
     node.view.set_time(Usec(2 * LEAVE_USEC))
