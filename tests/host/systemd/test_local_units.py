@@ -75,7 +75,7 @@ async def test_show_prints_only_the_unit_asked_for(synodctl):
     instances = json.dumps([{"node": socket.gethostname().partition(".")[0], "state": "active", "role": ""}])
     assert await synodctl("show", "db") == (7, [
         "unit=db.service", "desired=unknown", f"instances={instances}", "placed_on=unknown",
-        f"reason={LOCAL}", NOT_RUNNING,
+        f"reason={LOCAL}", "failed=no", NOT_RUNNING,
     ])  # fmt: skip
 
 

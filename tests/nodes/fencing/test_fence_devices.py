@@ -132,7 +132,7 @@ def test_an_administrator_confirms_what_no_device_can(pair: Cluster) -> None:
     assert "its units will run twice" in careful.stderr
     pair.ok(other, "synodctl", "confirm-off", victim, "--yes")
     assert took_over(pair, victim, since) > 0
-    assert pair.states(other)[victim] == "fenced"
+    assert pair.states(other)[victim] == "off"
 
 
 def test_a_device_without_its_program_is_none(pair: Cluster) -> None:
