@@ -139,11 +139,12 @@ CASES = {
         after_a_failure, lambda w: w.systemctl("c", "start", u("web")), (("b", "c"),), (2, 1), "ab"
     ),
     "start that fails": Case(
-        partial(with_slow_db, failures=1), lambda w: w.systemctl("c", "start", u("web")), (("", ""),), (1, 0)
+        partial(with_slow_db, failures=1), lambda w: w.systemctl("c", "start", u("web")),
+        (("", ""),), (2, 0),  # a first start is tried on both nodes that may run db
     ),
     "start that fails with its await": Case(
         partial(with_slow_db, "binds_to", failures=1), lambda w: w.systemctl("c", "start", u("web")),
-        (("", ""),), (1, 0),
+        (("", ""),), (2, 0),
     ),
     "start that is cancelled": Case(
         with_slow_db, lambda w: in_a_start(w, "c", "cancel", "web"), (("b", ""),), (1, 0)
