@@ -61,7 +61,7 @@ class StopCauses:
 
     def of(self, unit: UnitName, phase: Phase, since: Usec = NEVER) -> StopCause:
         """Return who stops a unit now. ``since`` is a time at which its canceled job existed."""
-        return self._circumstance(unit, phase, since) or self._own_cause(unit, phase) or StopCause.USER
+        return self._indirect_cause(unit, phase, since) or self._own_cause(unit, phase) or StopCause.USER
 
     def _own_cause(self, unit: UnitName, phase: Phase) -> StopCause | None:
         """Return the cause if this agent has requested the stop, or has to."""
@@ -70,7 +70,11 @@ class StopCauses:
             return StopCause.LEASE
         return StopCause.CLUSTER if view.jobs.is_own_stop(unit) else None
 
-    def _circumstance(self, unit: UnitName, phase: Phase, since: Usec = NEVER) -> StopCause | None:
+    def _indirect_cause(self, unit: UnitName, phase: Phase, since: Usec = NEVER) -> StopCause | None:
+        """Return the cause if a provider, a shutdown or a revoked grant explains the stop.
+
+        Returns UNKNOWN for a canceled start if the agent lacks the annotation or the current log.
+        """
         view, grant = self._view, self._view.grant(unit)
         if self._stops_with_provider(unit, phase, since):
             return StopCause.DEPENDENCY
@@ -101,7 +105,7 @@ class StopCauses:
         stopping = view.stopping_units  # an earlier agent may have begun these stops
         return bool(stopping) and any(of(one) in stopping for one in needed for of in (mirror_of, bound_of))
 
-    # A stop for which no hold calls
+    # Stops that the agent sees only in the state of the unit
 
     def recheck(self, unit: UnitName) -> None:
         """Read the unit and synod-drain.service again.
@@ -118,7 +122,7 @@ class StopCauses:
             return None
         return StopCause.USER if self._view.observed(DRAIN).is_up else StopCause.SHUTDOWN
 
-    # A stop for which the hold calls
+    # Stops that the unit's hold reports to the agent
 
     def job_dropped(self, unit: UnitName) -> None:
         """Record that a job of the unit was canceled, was replaced or has timed out.
@@ -139,7 +143,7 @@ class StopCauses:
         """Return the cause of a stop that at_arrival() has left open. The units must have been read."""
         if self.is_first(request) and not (self._view.is_shutting_down or self._view.is_leaving):
             return StopCause.USER
-        return self._circumstance(request.unit, Phase.RUNNING) or StopCause.USER
+        return self._indirect_cause(request.unit, Phase.RUNNING) or StopCause.USER
 
     def _is_before_ours(self, request: HoldRequest) -> bool:
         """Whether the hold began to stop before every unfinished stop that this agent requested."""
@@ -180,7 +184,7 @@ class StopCauses:
                 self._saved.save(unit, replace(self._saved.hold(unit), stopped_by=provider))
 
     def awaited_provider(self, unit: UnitName) -> UnitName | None:
-        """Return the unit with which PID 1 has stopped this unit, until it is up again.
+        """Return the provider whose stop PID 1 has propagated to this unit, until that provider is up.
 
         An earlier start would pull that provider in, and so undo its stop. A user's start job does not wait.
         """
@@ -190,7 +194,7 @@ class StopCauses:
         is_propagated = provider == self._saved.hold(unit).stopped_by
         if provider is None or not is_propagated or provider not in view.specs:
             return None
-        # Beside a mount that has moved away, the unit would write into the empty mount point.
+        # A mount must be up on this node. Otherwise the unit would write into the empty mount point.
         is_up = self._readiness.exported if provider.endswith(".mount") else self._readiness.is_up
         is_back = is_up(provider) or view.row(provider).is_done
         # A provider that needs this unit, or is ordered after it, cannot come up while this unit waits.
