@@ -298,8 +298,10 @@ class Node:
         match event:
             case events.UnitObserved(unit=unit):
                 self._observe(unit)
-            case events.UnitRefreshed(refresh_id=refresh_id, unit=unit):
+            case events.UnitRefreshed(refresh_id=refresh_id, unit=unit, ended_binding=ended):
                 self._observe(unit)
+                if ended is not None:
+                    components.start_requests.restarts.binding_ended(unit.unit, ended)
                 self.view.jobs.refreshed(refresh_id)
             case events.JobDone(job=job, result=result, unit=unit):
                 self._observe(unit)

@@ -47,3 +47,42 @@ def test_services_return_with_their_mount(cluster: Cluster, placement: str) -> N
         (node,) = cluster.active(MOUNT)
         cluster.ok(node, "systemctl", "stop", "direct.service")
         assert cluster.show("direct.service", node)["desired"] == "stopped"
+
+
+def bound_units(dependency: str, settings: str = "") -> dict[str, str]:
+    """Return app.service, and two units without an annotation. between.service is bound to helper."""
+    order = f"After={dependency.partition('=')[2]}"
+    return {
+        "app.service": f"{SERVICE}{settings}\n[Unit]\n{dependency}\n{order}\n[X-Synod]\nPrefer=node1:100\n",
+        "between.service": f"{SERVICE}[Unit]\nBindsTo=helper.service\nAfter=helper.service\n",
+        "helper.service": SERVICE,
+    }
+
+
+@pytest.mark.parametrize("dependency", ["BindsTo=helper.service", "Requires=between.service"])
+def test_the_end_of_a_bound_unit_is_a_failure(cluster: Cluster, dependency: str) -> None:
+    def pid() -> int:
+        return int(cluster.ok("node1", "systemctl", "show", "--value", "-p", "MainPID", "app.service"))
+
+    def kill_helper(signal: str) -> None:
+        old = pid()
+        cluster.ok("node1", "systemctl", "kill", "--signal", signal, "helper.service")
+        cluster.wait(lambda: pid() not in (0, old), "app runs again")
+
+    with cluster.units(bound_units(dependency)):
+        cluster.ask("node3", "start", unit="app.service", wait=True)
+        kill_helper("KILL")
+        kill_helper("TERM")  # a clean exit
+        cluster.ok("node1", "systemctl", "kill", "helper.service")
+        cluster.wait(lambda: cluster.active("app.service") in (["node2"], ["node3"]), "app has moved")
+        (node,) = cluster.active("app.service")
+        cluster.ok(node, "systemctl", "stop", "helper.service")
+        assert cluster.show("app.service", node)["desired"] == "stopped"
+
+
+def test_a_bound_unit_that_fails_during_the_start_fails_that_start(cluster: Cluster) -> None:
+    on_node1 = "systemctl kill --signal KILL helper.service; exec sleep 30"
+    settings = f"ExecStartPre=/bin/sh -c 'if [ %H = node1 ]; then {on_node1}; fi'"
+    with cluster.units(bound_units("BindsTo=helper.service", settings)):
+        cluster.ask("node3", "start", unit="app.service")
+        cluster.wait(lambda: cluster.active("app.service") in (["node2"], ["node3"]), "app runs elsewhere")

@@ -157,7 +157,7 @@ class Handlers:
         elif member is None:
             client.answer(0, "this node is not a member of a cluster")
         else:
-            request = await self._waiter_request(verb, UnitName(unit))
+            request = await self._waiter_request(member, verb, UnitName(unit))
             if isinstance(request, requests.GateRequest | requests.AwaitRequest):
                 client.defer_status()
             if isinstance(request, requests.GateRequest):
@@ -165,7 +165,7 @@ class Handlers:
             member.feed(RequestReceived(client=client.number, request=request))
             self._long_waits.watch(client, unit)
 
-    async def _waiter_request(self, verb: str, unit: UnitName) -> requests.Request:
+    async def _waiter_request(self, member: RunningMember, verb: str, unit: UnitName) -> requests.Request:
         match verb:
             case "place":
                 await self._agent.know(unit)
@@ -179,11 +179,13 @@ class Handlers:
             case "release":
                 since = await self._agent.jobs.stopping_since(hold_of(unit))
                 seen = await self._agent.jobs.read_retrying(unit)
+                is_unexplained = seen.job == "stop" and not member.node.view.jobs.is_own_stop(unit)
+                ended = await self._agent.jobs.ended_binding(unit) if is_unexplained else None
                 # Refresh the hold too: an outdated update would show it as up, as if it had started again.
                 await self._agent.jobs.read_retrying(hold_of(unit))
                 return requests.HoldRequest(
                     unit=unit, job=seen.job, is_masked=seen.load == "masked", has_failed=seen.has_failed,
-                    since=since,
+                    since=since, ended_binding=ended,
                 )  # fmt: skip
             case "reload":
                 return requests.PassReload(unit=unit)

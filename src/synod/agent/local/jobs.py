@@ -18,6 +18,7 @@ from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.protocol.effects import RefreshUnit, RunJob
 from synod.engine.protocol.events import Event, JobDone, StopPropagated, UnitObserved, UnitRefreshed
+from synod.host.systemd.bindings import find_ended_binding
 from synod.host.systemd.bus import NotConnectedError
 from synod.host.systemd.cgroup import is_populated
 from synod.host.systemd.durations import durations
@@ -133,7 +134,16 @@ class JobRunner:
             del self._prepared[unit]
 
     async def _look(self, effect: RefreshUnit) -> None:
-        self._feed(UnitRefreshed(refresh_id=effect.refresh_id, unit=await self.read_retrying(effect.unit)))
+        ended = await self.ended_binding(effect.unit) if effect.with_bindings else None
+        unit = await self.read_retrying(effect.unit)
+        self._feed(UnitRefreshed(refresh_id=effect.refresh_id, unit=unit, ended_binding=ended))
+
+    async def ended_binding(self, unit: UnitName) -> UnitName | None:
+        """Like find_ended_binding(), but return None if PID 1 does not answer."""
+        try:
+            return await find_ended_binding(self._manager, unit)
+        except SynodError:
+            return None
 
     async def _run(self, effect: RunJob) -> None:
         result, text = await self._outcome(effect)

@@ -155,11 +155,11 @@ class JobTracker:
 
     # Stale units
 
-    def invalidate(self, unit: UnitName) -> None:
+    def invalidate(self, unit: UnitName, *, with_bindings: bool = False) -> None:
         """Mark a unit as stale, and request its state from PID 1."""
         self._last_refresh += 1
         self._stale[unit] = self._last_refresh
-        self._outbox.put(RefreshUnit(refresh_id=self._last_refresh, unit=unit))
+        self._outbox.put(RefreshUnit(refresh_id=self._last_refresh, unit=unit, with_bindings=with_bindings))
 
     def refreshed(self, request: int) -> None:
         """Note that PID 1 answered a refresh request. A unit that was invalidated again stays stale."""

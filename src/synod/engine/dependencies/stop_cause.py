@@ -29,6 +29,8 @@ class StopCause(Enum):
     USER = auto()
     CLUSTER = auto()
     DEPENDENCY = auto()
+    BINDING = auto()
+    """A unit in BindsTo= of [Unit] has ended by itself. The stop counts as a failure."""
     LEASE = auto()
     SHUTDOWN = auto()
     """The node shuts down or leaves the cluster."""
@@ -113,7 +115,7 @@ class StopCauses:
         A start may have followed the stop. And a shutdown cancels jobs as a user does, but the agent may be
         notified of it later.
         """
-        self._view.jobs.invalidate(unit)
+        self._view.jobs.invalidate(unit, with_bindings=True)
         self._view.jobs.invalidate(DRAIN)
 
     def rechecked(self, unit: UnitName) -> StopCause | None:
@@ -141,9 +143,10 @@ class StopCauses:
 
     def of_hold(self, request: HoldRequest) -> StopCause:
         """Return the cause of a stop that at_arrival() has left open. The units must have been read."""
+        local_cause = StopCause.BINDING if request.ended_binding else StopCause.USER
         if self.is_first(request) and not (self._view.is_shutting_down or self._view.is_leaving):
-            return StopCause.USER
-        return self._indirect_cause(request.unit, Phase.RUNNING) or StopCause.USER
+            return local_cause
+        return self._indirect_cause(request.unit, Phase.RUNNING) or local_cause
 
     def _is_before_ours(self, request: HoldRequest) -> bool:
         """Whether the hold began to stop before every unfinished stop that this agent requested."""

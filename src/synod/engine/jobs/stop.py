@@ -152,8 +152,10 @@ class StopRequests:
             self._view.outbox.put(Reply(client=client, status=ExitStatus.SUCCESS))
             return
         is_new = request.job == "stop" and not request.is_masked and hold_of(unit) not in self._committed
-        is_by_user = (cause or self._causes.of_hold(request)) is StopCause.USER
-        if is_new and is_by_user and spec.is_exclusive and self._may_request_stop(unit):
+        cause = cause or self._causes.of_hold(request)
+        if cause is StopCause.BINDING and request.ended_binding:
+            self._exclusive.binding_ended(unit, request.ended_binding)
+        if is_new and cause is StopCause.USER and spec.is_exclusive and self._may_request_stop(unit):
             self._committing[client] = (unit, Usec(self._view.now + COMMIT_USEC))
             self._commit(unit, self._view.row(unit).revision, self._on_commit(client, unit))
         else:

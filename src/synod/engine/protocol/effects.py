@@ -93,6 +93,8 @@ class RefreshUnit:
 
     refresh_id: int
     unit: UnitName
+    with_bindings: bool = False
+    """Whether to fill in ``UnitRefreshed.ended_binding``, which takes further calls."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -141,6 +141,8 @@ class UnitRefreshed:
 
     refresh_id: int
     unit: LocalUnit
+    ended_binding: UnitName | None = None
+    """See ``HoldRequest.ended_binding``."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -41,6 +41,8 @@ class HoldRequest:
     """Whether the unit is already down and Restart= is starting it again."""
     since: Usec | None = None
     """The time at which the hold began to stop, or a later time; None if unknown."""
+    ended_binding: UnitName | None = None
+    """The unit that has ended by itself, if PID 1 stops this unit because of a BindsTo= on it in [Unit]."""
 
     @property
     def is_restart(self) -> bool:

@@ -278,6 +278,7 @@ class ExclusiveController:
         failure = f"its part {seen.failed_part} has failed" if seen.failed_part else run.attempt.failed_check
         if failure and seen.is_up and not run.has_job and not self._view.row(unit).is_left_alone:
             self._stop(unit, run, seen)
+            run.attempt.note_up()
             run.attempt.note_failure(failure)
             if not run.has_job and not seen.failed_part:
                 # _stop() has reset the attempt, but requests no job before the barrier has ended. Record the
@@ -499,6 +500,12 @@ class ExclusiveController:
         self._runs[unit].attempt.note_failed_check(reason)
         self._view.outbox.enqueue([unit])
         return True
+
+    def binding_ended(self, unit: UnitName, ended: UnitName) -> None:
+        """Have a unit reported as failed, because PID 1 stops it after the end of a unit in BindsTo=."""
+        if unit in self._runs:
+            self._runs[unit].attempt.note_failure(f"systemd stopped it after {ended} had ended (BindsTo=)")
+        self._view.outbox.enqueue([unit])
 
     def reset_run(self, unit: UnitName) -> None:
         """Reset the run after an administrator's stop, so that the stop is not taken for an exit.

@@ -178,7 +178,7 @@ class Attempt:
 
     def note_failure(self, reason: str) -> None:
         """Record that the unit has failed, although PID 1 will report a clean stop."""
-        self.failure, self.was_up = reason, True
+        self.failure = reason
 
     def note_failed_check(self, reason: str) -> None:
         """Record that the unit is up, and must be stopped as failed."""

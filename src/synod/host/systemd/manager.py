@@ -204,6 +204,11 @@ class Manager:
         reply = await self._call("ListUnitsByPatterns", "asas", [], list(patterns))
         return tuple(listed_unit(row) for row in reply.body[0])
 
+    async def list_by_names(self, units: Sequence[UnitName]) -> tuple[ListedUnit, ...]:
+        """Return these units in one snapshot and in the same order, loading them if necessary."""
+        reply = await self._call("ListUnitsByNames", "as", list(units))
+        return tuple(listed_unit(row) for row in reply.body[0])
+
     async def ping(self, timeout_usec: Usec | None = None) -> None:
         """Return when PID 1 itself has replied to a ping."""
         await self._bus.call(
