@@ -9,6 +9,7 @@ compares the resulting order with that of systemd-analyze verify.
 import os
 import stat
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
@@ -161,6 +162,14 @@ def scan(root: Path) -> UnitIndex:
             else:
                 index.unread.append(Path(entry))
     return index
+
+
+def has_own_file(root: Path, name: str) -> bool:
+    """Return whether a regular file defines this name, so that it is no alias. Much faster than scan()."""
+    for directory in SEARCH_PATH:
+        with suppress(OSError):
+            return stat.S_ISREG((root / directory / name).lstat().st_mode)
+    return False
 
 
 def read_cluster_aliases(root: Path) -> dict[str, str]:

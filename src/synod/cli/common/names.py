@@ -39,12 +39,15 @@ class Unit(click.ParamType):
 
     def convert(self, value: str, param: click.Parameter | None, ctx: click.Context | None) -> str:
         """Return the full name; for an alias, the unit's own name."""
-        from synod.config.dropins import scan  # verbs without a unit start faster without it
+        from synod.config.dropins import has_own_file, scan  # verbs without a unit start faster without it
 
         unit = value if value.rpartition(".")[2] in UNIT_TYPES else f"{value}.service"
         if not is_unit_name(unit):
             self.fail(f"'{value[:80]}' is not a unit name", param, ctx)
-        index = scan(Paths.from_environment().root)
+        root = Paths.from_environment().root
+        if has_own_file(root, unit):
+            return unit
+        index = scan(root)
         return index.resolve(unit) if self._is_local else index.cluster_name(unit)
 
     def shell_complete(
