@@ -13,7 +13,7 @@ from synod.model.commands import Alarm, AlarmKind, ClearAlarm, Desired
 
 
 class LocalAlarms:
-    """Proposes ClearAlarm for each cured alarm."""
+    """Proposes ClearAlarm for each of this node's alarms whose cause is gone."""
 
     def __init__(
         self, view: NodeView, proposals: Proposals, stop_failures: StopFailures, drift: SpecDrift

@@ -26,7 +26,9 @@ _HELPERS: Final = tuple(f"synod-{kind}@" for kind in ("gate", "hold", "await", "
 
 
 def gated_boot_units(paths: Paths) -> dict[str, str]:
-    """Map each such unit, sorted by name, to a unit that pulls it in; empty if this machine is no member.
+    """Map each gated unit that starts at boot to a unit that pulls it in, sorted by name.
+
+    The result is empty if this machine is not a member.
 
     Raises SynodError if PID 1 cannot be queried.
     """

@@ -3,7 +3,7 @@
 
 First each new file, and a copy of each old file, is written under a hidden name, which systemd ignores. Then
 the *undo record* is written, the new files are renamed into place, and the record is deleted. If the record
-exists while no transaction runs, the last was interrupted, and roll_back() restores the old files.
+exists while no transaction runs, the last one was interrupted, and roll_back() restores the old files.
 """
 
 import contextlib
@@ -81,7 +81,7 @@ def replace(paths: Paths, files: Files) -> Files:
 def _in_safe_order(names: Iterable[str], files: Files) -> list[str]:
     """Install drop-ins before unit files, and remove them after unit files.
 
-    A boot may come before the rollback. It must not find a unit without the drop-in that annotates it.
+    The machine may boot before the rollback, and PID 1 must not load a unit without its annotation.
     """
 
     def comes_last(name: str) -> bool:

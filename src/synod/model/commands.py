@@ -434,7 +434,7 @@ class SetAttribute:
     name: str
     value: str
     boot: str = ""
-    """For a runtime attribute: an incarnation of the boot with which the value ends."""
+    """For a runtime attribute, an incarnation of the node. The value lasts as long as that boot."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

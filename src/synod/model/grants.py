@@ -39,7 +39,9 @@ from synod.model.unit_state import DOWN_STATES, UP_STATES
 
 
 def record_move(rows: Mapping[UnitName, Row], command: MoveUnit, index: int) -> tuple[UnitName, ...]:
-    """Pin the units that the rest of the group follows, and return all units. ``command.unit`` has a row.
+    """Pin the units that the rest of the group follows, and return all units of the group.
+
+    ``command.unit`` must have a row.
 
     A follower gets no pin. Its pin would keep it down if the unit that it follows failed on the target and
     went on to a third node.
@@ -54,7 +56,7 @@ def record_move(rows: Mapping[UnitName, Row], command: MoveUnit, index: int) -> 
 
 
 def _follows(row: Row, group: Mapping[UnitName, Row]) -> bool:
-    """Whether a unit of the group takes this unit along. A completed oneshot has no grant, and does not."""
+    """Whether this unit will follow another unit of the group. A completed oneshot is not followed."""
     named = [group[name] for name in row.spec.colocate_with if name in group] if row.spec else []
     return any(
         not other.is_done and all(node in other.homes.values() for node in row.staying_on) for other in named

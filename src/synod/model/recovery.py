@@ -48,7 +48,7 @@ def note_failure(
             count=count, reason=release.reason, is_first_start=is_first_start
         )
         others = (nodes[name] for name in eligible_nodes(row, nodes, specs) if not row.is_given_up_on(name))
-        # A user waits for the result of a first start, so that does not wait for an absent node.
+        # A first start fails instead of waiting for an absent node, because a user waits for its result.
         if any(node.may_be_granted or not is_first_start for node in others):
             return
         if spec is not None and spec.retries_after_expiry and row.has_been_up:

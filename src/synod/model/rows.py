@@ -39,7 +39,10 @@ _ADDRESS: Final = re.compile(r"(\d{1,3}\.){3}\d{1,3}|[0-9a-f:]{2,39}(%[\w-]{1,15
 
 
 def is_address(text: str) -> bool:
-    """Whether a text has the form of an IP address. The ipaddress module differs between versions."""
+    """Whether a text has the form of an IP address.
+
+    All replicas must agree on the result, and the ipaddress module differs between Python versions.
+    """
     return _ADDRESS.fullmatch(text) is not None
 
 
@@ -372,7 +375,7 @@ class NodeRow:
         return self.state is NodeState.LEFT and not self.fingerprint
 
     def succeeding(self, former: "NodeRow | None") -> "NodeRow":
-        """Return this row with what administrators have set for an earlier node of the same name."""
+        """Return this row with the attributes and the drain flag of an earlier node of the same name."""
         if former is None:
             return self
         return replace(self, attributes=dict(former.attributes), is_drained=former.is_drained)

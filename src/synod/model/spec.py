@@ -140,7 +140,7 @@ class UnitSpec:
     health_interval_usec: Usec = HEALTH_SPAN_DEFAULT
     health_timeout_usec: Usec = HEALTH_SPAN_DEFAULT
     health_threshold: int = HEALTH_THRESHOLD_DEFAULT
-    """The number of consecutive failed checks that make a failure of the unit."""
+    """The number of consecutive failed checks after which the unit counts as failed."""
     kills_mount_users: bool = True
     """Whether the processes that keep the cluster from unmounting the unit are killed."""
     retries_after_expiry: bool = False

@@ -2,8 +2,8 @@
 """The listening socket: admits connections, runs the TLS handshake, and passes them on.
 
 The server does not know the members. A client with a certificate of the authority goes to ``accept_peer``,
-unless it inquires. Inquiries and joins go to ``handlers``. From any other client nothing is read beyond the
-handshake, and plain text is never interpreted.
+unless it sends an inquiry. Inquiries and joins go to ``handlers``. From any other client nothing is read
+beyond the handshake, and plain text is never interpreted.
 
 Unauthenticated connections are limited in time and number. Unknown addresses share one limit, which no
 single address can exhaust. Addresses of known nodes have their own limits, so a flood cannot keep members

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Explains the requests that wait for long, whichever component they wait for.
+"""Reports why a request is still waiting, whichever component handles the request.
 
 synodctl prints the status lines of its request. systemctl cannot, so the reason for which a gate, an await
 or a hold waits goes to the journal of its unit, where ``systemctl status`` shows it.

@@ -28,7 +28,7 @@ from synod.log.wal.files import reporting
 from synod.tasks import reported
 
 LINE_BYTES_MAX: Final = 1 << 20
-"""The maximum length of a request. The longest has the files of ``synodctl apply --all-nodes``."""
+"""The maximum length of a request. It must fit the files of ``synodctl apply --all-nodes``."""
 FIRST_LINE_SEC: Final = 10.0
 """How long a client may take to send its request."""
 CLIENTS_MAX: Final = 4096

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Starts synod-health@ beside each active unit that has HealthCheck=, and supplies its settings.
 
-The agent starts that unit instead of a generated dependency, so that a check can be added to a running unit.
-PID 1 stops it. engine/units/health.py handles its reports.
+The agent starts synod-health@ itself, because a generated dependency could not add a check to a running
+unit. PID 1 stops synod-health@. engine/units/health.py handles its reports.
 """
 
 import logging
@@ -42,7 +42,7 @@ class HealthChecks:
 
     async def _start(self, unit: UnitName) -> None:
         try:
-            # The mode keeps the job from replacing a stop job that the unit has just propagated.
+            # Job mode "fail" keeps the start from replacing a stop job that the unit has just propagated.
             await self._manager.start_unit(UnitName(f"synod-health@{unit}.service"), "fail")
         except SynodError as error:
             _logger.warning("Cannot start the health check of '%s': %s", unit, error)

@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Installs the distributed files that are pending on this node, reloads PID 1, and reports the result.
 
-The log records what is pending (model/files/store.py), so a new agent repeats the work that the last has not
-reported. The report follows the new annotations in the log: whoever sees it can start the units.
+The log records what is pending (model/files/store.py), so a restarted agent repeats any installation that
+was not reported. The report is committed after the new annotations, so a client that sees the report can
+start the units.
 """
 
 import asyncio
@@ -27,7 +28,10 @@ INSTALL_RETRY_SEC: Final = 30.0
 REPORT_RETRY_SEC: Final = 0.5
 """The interval between attempts to commit a report: shorter than an election."""
 ANNOTATIONS_SEC: Final = 10.0
-"""How long a report waits for the annotations. One of a higher feature level waits for an upgrade."""
+"""How long a report waits for the commit of the annotations.
+
+The wait needs a limit: an annotation that needs a higher feature level is committed only after an upgrade.
+"""
 POLL_SEC: Final = 0.02
 """The interval between checks during that wait: about the time of a commit."""
 
@@ -37,7 +41,7 @@ _logger = logging.getLogger(__name__)
 
 
 class Installer:
-    """Keeps this node's report on the distributed files true. With ``is_refusing`` it only compares them."""
+    """Installs the distributed files and reports their state. With ``is_refusing`` it only reports."""
 
     def __init__(self, paths: Paths, unit_monitor: UnitMonitor, *, is_refusing: bool) -> None:
         self._paths = paths
@@ -78,7 +82,10 @@ class Installer:
                     await asyncio.sleep(REPORT_RETRY_SEC)
 
     async def _wait(self, view: NodeView, failed: ReportFiles | None) -> None:
-        """Wait for a change. After an error only new files count, as an attempt may itself cause a read."""
+        """Wait for a change; after an error, only for new files or for the retry interval.
+
+        A failed attempt may make the agent reread the annotations, which must not trigger the next attempt.
+        """
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(INSTALL_RETRY_SEC if failed else None):
                 while await self._changed.wait():

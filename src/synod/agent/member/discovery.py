@@ -7,9 +7,9 @@ Invariants (docs/safety.md, 4.14 and 4.15):
    Peers and the log keep the address with the highest serial, so the order of arrival does not matter.
 2. The node saves the new address before it announces it, and only when address_obstacle() finds nothing.
    Until then the peers treat it as before, which may be as a copy.
-3. An address from a third node or from name resolution is only a place to inquire at.
-4. A later generation is believed only from the recorded address of a member that is not a satellite. A
-   removed node keeps its certificate, and must not be able to stop the cluster.
+3. An address from a third node or from name resolution is used only for inquiries, never for streams.
+4. A report of a later generation is trusted only from the recorded address of a member that is not a
+   satellite. A removed node keeps its certificate, and must not be able to stop the cluster.
 """
 
 import asyncio
@@ -63,7 +63,8 @@ def address_obstacle(
 ) -> str:
     """Return why a process may be a copy of node ``me``, and so must not change its address; else "".
 
-    An original could be connected to every voter that has not reported. Together they must be no majority.
+    The original could be connected to every voter that has not replied. Those voters and the original must
+    not form a majority.
     """
     for name, report in reports.items():
         if report.connected_process not in (b"", process):
@@ -84,7 +85,7 @@ class Discovery:
         self, owner: Owner, identity: TlsIdentity, streams: Streams, address: str,
         excluded: Callable[[LostError], None],
     ) -> None:  # fmt: skip
-        """``address`` is Address=, or "". ``excluded`` is called if this machine must cease to take part."""
+        """``address`` is Address=, or "". ``excluded`` is called if the agent must enter degraded mode."""
         self._owner = owner
         self._streams = streams
         self._configured = address
@@ -93,7 +94,7 @@ class Discovery:
         self._inquiries = Inquiries(identity, self._report_to, self._heard)
         self._hints: dict[NodeName, str] = {}
         self._first_hand: dict[NodeName, Hint] = {}
-        """What each member has said of itself. Only this is passed on, so no old hint circulates."""
+        """The address that each member reported itself. Only these are forwarded, to avoid stale hints."""
         self._resolved: dict[NodeName, list[str]] = {}
         self._resolving: dict[NodeName, asyncio.Task[None]] = {}
         self.timer: Final = CoalescedTimer(REPEAT_SEC)
@@ -128,7 +129,7 @@ class Discovery:
             await self.timer.take()
 
     async def _find_missing(self) -> str:
-        """Inquire at the members without a stream. Return a warning if they take this node for a copy."""
+        """Query the members without a stream. Return a warning if they treat this node as a copy, or ""."""
         members, own = self._streams.members, self._owner.membership
         reports = await self.survey([one for one in members if not self._streams.process_of(one.name)])
         seen = [report.seen_address for report in reports.values() if report.seen_address]
@@ -179,7 +180,7 @@ class Discovery:
         return answer[1].process if answer and (answer[0].node, answer[0].fingerprint) == self._me else b""
 
     async def _reconcile_log(self) -> None:
-        """Commit this node's address, or give up if another machine has committed a later address."""
+        """Commit this node's address, or call ``excluded`` if another machine has committed a newer one."""
         node, own = self._owner.node, self._owner.membership
         row = node.state.nodes.get(own.node)
         if row is None or (row.name, row.fingerprint) != self._me:
@@ -263,7 +264,7 @@ class Discovery:
 
 
 def format_time(usec: int) -> str:
-    """Format microseconds since 1970 for a message. A number that is no date is printed as it is."""
+    """Format microseconds since 1970 for a message. A value out of range is returned as a number."""
     try:
         return f"{datetime.fromtimestamp(usec // USEC_PER_SEC, UTC):%F %T} UTC"
     except (ValueError, OverflowError, OSError):

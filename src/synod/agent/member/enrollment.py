@@ -342,6 +342,6 @@ def _address_of_host_name() -> str:
     except OSError:
         return ""
     addresses = (str(one[4][0]) for one in found)
-    # Not bind(2), which accepts any address with ip_nonlocal_bind, as is usual on a load balancer.
+    # bind(2) cannot test this: it accepts any address with ip_nonlocal_bind, which load balancers often set.
     own = (one for one in addresses if _source_towards(one) == one)
     return next((one for one in own if not ipaddress.ip_address(one).is_loopback), "")

@@ -25,7 +25,7 @@ from synod.net.sockets import connect, plain_address
 from synod.net.tls import ALPN_INQUIRY, SERVER_NAME, client_context, peer_of
 
 REPORT_BYTES_MAX: Final = 256 << 10
-"""Enough for the addresses of some thousand members."""
+"""Enough for the addresses of a few thousand members."""
 _FAILURES: Final = (OSError, EOFError, MalformedError, PeerError)
 
 
@@ -39,7 +39,7 @@ class Hint:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Report:
-    """What the sender tells the receiver. A receiver that is not a member gets only the first two fields."""
+    """The sender's state. A receiver that is not a member gets only the first two fields."""
 
     generation: int
     is_quorate: bool
@@ -73,7 +73,7 @@ REPORTS: Final = Codec({1: Report}, max_bytes=REPORT_BYTES_MAX, max_items=8192)
 
 
 class Inquiries:
-    """Both sides of the protocol."""
+    """The client and the server of the inquiry protocol."""
 
     def __init__(
         self, identity: TlsIdentity, report: Callable[[Party], Report],

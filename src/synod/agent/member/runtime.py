@@ -164,7 +164,10 @@ class RunningMember:
         self, streams: socket.socket, datagrams: socket.socket, address: str,
         excluded: Callable[[LostError], None],
     ) -> None:  # fmt: skip
-        """Serve the bound sockets, and start the background tasks. Discovery describes the other two."""
+        """Serve the bound sockets, and start the background tasks.
+
+        ``address`` and ``excluded`` are passed to Discovery.
+        """
         self.discovery = Discovery(self, self._identity, self._streams, address, excluded)
         own_link = LinkMonitor(address or self.membership.address, self._gossip_service.own_link_changed)
         self._gossip_service.start("", self.membership.port, datagrams)

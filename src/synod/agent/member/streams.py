@@ -113,7 +113,10 @@ class Streams:
         self._pool.send(peer, MESSAGE_KIND, self._encoded[1])
 
     def connect(self, effect: Connect) -> None:
-        """Keep a stream to a member. A known address overrides the log's in a replay, or if it is newer."""
+        """Keep a stream to a member.
+
+        The member's known address is kept while the log is replayed, or if it is newer than the effect's.
+        """
         known = self._members.get(effect.peer)
         if known is not None and self._is_replaying():
             return

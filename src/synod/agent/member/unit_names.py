@@ -52,7 +52,7 @@ class UnitNames:
         """Wake run() if one of its inputs has changed. Call after each event."""
         view, state, monitor = self._view, self._view.state, self._unit_monitor
         own = (view.is_current, view.are_units_read, view.specs, monitor.aliases, monitor.templates)
-        # Tuples compare identical items without looking into them.
+        # This is cheap after most events, because tuple comparison checks the items' identity first.
         before, self._inputs = self._inputs, (*own, state.files.names, len(state.rows), len(state.nodes))
         if before != self._inputs:
             self._changed.set()
@@ -135,7 +135,7 @@ class UnitNames:
 
 
 def _write_aliases(aliases: dict[str, str]) -> set[str]:
-    """Write the file if it differs. Return what the names whose meaning has changed stood for before."""
+    """Write the file if it differs. Return the old targets of the names that now resolve differently."""
     if aliases == read_cluster_aliases(_ROOT):
         return set()
     old = scan(_ROOT)

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Replaces this node's log and membership with those of a new generation, also across a crash.
+"""Replaces this node's log and membership with those of a new generation, in a crash-safe way.
 
 A recovery takes effect with a single rename, of a file that holds the new state. An agent that finds this
 file at its start writes the log and the membership from it. It deletes the file before it opens the log, so

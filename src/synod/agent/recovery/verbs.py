@@ -73,7 +73,10 @@ def _newer_logs(me: NodeName, reports: Mapping[NodeName, Report]) -> list[NodeNa
 
 
 def lost_changes(me: NodeName, reports: Mapping[NodeName, Report]) -> list[str]:
-    """Warn of each newer log. That of a witness or a satellite is no obstacle, as these cannot recover."""
+    """Return a warning for each node whose log is newer than this node's.
+
+    A newer log on a witness or a satellite does not block the recovery, as they cannot run ``recover``.
+    """
     return [
         f"'{name}' has a newer log, whose changes will be lost. To keep them, first run 'synodctl backup' "
         "there, and after the recovery 'synodctl restore' here."
@@ -82,7 +85,7 @@ def lost_changes(me: NodeName, reports: Mapping[NodeName, Report]) -> list[str]:
 
 
 def remaining_steps(state: ClusterState, me: NodeName) -> list[str]:
-    """List what will keep units down in a new generation that ``me`` begins from this state."""
+    """List the steps that the administrator must take before units can start in the new generation."""
     steps = [
         f"The new generation lacks the ticket '{name}'. If no other site has it, run: "
         f"synodctl ticket grant {name}"
@@ -102,7 +105,7 @@ class Recovery:
     def __init__(
         self, settings: Settings, files: MembershipFiles, watchdog: WatchdogFiles, enrolling: asyncio.Lock
     ) -> None:
-        """``enrolling`` excludes init, join and leave."""
+        """``enrolling`` is the lock that serializes a recovery with init, join and leave."""
         self._settings = settings
         self._files = files
         self._watchdog = watchdog
@@ -111,7 +114,10 @@ class Recovery:
         """Set when the agent must re-execute itself to begin a new generation."""
 
     async def backup(self, member: RunningMember) -> Json:
-        """Return ``backup``, the file in base64, and whether it is known to have every committed entry."""
+        """Return ``{"backup": the file in base64, "current": bool}``.
+
+        ``current`` is true if the backup is known to include every committed entry.
+        """
         is_current = member.node.log_core.quorate
         if is_current:
             await _commit(member, NoOp())
@@ -169,7 +175,10 @@ class Recovery:
             return self._begin(state, steps)
 
     async def _wait_disarmed(self, member: RunningMember, progress: Callable[[str], None]) -> None:
-        """Let the stops for an expiring lease finish. A restart of the agent could end them in a reset."""
+        """Wait until the watchdog is disarmed or the quorum is back. Raises RefusedError after DISARM_SEC.
+
+        If the agent restarted while it stops units for an expiring lease, the watchdog could reset the node.
+        """
         node = member.node
         for waited in range(DISARM_SEC):
             if node.log_core.quorate or (self._watchdog.deadline is None and node.view.are_units_read):
@@ -186,7 +195,7 @@ class Recovery:
 
         A member returns ``lines`` to confirm with the ``files`` that it would install (in base64, by name),
         or the number of ``changes``. IndefiniteError then means that the outcome of one change is unknown.
-        Another machine replies as recover() does.
+        A machine that is not a member replies as recover() does.
         """
         try:
             backup, state = decode_backup(read_file(path, BACKUP_BYTES_MAX))
@@ -279,7 +288,7 @@ async def _wait_installed(member: RunningMember) -> None:
 def _first_index(known: int) -> int:
     """Return the index with which a new generation begins: the time in microseconds since 1970.
 
-    The last index of the lost log is unknown, but no log grows by an entry in each microsecond. ``known`` is
+    The last index of the lost log is unknown, but no log grows by one entry per microsecond. ``known`` is
     the highest index or time that is known to be in the past.
     """
     index = wall_clock_usec()

@@ -54,7 +54,7 @@ class Output:
         _write(_styled(clean(text), like) if like and wants_colours(sys.stdout) else clean(text))
 
     def table(self, header: Sequence[str], rows: Iterable[Sequence[object]], noun: str) -> None:
-        """Print aligned columns, and as their legend a header and, given a ``noun``, a row count."""
+        """Print aligned columns. The legend is a header, and a row count unless ``noun`` is empty."""
         from tabulate import simple_separated_format, tabulate  # most verbs print no table
 
         lines = [[cell(value) for value in row] for row in rows]

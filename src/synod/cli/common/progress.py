@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Keeps a long wait from being silent, whether or not standard error is a terminal."""
+"""Prints progress messages during a long wait, whether or not standard error is a terminal."""
 
 import contextlib
 import threading

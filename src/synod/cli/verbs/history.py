@@ -28,7 +28,7 @@ from synod.planner.whatif.blockers import current_placement
 from synod.planner.whatif.explain import as_data
 
 _ENTRY = re.compile(r"\d{1,8}|\d{16}", re.ASCII)
-"""An index has 16 digits after a recovery. The numbers in between are seconds since 1970."""
+"""A log index, which has 16 digits after a recovery. A number of 9 to 15 digits is seconds since 1970."""
 
 
 def recall(session: Session, unit: UnitName, when: str) -> dict[str, object]:

@@ -21,7 +21,7 @@ def leave(session: Session, force: bool, yes: bool, dry_run: bool) -> None:
     """Stop this node's exclusive units and leave the cluster."""
     units = _boot_units(session, is_required=dry_run or not yes)
     if (units or dry_run) and not force:
-        session.query("check-leave")  # a refusal makes the question needless
+        session.query("check-leave")  # do not prompt the user if the agent would refuse anyway
     if dry_run:
         for unit in units:
             session.output.line(unit)
@@ -35,7 +35,7 @@ def leave(session: Session, force: bool, yes: bool, dry_run: bool) -> None:
 
 
 def _boot_units(session: Session, *, is_required: bool) -> list[str]:
-    """Describe each unit, with the unit to disable if that is another one."""
+    """List the gated units that start at boot, each as "UNIT" or "UNIT (through UNIT-TO-DISABLE)"."""
     try:
         found = gated_boot_units(Paths.from_environment())
     except SynodError as error:

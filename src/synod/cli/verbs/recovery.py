@@ -62,7 +62,7 @@ def restore(session: Session, file: Path, yes: bool) -> None:
         params = {"path": copy.name, "name": str(file)}
         files = an_object(_describe(session, "restore", params).get("files", {}))
         _confirm(yes=yes)
-        if files:  # after the question, because a unit may start while it waits for the answer
+        if files:  # check after the prompt, because a unit may start before the user answers
             _check_files(session, {name: b64decode(str(text)) for name, text in files.items()})
         data = an_object(session.change("restore", {**params, "confirmed": True}).data)
     if "generation" in data:

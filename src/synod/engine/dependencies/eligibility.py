@@ -53,7 +53,7 @@ class Eligibility:
         return self._cached_refusals[unit]
 
     def awaits_group(self, row: Row) -> bool:
-        """Whether the units of a failed unit's ColocateWith= are leaving their node, or are about to."""
+        """Whether a failed unit waits for the units in its ColocateWith= to move to another node."""
         state = self._view.state
         if row.spec is None or not row.spec.colocate_with or not row.fail_counts:
             return False

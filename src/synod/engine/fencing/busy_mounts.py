@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Runs synod-mount-users@ for a mount that has survived a stop job (KillMountUsers= in synod-unit(5)).
 
-That unit reports the processes that use the mount, and ends them if this module agrees. It runs only after a
-stop job of the agent has failed, so an ordinary move does not wait for it.
+That unit reports the processes that use the mount, and kills them if this module agrees. It runs only after
+a stop job of the agent has failed, so an ordinary move does not wait for it.
 """
 
 from collections.abc import Callable
@@ -15,7 +15,7 @@ from synod.engine.protocol.requests import MountBusy
 
 
 class BusyMounts:
-    """The searches for the users of this node's mounts, and their results."""
+    """Starts the searches for the processes that use a mount (its *users*), and keeps the results."""
 
     def __init__(self, view: NodeView, on_freed: Callable[[UnitName], None]) -> None:
         """``on_freed`` is called for a mount whose users were sent signals."""
@@ -46,7 +46,7 @@ class BusyMounts:
         return [seen.unit for seen in observed if any(part.unit == unit for part in seen.parts)] or [unit]
 
     def handle(self, client: int, request: MountBusy) -> None:
-        """Record the users, and reply whether they are to be ended."""
+        """Record the users, and reply SUCCESS if synod-mount-users@ may kill them."""
         status = ExitStatus.FAILURE
         if request.unit in self._searching:
             self._users[request.unit] = request.users

@@ -80,7 +80,7 @@ class StopFailures:
         self.busy_mounts.search(unit)
 
     def _retry_now(self, unit: UnitName) -> None:
-        """End the pause after the first failed stop. Later pauses stay, or the retries could be a loop."""
+        """Retry at once after the first failed stop. Later retries keep their delay, to avoid a loop."""
         if self._failures.get(unit) == 1:
             self._stop_failed.pop(unit, None)
             self._view.outbox.enqueue(self.busy_mounts.owners(unit))
@@ -130,7 +130,7 @@ class StopFailures:
                 self._forget(unit)  # its stop is no longer wanted
 
     def _awaits_first_search(self, unit: UnitName) -> bool:
-        """Whether the users of a mount are being ended. Its node must not be fenced before that is over."""
+        """Whether the users of a mount are being killed. The node must not fence itself meanwhile."""
         return self.busy_mounts.is_searching(unit) and self._failures.get(unit) == 1
 
     def _check_remains(self, seen: LocalUnit) -> None:

@@ -43,7 +43,7 @@ class _Wait:
     deadline: Usec
     """``timeout_usec`` after the last progress, which is a status that the client had not seen yet."""
     fail_at: Usec | None = None
-    """When the present failure is reported. Until then, a late report of a node may still disprove it."""
+    """When to report the current failure. The delay lets a node's late report correct the result."""
     shown: dict[str, None] = field(default_factory=dict)
 
 
@@ -76,7 +76,7 @@ class MoveReplies:
         if unit not in running:
             lines.append(f"{unit} is not running and was not started; its next start will be on {node}.")
         text = " ".join(lines) or f"{unit} is already on {node}."
-        # A unit that should run and cannot is a failure of the wait; a stopped unit is not.
+        # The wait fails if the unit should run but cannot. It does not fail for a stopped unit.
         named = [unit] if view.row(unit).desired is Desired.STARTED and not view.row(unit).is_done else []
         if is_waiting and (running or named):
             view.outbox.put(ShowStatus(client=client, text=text))
@@ -118,7 +118,7 @@ class MoveReplies:
         self._waits.pop(client, None)
 
     def tick(self) -> None:
-        """End the waits whose time has come."""
+        """End the waits whose deadlines have passed."""
         self.reconcile()
 
     def reconcile(self) -> None:

@@ -71,7 +71,7 @@ class KillUnit:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ResetFailedUnit:
-    """Reset a unit's failed state and its start rate counter in PID 1. No event follows but its update."""
+    """Reset a unit's failed state and its start rate counter in PID 1. Only a unit update follows."""
 
     unit: UnitName
 

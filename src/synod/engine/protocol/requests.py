@@ -52,7 +52,7 @@ class HoldRequest:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HealthCheckFailed:
-    """From synod-health@ or synod-address@: the unit is active, but has not worked for too long."""
+    """From synod-health@ or synod-address@: the unit is active, but its check keeps failing."""
 
     unit: UnitName
     reason: str
@@ -61,7 +61,7 @@ class HealthCheckFailed:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MountBusy:
-    """From synod-mount-users@: processes use a mount. The reply SUCCESS tells the caller to end them."""
+    """From synod-mount-users@: processes use a mount. The reply SUCCESS tells the caller to kill them."""
 
     unit: UnitName
     users: str

@@ -63,7 +63,10 @@ class HealthFailures:
             self._report(unit, f"Stopping '{unit}': {reason}.")
 
     def _recover_instance(self, spec: UnitSpec, reason: str) -> None:
-        """Restart a per-node instance, or stop it at FailureLimit=. The log counts only under grants."""
+        """Restart a per-node instance, or stop it at FailureLimit=.
+
+        The fail count is kept in memory, because the log counts only the failures of units with grants.
+        """
         view, unit = self._view, spec.unit
         last, revision = self._fail_counts.pop(unit, None), view.row(unit).revision
         count = last.count + 1 if last and last.revision == revision and view.now < last.forget_at else 1

@@ -19,7 +19,7 @@ def reset_local_units(view: NodeView, units: Iterable[UnitName]) -> None:
     if not view.is_current or view.must_stop_exclusive:  # the watchdog depends on failed stops (rule 3.7)
         return
     for seen in map(view.observed, units):
-        # A failed teardown counts as a process. Behind an open gate, it may not have been observed yet.
+        # is_still excludes a failed teardown, but while the gate is open the agent may not have seen it yet.
         if seen.is_still and not (view.is_exclusive(seen.unit) and view.may_be_starting(seen.unit)):
             for one in (seen, *seen.parts):
                 if one.active == "failed":

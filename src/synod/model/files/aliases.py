@@ -8,7 +8,7 @@ from typing import Final
 from synod.base.ids import NodeName, is_unit_name
 
 REPORTED_NAMES_MAX: Final = 1000
-"""The most aliases, and the most templates, in a report. Even the longest names then fit into an entry."""
+"""The maximum number of aliases, and of templates, in a report, so that it always fits into a log entry."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

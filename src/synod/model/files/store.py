@@ -18,13 +18,13 @@ from synod.model.files.aliases import ReportNames
 from synod.model.files.names import name_problem
 
 CHANGE_BYTES_MAX: Final = 512 << 10
-"""The most that one command may set. It must fit into a log entry, and in base64 into a request."""
+"""The maximum size of one command's files. They must fit into a log entry, and in base64 into a request."""
 STORE_BYTES_MAX: Final = 2 << 20
-"""The most that the store holds. Every snapshot, and every checksum of the state, includes it."""
+"""The maximum size of the store. Every snapshot, and every checksum of the state, includes it."""
 FILES_MAX: Final = 2000
-"""The most files in the store. A report that names all of them must fit into a log entry."""
+"""The maximum number of stored files. A report that names all of them must fit into a log entry."""
 ERROR_LENGTH_MAX: Final = 1000
-"""The most characters in a node's error."""
+"""The maximum length of a node's error message, in characters."""
 
 Files = Mapping[str, bytes | None]
 """Name -> the content of the file, or None if the file is removed."""

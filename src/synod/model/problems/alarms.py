@@ -4,7 +4,8 @@
 An alarm of the kind EVENT reports something that has happened, or whose end no node can observe. It ends
 when an administrator acknowledges it. Every other alarm reports a *condition*, and ends with its cause:
 
-- The replicated state shows the end of FENCING_FAILED and CONFLICT, so the entry that cures them ends them.
+- FENCING_FAILED and CONFLICT follow from the replicated state, and end with the entry that removes the
+  cause.
 - Only the affected node sees the end of LOCAL_KINDS, and proposes ClearAlarm (engine/alarms.py).
 
 An acknowledged condition stays in the state, because it still explains why units wait.
@@ -23,7 +24,7 @@ from synod.model.spec_index import SpecIndex
 ALARMS_MAX: Final = 100
 """The number of alarms kept for ``synodctl status``. The journal has all alarms."""
 ALARM_LENGTH_MAX: Final = 1000
-"""The most characters in each field of an alarm. The journal of its author has the whole text."""
+"""The maximum length of an alarm's fields, in characters. The proposing node's journal has the full text."""
 LOCAL_KINDS: Final = (AlarmKind.STOP_FAILED, AlarmKind.ROGUE, AlarmKind.FILE_ERROR, AlarmKind.UNHEALTHY)
 
 Alarms = list[tuple[int, Alarm]]
@@ -70,7 +71,7 @@ def _add(alarms: Alarms, new: Alarm, index: int) -> Alarms:
 
 
 def uncured(alarms: Alarms, rows: Mapping[UnitName, Row], nodes: adoption.Nodes, specs: SpecIndex) -> Alarms:
-    """Return the alarms without those whose end the replicated state shows."""
+    """Return the alarms except those whose cause is gone according to the replicated state."""
     return [(at, alarm) for at, alarm in alarms if not _is_cured(alarm, rows.get(alarm.unit), nodes, specs)]
 
 

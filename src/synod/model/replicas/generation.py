@@ -47,7 +47,7 @@ def begin_generation(state: ClusterState, founder: NodeRow, index: int, *, runni
         own = None
     others = [row for row in state.nodes.values() if row is not own]
     for row in others:
-        row.state = NodeState.LOST  # all at once, so that the annotations of the last are not adopted
+        row.state = NodeState.LOST  # mark all first, or the last online node's annotations would be adopted
     for row in others:
         _fence(state, row, Proof.OPERATOR, founder.name, index)
         state.apply(RemoveNode(node=row.name), index)
@@ -93,7 +93,10 @@ def restoring(state: ClusterState, backup: ClusterState) -> list[Command]:
 
 
 def _file_changes(present: dict[str, bytes], wanted: dict[str, bytes]) -> list[SetFiles]:
-    """Set the files that differ, in few commands. Remove none: a unit without its annotation has no gate."""
+    """Return the commands that set the differing files, each within the size limit of a command.
+
+    No file is removed, because a unit that loses its annotation also loses its gate.
+    """
     parts: list[dict[str, bytes]] = []
     for name, content in sorted(wanted.items()):
         if present.get(name) != content:

@@ -14,6 +14,6 @@ class MaintenanceChecker(Checker):
         self.is_active = False
 
     def moved(self, machine: Machine, unit: UnitName, old: str, new: str) -> None:
-        """Reject the end of an active unit."""
+        """Raise ViolationError if an annotated unit leaves the active state during the maintenance."""
         if self.is_active and old == "active" and unit in machine.specs:
             raise ViolationError(f"pause: {unit} is {new} on {machine.name} during work on the network")

@@ -108,7 +108,7 @@ def _to_distribute(found: Proposal) -> list[str]:
         if node == found.here:
             differing = unit_files.differing(paths, found.files)
             unit_files.require_replaceable(paths, differing)
-            differing += known.report.differing  # it was changed back, but without a reload
+            differing += known.report.differing  # a file may have been restored without a reload
         names |= set(differing) - set(known.pending)
         if (known.report.error or known.masked) and row.state is NodeState.ONLINE:
             names |= set(known.pending)

@@ -41,7 +41,7 @@ class Problem:
 
     @property
     def line(self) -> str:
-        """The text behind its severity."""
+        """The text, prefixed with its severity."""
         return f"{self.health.word.capitalize() if self.health else 'Acknowledged'}: {self.text}"
 
 
@@ -89,7 +89,7 @@ def _of_units(status: Data) -> Iterator[Problem]:
     for row in objects(status.get("units")):
         if (health := health_of(row)) and row.get("reason") not in alarms:
             unit, text = str(row.get("unit")), condensed(str(row.get("reason")))
-            for alarm in alarms:  # it has a line of its own
+            for alarm in alarms:  # each alarm is printed on its own line
                 text = text.replace(f": {alarm}", ": see the alarm")
             yield Problem(health, text if unit in text else f"{unit}: {text}")
 

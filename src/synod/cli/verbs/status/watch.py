@@ -33,7 +33,7 @@ class _Frame(io.StringIO):
 
 
 def watch(output: Output, show: Callable[[], object]) -> NoReturn:
-    """Call ``show`` until an interrupt or an error. An absent agent is shown, and is no error."""
+    """Call ``show`` until an interrupt or an error. An unreachable agent does not end the loop."""
     last = ""
     is_screen = sys.stdout.isatty() and not output.is_json
     while True:
