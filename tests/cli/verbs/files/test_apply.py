@@ -6,8 +6,10 @@ from pathlib import Path
 import pytest
 
 from synod.config.dropins import CLUSTER_ALIASES
+from synod.host.paths import Paths
+from synod.host.unit_files import replace
 from tests.cli.scripted_agent import ScriptedAgent, Synodctl
-from tests.cli.verbs.files.test_plan import answer, write
+from tests.cli.verbs.files.test_plan import about_to_move, answer, write
 
 SERVICE = "[Service]\nExecStart=/bin/true\n"
 
@@ -39,3 +41,22 @@ def test_an_alias_of_another_node_does_not_choose_the_files(
     (root / CLUSTER_ALIASES).write_text("web.service db.service\n")
     agent.answers(answer())
     assert "no files found for 'web.service'" in synodctl(verb, "web").err
+
+
+@pytest.mark.parametrize("scope", [(), ("--all-nodes",)], ids=["here", "all-nodes"])
+@pytest.mark.parametrize("is_installed", [True, False])
+def test_a_running_unit_keeps_its_annotation(
+    agent: ScriptedAgent, synodctl: Synodctl, root: Path, scope: tuple[str, ...], *, is_installed: bool
+) -> None:
+    if is_installed:
+        replace(Paths(root=root), {"db.service": f"{SERVICE}[X-Synod]\n".encode()})
+    agent.answers(about_to_move())
+    ran = synodctl("apply", *scope, write(root, "db.service", SERVICE))
+    assert ("would lose its annotation" if is_installed else "lacks the files") in ran.err
+    assert (ran.status, len(agent.heard)) == (12, 1)
+
+
+def test_a_witness_does_not_revert_a_running_unit(agent: ScriptedAgent, synodctl: Synodctl) -> None:
+    agent.answers(about_to_move({"db.service.d/cluster.conf": b"[X-Synod]\n"}))
+    ran = synodctl("revert", "db")
+    assert (ran.status, "lacks the files" in ran.err) == (12, True)

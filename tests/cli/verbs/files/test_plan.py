@@ -42,13 +42,14 @@ def answer(*, is_drained: bool = False) -> bytes:
     return final(data={"node": NODE, "image": image, "active": []})
 
 
-def about_to_move() -> bytes:
+def about_to_move(files: dict[str, bytes] | None = None) -> bytes:
     """Describe a cluster in which somebody has just said where db.service is to run."""
     state, other = ClusterState(cluster="c", cluster_id="i"), NodeName("node2")
     for name in (NODE, other):
         state.nodes[name] = NodeRow(
             name=name, address="a", port=1, fingerprint="f", state=NodeState.ONLINE, boot="1"
         )
+    state.files.contents.update(files or {})
     spec = UnitSpec(unit=DB)
     state.rows[DB] = Row(
         unit=DB, spec=spec, reports=dict.fromkeys(state.nodes, state.specs.add(spec)), pin=other,

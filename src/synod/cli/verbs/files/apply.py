@@ -83,17 +83,26 @@ def require_administrator(found: Proposal) -> None:
 def require_gates_kept(found: Proposal) -> None:
     """Raise RefusedError if the proposed files remove the annotation of a running exclusive unit."""
     for edit in found.edits:
-        if edit.was_annotated and edit.spec is None:
-            require_stopped(found, edit.unit)
+        if edit.spec is None:
+            require_stopped(found, edit.unit, is_certain=edit.was_annotated)
 
 
-def require_stopped(found: Proposal, unit: UnitName) -> None:
-    """Raise RefusedError if an exclusive unit, which is about to lose its annotation, has a grant."""
-    if unit in found.state.rows and found.state.rows[unit].grants:
+def require_stopped(found: Proposal, unit: UnitName, *, is_certain: bool = True) -> None:
+    """Raise RefusedError if an exclusive unit, which is about to lose its annotation, has a grant.
+
+    Pass ``is_certain=False`` if the outcome depends on files that only other nodes have.
+    """
+    if unit not in found.state.rows or not found.state.rows[unit].grants:
+        return
+    if not is_certain:
         raise RefusedError(
-            f"'{unit}' is running and would lose its annotation, so that any node could start a second "
-            f"instance; nothing was changed; stop it first with: synodctl stop --wait {unit}"
+            f"'{unit}' is running, and this node lacks the files to check that it keeps its annotation; "
+            "nothing was changed; run the command on a node that has the unit"
         )
+    raise RefusedError(
+        f"'{unit}' is running and would lose its annotation, so that a node could start a second "
+        f"instance; nothing was changed; stop it first with: synodctl stop --wait {unit}"
+    )
 
 
 def _to_distribute(found: Proposal) -> list[str]:
@@ -147,6 +156,7 @@ def _apply_here(
         found = propose(session, contents, units)
     new = [str(unit_files.path_of(paths, name)) for name in unit_files.differing(paths, contents)]
     if new:
+        require_gates_kept(found)
         _require_current(found, plan_id)
     if new and not is_dry:
         old = unit_files.replace(paths, contents)

@@ -211,7 +211,12 @@ def _vendor_file(index: UnitIndex, name: str) -> Path | None:
 
 def _check_annotations(found: Proposal, index: UnitIndex, removed: set[Path]) -> None:
     """Raise RefusedError if a running exclusive unit would lose its annotation, and with it its gate."""
+    stored = {path_of(Paths.from_environment(), name): name for name in found.state.files.contents}
+    absent = {stem_of(name) for path, name in stored.items() if path in removed and not path.exists()}
     for unit in (unit for unit, row in found.state.rows.items() if row.grants):
+        # The name of a Quadlet file need not match that of its service.
+        if any(is_quadlet(stem) or stem in dropin_stems(unit) for stem in absent):
+            require_stopped(found, unit, is_certain=False)
         files = index.find(unit)
         fragment = files.fragment
         source = Path(load_unit(index, unit, Host()).value("Unit", "SourcePath"))
