@@ -102,6 +102,7 @@ class Components:
         self.exclusive: Final = self.controllers.exclusive
         self.per_node: Final = self.controllers.per_node
         self.exit_reporter: Final = ExitReporter(view, self.proposals, kept)
+        self.health: Final = HealthFailures(view, self.exclusive, self.exit_reporter, self.proposals)
         self.rechecks: Final = Rechecks(view, self.start_check)
         self.start_requests: Final = StartRequests(
             view, self.readiness, self.start_check, self.stop_causes, self.exclusive, self.per_node,
@@ -168,10 +169,9 @@ class Components:
         )
 
     def _request_router(self, view: NodeView, log_core: LogCore, log: LogAdapter) -> RequestRouter:
-        health = HealthFailures(view, self.exclusive, self.exit_reporter, self.proposals)
         return RequestRouter(
             view, self.proposals, self.moves, self.start_requests, self.stop_requests,
-            self.remote_jobs, health, self.stop_failures.busy_mounts, self.departure, self.pause,
+            self.remote_jobs, self.health, self.stop_failures.busy_mounts, self.departure, self.pause,
             self.fencing, self.tiebreak, lambda: log_core.quorate,
             lambda name: name in log_core.voters or name in log_core.learners, log.confirm,
         )  # fmt: skip

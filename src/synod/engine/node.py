@@ -497,6 +497,7 @@ class Node:
         """Perform the local action of a command that does more than change the replicated state."""
         if isinstance(command, ResetFailed):
             reset_local_units(self.view, change.units)
+            self._components.health.reset(command.units)
         elif isinstance(command, CloseLog) and not change.refusal:
             self._close(entry.index, entry.term)
 

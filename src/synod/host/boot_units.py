@@ -8,13 +8,13 @@ It needs no agent.
 Source: systemd.special(7); systemctl(1), "show".
 """
 
-import re
 import shlex
 import subprocess
 from collections.abc import Iterator, Sequence
 from typing import Final
 
 from synod.base.errors import SynodError
+from synod.config.dropins import template_of
 from synod.host.generated import Generated
 from synod.host.paths import Paths
 
@@ -42,7 +42,7 @@ def gated_boot_units(paths: Paths) -> dict[str, str]:
         for name, unit in zip(names, _show(names), strict=True):
             if unit["LoadState"] != ["loaded"]:
                 continue
-            if name in gated or _template(name) in gated:
+            if name in gated or template_of(name) in gated:
                 found[name] = pulled_by[name]
             for other in (other for key in _PULLS for other in unit.get(key, ())):
                 if other not in pulled_by and not other.startswith(_HELPERS):
@@ -66,7 +66,3 @@ def _show(units: Sequence[str]) -> Iterator[dict[str, list[str]]]:
 def _unquote(word: str) -> str:
     """Undo the quoting of a name with a backslash, which systemctl applies only in lists."""
     return shlex.split(word)[0] if word.startswith('"') else word
-
-
-def _template(unit: str) -> str:
-    return re.sub(r"@.*\.", "@.", unit)

@@ -4,7 +4,7 @@
 import pytest
 
 from synod.base.messages import MessageId
-from synod.engine.protocol.requests import HealthCheckFailed, PauseAll, StartUnits
+from synod.engine.protocol.requests import HealthCheckFailed, PauseAll, ResetFailures, StartUnits
 from synod.model.commands import Desired
 from synod.model.spec import Reaction, UnitSpec
 from synod.sim.world import World
@@ -144,3 +144,12 @@ def test_a_group_moves_when_a_member_no_longer_starts_on_its_node(follows: str) 
     behave(world, "db", "b", failures=1000)
     fail(world)
     assert where(world, "db") == where(world, "disk") == where(world, "web") in ("a", "c")
+
+
+def test_reset_failed_clears_the_failed_checks_of_a_per_node_unit() -> None:
+    world = checked(instances=None, failure_limit=2)
+    fail(world)
+    synodctl(world, "a", ResetFailures())
+    world.run(SEC)
+    fail(world)
+    assert (where(world, "db"), world["b"].services.runs(u("db"))) == ("abc", 3)

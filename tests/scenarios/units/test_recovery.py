@@ -127,6 +127,17 @@ def test_a_first_start_that_fails_succeeds_on_the_next_node(caller: str, status:
     becomes(world, lambda: where(world, "db") == "b", "db runs on b")
 
 
+def test_a_first_start_that_fails_slowly_is_tried_once_on_each_node() -> None:
+    world = cluster(on("db", "a", "b", failure_expire_usec=2 * SEC))
+    world.run(3 * SEC)
+    for node in "ab":
+        behave(world, "db", node, failures=100, start_usec=5 * SEC)
+    order = Order(world)
+    assert systemctl(world, "c", "start", "db").status == 1
+    world.run(15 * SEC)
+    assert sum(line.startswith("db activating") for line in order.lines) == 2
+
+
 @pytest.mark.parametrize("partners", ["disk", "disk address"])
 @pytest.mark.parametrize("broken", ["a", "ab"])
 def test_a_failed_first_start_takes_its_group_to_the_next_node(partners: str, broken: str) -> None:

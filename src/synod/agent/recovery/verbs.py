@@ -308,8 +308,4 @@ def _consequences(state: ClusterState, me: NodeName, harmless: Collection[NodeNa
             units = [unit for unit, one in sorted(state.rows.items()) if one.grant_on(name) is not None]
             lines.append(f"  {name} ({row.address})" + (f", last with {' '.join(units)}" if units else ""))
     lines.append("  any node that has joined later")
-    if state.is_paused:
-        lines.append("The cluster stays paused. To start its units afterwards, run: synodctl resume")
-    if me in state.nodes and state.nodes[me].is_drained:
-        lines.append(f"This node stays drained. To start units here afterwards, run: synodctl undrain {me}")
     return lines

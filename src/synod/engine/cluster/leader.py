@@ -76,9 +76,12 @@ class Expiry:
         spec = row.spec
         if spec is None:
             return
+        # If counts expired during a first start, a start that fails slowly would be repeated without end.
+        is_being_tried = bool(row.grants) and not row.has_been_up
         for node, fail_count in row.fail_counts.items():
-            command = ForgetFailures(unit=row.unit, node=node, count=fail_count.count)
-            yield command, spec.failure_expire_usec
+            if not (fail_count.is_first_start and is_being_tried):
+                command = ForgetFailures(unit=row.unit, node=node, count=fail_count.count)
+                yield command, spec.failure_expire_usec
         if row.awaited is not None and spec.shutdown_wait_usec is not None:
             yield GiveUpWaiting(unit=row.unit, node=row.awaited), spec.shutdown_wait_usec
         has_been_up = row.is_seen_up or (spec.is_exclusive and row.has_been_up)

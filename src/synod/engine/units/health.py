@@ -10,6 +10,7 @@ Invariants:
 2. It stops no unit that the cluster could not start again because of a pause or a missing quorum.
 """
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from synod.base.exits import ExitStatus
@@ -61,6 +62,11 @@ class HealthFailures:
             self._recover_instance(spec, reason)
         elif self._exclusive.fail(unit, reason):
             self._report(unit, f"Stopping '{unit}': {reason}.")
+
+    def reset(self, units: Sequence[UnitName]) -> None:
+        """Forget the failed checks of these per-node units, or of all if none is given."""
+        for unit in units or list(self._fail_counts):
+            self._fail_counts.pop(unit, None)
 
     def _recover_instance(self, spec: UnitSpec, reason: str) -> None:
         """Restart a per-node instance, or stop it at FailureLimit=.

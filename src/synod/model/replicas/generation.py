@@ -95,10 +95,11 @@ def restoring(state: ClusterState, backup: ClusterState) -> list[Command]:
 def _file_changes(present: dict[str, bytes], wanted: dict[str, bytes]) -> list[SetFiles]:
     """Return the commands that set the differing files, each within the size limit of a command.
 
-    No file is removed, because a unit that loses its annotation also loses its gate.
+    No file is removed, because a unit that loses its annotation also loses its gate. For the same reason,
+    drop-ins come before unit files: the restore may be interrupted between two commands.
     """
     parts: list[dict[str, bytes]] = []
-    for name, content in sorted(wanted.items()):
+    for name, content in sorted(wanted.items(), key=lambda item: ("/" not in item[0], item[0])):
         if present.get(name) != content:
             if not parts or change_problem(parts[-1] | {name: content}):
                 parts.append({})
