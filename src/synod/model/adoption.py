@@ -116,7 +116,7 @@ def replace(row: Row, text: str, nodes: Nodes, specs: SpecIndex, edges: Edges, i
 def _may_be_running(row: Row, node: NodeName, nodes: Nodes, specs: SpecIndex) -> bool:
     """Whether a formerly per-node unit may run on a node. A node that is not online may have started it."""
     if not nodes[node].is_worker:
-        return row.observed.get(node, UNHEARD) not in (*DOWN_STATES, UNHEARD)
+        return row.observed.get(node, UNHEARD) not in {*DOWN_STATES, UNHEARD}
     is_silent = nodes[node].state in _SILENT and is_per_node(row, node, specs)
     return row.observed.get(node, "inactive") not in DOWN_STATES or is_silent
 

@@ -88,7 +88,7 @@ class MoveReplies:
     def drained(self, client: int, node: NodeName) -> None:
         """Let a client wait for a drain whose command has just been applied."""
         rows = [row for _, row in sorted(self._view.state.rows.items()) if not row.is_per_node]
-        units = [row.unit for row in rows if node in (*row.hosts(), *row.found, *row.homes.values())]
+        units = [row.unit for row in rows if node in {*row.hosts(), *row.found, *row.homes.values()}]
         self._enter(client, node, units, f"{node} is drained and runs no exclusive unit.", is_drain=True)
 
     def _enter(

@@ -77,7 +77,8 @@ def _group(state: ClusterState, unit: UnitName) -> list[Row]:
 
 def _followers(state: ClusterState, unit: UnitName) -> Iterator[UnitName]:
     """Yield the placed followers with Influence=yes, including those that follow a completed follower."""
-    for leader in (queue := [unit]):
+    queue = [unit]
+    for leader in queue:
         for name in sorted(state.edges.followed_by.get(leader, ())):
             row = state.rows[name]
             if row.spec is None or not row.spec.has_influence:
