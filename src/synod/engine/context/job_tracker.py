@@ -55,6 +55,8 @@ class JobTracker:
         self._stale: Final[dict[UnitName, int]] = {}
         self.stale: Final[Mapping[UnitName, int]] = self._stale
         """Stale units, each with the number of its latest refresh request."""
+        self._with_bindings: dict[UnitName, bool] = {}
+        """For each stale unit, ``RefreshUnit.with_bindings`` of its latest refresh request."""
 
     # Jobs
 
@@ -157,6 +159,8 @@ class JobTracker:
 
     def invalidate(self, unit: UnitName, *, with_bindings: bool = False) -> None:
         """Mark a unit as stale, and request its state from PID 1."""
+        # This request supersedes an unanswered one, and may be answered first. So it must ask for as much.
+        with_bindings = self._with_bindings[unit] = with_bindings or self._with_bindings.get(unit, False)
         self._last_refresh += 1
         self._stale[unit] = self._last_refresh
         self._outbox.put(RefreshUnit(refresh_id=self._last_refresh, unit=unit, with_bindings=with_bindings))
@@ -164,7 +168,7 @@ class JobTracker:
     def refreshed(self, request: int) -> None:
         """Note that PID 1 answered a refresh request. A unit that was invalidated again stays stale."""
         for unit in [unit for unit, number in self._stale.items() if number == request]:
-            del self._stale[unit]
+            del self._stale[unit], self._with_bindings[unit]
             self._outbox.enqueue([unit])
 
     def is_stale(self, unit: UnitName) -> bool:
