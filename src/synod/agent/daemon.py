@@ -241,6 +241,9 @@ class Daemon:
                     self.files.mark_superseded(error)
             await self.member.stop()
             self.member = None
+            # The engine will never reply. A start job that waited for it would keep the watchdog armed.
+            for client in self.clients.values():
+                client.disconnect()
             await self._degrade(error)
 
     async def _degrade(self, error: SynodError) -> None:

@@ -88,12 +88,20 @@ def test_a_restore_undoes_changes_in_a_working_cluster(trio: Cluster) -> None:
 
 def test_one_voter_recovers_and_the_old_voters_must_join_again(trio: Cluster) -> None:
     before = epoch(trio, "node2")
+    join(trio, SPARE, "node1", "--role", "satellite")
+    trio.wait(lambda: SPARE in trio.show("idle.service")["reports"], "the satellite has the units")
     trio.cut_power("node2")
     trio.cut_power("node3")
     trio.wait(lambda: not trio.is_quorate("node1"), "the quorum is lost")
     assert "node2 (10.77.0.2), last with store.service" in refusal(trio, "node1", "recover", "--force")
+    trio.ok(SPARE, "systemctl", "start", "--no-block", "idle")
     trio.ok("node1", "synodctl", "recover", "--force", "--yes")
     assert epoch(trio, "node1") > before
+    wait_superseded(trio, SPARE)
+    trio.wait(lambda: "idle" not in trio.ok(SPARE, "systemctl", "list-jobs"), "the start is refused")
+    trio.ok(SPARE, "synodctl", "leave", "--force")
+    trio.ok(SPARE, "rm", *(f"/etc/systemd/system/{name}" for name in UNITS))  # a new machine again
+    trio.ok(SPARE, "systemctl", "daemon-reload")
     trio.power_on(["node2", "node3"])
     for node, role in (("node2", "automatic"), ("node3", "witness")):
         wait_superseded(trio, node)

@@ -107,6 +107,10 @@ class Client:
         self.is_answered = True
         self._writer.close()
 
+    def disconnect(self) -> None:
+        """Close the connection without a reply, as if the agent had ended. A waiter repeats its request."""
+        self._writer.close()
+
     def _write(self, text: str) -> None:
         if self.is_waiting:
             self._writer.write(text.encode())
