@@ -38,6 +38,11 @@ def test_a_drop_in_takes_the_place_of_its_name(root: Path, tmp_path: Path) -> No
     assert (found.was_annotated, found.keys) == (True, ())
 
 
+def test_a_directory_named_like_a_unit_type_is_no_drop_in_directory(root: Path, tmp_path: Path) -> None:
+    (found,) = edits(root, [write(tmp_path, "timer/report.service", "[X-Synod]\n")], [], Host())
+    assert found.spec is not None
+
+
 def test_files_count_together(root: Path, tmp_path: Path) -> None:
     files = [
         write(tmp_path, "new/web.service", "[Service]\nExecStart=b\nRestart=always\n[X-Synod]\nNodes=n3\n"),

@@ -100,7 +100,8 @@ def is_own_unit(name: str) -> bool:
 
 def is_type_wide(path: str) -> bool:
     """Return whether a drop-in is for every unit of a type, as in ``service.d/x.conf``."""
-    return PurePath(path).parent.name.removesuffix(".d") in UNIT_TYPES
+    directory = PurePath(path).parent
+    return directory.suffix == ".d" and directory.stem in UNIT_TYPES
 
 
 def parse_annotation(unit: UnitName, files: Sequence[IniFile], host: Host) -> Annotation | None:

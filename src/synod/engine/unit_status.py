@@ -140,6 +140,18 @@ def _missing_instances(node: Node, row: Row) -> str:
     return f"it is inactive on {', '.join(down)}" if down else ""
 
 
+def _is_kept_down_by_request(node: Node, row: Row) -> bool:
+    """Whether the unit, or a unit that it needs or follows, was stopped or lacks a ticket."""
+    queue = [row.unit]
+    for name in queue:
+        other = node.view.row(name)
+        if other.desired is Desired.STOPPED or other.lacks or node.view.stopped_with(name) is not None:
+            return True
+        if other.spec is not None:
+            queue += [one for one in (*other.spec.needed, *other.spec.colocate_with) if one not in queue]
+    return False
+
+
 def _availability(node: Node, row: Row, result: CheckResult, states: States) -> Health:
     """Rate whether a unit runs if it should. A start or a move in progress is no problem."""
     if result.outlook is Outlook.UP:
@@ -150,7 +162,7 @@ def _availability(node: Node, row: Row, result: CheckResult, states: States) -> 
         return Health.OK
     if row.failure is not None:  # an exit without an error is normal for a job, but not for a daemon
         return Health.OK if is_job(node.state.rows, row) else Health.WARNING
-    if node.view.stopped_with(row.unit) is not None:
+    if _is_kept_down_by_request(node, row):
         return Health.OK  # the other unit is reported if it has failed
     has_no_node = row.awaited is not None or (row.is_per_node and not node.start_check.may_come_up(row.unit))
     is_blocked = result.outlook is Outlook.UNSATISFIABLE or result.stalled or has_no_node

@@ -69,6 +69,14 @@ def reset(world: World) -> None:
     world.run(3 * SEC)
 
 
+def test_units_that_require_a_stopped_unit_are_no_problem() -> None:
+    world = running(DB, spec("web", requires="db", after="db"), spec("ip", requires="web", after="web"))
+    assert systemctl(world, "a", "start", "ip").status == 0
+    assert systemctl(world, "b", "stop", "db").status == 0
+    world.run(SEC)
+    assert (where(world, "ip"), health(world)) == ("", Health.OK)
+
+
 def test_without_a_quorum_only_the_local_state_is_known() -> None:
     world = running(DB, on("web", "c"))
     systemctl(world, "a", "start", "web")

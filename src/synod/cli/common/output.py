@@ -85,11 +85,6 @@ class Output:
             text = json.dumps(item) if is_nested else cell(item) if item not in (None, [], "") else ""
             _write(f"{clean(key)}={text}")
 
-    def flush(self) -> None:
-        """Write buffered data now, so that it precedes an error line; finish() reports a failure."""
-        with contextlib.suppress(OSError):
-            sys.stdout.flush()
-
     def note(self, text: str) -> None:
         """Print a message for the user on standard error, unless --quiet was given."""
         if text and not self.is_quiet:
@@ -154,6 +149,9 @@ def wants_colours(stream: TextIO) -> bool:
 
 
 def _write(line: str, stream: TextIO | None = None) -> None:
+    if stream is not None:  # keep the order of the lines if both streams go to the same pipe
+        with contextlib.suppress(OSError):  # finish() reports the failure
+            sys.stdout.flush()
     (stream or sys.stdout).write(f"{line}\n")
 
 

@@ -193,7 +193,6 @@ def local_fallback(output: Output, print_rows: Callable[[Output, Rows], None]) -
     except (NoAgentError, TimedOutError):
         if not output.is_json and (rows := _local_rows()):
             print_rows(output, rows)
-            output.flush()
         raise
 
 

@@ -69,7 +69,6 @@ def _print_without_quorum(session: Session, unit: str, text: str) -> None:
         output.data({"unit": unit, "text": text, "nodes": {}, "counterfactual": None, "proved": False})
     else:
         output.line(text)
-    output.flush()
 
 
 def _find(image: str, unit: str, node: str | None) -> Answer:

@@ -126,4 +126,3 @@ def report(
         output.line("Nothing to do: the cluster already has the files.")
     if nodes:
         output.table(("NODE", "FILES", "STATE", "REASON"), map(astuple, nodes), "node")
-    output.flush()

@@ -40,7 +40,6 @@ def status(session: Session, unit: str | None, is_watching: bool) -> int:
     if unit is not None:
         return _show_unit(session, unit)
     answer = _show_cluster(session)
-    session.output.flush()
     if an_object(answer.data).get("quorate") is not True:
         raise NotQuorateError(problems.NO_QUORUM)
     if answer.status:
