@@ -92,7 +92,7 @@ def test_one_voter_recovers_and_the_old_voters_must_join_again(trio: Cluster) ->
     trio.wait(lambda: SPARE in trio.show("idle.service")["reports"], "the satellite has the units")
     trio.cut_power("node2")
     trio.cut_power("node3")
-    trio.wait(lambda: not trio.is_quorate("node1"), "the quorum is lost")
+    trio.wait(lambda: not any(map(trio.is_quorate, ("node1", SPARE))), "the quorum is lost")
     assert "node2 (10.77.0.2), last with store.service" in refusal(trio, "node1", "recover", "--force")
     trio.ok(SPARE, "systemctl", "start", "--no-block", "idle")
     trio.ok("node1", "synodctl", "recover", "--force", "--yes")
