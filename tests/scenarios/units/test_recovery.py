@@ -415,3 +415,16 @@ def test_a_unit_stopped_with_a_lost_provider_is_still_wanted_by_the_next_agent()
     world.run_until(lambda: world["b"].services.job_of(u("web")) == "stop", "web is to follow db")
     world["b"].kill_agent()
     becomes(world, lambda: (where(world, "db"), where(world, "web")) == ("a", "b"), "both are up again")
+
+
+def test_a_start_that_is_canceled_while_queued_does_not_satisfy_its_dependents() -> None:
+    db = on("db", "a", requires="cache", after="cache")
+    world = cluster(spec("cache", instances=None), db, on("web", "c", requires="db", after="db"))
+    world.run(3 * SEC)
+    behave(world, "cache", "a", start_usec=3 * SEC)
+    call = world.systemctl("c", "start", u("web"))
+    world.run(SEC)
+    assert world["a"].services.show(u("db")).job == "start"
+    systemctl(world, "a", "stop", "db")
+    world.run(5 * SEC)
+    assert (call.status, where(world, "db"), where(world, "web")) == (1, "", "")

@@ -422,9 +422,10 @@ class ExclusiveController:
         seen = self._view.observed(unit)
         has_worked = self._has_worked(unit, run, seen)
         was_up = run.attempt.was_up or has_worked
+        was_skipped = seen.was_skipped and not (was_up or run.attempt.was_canceled)
         return Release(
             unit=unit, node=self._view.me, epoch=run.epoch, ending=stop_reason, reason=reason,
-            was_up=was_up, was_skipped=seen.was_skipped and not was_up, has_worked=has_worked,
+            was_up=was_up, was_skipped=was_skipped, has_worked=has_worked,
             is_unclean=run.attempt.is_unclean(stop_reason, seen), is_failed_oneshot=seen.is_failed_oneshot,
         )  # fmt: skip
 

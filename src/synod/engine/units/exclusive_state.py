@@ -151,6 +151,11 @@ class Attempt:
     Either the call to PID 1 got no reply, or an active hold or a failed state is left over from the previous
     run.
     """
+    was_canceled: bool = False
+    """The agent's last job was canceled and has left the unit down.
+
+    A start that is canceled while it is queued looks like a skipped start, which would satisfy Requires=.
+    """
     is_inherited: bool = False
     """An earlier agent opened the gate, and this agent has observed no start."""
     failure: str = ""
@@ -221,6 +226,7 @@ class Attempt:
     def note_result(self, done: JobDone, seen: LocalUnit) -> None:
         """Record the result of the agent's start or stop job."""
         self.is_unsure = done.result == "unknown"
+        self.was_canceled = done.result == "canceled" and seen.is_gone
         if done.result in _FAILED_RESULTS and seen.is_gone:
             self.failure = done.text or f"its start job ended with result '{done.result}'"
             if seen.active == "failed":
