@@ -23,6 +23,7 @@ from typing import Final, Protocol
 
 from synod.agent.local.clock import CoalescedTimer
 from synod.agent.member.inquiry import Hint, Inquiries, Party, Report
+from synod.agent.member.link_monitor import LinkMonitor
 from synod.agent.member.membership import Member, Membership
 from synod.agent.member.streams import Streams
 from synod.base.errors import CopyError, LostError, StorageError, SupersededError
@@ -82,12 +83,13 @@ class Discovery:
     """Sends and answers this node's inquiries, and acts on the reports."""
 
     def __init__(
-        self, owner: Owner, identity: TlsIdentity, streams: Streams, address: str,
+        self, owner: Owner, identity: TlsIdentity, streams: Streams, link: LinkMonitor, address: str,
         excluded: Callable[[LostError], None],
     ) -> None:  # fmt: skip
         """``address`` is Address=, or "". ``excluded`` is called if the agent must enter degraded mode."""
         self._owner = owner
         self._streams = streams
+        self._link = link
         self._configured = address
         self._excluded = excluded
         self._me = owner.membership.node, fingerprint(identity.certificate_pem)
@@ -129,13 +131,18 @@ class Discovery:
             await self.timer.take()
 
     async def _find_missing(self) -> str:
-        """Query the members without a stream. Return a warning if they treat this node as a copy, or ""."""
+        """Query the members without a stream. Return a warning if this node's address is outdated, or "".
+
+        If this machine has lost the address, all members are queried. They still accept the process that
+        they know, but would refuse the next agent as a copy.
+        """
         members, own = self._streams.members, self._owner.membership
-        reports = await self.survey([one for one in members if not self._streams.process_of(one.name)])
+        missing = [one for one in members if not self._streams.process_of(one.name)]
+        reports = await self.survey(missing if self._link.is_up else members)
         seen = [report.seen_address for report in reports.values() if report.seen_address]
         if not seen or own.address in seen or await self._process_at(own.address):
             return ""
-        if all(map(self._streams.process_of, reports)):
+        if self._link.is_up and all(map(self._streams.process_of, reports)):
             return ""  # they have connected meanwhile; behind NAT, a node may not reach its own address
         return (
             f"this node connects from {seen[0]}, but its recorded address is {own.address}; if the address "

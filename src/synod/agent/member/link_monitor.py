@@ -35,7 +35,7 @@ class LinkMonitor:
         self._changed = changed
         self._wakeup = asyncio.Event()
         self._was_seen = False
-        self._is_up = True
+        self.is_up = True
 
     async def run(self) -> None:
         """Monitor the link until cancelled. A link that cannot be monitored is assumed to be up."""
@@ -73,8 +73,8 @@ class LinkMonitor:
             return
         self._was_seen = self._was_seen or found is not None
         is_up = bool(found) or not self._was_seen
-        if is_up is not self._is_up:
-            self._is_up = is_up
+        if is_up is not self.is_up:
+            self.is_up = is_up
             state = "up again" if is_up else "down; not suspecting any peer until it is up again"
             _logger.warning("The network link of %s is %s.", self._address, state)
             self._changed(is_up)

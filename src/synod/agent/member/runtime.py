@@ -168,8 +168,8 @@ class RunningMember:
 
         ``address`` and ``excluded`` are passed to Discovery.
         """
-        self.discovery = Discovery(self, self._identity, self._streams, address, excluded)
         own_link = LinkMonitor(address or self.membership.address, self._gossip_service.own_link_changed)
+        self.discovery = Discovery(self, self._identity, self._streams, own_link, address, excluded)
         self._gossip_service.start("", self.membership.port, datagrams)
         self._streams.start("", self.membership.port, streams)
         work = (self._keep_members(), self._keep_files(), self._migration.run(), own_link.run())
