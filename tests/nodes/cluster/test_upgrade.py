@@ -101,4 +101,4 @@ def test_an_agent_whose_state_differs_stops_its_units_until_it_joins_again(machi
     machines.ok("node1", "synodctl", "remove", "node2")
     machines.ok("node2", "synodctl", "join", "node1", "--token", machines.ok("node1", "synodctl", "token"))
     machines.settle()
-    assert machines.status("node1")["warnings"] == []
+    machines.wait(lambda: machines.status("node1")["warnings"] == [], "node2 votes, and no warning is left")

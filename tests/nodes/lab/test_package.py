@@ -53,7 +53,8 @@ def shell(lab: Lab, script: str, *, check: bool = True) -> subprocess.CompletedP
 
 def test_the_same_sources_make_the_same_package_anywhere_and_only_once(tmp_path: Path) -> None:
     # On copies: the working tree may change at any moment.
-    for name in ("pyproject.toml", "LICENSE", "src", "units", "generators", "libexec", "man", "packaging"):
+    folders = "src", "units", "generators", "libexec", "man", "examples", "packaging"
+    for name in ("pyproject.toml", "LICENSE", *folders):
         for copy in ("one", "two"):
             (tmp_path / copy).mkdir(exist_ok=True)
             subprocess.run(("cp", "-R", ROOT / name, tmp_path / copy), check=True, timeout=60)
