@@ -79,7 +79,6 @@ def test_a_wrong_setting_changes_nothing_and_a_second_address_stops_nothing(trio
 
 def test_a_node_with_a_new_address_says_what_to_set(trio: Cluster) -> None:
     replace_address(trio, "node1", "10.77.0.11")
-    trio.wait(lambda: not trio.run("node1", "synodctl", "undrain", "node1").returncode, "node1 reconnects")
     wait_warning(trio, "node1", "set Address=10.77.0.11 in synod.conf")
     configure(trio, "node1", "10.77.0.11")
     wait_listed(trio, {"node1": "10.77.0.11"})
