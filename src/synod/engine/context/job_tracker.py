@@ -159,7 +159,7 @@ class JobTracker:
 
     def invalidate(self, unit: UnitName, *, with_bindings: bool = False) -> None:
         """Mark a unit as stale, and request its state from PID 1."""
-        # This request supersedes an unanswered one, and may be answered first. So it must ask for as much.
+        # Keep with_bindings of an unanswered request: the engine waits only for the latest request.
         with_bindings = self._with_bindings[unit] = with_bindings or self._with_bindings.get(unit, False)
         self._last_refresh += 1
         self._stale[unit] = self._last_refresh

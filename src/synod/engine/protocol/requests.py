@@ -42,7 +42,7 @@ class HoldRequest:
     since: Usec | None = None
     """The time at which the hold began to stop, or a later time; None if unknown."""
     ended_binding: UnitName | None = None
-    """The unit that has ended by itself, if PID 1 stops this unit because of a BindsTo= on it in [Unit]."""
+    """The unit whose exit or failure has caused this stop through BindsTo= in [Unit]; otherwise None."""
 
     @property
     def is_restart(self) -> bool:

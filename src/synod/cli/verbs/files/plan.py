@@ -112,8 +112,11 @@ def _span(data: object) -> Span | None:
             return None
 
 
-def _unannotated(unit: UnitName) -> str:
-    return "a timer is exclusive if its unit is" if unit.endswith(".timer") else "it is not annotated"
+def _plain_reason(unit: UnitName) -> str:
+    """Return the REASON column for a unit without an [X-Synod] section."""
+    if unit.endswith(".timer"):
+        return "the cluster manages this timer only if it starts an exclusive unit"
+    return "it is not annotated"
 
 
 def _print(
@@ -126,7 +129,7 @@ def _print(
     """Print the outcome for each unit, including edited units that are not annotated."""
     known = {one.unit: one for one in outcomes}
     alone = [one.unit for one in found if one.unit not in known]
-    left = [Outcome(unit=unit, action=Action.NOTHING, before=(), after=(), reason=_unannotated(unit))
+    left = [Outcome(unit=unit, action=Action.NOTHING, before=(), after=(), reason=_plain_reason(unit))
             for unit in alone]  # fmt: skip
     keys = {one.unit: list(one.keys) for one in found}
     rows: list[dict[str, Any]] = [
