@@ -268,6 +268,7 @@ class Node:
                 events.PeerStatusChanged()
                 | events.PeerAnsweredProbe()
                 | events.PeerFacts()
+                | events.PeerRoundTrip()
                 | events.NodeStalled()
                 | events.OwnLinkChanged()
             ):

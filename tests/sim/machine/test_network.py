@@ -2,6 +2,7 @@
 """synod.sim.machine.network and synod.sim.machine.disk: which messages and writes a fault loses."""
 
 from synod.base.ids import Index, NodeName, Term
+from synod.base.streams import StreamKind
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
 from synod.log.protocol.effects import Persist
 from synod.log.protocol.entries import Entry, HardState
@@ -45,7 +46,7 @@ class Wire:
         self.a, self.b = End(), End()
         self.network.attach(A, self.a)
         self.network.attach(B, self.b)
-        self.network.want(A, B)
+        self.network.set_wanted(A, {B: StreamKind.MESH}, is_idle=False)
         self.run()
 
     def run(self, usec: int = SEC) -> None:
@@ -160,7 +161,7 @@ def test_a_machine_that_is_back_before_it_was_missed_replaces_its_stream() -> No
 
 def test_nobody_wants_it_nobody_has_it() -> None:
     wire = Wire()
-    wire.network.unwant(A, B)
+    wire.network.set_wanted(A, {}, is_idle=False)
     wire.run()
     assert wire.a.heard == ["+b", "-b"]
     assert not wire.network.has_stream(A, B)
@@ -190,7 +191,7 @@ def test_an_end_learns_of_a_reset_only_after_what_it_is_doing() -> None:
         wire = Wire()
         wire.a.heard.clear()
         if lose == "unwant":
-            wire.network.unwant(A, B)
+            wire.network.set_wanted(A, {}, is_idle=False)
         else:
             wire.network.reset_chance = 1.0
             wire.send(2)

@@ -78,6 +78,11 @@ class Executor:
                 self._streams.connect(effect)
             case effects.Disconnect(peer=peer):
                 self._streams.disconnect(peer)
+            case effects.SetStreams() | effects.CloseStream():
+                pass
+
+            case effects.PublishFact():
+                pass
             case effects.RunJob():
                 self._jobs.run(effect)
             case effects.KillUnit(unit=unit):

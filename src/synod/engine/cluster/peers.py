@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from synod.base.ids import NodeName
 from synod.engine.cluster.suspicion import Suspicions
 from synod.engine.context.view import NodeView
-from synod.engine.protocol.effects import Connect, Disconnect
+from synod.engine.protocol.effects import Connect, Disconnect, SetStreams
 from synod.model.commands import NodeState, RequestedRole
 
 
@@ -25,6 +25,7 @@ class Peers:
         self._connected: dict[NodeName, None] = {}
         self._detours: dict[NodeName, dict[NodeName, None]] = {}
         view.share_peers(self._connected, self._detours)
+        view.outbox.put(SetStreams(mesh=None))
 
     def connected(self, peer: NodeName, role: RequestedRole) -> None:
         """Record a new stream to a peer that joined with ``role``."""

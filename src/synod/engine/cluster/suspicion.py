@@ -32,6 +32,7 @@ Event = (
     events.PeerStatusChanged
     | events.PeerAnsweredProbe
     | events.PeerFacts
+    | events.PeerRoundTrip
     | events.NodeStalled
     | events.OwnLinkChanged
 )
@@ -68,6 +69,7 @@ class Suspicions:
         self._suspicions: dict[NodeName, Suspicion] = {}
         self._probe_answered_at: dict[NodeName, Usec] = {}
         self._facts: dict[NodeName, dict[str, str]] = {}
+        self._round_trips: dict[NodeName, Usec] = {}
         self._is_link_up = True
         self._unreliable_until = Usec(0)
 
@@ -83,6 +85,8 @@ class Suspicions:
                 self._probe_answered_at[peer] = self._view.now
             case events.PeerFacts(peer=peer, facts=facts):
                 self._facts[peer] = dict(facts)
+            case events.PeerRoundTrip(peer=peer, span=span):
+                self._round_trips[peer] = span
             case events.NodeStalled():
                 self._unreliable_until = Usec(self._view.now + UNRELIABLE_USEC)
             case events.OwnLinkChanged(is_up=is_up):
@@ -91,7 +95,7 @@ class Suspicions:
 
     def forget(self, peer: NodeName) -> None:
         """Forget a former member. A later member with the same name is another node."""
-        for known in (self._suspicions, self._probe_answered_at, self._facts):
+        for known in (self._suspicions, self._probe_answered_at, self._facts, self._round_trips):
             known.pop(peer, None)
 
     @property
@@ -113,6 +117,10 @@ class Suspicions:
         """Return the nodes that suspect a peer; empty if it is considered alive."""
         suspicion = self._suspicions.get(peer)
         return () if suspicion is None else suspicion.accusers
+
+    def round_trip(self, peer: NodeName) -> Usec | None:
+        """Return the round trip to a possible parent, or None if it was not measured."""
+        return self._round_trips.get(peer)
 
     def fact(self, peer: NodeName, name: str) -> str:
         """Return a fact that a node has published about itself, or an empty string."""

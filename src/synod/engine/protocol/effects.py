@@ -29,7 +29,7 @@ class Send:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Connect:
-    """Maintain a stream to a cluster member, and accept its streams only with this certificate."""
+    """Add a member: gossip with it, and accept its streams only with this certificate."""
 
     peer: NodeName
     address: str
@@ -45,6 +45,40 @@ class Disconnect:
     """Close the streams of a node that is no longer a member."""
 
     peer: NodeName
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SetStreams:
+    """Choose the streams that this node opens, and reopens when they end. Before that, it opens none.
+
+    When the kind that is wanted for a peer changes, the host closes a MESH or PARENT stream to that peer
+    which is not of the new kind. It accepts every stream that a member asks for.
+    """
+
+    mesh: tuple[NodeName, ...] | None
+    """The peers of MESH streams; None for all members."""
+    parents: tuple[NodeName, ...] = ()
+    """The peers of PARENT streams: the parent, and the candidates that are being tried."""
+    candidates: tuple[NodeName, ...] = ()
+    """The possible parents. Gossip measures the round trip to each, and reports PeerRoundTrip."""
+    is_idle: bool = False
+    """Whether this node holds no lease, so that both ends of its PARENT streams send few heartbeats."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CloseStream:
+    """Reset the stream to a member, and discard its queue. PeerLost follows."""
+
+    peer: NodeName
+    reason: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PublishFact:
+    """Gossip a fact about this node. The other nodes get it as PeerFacts."""
+
+    name: str
+    value: str
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -271,6 +305,9 @@ Effect = (
     | Send
     | Connect
     | Disconnect
+    | SetStreams
+    | CloseStream
+    | PublishFact
     | RunJob
     | KillUnit
     | ResetFailedUnit

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from synod.base.ids import Index, NodeName, UnitName
+from synod.base.streams import StreamKind
 from synod.base.usec import Usec
 from synod.engine.protocol.messages import LeaseRequest, PeerMessage, Relay
 from synod.engine.protocol.requests import Request
@@ -44,6 +45,7 @@ class PeerConnected:
 
     A state that lags behind the log may lack the peer, or list an earlier member with the same name.
     """
+    kind: StreamKind = StreamKind.MESH
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -90,6 +92,14 @@ class PeerFacts:
 
     peer: NodeName
     facts: Attributes
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PeerRoundTrip:
+    """The shortest recent round trip of a direct probe to one of ``SetStreams.candidates``."""
+
+    peer: NodeName
+    span: Usec
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -269,6 +279,7 @@ Event = (
     | PeerStatusChanged
     | PeerAnsweredProbe
     | PeerFacts
+    | PeerRoundTrip
     | NodeStalled
     | OwnLinkChanged
     | Persisted

@@ -9,6 +9,7 @@ from functools import lru_cache
 from typing import Final, Protocol, assert_never
 
 from synod.base.ids import Index, NodeName, UnitName
+from synod.base.streams import StreamKind
 from synod.base.usec import USEC_PER_MSEC, Usec
 from synod.engine.node import Node
 from synod.engine.protocol import effects, events
@@ -118,6 +119,9 @@ class Agent:
         self._clock = clock
         self._rng = rng
         self._network = network
+        self._members: dict[NodeName, None] = {}
+        self._streams = effects.SetStreams(mesh=())
+        self._connected: dict[NodeName, None] = {}
         self._clients: dict[int, Replied] = {}
         self._waiters: dict[int, Waiter] = {}
         self._client = self._stop_client = 0
@@ -166,7 +170,7 @@ class Agent:
         self._later(HEARTBEAT_TIMEOUT_USEC, self._lose_streams)
 
     def _lose_streams(self) -> None:
-        for peer in list(self.node.view.connected):
+        for peer in list(self._connected):
             self.lost(peer, is_silent=True)
 
     @property
@@ -215,10 +219,13 @@ class Agent:
     def connected(self, peer: NodeName) -> None:
         """Notify the node and gossip of a new stream."""
         self._gossip(gossip.StreamHeard(peer=peer))
-        self.step(events.PeerConnected(peer=peer, role=self._network.roles[peer]))
+        self._connected[peer] = None
+        kind = self._network.kind(self.machine.name, peer)
+        self.step(events.PeerConnected(peer=peer, role=self._network.roles[peer], kind=kind))
 
     def lost(self, peer: NodeName, *, is_silent: bool) -> None:
         """Notify the node and gossip that a stream has ended."""
+        self._connected.pop(peer, None)
         is_hung = is_silent and self._network.is_hung(self.machine.name, peer)
         self.step(events.PeerLost(peer=peer, is_silent=is_silent, is_hung=is_hung))
         self._gossip(gossip.StreamLost(peer=peer))
@@ -322,12 +329,12 @@ class Agent:
                 machine.ask_service(effect)
             case effects.Send(peer=peer, message=message):
                 self._network.send(machine.name, peer, encode_message(message))
-            case effects.Connect(peer=peer):
-                self._network.want(machine.name, peer)
-                self._gossip(gossip.MemberAdded(name=peer))
-            case effects.Disconnect(peer=peer):
-                self._network.unwant(machine.name, peer)
-                self._gossip(gossip.MemberRemoved(name=peer))
+            case effects.Connect() | effects.Disconnect() | effects.SetStreams():
+                self._change_streams(effect)
+            case effects.CloseStream(peer=peer):
+                self._network.close(machine.name, peer)
+            case effects.PublishFact(name=name, value=value):
+                self._gossip(gossip.SetAttribute(name=name, value=value))
             case effects.RunJob():
                 self.bus.run(effect)
             case effects.KillUnit(unit=unit):
@@ -358,6 +365,23 @@ class Agent:
                 pass  # the simulator has no socket or path activation
             case _:
                 self._put_file(effect)
+
+    def _change_streams(self, effect: effects.Connect | effects.Disconnect | effects.SetStreams) -> None:
+        me = self.machine.name
+        match effect:
+            case effects.Connect(peer=peer):
+                self._members[peer] = None
+                self._gossip(gossip.MemberAdded(name=peer))
+            case effects.Disconnect(peer=peer):
+                self._members.pop(peer, None)
+                self._network.close(me, peer)
+                self._gossip(gossip.MemberRemoved(name=peer))
+            case effects.SetStreams():
+                self._streams = effect
+        streams = self._streams
+        wanted = dict.fromkeys(self._members if streams.mesh is None else streams.mesh, StreamKind.MESH)
+        wanted |= dict.fromkeys(streams.parents, StreamKind.PARENT)
+        self._network.set_wanted(me, wanted, is_idle=streams.is_idle)
 
     def _fence(self, order: int, target: NodeName) -> None:
         """Use the fence device for a target, if there is one. The device acts even if the agent dies."""

@@ -17,6 +17,7 @@ from functools import partial
 from typing import Final, Protocol
 
 from synod.base.ids import NodeName
+from synod.base.streams import StreamKind
 from synod.base.usec import USEC_PER_MSEC
 from synod.model.commands import RequestedRole
 from synod.sim.core.clock import Clock, Rng
@@ -27,6 +28,8 @@ SLOWEST: Final = 4
 Receive = Callable[[NodeName, bytes], None]
 HEARTBEAT_TIMEOUT_USEC: Final = 600 * USEC_PER_MSEC
 """The time without heartbeats after which either end closes a stream."""
+IDLE_TIMEOUT_USEC: Final = 1500 * USEC_PER_MSEC
+"""That time for the stream of a child that holds no lease."""
 
 Pair = tuple[NodeName, NodeName]
 
@@ -89,6 +92,8 @@ class _Stream:
     """A stream between two nodes. ``queue`` holds the messages in flight, by receiver."""
 
     queue: dict[NodeName, deque[tuple[int, bytes]]]
+    child: NodeName | None = None
+    """The end that has opened the stream to use the other as its parent; None in the mesh."""
     is_pumping: dict[NodeName, None] = field(default_factory=dict)
     told: dict[NodeName, None] = field(default_factory=dict)
     """The ends that have been notified of the stream."""
@@ -101,7 +106,8 @@ class Network:
         self._clock = clock
         self._rng = rng
         self._ends: dict[NodeName, Endpoint] = {}
-        self._wanted: dict[Pair, None] = {}
+        self._wanted: dict[NodeName, dict[NodeName, StreamKind]] = {}
+        self._is_idle: dict[NodeName, bool] = {}
         self._streams: dict[Pair, _Stream] = {}
         self._cut: dict[Pair, int] = {}
         """Directions in which nothing arrives, by source and target."""
@@ -136,13 +142,13 @@ class Network:
         """Unregister an agent. Its kernel resets the streams, unless the machine is off (``is_silent``)."""
         self._ends.pop(name, None)
         self.datagrams.detach(name)
-        delay = HEARTBEAT_TIMEOUT_USEC if is_silent else self._delay()
+        reset_usec = 0 if is_silent else self._delay()
         for pair in [pair for pair in self._streams if name in pair]:
             stream = self._streams[pair]
             silent = pair if is_silent else ()
+            delay = self._timeout(stream) if is_silent else reset_usec
             self._clock.after(delay, partial(self._drop, pair, stream, silent))
-        for pair in [pair for pair in self._wanted if pair[0] == name]:
-            del self._wanted[pair]
+        self._wanted.pop(name, None)
 
     def mute(self, name: NodeName) -> None:
         """Mark an agent as frozen. It sends no heartbeats, so its peers close its streams."""
@@ -155,14 +161,18 @@ class Network:
         self._mute.pop(name, None)
         self._dial_again(name)
 
-    def want(self, name: NodeName, peer: NodeName) -> None:
-        """Keep a stream to a peer from now on."""
-        self._wanted[name, peer] = None
-        self._dial((name, peer))
+    def set_wanted(self, name: NodeName, wanted: dict[NodeName, StreamKind], *, is_idle: bool) -> None:
+        """Replace the streams that a node keeps, by the rules of the effect SetStreams."""
+        old = self._wanted.get(name, {})
+        self._wanted[name], self._is_idle[name] = wanted, is_idle
+        for peer in [peer for peer in old | wanted if old.get(peer) is not wanted.get(peer)]:
+            if not self.has_stream(name, peer):
+                self._dial((name, peer))
+            elif self.kind(name, peer) not in (wanted.get(peer), StreamKind.CHILD):
+                self.close(name, peer)
 
-    def unwant(self, name: NodeName, peer: NodeName) -> None:
-        """Close the stream to a peer, and stop connecting to that peer."""
-        self._wanted.pop((name, peer), None)
+    def close(self, name: NodeName, peer: NodeName) -> None:
+        """Close the stream to a peer, if there is one."""
         pair = _pair(name, peer)
         if pair in self._streams:
             self._drop_soon(pair)
@@ -211,17 +221,30 @@ class Network:
         """Whether two nodes have a stream."""
         return _pair(name, peer) in self._streams
 
+    def kind(self, name: NodeName, peer: NodeName) -> StreamKind:
+        """Return what a connected peer is to a node."""
+        child = self._streams[_pair(name, peer)].child
+        if child is None:
+            return StreamKind.MESH
+        return StreamKind.PARENT if child == name else StreamKind.CHILD
+
+    def _timeout(self, stream: _Stream | None) -> int:
+        is_idle = stream is not None and stream.child is not None and self._is_idle[stream.child]
+        return IDLE_TIMEOUT_USEC if is_idle else HEARTBEAT_TIMEOUT_USEC
+
     def _dial(self, wanted: Pair) -> None:
         pair = _pair(*wanted)
 
         def established() -> None:
-            is_wanted = pair in self._wanted or (pair[1], pair[0]) in self._wanted
+            kinds = {self._wanted.get(name, {}).get(_other(pair, name)): name for name in pair}
+            is_wanted = StreamKind.MESH in kinds or StreamKind.PARENT in kinds
             is_there = pair[0] in self._ends and pair[1] in self._ends
             if not is_wanted or not is_there or pair in self._streams:
                 return
             if any(name in self._mute for name in pair) or pair in self._cut or pair[::-1] in self._cut:
                 return
-            stream = self._streams[pair] = _Stream({name: deque() for name in pair})
+            stream = _Stream({name: deque() for name in pair}, kinds.get(StreamKind.PARENT))
+            self._streams[pair] = stream
             for name, peer in (pair, (pair[1], pair[0])):
                 if self._streams.get(pair) is stream and name in self._ends:
                     stream.told[name] = None
@@ -231,9 +254,11 @@ class Network:
             self._clock.after(self._delay() + self._rng.below(self.dial_usec), established)
 
     def _dial_again(self, name: NodeName) -> None:
-        for pair in list(self._wanted):
-            if name in pair:
-                self._dial(pair)
+        for peer in self._wanted.get(name, {}):
+            self._dial((name, peer))
+        for peer, wanted in self._wanted.items():
+            if name in wanted:
+                self._dial((peer, name))
 
     def _drop(self, pair: Pair, stream: _Stream, silent: tuple[NodeName, ...] = ()) -> None:
         """End a stream; ``silent`` lists the ends that see a heartbeat timeout instead of a reset."""
@@ -259,7 +284,7 @@ class Network:
             if stream is not None and is_still_so():
                 self._drop(pair, stream, silent())
 
-        self._clock.after(HEARTBEAT_TIMEOUT_USEC + self._rng.below(200 * USEC_PER_MSEC), noticed)
+        self._clock.after(self._timeout(stream) + self._rng.below(200 * USEC_PER_MSEC), noticed)
 
     def _pump(self, pair: Pair, stream: _Stream, target: NodeName) -> None:
         queue = stream.queue[target]
