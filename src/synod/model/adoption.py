@@ -19,7 +19,7 @@ Source: docs/safety.md, 7.1 and 7.2.
 from collections.abc import Mapping
 from typing import Final
 
-from synod.base.ids import NodeName
+from synod.base.ids import NodeName, UnitName
 from synod.model.commands import Desired, NodeState, RequestedRole, SpecReport
 from synod.model.rows import NodeRow, Row
 from synod.model.spec_index import Edges, SpecIndex
@@ -195,3 +195,20 @@ def _obstacle(row: Row, node: NodeName, nodes: Nodes, specs: SpecIndex) -> str:
             f"synodctl adopt {row.unit} --from {node}"
         )
     return ""
+
+
+def absence(unit: UnitName, row: Row | None, nodes: dict[NodeName, NodeRow]) -> str:
+    """Return why a unit has no adopted annotation, and what to do about it."""
+    if row is None or not row.reports:
+        return (
+            f"no node of the cluster has an annotated unit '{unit}'; "
+            "check its name and its [X-Synod] section, then run 'synodctl verify' and "
+            "'systemctl daemon-reload'"
+        )
+    names = ", ".join(sorted(candidates(row, nodes)))
+    if not names:
+        return f"no node that runs units has '{unit}'; install it with: synodctl apply --all-nodes FILE"
+    return (
+        f"the annotations of '{unit}' differ between {names}; "
+        f"make them equal, or choose one with: synodctl adopt {unit} --from NODE"
+    )

@@ -14,6 +14,11 @@ from synod.base.ids import Epoch, NodeName, UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.model.files.aliases import ReportNames
 from synod.model.files.store import ReportFiles, SetFiles
+from synod.model.members.commands import AddToken as AddToken
+from synod.model.members.commands import InitCluster as InitCluster
+from synod.model.members.commands import Join as Join
+from synod.model.members.commands import RequestedRole as RequestedRole
+from synod.model.members.commands import RevokeToken as RevokeToken
 from synod.model.spec import UnitSpec
 
 COMMAND_BYTES_MAX: Final = 1 << 20
@@ -43,20 +48,6 @@ class NodeState(StrEnum):
     UNMANAGED = "unmanaged"
 
 
-class RequestedRole(StrEnum):
-    """The role that ``synodctl join --role`` requested."""
-
-    AUTOMATIC = "automatic"
-    VOTER = "voter"
-    SATELLITE = "satellite"
-    WITNESS = "witness"
-
-    @property
-    def may_administer(self) -> bool:
-        """Whether a node with this role may administer the cluster, and so gets the authority's key."""
-        return self in (RequestedRole.AUTOMATIC, RequestedRole.VOTER)
-
-
 class StopReason(StrEnum):
     """Why a unit is down on the node that held its grant."""
 
@@ -64,61 +55,6 @@ class StopReason(StrEnum):
     FAILED = "failed"
     FINISHED = "finished"
     """The unit exited by itself or its start was cancelled: it stays down until a new start request."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class InitCluster:
-    """The first entry of the log, which names the cluster and its first node."""
-
-    cluster: str
-    cluster_id: str
-    node: NodeName
-    address: str
-    port: int
-    fingerprint: str
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class AddToken:
-    """A one-time join token; only the hash of its secret is kept. The state keeps this command as it is.
-
-    The log has no clock. So the times are microseconds since 1970 on the clock of the proposer, and an
-    expired token is dropped when the next token is added.
-    """
-
-    token: str
-    secret_hash: bytes
-    node: str = ""
-    """The node that made the token. The token ends when that node leaves or is removed."""
-    role: RequestedRole = RequestedRole.AUTOMATIC
-    """The role of the node that uses the token. AUTOMATIC lets that node choose."""
-    at_usec: int = 0
-    expires_usec: int = 0
-    """The last time at which the token is valid."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class RevokeToken:
-    """Ends a join token that has not been used."""
-
-    token: str
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Join:
-    """Adds a node to the cluster, and consumes its join token."""
-
-    token: str
-    secret_hash: bytes
-    node: NodeName
-    address: str
-    port: int
-    fingerprint: str
-    role: RequestedRole
-    level: int = 1
-    """The feature level that the node's agent supports."""
-    at_usec: int = 0
-    """The time of the request in microseconds since 1970, on the clock of the member that admits it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

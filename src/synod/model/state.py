@@ -14,7 +14,6 @@ proportion to the size of the cluster.
 """
 
 from dataclasses import dataclass, field
-from hmac import compare_digest
 
 from synod.base.ids import NodeName, UnitName, is_unit_name
 from synod.model import adoption
@@ -47,7 +46,6 @@ from synod.model.commands import (
     RemoveNode,
     ReportDevices,
     ReportSpecs,
-    RequestedRole,
     ResetFailed,
     RestoreDesired,
     RevokeToken,
@@ -65,6 +63,7 @@ from synod.model.commands import (
 from synod.model.files.aliases import ReportNames
 from synod.model.files.store import FilesCommand, FileStore, ReportFiles, SetFiles
 from synod.model.grants import carry_out, give, observe, record_move, release, take_or_end, void
+from synod.model.members import joining
 from synod.model.problems.alarms import ALARM_LENGTH_MAX, apply_alarm_command, uncured
 from synod.model.problems.failures import reset_failed
 from synod.model.recovery import (
@@ -198,7 +197,7 @@ class ClusterState:
             case RemoveNode():
                 return self._remove(command, index)
             case AddToken() | RevokeToken():
-                return self._change_tokens(command)
+                return Change(refusal=joining.change_tokens(self.tokens, command))
             case Alarm() | ClearAlarm() | AcknowledgeAlarms():
                 self.alarms = apply_alarm_command(self.alarms, command, index)
                 return Change(units=(command.unit,) if isinstance(command, Alarm) else ())
@@ -259,43 +258,16 @@ class ClusterState:
         )
         return Change(nodes=(command.node,))
 
-    def _change_tokens(self, command: AddToken | RevokeToken) -> Change:
-        if isinstance(command, RevokeToken):
-            is_known = self.tokens.pop(command.token, None) is not None
-            unknown = f"there is no unused token '{command.token}'; see: synodctl list-tokens"
-            return Change(refusal="" if is_known else unknown)
-        self.tokens = {name: one for name, one in self.tokens.items() if one.expires_usec >= command.at_usec}
-        self.tokens[command.token] = command
-        return Change()
-
-    def _end_tokens_of(self, node: NodeName) -> None:
-        self.tokens = {name: token for name, token in self.tokens.items() if token.node != node}
-
     def join_refusal(self, command: Join) -> str:
         """Return why a node cannot join with its token, or "". A wrong secret reveals nothing else."""
-        token = self.tokens.get(command.token)
-        if token is None or not compare_digest(token.secret_hash, command.secret_hash):
-            return (
-                "the token is unknown or already used, was revoked, or has expired; "
-                "create one with: synodctl token"
-            )
-        if command.at_usec > token.expires_usec:
-            return "the token has expired; create one with: synodctl token"
-        if RequestedRole.AUTOMATIC not in (token.role, command.role) and token.role is not command.role:
-            return f"the token is for a {token.role}, not for a {command.role}; omit --role"
-        if command.node in self.nodes and not self.nodes[command.node].is_former:
-            return (
-                f"the name '{command.node}' is taken by another node of the cluster; "
-                f"give this machine another host name, or free the name with: synodctl remove {command.node}"
-            )
-        return self._level_refusal(command)
+        is_taken = command.node in self.nodes and not self.nodes[command.node].is_former
+        return joining.refusal(self.tokens, command, is_name_taken=is_taken) or self._level_refusal(command)
 
     def _join(self, command: Join) -> Change:
         if refusal := self.join_refusal(command):
             return Change(refusal=refusal)
-        token = self.tokens.pop(command.token)
         self.files.forget(command.node)
-        role = command.role if token.role is RequestedRole.AUTOMATIC else token.role
+        role = joining.use_token(self.tokens, command)
         self.nodes[command.node] = NodeRow(
             name=command.node, address=command.address, port=command.port,
             fingerprint=command.fingerprint, role=role, level=command.level,
@@ -328,7 +300,7 @@ class ClusterState:
             units += node_changed(self.rows.values(), row.name, is_back=command.state is NodeState.ONLINE)
         row.state, row.since, row.is_going_off = command.state, index, command.is_shutdown
         if row.state is NodeState.LEFT:
-            self._end_tokens_of(row.name)
+            joining.end_tokens_of(self.tokens, row.name)
             units += give_up_waiting(self.rows.values(), row.name)
             for unit_row in self.rows.values():
                 unit_row.found.pop(command.node, None)  # it is an ordinary unit there again
@@ -374,7 +346,7 @@ class ClusterState:
             return Change(refusal=f"'{row.name}' is {row.state} and may still run units; {row.removal_hint}")
         del self.nodes[command.node]
         self.removal = index
-        self._end_tokens_of(command.node)
+        joining.end_tokens_of(self.tokens, command.node)
         units = void(self.rows, command.node, self.specs)
         units += give_up_waiting(self.rows.values(), command.node)
         for unit, unit_row in self.rows.items():
@@ -573,17 +545,4 @@ class ClusterState:
 
     def absence(self, unit: UnitName) -> str:
         """Return the reason why a unit's desired state cannot be set."""
-        row = self.rows.get(unit)
-        if row is None or not row.reports:
-            return (
-                f"no node of the cluster has an annotated unit '{unit}'; "
-                "check its name and its [X-Synod] section, then run 'synodctl verify' and "
-                "'systemctl daemon-reload'"
-            )
-        nodes = ", ".join(sorted(adoption.candidates(row, self.nodes)))
-        if not nodes:
-            return f"no node that runs units has '{unit}'; install it with: synodctl apply --all-nodes FILE"
-        return (
-            f"the annotations of '{unit}' differ between {nodes}; "
-            f"make them equal, or choose one with: synodctl adopt {unit} --from NODE"
-        )
+        return adoption.absence(unit, self.rows.get(unit), self.nodes)
