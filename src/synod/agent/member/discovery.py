@@ -253,11 +253,11 @@ class Discovery:
     def report(self) -> Report:
         """This node's report, without the fields that depend on the receiver."""
         node, own = self._owner.node, self._owner.membership
-        log = node.log_core
+        log, backend = node.log_core, node.log_core.backend
         return Report(
             generation=own.generation, is_quorate=log.quorate, process=self._streams.process,
             address=own.address, address_serial=own.address_serial, new_address=self._new_address,
-            last_term=log.last_term if isinstance(log, Raft) else 0, last_index=log.last_index,
+            last_term=backend.last_term if isinstance(backend, Raft) else 0, last_index=log.last_index,
             may_run_exclusive=node.may_run_exclusive, hints=tuple(self._first_hand.values()),
         )  # fmt: skip
 

@@ -21,7 +21,7 @@ from synod.engine.protocol.events import Event, Persisted, PersistFailed, Snapsh
 from synod.log.etcd.machine import EtcdLog
 from synod.log.protocol.effects import Ask, Persist
 from synod.log.protocol.events import Answered
-from synod.log.protocol.interface import LogCore
+from synod.log.protocol.interface import Backend
 from synod.log.protocol.membership import Configuration
 from synod.log.raft.machine import Raft
 from synod.log.runtime.clock import SystemEntropy
@@ -52,7 +52,7 @@ class Log(Protocol):
         """The lease timing: how long exclusive units keep running without a renewal."""
 
     @property
-    def core(self) -> LogCore:
+    def core(self) -> Backend:
         """The log's state machine, before its first step."""
 
     def perform(self, effect: Persist | Ask) -> None:

@@ -47,7 +47,8 @@ from synod.log.protocol.effects import (
     RoleChanged,
     TransferRejected,
 )
-from synod.log.protocol.entries import Durable
+from synod.log.protocol.entries import Durable, Entry
+from synod.log.protocol.snapshot import Snapshot
 from synod.log.protocol.events import (
     Answered,
     ChangeMembership,
@@ -154,6 +155,10 @@ class EtcdLog:
     def match_index(self, peer: NodeName) -> Index | None:
         """Return the last index: any peer can read it from etcd, and must do so before it leads."""
         return self._cache.index
+
+    def committed_after(self, index: Index) -> tuple[Entry, ...] | Snapshot:
+        """Fail, because a cluster with its log in etcd has a single tier."""
+        raise AssertionError("the log in etcd is not relayed")
 
     @property
     def deadline(self) -> Usec | None:

@@ -12,6 +12,7 @@ from synod.log.protocol.messages import (
     AppendAccepted,
     AppendEntries,
     AppendRefused,
+    CommittedEntries, Follow, ForwardBatch, LogStatus, RelayAck, SnapshotChunk,
     Forward,
     ForwardRefused,
     InstallSnapshot,
@@ -46,6 +47,12 @@ TAGS: Final[dict[int, type]] = {
     13: ReadReply,
     14: InstallSnapshot,
     15: SnapshotReceived,
+    16: ForwardBatch,
+    17: Follow,
+    18: LogStatus,
+    19: CommittedEntries,
+    20: SnapshotChunk,
+    21: RelayAck,
 }
 
 _CODEC: Final = Codec(TAGS, max_bytes=MESSAGE_BYTES_MAX)

@@ -209,6 +209,13 @@ class StorageFailed:
     """A message for the administrator: what is wrong, and what to do."""
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ChildStalled:
+    """A child has stopped acknowledging the relayed log, and gets no more of it. Close its stream."""
+
+    peer: NodeName
+
+
 Effect = (Persist | Send | Ask | Committed | Install | ViewChange | RoleChanged | QuorumLost
           | QuorumRegained | ReadReady | ReadFailed | ProposalRejected | ChangeRejected | TransferRejected
-          | StorageFailed)
+          | StorageFailed | ChildStalled)

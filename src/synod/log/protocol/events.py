@@ -5,10 +5,11 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import Enum
 
-from synod.base.ids import Index, NodeName
-from synod.log.protocol.entries import ReqId
+from synod.base.ids import Index, NodeName, Term
+from synod.log.protocol.entries import Entry, ReqId
 from synod.log.protocol.membership import Operation
 from synod.log.protocol.messages import Message
+from synod.log.protocol.snapshot import Snapshot
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -143,6 +144,36 @@ class ReadIndexRequest:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class SetParent:
+    """Use the log of ``parent`` from now on, over a new stream; None when that stream has ended."""
+
+    parent: NodeName | None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Learn:
+    """Store and deliver a part of the log that a parent has committed.
+
+    The backend ignores the event if it cannot do that now. The relay repeats the event until the commit
+    index has reached ``last_index``.
+    """
+
+    term: Term
+    """The parent's term. No entry was committed in a later term."""
+
+    commit: Index
+    """The parent's commit index."""
+
+    content: tuple[Entry, ...] | Snapshot = field(repr=False)
+    """At least one consecutive entry, or a snapshot."""
+
+    @property
+    def last_index(self) -> Index:
+        """The index of the last entry in ``content``."""
+        return self.content.index if isinstance(self.content, Snapshot) else self.content[-1].index
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Several:
     """Events that arrived together, in order and without a Tick. Their writes and messages are batched."""
 
@@ -151,4 +182,4 @@ class Several:
 
 Event = (Tick | Several | Receive | PeerLost | PeerDoubted | PeerOff | Persisted | SnapshotPersisted
          | PersistFailed | Answered | Propose | Compact | ChangeMembership | TransferLeadership
-         | ReadIndexRequest | MajorityReconnected)
+         | ReadIndexRequest | MajorityReconnected | SetParent | Learn)

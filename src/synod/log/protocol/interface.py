@@ -10,7 +10,9 @@ from typing import Protocol
 from synod.base.ids import Index, NodeName, Term
 from synod.base.usec import Usec
 from synod.log.protocol.effects import Effect, Role
+from synod.log.protocol.entries import Entry
 from synod.log.protocol.events import Event
+from synod.log.protocol.snapshot import Snapshot
 from synod.log.protocol.timing import Timing
 
 
@@ -81,3 +83,13 @@ class LogCore(Protocol):
 
     def step(self, event: Event, now: Usec) -> tuple[Effect, ...]:
         """Handle an event at time ``now``, which must never decrease, and return the effects."""
+
+
+class Backend(LogCore, Protocol):
+    """A log that stores its entries, so that log/relay can pass them on. It also handles the event Learn."""
+
+    def committed_after(self, index: Index) -> tuple[Entry, ...] | Snapshot:
+        """Return a batch of the committed entries after ``index``, which must be below ``commit_index``.
+
+        If the next entry was compacted, return a snapshot that includes it.
+        """

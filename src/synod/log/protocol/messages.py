@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The Raft messages, and their validation.
+"""The messages of Raft and of the relay between a parent and its children, and their validation.
 
 No message names its sender, because the receiver knows the sender from the authenticated stream. codec.py
 defines the wire format.
@@ -7,7 +7,7 @@ defines the wire format.
 
 from dataclasses import dataclass, field
 
-from synod.base.ids import Index, Term
+from synod.base.ids import Index, NodeName, Term
 from synod.base.usec import Usec
 from synod.log.protocol.entries import Entry, ReqId
 from synod.log.protocol.timing import COUNT_MAX, PAYLOAD_BYTES_MAX, SNAPSHOT_BYTES_MAX
@@ -186,14 +186,62 @@ class ReadReply:
     index: Index | None
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ForwardBatch:
+    """Proposals of a parent's children for the leader, which handles each as a Forward."""
+
+    proposals: tuple[Forward, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Follow:
+    """A child asks its new parent for the committed entries after ``index``, and for all later ones."""
+
+    index: Index
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LogStatus:
+    """A parent tells a child the leader that it knows, and whether it has a quorum."""
+
+    leader: NodeName | None
+    is_quorate: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CommittedEntries:
+    """The next committed entries for a child, with the parent's term and commit index."""
+
+    term: Term
+    commit: Index
+    entries: tuple[Entry, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SnapshotChunk:
+    """The next bytes of a snapshot for a child, with the parent's term and commit index."""
+
+    term: Term
+    commit: Index
+    data: bytes = field(repr=False)
+    is_last: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RelayAck:
+    """A child has processed one more CommittedEntries or SnapshotChunk."""
+
+
+RelayMessage = ForwardBatch | Follow | LogStatus | CommittedEntries | SnapshotChunk | RelayAck
+
 Reply = AppendAccepted | AppendRefused | SnapshotReceived | VoteReply | PreVoteReply | StaleTerm
 """Replies that carry the sender's term. A newer term makes the receiver step down."""
 
 Message = (PreVoteRequest | VoteRequest | AppendEntries | InstallSnapshot | Reply | TimeoutNow | Forward
-           | ForwardRefused | ReadRequest | ReadReply)
+           | ForwardRefused | ReadRequest | ReadReply | RelayMessage)
 
 
-def is_sensible(message: Message) -> bool:
+def is_sensible(message: Message) -> bool:  # noqa: C901 (a table, one case per kind)
     """Whether a correct peer could have sent the message. The codec has already checked the types."""
     match message:
         case PreVoteRequest() | VoteRequest():
@@ -216,6 +264,17 @@ def is_sensible(message: Message) -> bool:
                     and len(message.payload) <= PAYLOAD_BYTES_MAX)
         case ReadReply():
             return message.index is None or _are_counts(message.index)
+        case ForwardBatch():
+            return all(is_sensible(proposal) for proposal in message.proposals)
+        case Follow():
+            return _are_counts(message.index)
+        case LogStatus() | RelayAck():
+            return True
+        case CommittedEntries(entries=entries):
+            return (bool(entries) and _are_counts(message.term, message.commit, entries[0].index - 1)
+                    and _are_consecutive(entries, entries[0].index - 1, 0, message.term))
+        case SnapshotChunk():
+            return _are_counts(message.term, message.commit)
         case _:
             return _are_counts(message.term)
 
@@ -228,11 +287,16 @@ def _is_sensible_append(message: AppendEntries) -> bool:
     index, term = message.prev_index, message.prev_term
     if not _are_counts(message.term, message.round, index, term, message.commit, message.quorum_age):
         return False
-    for entry in message.entries:
+    return _are_consecutive(message.entries, index, term, message.term)
+
+
+def _are_consecutive(entries: tuple[Entry, ...], index: int, term: int, term_max: int) -> bool:
+    """Whether valid entries follow the entry with this index and term, and none is after ``term_max``."""
+    for entry in entries:
         if entry.index != index + 1 or entry.term < term or not _is_sensible_entry(entry):
             return False
         index, term = entry.index, entry.term
-    return term <= message.term
+    return term <= term_max
 
 
 def _is_sensible_piece(message: InstallSnapshot) -> bool:

@@ -11,6 +11,8 @@ from synod.base.ids import Index, NodeName, Term
 from synod.base.usec import Usec
 from synod.log.protocol.effects import Role
 from synod.log.protocol.entries import Entry
+from synod.log.protocol.events import Learn
+from synod.log.protocol.snapshot import Snapshot
 from synod.log.protocol.messages import (
     AppendAccepted,
     AppendEntries,
@@ -74,6 +76,28 @@ class Follower:
             snapshot = self._incoming.finish(message)
             if snapshot is not None:
                 self._archive.take(snapshot)
+
+    def learn(self, event: Learn) -> None:
+        """Store and commit what a parent has committed.
+
+        This is also safe on a voter. It first adopts the parent's term, and every leader of that term or a
+        later term has these entries (section 3.6).
+        """
+        state, content = self._state, event.content
+        if event.term > state.term:
+            state.become_follower(event.term, None)
+        if state.posture is Role.LEADER or state.is_installing or event.last_index <= state.commit:
+            return
+        state.horizon = max(state.horizon, event.commit)
+        if not isinstance(content, Snapshot):
+            new = tuple(entry for entry in content if entry.index > state.commit)
+            follows = new[0].index == state.commit + 1 and new[0].term >= (state.log.term_at(state.commit) or 0)
+            if follows and self.merge(new):
+                state.commit_relayed(event.last_index)
+        elif state.log.term_at(content.index) == content.term:
+            state.commit_relayed(content.index)
+        else:
+            self._archive.take(content)
 
     def lost_stream(self) -> None:
         """Acknowledge the next message in any case, because the last acknowledgement may be lost."""

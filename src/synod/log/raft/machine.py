@@ -39,11 +39,13 @@ from synod.log.protocol.effects import (
     StorageFailed,
     TransferRejected,
 )
-from synod.log.protocol.entries import Durable
+from synod.log.protocol.entries import Durable, Entry
+from synod.log.protocol.snapshot import Snapshot
 from synod.log.protocol.events import (
     ChangeMembership,
     Compact,
     Event,
+    Learn,
     MajorityReconnected,
     PeerDoubted,
     PeerLost,
@@ -205,6 +207,13 @@ class Raft:
             return self._state.log.stable
         return self._leading.replication.match(peer) if peer in self._leading.replication.peers else None
 
+    def committed_after(self, index: Index) -> tuple[Entry, ...] | Snapshot:
+        """Return a batch of the committed entries after ``index``, or a snapshot if they were compacted."""
+        state = self._state
+        if state.snapshot is not None and index < state.log.base_index:
+            return state.snapshot
+        return state.log.batch(Index(index + 1))[:state.commit - index]
+
     @property
     def deadline(self) -> Usec | None:
         """The earliest time at which step() needs a Tick, or None if it needs none."""
@@ -313,7 +322,7 @@ class Raft:
             self._election.lost_stream()
 
     def _take_stored(self, event: Event) -> None:
-        """Handle the result of a write, or a request for compaction."""
+        """Handle the result of a write, a request for compaction, or entries from a parent."""
         match event:
             case Persisted(seq=seq):
                 self._state.persisted(seq)
@@ -323,6 +332,8 @@ class Raft:
                 self._following.persisted()
             case Compact():
                 self._archive.compact(event)
+            case Learn():
+                self._following.learn(event)
             case PersistFailed(reason=reason):
                 self._has_failed = True
                 self._state.mute()

@@ -197,6 +197,11 @@ class State:
         if self.absent is not None and self.absent not in self.electors:
             self.absent = None  # the proof has been used; continuing alone again needs a newer proof
 
+    def commit_relayed(self, index: Index) -> None:
+        """Commit up to ``index`` on a parent's word. A parent may lag, so this node may not be current."""
+        self._inherited = max(self._inherited, index)
+        self.commit_to(index)
+
     def install(self, snapshot: Snapshot) -> None:
         """Replace the log and the host's state with a leader's snapshot, which is durable."""
         self.is_installing = False
