@@ -51,6 +51,7 @@ from synod.model.commands import (
     SetAddress,
     SetAttribute,
     SetDesired,
+    SetMesh,
     SetNode,
     SetProperty,
     SetTicket,
@@ -151,6 +152,7 @@ GOLDEN: list[tuple[Command, str]] = [
     (GiveUpWaiting(unit=DB, node=A), "931caa64622e73657276696365a161"),
     (NoOp(), "911d"),
     (PowerOff(nodes=(A,)), "922091a161"),
+    (SetMesh(nodes=(A,)), "923891a161"),
 ]  # fmt: skip
 
 OLDER: list[tuple[Command, str]] = [

@@ -33,6 +33,7 @@ from synod.engine.dependencies.stop_cause import StopCauses
 from synod.engine.fencing.failure_detector import FailureDetector
 from synod.engine.fencing.fence import Fencing
 from synod.engine.fencing.lease import Lease, LeaseTiming
+from synod.engine.fencing.lease_need import LeaseNeed
 from synod.engine.fencing.pause import PauseControl
 from synod.engine.fencing.stop_failure import StopFailures
 from synod.engine.fencing.two_node import TieBreak
@@ -71,17 +72,10 @@ class Components:
     """The components of one node. ARCHITECTURE.md describes them."""
 
     def __init__(
-        self,
-        view: NodeView,
-        log_core: LogCore,
-        log: LogAdapter,
-        *,
-        gates: dict[UnitName, Epoch],
-        up_files: tuple[UnitName, ...],
-        saved_states: dict[UnitName, SavedState],
-        lease: LeaseTiming,
+        self, view: NodeView, log_core: LogCore, log: LogAdapter, *, gates: dict[UnitName, Epoch],
+        up_files: tuple[UnitName, ...], saved_states: dict[UnitName, SavedState], lease: LeaseTiming,
         watchdog_deadline: Usec | None,
-    ) -> None:
+    ) -> None:  # fmt: skip
         self.proposals: Final = Proposals(view, f"{view.boot}/{view.agent}", log.propose)
         self.suspicions: Final = Suspicions(view)
         self.replica: Final = Replica(view, lambda: log_core.leader)
@@ -119,7 +113,10 @@ class Components:
         self.remote_jobs: Final = RemoteJobs(view, self.readiness)
         self.reporter: Final = Reporter(view, self.proposals, self.per_node, lease.asked)
         self.lease: Final = Lease(view, lease, log.confirm, watchdog_deadline)
-        self.watchdog: Final = WatchdogControl(view, self.lease, self.exclusive, watchdog_deadline)
+        self.lease_need: Final = LeaseNeed(view, self.lease, lambda: log_core.quorate)
+        self.watchdog: Final = WatchdogControl(
+            view, self.lease, self.lease_need, self.exclusive, watchdog_deadline
+        )
         self.pause: Final = PauseControl(view, self.proposals, lambda: self.watchdog.may_fire)
         self.stop_failures: Final = StopFailures(view, self.lease, self.proposals, lambda: log_core.voters)
         self.departure: Final = self._departure(view, log_core, log)

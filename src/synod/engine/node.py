@@ -50,7 +50,8 @@ from synod.log.protocol import events as log_events
 from synod.log.protocol.effects import Committed, Install
 from synod.log.protocol.entries import ReqId
 from synod.log.protocol.events import Answered
-from synod.log.protocol.interface import LogCore
+from synod.log.protocol.interface import Backend
+from synod.log.relay.machine import RelayedLog
 from synod.model.commands import (
     CloseLog,
     Command,
@@ -60,6 +61,7 @@ from synod.model.commands import (
     Origin,
     Plan,
     Release,
+    RequestedRole,
     ResetFailed,
     SetDesired,
 )
@@ -82,7 +84,7 @@ class Node:
         name: NodeName,
         boot: str,
         agent: int,
-        log_core: LogCore,
+        log_core: Backend,
         is_booting: bool,
         gates: Mapping[UnitName, Epoch],
         up_files: tuple[UnitName, ...],
@@ -93,6 +95,7 @@ class Node:
         origin: Origin | None = None,
         growth_bytes_min: int = GROWTH_BYTES_MIN,
         level: int = SUPPORTED_LEVEL,
+        members: Mapping[NodeName, RequestedRole] | None = None,
     ) -> None:
         """Create a node. ``log_core`` must not have handled any event yet.
 
@@ -105,19 +108,15 @@ class Node:
         ``watchdog_deadline`` (None if the watchdog is disarmed).
 
         The log is not compacted before it has grown by ``growth_bytes_min`` bytes. ``level`` is the feature
-        level that the agent supports.
+        level that the agent supports. ``members`` are the saved members, which a joining node contacts.
         """
         self.view = NodeView(
-            me=name,
-            boot=boot,
-            agent=agent,
-            is_booting=is_booting,
-            has_log=log_core.is_founded,
-            stops=stops,
-            origin=origin,
-            level=level,
+            me=name, boot=boot, agent=agent, is_booting=is_booting, has_log=log_core.is_founded, stops=stops,
+            origin=origin, level=level,
+        )  # fmt: skip
+        self.log_core: Final = RelayedLog(
+            log_core, agent, lambda peer: peer == name or peer in self.view.connected
         )
-        self.log_core: Final = log_core
         self.trouble = ""
         """The reason why this node can no longer use the log; empty while the log works."""
         self._log = LogAdapter(self.view, self.log_core)
@@ -132,7 +131,8 @@ class Node:
             lease=lease or LeaseTiming(),
             watchdog_deadline=watchdog_deadline,
         )
-        self._peer_router = PeerRouter(self.view, self._components, self._log)
+        self._peer_router = PeerRouter(self.view, self._components, self._log, members or {})
+        self.tiers: Final = self._peer_router.tiers
         self._components_deadline: Usec | None = Usec(0)
         """The earliest deadline of the components, as of the last step that reconciled them."""
 
@@ -234,10 +234,11 @@ class Node:
         is_early = self._components_deadline is None or now < self._components_deadline
         self._handle(event)
         if is_early and events.is_for_the_log(event) and not self._log.drive(self):
+            self._components_deadline = sooner(self._components_deadline, self.tiers.leases.deadline)
             return self.view.outbox.take()
         for _ in range(ROUNDS_MAX):
             if not self._advance():
-                self._components_deadline = self._components.deadline
+                self._components_deadline = sooner(self._components.deadline, self.tiers.deadline)
                 return self.view.outbox.take()
         raise AssertionError(f"the step has not converged after {ROUNDS_MAX} rounds")
 
@@ -249,8 +250,8 @@ class Node:
                 self._tick()
             case events.Received(peer=peer, message=message):
                 self._peer_router.receive(peer, message)
-            case events.PeerConnected(peer=peer, role=role):
-                self._peer_router.connected(peer, role)
+            case events.PeerConnected(peer=peer, role=role, kind=kind):
+                self._peer_router.connected(peer, role, kind)
             case events.PeerLost(peer=peer, is_silent=is_silent, is_hung=is_hung):
                 self._peer_router.lost(peer, is_silent=is_silent, is_hung=is_hung)
             case events.Persisted() | events.SnapshotPersisted() | events.PersistFailed() | Answered():
@@ -418,6 +419,7 @@ class Node:
         components.request_router.reconcile()
         components.leader_tasks.plan()
         self._peer_router.greet()
+        self.tiers.reconcile()
         self._compaction.reconcile(self.log_core.commit_index)
         return not self._log.is_idle or self.view.outbox.has_work
 
@@ -425,6 +427,8 @@ class Node:
         self._components.watchdog.refresh()
         touched = self.view.outbox.take_work()
         edges, components = self.state.edges, self._components
+        components.lease_need.note(touched)
+        self.tiers.subscription.note(touched)
         components.start_requests.note_changed(touched)
         around = dict(touched)
         for unit in touched:

@@ -3,24 +3,29 @@
 
 A *route* to a node is either the direct stream to that node, or a *detour* through a relay: a peer that is
 connected to both nodes. To *greet* a node is to send it an Announce message, which lists all units that are
-up on this node.
+up on this node. Routes from and to children are in tiers/.
 """
 
-from typing import assert_never
+from collections.abc import Mapping
+from typing import Final, assert_never
 
 from synod.base.ids import NodeName
+from synod.base.streams import StreamKind
 from synod.engine.cluster.log_adapter import LogAdapter
 from synod.engine.components import Components
 from synod.engine.context.view import NodeView
 from synod.engine.protocol.effects import Send
 from synod.engine.protocol.messages import (
     Announce,
+    Attach,
     Barrier,
     BarrierDone,
     FenceDone,
     FenceOrder,
     LeaseReply,
     LeaseRequest,
+    MeshUpdate,
+    ParentStatus,
     PeerMessage,
     PrefetchHint,
     Reachability,
@@ -29,9 +34,12 @@ from synod.engine.protocol.messages import (
     Relayable,
     RemoteJob,
     RemoteJobDone,
+    Routed,
+    RouteUpdates,
     Safety,
     StateChecksum,
 )
+from synod.engine.tiers.dispatcher import Tiers
 from synod.log.protocol import events
 from synod.log.protocol.messages import Message
 from synod.model.commands import RequestedRole
@@ -40,17 +48,28 @@ from synod.model.commands import RequestedRole
 class PeerRouter:
     """Handles the messages on streams, and the beginning and end of streams."""
 
-    def __init__(self, view: NodeView, components: Components, log: LogAdapter) -> None:
+    def __init__(
+        self,
+        view: NodeView,
+        components: Components,
+        log: LogAdapter,
+        members: Mapping[NodeName, RequestedRole],
+    ) -> None:
         self._view = view
         self._components = components
         self._log = log
+        self.tiers: Final = Tiers(view, components, log, members, self._receive_exports)
         self._greeted: dict[tuple[NodeName, NodeName], None] = {}
         """The routes (NodeView.routes) on which this node has announced its units."""
 
-    def connected(self, peer: NodeName, role: RequestedRole) -> None:
+    def connected(self, peer: NodeName, role: RequestedRole, kind: StreamKind) -> None:
         """Handle a new stream to a peer."""
+        self._components.peers.connected(peer, role, kind)
+        self.tiers.connected(peer, kind)
+        if kind is not StreamKind.MESH:
+            return
         self._forget_greetings(peer)
-        self._components.peers.connected(peer, role)
+        self.tiers.children.route_changed(peer)
         if self._components.failure_detector.restores_majority(peer):
             self._log.post(events.MajorityReconnected())
         self._components.failure_detector.connected(peer)
@@ -58,19 +77,33 @@ class PeerRouter:
 
     def lost(self, peer: NodeName, *, is_silent: bool, is_hung: bool) -> None:
         """Handle the end of the stream to a peer. The flags are those of the event PeerLost."""
-        self._forget_greetings(peer)
+        kind, affected = self._components.peers.kinds.get(peer), [peer, *self._view.detours]
         self._components.peers.disconnected(peer)
+        self._log.post(events.PeerLost(peer=peer))
+        if kind is StreamKind.PARENT:
+            self.tiers.attachment.lost(peer)
+        elif kind is StreamKind.CHILD:
+            self.tiers.leases.forget(peer)
+            self.tiers.children.lost(peer, is_silent=is_silent, is_hung=is_hung)
+        else:
+            self._lost_in_mesh(peer, is_silent=is_silent, is_hung=is_hung)
+            for node in affected:
+                self.tiers.children.route_changed(node)
+
+    def _lost_in_mesh(self, peer: NodeName, *, is_silent: bool, is_hung: bool) -> None:
+        self._forget_greetings(peer)
         self._components.failure_detector.disconnected(peer, is_silent=is_silent, is_hung=is_hung)
         for relay in self._components.failure_detector.connected_peers(peer):
             self._components.peers.add_detour(peer, relay)
         self._components.lease.forget(peer)
         self._components.readiness.lost(peer)
         self._components.peers.reconcile()
-        self._log.post(events.PeerLost(peer=peer))
+        self.tiers.routes.lost(peer)
 
     def _forget_greetings(self, peer: NodeName) -> None:
         """Mark the routes to a peer and through it for a new greeting: they may have lost messages."""
         self._greeted = {route: None for route in self._greeted if peer not in route}
+        self.tiers.children.forget_greeting(peer, None)
 
     def greet(self) -> None:
         """Announce this node's units on every new route.
@@ -109,22 +142,45 @@ class PeerRouter:
                 self._components.prefetch.receive(message)
             case StateChecksum():
                 self._components.replica.receive(peer, message)
+            case MeshUpdate() | ParentStatus() | Attach():
+                self.tiers.receive(peer, message)
+            case Routed():
+                self._receive_routed(message)
             case _:
                 self._receive_direct(peer, message, by=peer)
+
+    def _receive_routed(self, message: Routed) -> None:
+        if message.target == self._view.me:
+            self.receive(message.source, message.message)
+        elif not self._view.is_child:
+            self.tiers.forward(message)
+
+    def _receive_exports(self, node: NodeName, message: Announce | Ready, by: str) -> None:
+        components = self._components
+        if isinstance(message, Announce):
+            components.readiness.receive_announce(node, message, by=by)
+            components.barriers.resend_to(node)
+            components.barriers.advance_served()
+            return
+        is_new = components.readiness.receive_ready(node, message)
+        if is_new:
+            self.tiers.children.export_changed(node, message)
+        if message.is_up:
+            components.barriers.advance_served()  # a provider whose barrier ended early may be up again
+        elif is_new and message.is_stopping:
+            components.mirrors.stopping(message.unit)
 
     def _receive_direct(self, peer: NodeName, message: Relayable | Safety, *, by: NodeName) -> None:
         components = self._components
         match message:
-            case Announce():
-                components.readiness.receive_announce(peer, message, by=by)
-                components.barriers.resend_to(peer)
-                components.barriers.advance_served()
-            case Ready(is_up=True):
-                components.readiness.receive_ready(peer, message)
-                components.barriers.advance_served()  # a provider whose barrier ended early may be up again
-            case Ready():
-                if components.readiness.receive_ready(peer, message) and message.is_stopping:
-                    components.mirrors.stopping(message.unit)
+            case Announce() | Ready() if by not in self._view.connected:
+                self.tiers.children.receive_exports(peer, message)
+            case Announce() | Ready():
+                self._receive_exports(peer, message, by)
+                if isinstance(message, Announce):
+                    self.tiers.children.route_changed(peer)
+            case RouteUpdates():
+                self.tiers.receive_routes(peer, message, by=by)
             case Barrier():
                 # Until the units are read, a reply that no dependent runs here could be false. The peer
                 # retries.
@@ -142,14 +198,17 @@ class PeerRouter:
     def _receive_safety(self, peer: NodeName, message: Safety) -> None:
         components = self._components
         match message:
+            case LeaseRequest() if peer not in self._view.connected:
+                self.tiers.leases.receive_request(peer, message)
             case LeaseRequest():
                 components.lease.receive_request(peer, message)
             case LeaseReply():
-                if peer == components.lease.leader:
+                if peer == (self._view.parent or components.lease.leader):
                     self.renewed(message)
             case Reachability():
-                components.failure_detector.receive(peer, message)
-                self._update_detour(peer, message)
+                if peer in self._view.connected:
+                    components.failure_detector.receive(peer, message)
+                    self._update_detour(peer, message)
             case FenceOrder():
                 components.fencing.receive_request(peer, message)
             case FenceDone():
@@ -164,7 +223,13 @@ class PeerRouter:
         self._components.readiness.route_lost(message.node, by=relay)
         if message.is_heard and message.node != self._view.me and message.node not in self._view.connected:
             self._components.peers.add_detour(message.node, relay)
+        self.tiers.routes.route_lost(message.node, by=relay)
+        self.tiers.children.forget_greeting(relay, message.node)
+        self.tiers.children.route_changed(message.node)
 
     def renewed(self, reply: LeaseReply) -> None:
-        """Handle the leader's reply to this node's lease request."""
-        self._components.lease.receive_reply(reply)
+        """Handle the reply to a request for this node's lease, or for those of its children."""
+        if reply.children:
+            self.tiers.leases.receive_reply(reply)
+        else:
+            self._components.lease.receive_reply(reply)

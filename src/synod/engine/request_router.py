@@ -335,7 +335,7 @@ class RequestRouter:
         row = view.state.nodes.get(name)
         if row is None:
             self._reply(client, ExitStatus.NO_SUCH_UNIT, f"'{name}' is not a node of this cluster")
-        elif (name == view.me or name in view.connected) and not row.has_copy:
+        elif (name == view.me or view.is_in_contact(name)) and not row.has_copy:
             self._reply(client, ExitStatus.REFUSED, f"'{name}' is not off: this node is connected to it")
         else:
             text = f"an administrator ran synodctl confirm-off on {view.me}"
@@ -351,7 +351,7 @@ class RequestRouter:
         self.admission.reconcile()
         for client, request in list(self._confirming.items()):
             row = self._view.state.nodes.get(request.node)
-            is_connected = request.node in self._view.connected
+            is_connected = self._view.is_in_contact(request.node)
             if is_connected or row is None or (self._is_quorate() and row.state is not NodeState.ONLINE):
                 del self._confirming[client]
                 self._confirm_off(client, request)

@@ -38,6 +38,7 @@ def _node(node: Node, row: NodeRow) -> Json:
         "port": row.port,
         "role": _role(node, row),
         "joined_as": row.role.value,
+        "parent": _parent(node, row),
         "state": _node_state(node, row),
         "leader": node.log_core.quorate and node.log_core.leader == row.name,
         "feature_level": row.level,
@@ -53,8 +54,15 @@ def _role(node: Node, row: NodeRow) -> str:
     return "voter" if row.name in node.log_core.voters else "learner"
 
 
+def _parent(node: Node, row: NodeRow) -> str:
+    if row.name == node.view.me:
+        return node.view.parent or ""
+    route = node.view.relayed.get(row.name)
+    return "" if route is None else route.parent
+
+
 def _node_state(node: Node, row: NodeRow) -> str:
-    is_connected = row.name == node.view.me or row.name in node.view.connected
+    is_connected = row.name == node.view.me or node.view.is_in_contact(row.name)
     may_be_outdated = row.state in (NodeState.ONLINE, NodeState.LOST, NodeState.FENCED)
     if may_be_outdated and not is_connected and not node.log_core.quorate:
         return "unknown"
@@ -238,7 +246,7 @@ def _warnings(node: Node) -> list[Json]:
         return [tie]
     if not node.log_core.quorate and node.view.is_quorum_ending:
         return ["no quorum, because voters were shut down or their agents were stopped; start them again"]
-    if not node.log_core.quorate and not node.view.connected and len(nodes) > 1:
+    if not node.log_core.quorate and not (node.view.connected or node.view.parent) and len(nodes) > 1:
         return [
             "no other member can be reached; check the network and this node's address, or, if this "
             "machine is a copy of a member or was removed from the cluster while it was off, delete its "

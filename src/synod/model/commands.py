@@ -475,6 +475,13 @@ class SetProperty:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class SetMesh:
+    """Sets the nodes that have streams to each other and serve as parents; none for a single tier."""
+
+    nodes: tuple[NodeName, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class NoOp:
     """Changes nothing. A node that applies it has applied every entry committed before it was proposed."""
 
@@ -517,4 +524,5 @@ Command = (
     | GiveUpWaiting
     | NoOp
     | PowerOff
+    | SetMesh
 )

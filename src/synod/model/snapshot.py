@@ -50,7 +50,7 @@ FORMAT: Final = 1
 
 _FACTS: Final = (
     "cluster", "cluster_id", "applied", "revision", "removal", "tokens", "successor", "tickets", "is_paused",
-    "properties", "level", "poweroff", "files", "pause_index",
+    "properties", "level", "poweroff", "files", "pause_index", "mesh", "mesh_index",
 )  # fmt: skip
 """The fields of the state other than its rows, nodes and alarms."""
 
@@ -169,6 +169,7 @@ def _state(head: Any, rows: Any, known: Mapping[str, UnitSpec]) -> ClusterState:
     named["tickets"] = {name: _make(Ticket, ticket) for name, ticket in named.get("tickets", {}).items()}
     named["tokens"] = {name: _token_in(token) for name, token in named.get("tokens", {}).items()}
     named["files"] = _files_in(named.get("files", ()))
+    named["mesh"] = tuple(named.get("mesh", ()))
     state = ClusterState(**named)
     state.nodes = {node.name: node for node in map(_node_in, nodes)}
     state.alarms = [(index, _alarm_in(alarm)) for index, alarm in alarms]

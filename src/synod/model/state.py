@@ -52,6 +52,7 @@ from synod.model.commands import (
     SetAddress,
     SetAttribute,
     SetDesired,
+    SetMesh,
     SetNode,
     SetProperty,
     SetTicket,
@@ -119,6 +120,9 @@ class ClusterState:
     """The highest feature level that all members have supported at once (see replicas/levels.py)."""
     poweroff: int = 0
     """The index of the last PowerOff. It applies to a node until a later entry sets that node's state."""
+    mesh: tuple[NodeName, ...] = ()
+    """The nodes of the mesh, as of the entry ``mesh_index``; empty if the cluster has a single tier."""
+    mesh_index: int = 0
     alarms: list[tuple[int, Alarm]] = field(default_factory=list)
     files: FileStore = field(default_factory=FileStore)
     specs: SpecIndex = field(default_factory=SpecIndex)
@@ -222,15 +226,15 @@ class ClusterState:
                 return Change(refusal=refusal, units=() if refusal else (command.unit,))
             case UnitExited():
                 return self._interrupt(command, index)
-            case SetTicket() | Pause() | ConfirmPause() | SetProperty() | CloseLog():
+            case SetTicket() | Pause() | ConfirmPause() | SetProperty() | CloseLog() | NoOp():
                 return Change(units=self._apply_cluster_command(command, index))
-            case NoOp():
-                return Change()
+            case SetMesh():
+                return self._set_mesh(command, index)
 
     # Cluster and nodes
 
     def _apply_cluster_command(
-        self, command: SetTicket | Pause | ConfirmPause | SetProperty | CloseLog, index: int
+        self, command: SetTicket | Pause | ConfirmPause | SetProperty | CloseLog | NoOp, index: int
     ) -> tuple[UnitName, ...]:
         """Apply a command about the whole cluster, and return the affected units."""
         match command:
@@ -247,6 +251,8 @@ class ClusterState:
                 return tuple(self.rows)
             case CloseLog():
                 self.successor = command.successor
+                return ()
+            case NoOp():
                 return ()
 
     def _found(self, command: InitCluster) -> Change:
@@ -318,6 +324,11 @@ class ClusterState:
             leaving = SetNode(node=row.name, state=NodeState.LEAVING, boot=row.boot, has_watchdog=False)
             units |= dict.fromkeys(self._change_node(row, leaving, index).units)
         return Change(units=tuple(units), nodes=tuple(row.name for row in rows))
+
+    def _set_mesh(self, command: SetMesh, index: int) -> Change:
+        children = [name for name in self.nodes if self.is_child(name)]
+        self.mesh, self.mesh_index = command.nodes, index
+        return Change(nodes=tuple(name for name in children if not self.is_child(name)))
 
     def _describe_node(self, command: ReportDevices | SetAddress) -> Change:
         row = self.nodes[command.node]
@@ -519,6 +530,10 @@ class ClusterState:
         """List those of the units that have an adopted annotation, but not this desired state."""
         rows = (self.rows[unit] for unit in units if unit in self.rows)
         return [row.unit for row in rows if row.spec is not None and row.desired is not desired]
+
+    def is_child(self, node: NodeName) -> bool:
+        """Whether the cluster has two tiers, and a node is outside the mesh."""
+        return bool(self.mesh) and node not in self.mesh
 
     def may_run_exclusive(self, node: NodeName) -> bool:
         """Whether a node has a grant or a pre-existing instance."""

@@ -166,6 +166,7 @@ class World:
         call = self.wait(self.synodctl(by, admit))
         if call.status == 0:
             self.network.roles[machine.name] = role
+            machine.members = dict(self.network.roles)
             machine.is_member, machine.is_agent_wanted = True, True
             if machine.agent is None:
                 machine.start_agent()

@@ -17,13 +17,13 @@ from synod.log.protocol.effects import Committed, ProposalRejected, Role
 from synod.log.protocol.entries import Entry, Log
 from synod.log.protocol.messages import AppendAccepted, AppendEntries, PreVoteReply, Reply, VoteReply
 from synod.log.protocol.quorum import reached
+from synod.log.protocol.read_index import Barrier, Readers
 from synod.log.protocol.two_node import partner
 from synod.log.raft.clients import Clients
 from synod.log.raft.election import Election
 from synod.log.raft.follower import Follower
 from synod.log.raft.leader import Leadership
 from synod.log.raft.machine import Raft
-from synod.log.raft.read_index import Barrier, Readers
 from synod.log.raft.replication import Replication
 from synod.log.raft.state import State
 

@@ -153,6 +153,7 @@ class RunningMember:
             lease=self._log.lease,
             origin=Origin(hardware=hardware_id(), ended=self._files.ended_incarnation(boot)),
             is_booting=is_booting,
+            members={member.name: member.role for member in self.membership.members},
             gates={unit: one.epoch for unit, one in grants.items() if one and one.incarnation == boot},
             up_files=gate_files.up_units(),
             stops=gate_files.stops(),
@@ -218,8 +219,8 @@ class RunningMember:
 
     @property
     def is_working(self) -> bool:
-        """Whether this agent has read its units and renewed the lease."""
-        return self.node.view.are_units_read and self.node.lease.is_fresh
+        """Whether this agent has read its units and renewed the lease, or needs none."""
+        return self.node.view.are_units_read and (self.node.lease.is_fresh or self.node.lease.is_suspended)
 
     async def catch_up(self, seconds: float) -> bool:
         """Wait up to ``seconds`` until this node has applied its own registration; return whether it has."""
@@ -338,7 +339,7 @@ class RunningMember:
         """Map each other member to whether it is online and connected to this node."""
         view = self.node.view
         return {
-            name: row.state is NodeState.ONLINE and name in view.connected
+            name: row.state is NodeState.ONLINE and view.is_in_contact(name)
             for name, row in view.state.nodes.items()
             if name != view.me
         }

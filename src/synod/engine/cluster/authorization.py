@@ -16,6 +16,7 @@ from synod.base.codec import MalformedError
 from synod.base.ids import NodeName, UnitName
 from synod.base.messages import PRIORITY_WARNING, MessageId
 from synod.base.refusals import Refusals
+from synod.base.streams import StreamKind
 from synod.engine.cluster.peers import Peers
 from synod.engine.context.rights import Right, denial, required
 from synod.engine.context.view import NodeView
@@ -23,7 +24,7 @@ from synod.engine.protocol import messages
 from synod.engine.protocol.effects import Send
 from synod.log.protocol import messages as raft
 from synod.log.protocol.interface import LogCore
-from synod.model.commands import Desired, SetDesired
+from synod.model.commands import Desired, RequestedRole, SetDesired
 from synod.model.replicas.encoding import decode_command, encode_command
 
 AnyMessage = raft.Message | messages.PeerMessage | messages.Relay
@@ -48,10 +49,10 @@ class Authorization:
     def check(self, peer: NodeName, message: AnyMessage) -> AnyMessage | None:
         """Return the message to handle, or None if it is dropped. A sender that waits gets a refusal."""
         if isinstance(message, raft.Forward):
-            return self._check_proposal(peer, message)
+            return self._check_proposal(peer, message, peer, self._peers.role(peer))
         reason = self._denial(peer, message)
         if not reason:
-            return message
+            return self._check_batch(peer, message) if isinstance(message, raft.ForwardBatch) else message
         if isinstance(message, messages.FenceOrder):
             done = messages.FenceDone(
                 order=message.order, target=message.target, boot=message.boot, is_confirmed=False,
@@ -72,11 +73,21 @@ class Authorization:
             case (
                 raft.AppendEntries() | raft.InstallSnapshot() | raft.TimeoutNow() | raft.StaleTerm()
                 | raft.PreVoteRequest() | raft.PreVoteReply() | raft.VoteRequest() | raft.VoteReply()
-                | raft.ForwardRefused() | raft.ReadReply()
+                | raft.ForwardRefused() | raft.ReadReply() | raft.ForwardBatch() | raft.LogStatus()
+                | raft.CommittedEntries() | raft.SnapshotChunk() | messages.MeshUpdate()
+                | messages.ParentStatus() | messages.RouteUpdates()
             ):  # fmt: skip
                 right = Right.VOTER
+            case messages.LeaseRequest():
+                right = Right.VOTER if message.children else Right.MEMBER
+            case raft.Follow() | raft.RelayAck() | messages.Attach():
+                is_child = self._peers.kinds.get(peer) is StreamKind.CHILD
+                return "" if is_child else f"'{peer}' has not connected as a child"
+            case messages.Routed():
+                is_believed = message.source == peer or self._peers.may_relay(peer)
+                right = Right.MEMBER if is_believed and message.source != self._view.me else Right.NOBODY
             case (
-                raft.Forward() | raft.ReadRequest() | messages.LeaseRequest() | messages.LeaseReply()
+                raft.Forward() | raft.ReadRequest() | messages.LeaseReply()
                 | messages.Announce() | messages.Ready() | messages.Barrier() | messages.BarrierDone()
                 | messages.RemoteJob() | messages.RemoteJobDone() | messages.PrefetchHint()
                 | messages.Reachability() | messages.FenceDone() | messages.StateChecksum()
@@ -99,6 +110,10 @@ class Authorization:
 
     def _relay_denial(self, peer: NodeName, message: messages.Relay) -> str:
         """Check a message that this node must pass on, or that a peer has passed on to this node."""
+        if peer not in self._view.connected:
+            return f"'{peer}' has no stream of the mesh"
+        if isinstance(message.message, messages.RouteUpdates) and not self._peers.may_relay(peer):
+            return denial(Right.NOBODY, peer, self._peers.role(peer))
         if message.source == peer:
             return ""
         is_for_me = message.target == self._view.me and message.source != self._view.me
@@ -106,7 +121,22 @@ class Authorization:
             return ""
         return denial(Right.NOBODY, peer, self._peers.role(peer))
 
-    def _check_proposal(self, peer: NodeName, message: raft.Forward) -> raft.Forward | None:
+    def _check_batch(self, parent: NodeName, batch: raft.ForwardBatch) -> raft.ForwardBatch:
+        """Check the proposals of a parent's children, by the roles in the replicated state."""
+        kept: list[raft.Forward] = []
+        for proposal in batch.proposals:
+            row = self._view.state.nodes.get(proposal.req.client)
+            if row is None:  # a new leader may not have applied the join yet
+                self._refuse_proposal(
+                    parent, proposal, "a command", "its sender is no member", is_final=False
+                )
+            elif (checked := self._check_proposal(parent, proposal, row.name, row.role)) is not None:
+                kept.append(checked)
+        return raft.ForwardBatch(proposals=tuple(kept))
+
+    def _check_proposal(
+        self, peer: NodeName, message: raft.Forward, sender: NodeName, role: RequestedRole
+    ) -> raft.Forward | None:
         """Keep a command out of the log if it cannot be applied, or its sender lacks the right."""
         try:
             command = decode_command(message.payload)
@@ -114,8 +144,8 @@ class Authorization:
             reason = f"'{self._view.me}' cannot decode the command: {str(error)[:REASON_LENGTH_MAX]}"
             self._refuse_proposal(peer, message, "a command", reason)
             return None
-        right = required(command, peer) if message.req.client == peer else Right.NOBODY
-        if reason := denial(right, peer, self._peers.role(peer)):
+        right = required(command, sender) if message.req.client == sender else Right.NOBODY
+        if reason := denial(right, sender, role):
             self._refuse_proposal(peer, message, type(command).__name__, reason)
             return None
         if obstacle := self._view.level_obstacle(command):

@@ -308,11 +308,11 @@ class Departure:
         return is_planned and states.count(NodeState.ONLINE) < majority(len(voters))
 
     def _peers_that_need_me(self) -> list[NodeRow]:
-        """List the connected nodes if this node votes and the quorum is ending."""
+        """List the nodes in contact if this node votes and the quorum is ending."""
         view = self._view
         if not (view.is_quorum_ending and self._is_voter()):
             return []
-        return [row for name, row in view.state.nodes.items() if name in view.connected]
+        return [row for name, row in view.state.nodes.items() if view.is_in_contact(name)]
 
     def _is_awaited(self) -> bool:
         """Whether this node's vote is needed to make it a learner, or to withdraw a peer's watchdog."""
@@ -320,12 +320,12 @@ class Departure:
         return self._is_needed() or any(row.state is NodeState.ONLINE and row.has_watchdog for row in peers)
 
     def _must_stay(self) -> bool:
-        """Whether a peer that shuts down needs this node's vote to release its grants.
+        """Whether a peer that shuts down needs this node as its parent, or its vote to release its grants.
 
         That peer's own timeouts limit the wait: it disconnects at most QUORUM_USEC after its stop jobs.
         """
         leaving = (row.name for row in self._peers_that_need_me() if row.state is NodeState.LEAVING)
-        return any(map(self._view.state.may_run_exclusive, leaving))
+        return any(name in self._view.children or name in self._view.grant_holders for name in leaving)
 
     def _is_done(self) -> bool:
         """Whether the log has recorded the stops of this node's shutdown."""

@@ -18,7 +18,15 @@ from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
 from synod.log.protocol.membership import Operation
 from synod.log.protocol.two_node import PAIR
-from synod.model.commands import Desired, ForgetFailures, GiveUpWaiting, NodeState, RequestedRole, SetDesired
+from synod.model.commands import (
+    Desired,
+    ForgetFailures,
+    GiveUpWaiting,
+    NodeState,
+    RequestedRole,
+    SetDesired,
+    SetMesh,
+)
 from synod.model.rows import Row
 from synod.model.state import Change
 from synod.model.transaction import is_needed
@@ -33,6 +41,8 @@ CHECK_USEC: Final = Usec(250 * USEC_PER_MSEC)
 """The interval between checks of the membership and the timeouts while any is pending. They can wait."""
 VOTERS_AUTOMATIC_MAX: Final = 5
 """The most voters that are chosen automatically: two may be lost, and commits stay fast."""
+SINGLE_TIER_NODES_MAX: Final = 5
+"""The most members that all have streams to each other. A larger cluster has parents and children."""
 CATCH_UP_ENTRIES: Final = 64
 """The number of entries by which a learner may lag when it is promoted (Raft dissertation, 4.2.1)."""
 
@@ -102,7 +112,7 @@ class LeaderTasks:
         self._proposals = proposals
         self._change = change
         self._unplanned: dict[UnitName, None] = {}
-        self._is_planning = False
+        self._is_planning = self._is_setting_mesh = False
         self._check_at: Usec | None = None
         """The time of the next check; None if nothing needs a check before the next entry."""
         self._expiry = Expiry(view, proposals)
@@ -151,11 +161,37 @@ class LeaderTasks:
             return
         self._expiry.reconcile()
         self._match_members(voters, learners, lag)
-        is_done = self._expiry.is_idle and self._are_members_matched(voters, learners)
+        self._match_mesh(voters)
+        is_done = (
+            self._expiry.is_idle
+            and not self._is_setting_mesh
+            and self._are_members_matched(voters, learners)
+        )
         self._check_at = None if is_done else Usec(self._view.now + CHECK_USEC)
 
+    def _match_mesh(self, voters: tuple[NodeName, ...]) -> None:
+        """Keep the present and the desired voters in the mesh, if the cluster is large enough for one."""
+        state, mesh = self._view.state, list[NodeName]()
+        count = sum(row.state is not NodeState.LEFT for row in state.nodes.values())
+        if voters and count > SINGLE_TIER_NODES_MAX:
+            mesh = sorted({self._view.me, *voters, *self.desired_voters(voters)} & state.nodes.keys())
+        if tuple(mesh) != state.mesh and not self._is_setting_mesh:
+            self._is_setting_mesh = True
+            self._proposals.put(
+                SetMesh(nodes=tuple(mesh)), self._mesh_settled, timeout_usec=Usec(2 * USEC_PER_SEC)
+            )
+
+    def _mesh_settled(self, _: Change | None) -> None:
+        self._is_setting_mesh = False
+
+    def _log_members(self) -> list[NodeName]:
+        """List the nodes to which the leader itself must replicate. Children get the log from parents."""
+        state = self._view.state
+        rows = (state.nodes[name] for name in state.mesh or state.nodes if name in state.nodes)
+        return [row.name for row in rows if row.state is not NodeState.LEFT]
+
     def _are_members_matched(self, voters: tuple[NodeName, ...], learners: tuple[NodeName, ...]) -> bool:
-        present = {name for name, node in self._view.state.nodes.items() if node.state is not NodeState.LEFT}
+        present = set(self._log_members())
         return not voters or (
             {*voters, *learners} == present and {*voters} == {*self.desired_voters(voters)}
         )
@@ -172,10 +208,11 @@ class LeaderTasks:
         nodes = self._view.state.nodes
         for name in (*voters, *learners):
             is_connected = name == self._view.me or name in self._view.connected
-            if name not in nodes or (nodes[name].state is NodeState.LEFT and not is_connected):
+            is_gone = name not in nodes or (nodes[name].state is NodeState.LEFT and not is_connected)
+            if is_gone or (name in learners and self._view.state.is_child(name)):
                 return self._change(Operation.REMOVE, name)
-        for name, node in nodes.items():
-            if name not in voters and name not in learners and node.state is not NodeState.LEFT:
+        for name in self._log_members():
+            if name not in voters and name not in learners:
                 return self._change(Operation.ADD_LEARNER, name)
         wanted = self.desired_voters(voters)
         for name in wanted:

@@ -16,15 +16,15 @@ from synod.base.ids import Index, NodeName
 from synod.base.messages import PRIORITY_NOTICE, PRIORITY_WARNING, MessageId
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.context.view import NodeView
-from synod.engine.protocol.effects import Send
+from synod.engine.protocol.effects import CloseStream, Send
 from synod.log.protocol import effects, events
 from synod.log.protocol.effects import Committed, Install
 from synod.log.protocol.entries import ReqId
 from synod.log.protocol.events import Compact
-from synod.log.protocol.interface import LogCore
 from synod.log.protocol.membership import Operation
 from synod.log.protocol.messages import AppendEntries
 from synod.log.protocol.timing import ENTRY_BYTES
+from synod.log.relay.machine import RelayedLog
 from synod.model.commands import Command, NodeState, RequestedRole
 from synod.model.snapshot import SnapshotEncoder
 from synod.model.state import Change
@@ -62,11 +62,16 @@ class Consumer(Protocol):
 class LogAdapter:
     """Queues events for the log, and dispatches its effects."""
 
-    def __init__(self, view: NodeView, log_core: LogCore) -> None:
+    def __init__(self, view: NodeView, log_core: RelayedLog) -> None:
         self._view = view
         self._log_core = log_core
         self._inbox: list[events.Event] = []
         self._transferred_at = Usec(-TRANSFER_USEC)
+
+    @property
+    def core(self) -> RelayedLog:
+        """The log, for reading its properties."""
+        return self._log_core
 
     @property
     def is_idle(self) -> bool:
@@ -83,7 +88,7 @@ class LogAdapter:
         An external log would accept the command without that stream. But a node that the leader cannot reach
         would then register as online, and the leader would declare it lost, again and again.
         """
-        if not self._is_leader_out_of_reach:
+        if self._log_core.reaches_leader:
             self.post(events.Propose(req=req, payload=payload))
 
     def change_members(self, operation: Operation, node: NodeName) -> None:
@@ -156,8 +161,8 @@ class LogAdapter:
 
     @property
     def _candidates(self) -> tuple[NodeName, ...]:
-        """The nodes that may be the leader: the voters, or all nodes if the log is external."""
-        return self._log_core.voters or tuple(self._view.state.nodes)
+        """The nodes that may be the leader: the voters, or the mesh or all nodes if the log is external."""
+        return self._log_core.voters or self._view.state.mesh or tuple(self._view.state.nodes)
 
     def drive(self, consumer: Consumer) -> bool:
         """Pass the queued events to the log, and dispatch its effects.
@@ -167,17 +172,12 @@ class LogAdapter:
         inbox, self._inbox = self._inbox, []
         has_update = False
         for event in inbox:
-            if isinstance(event, events.Propose) and self._is_leader_out_of_reach:
+            if isinstance(event, events.Propose) and not self._log_core.reaches_leader:
                 continue  # the log would wait for a reply that cannot come; the proposer retries
             for effect in self._log_core.step(event, self._view.now):
                 self._dispatch(effect, consumer)
                 has_update = has_update or not isinstance(effect, effects.Send)
         return has_update
-
-    @property
-    def _is_leader_out_of_reach(self) -> bool:
-        leader = self._log_core.leader
-        return leader is not None and leader != self._view.me and leader not in self._view.connected
 
     def _dispatch(self, effect: effects.Effect, consumer: Consumer) -> None:
         match effect:
@@ -211,6 +211,10 @@ class LogAdapter:
             case effects.QuorumRegained():
                 text = "This node has a quorum: it can reach a majority of the voters."
                 self._view.outbox.report(MessageId.QUORUM_REGAINED, PRIORITY_NOTICE, text)
+            case effects.ChildStalled(peer=peer):
+                text = f"Disconnecting the child '{peer}', because it does not keep up with the log."
+                self._view.outbox.report(MessageId.CHILD_STALLED, PRIORITY_WARNING, text)
+                self._view.outbox.put(CloseStream(peer=peer, reason="it does not keep up with the log"))
             case _:
                 pass  # proposals and membership changes are retried, whatever the result of an attempt
 

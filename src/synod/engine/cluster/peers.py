@@ -1,36 +1,42 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Keeps a stream to every member, and records which peers are connected or reachable through a relay.
+"""Tells the host the members, and records which peers are connected or reachable through a relay.
 
 A *stream* is the TLS connection between two agents. A *detour* is a route to a disconnected node through a
 relay: a peer that is connected to both nodes.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
+from typing import Final
 
 from synod.base.ids import NodeName
+from synod.base.streams import StreamKind
 from synod.engine.cluster.suspicion import Suspicions
 from synod.engine.context.view import NodeView
-from synod.engine.protocol.effects import Connect, Disconnect, SetStreams
+from synod.engine.protocol.effects import Connect, Disconnect
 from synod.model.commands import NodeState, RequestedRole
 
 
 class Peers:
-    """The streams that this node has requested, the connected peers, and the routes through relays."""
+    """The members that the host knows, the connected peers, and the routes through relays."""
 
     def __init__(self, view: NodeView, suspicions: Suspicions) -> None:
         self._view = view
         self._suspicions = suspicions
         self._links: dict[NodeName, Connect] = {}
         self._roles: dict[NodeName, RequestedRole] = {}
+        self._kinds: dict[NodeName, StreamKind] = {}
+        self.kinds: Final[Mapping[NodeName, StreamKind]] = self._kinds
+        """The peers of all streams, each with the kind of its stream."""
         self._connected: dict[NodeName, None] = {}
         self._detours: dict[NodeName, dict[NodeName, None]] = {}
         view.share_peers(self._connected, self._detours)
-        view.outbox.put(SetStreams(mesh=None))
 
-    def connected(self, peer: NodeName, role: RequestedRole) -> None:
+    def connected(self, peer: NodeName, role: RequestedRole, kind: StreamKind) -> None:
         """Record a new stream to a peer that joined with ``role``."""
-        self._remove_detours(peer)
-        self._connected[peer], self._roles[peer] = None, role
+        self._roles[peer], self._kinds[peer] = role, kind
+        if kind is StreamKind.MESH:
+            self._remove_detours(peer)
+            self._connected[peer] = None
 
     def role(self, peer: NodeName) -> RequestedRole:
         """Return the role of a peer's last stream, or the role with the fewest rights if it had none."""
@@ -42,8 +48,9 @@ class Peers:
 
     def disconnected(self, peer: NodeName) -> None:
         """Record that the stream to a peer has ended."""
-        self._remove_detours(peer)
-        self._connected.pop(peer, None)
+        if self._kinds.pop(peer, StreamKind.MESH) is StreamKind.MESH:
+            self._remove_detours(peer)
+            self._connected.pop(peer, None)
 
     def add_detour(self, node: NodeName, relay: NodeName) -> None:
         """Record that a node without a stream to this node can be reached through a peer."""
@@ -71,7 +78,7 @@ class Peers:
         self._drop(name for name in past if name not in self._links)
 
     def reconcile(self) -> None:
-        """Keep a stream to every member. A node that has left keeps its stream, to receive that commit.
+        """Tell the host every member. A node that has left keeps its stream, to receive that commit.
 
         During a replay, streams are only added. An old entry may remove a member or name an old certificate.
         Acting on it could disconnect this node from the leader, and then the replay would never end.
@@ -83,7 +90,7 @@ class Peers:
                 role=node.role, address_serial=node.address_serial,
             )
             for name, node in view.state.nodes.items()
-            if name != view.me and (node.state is not NodeState.LEFT or name in view.connected)
+            if name != view.me and (node.state is not NodeState.LEFT or view.is_in_contact(name))
         }
         is_replay = not view.is_registered
         gone = [] if is_replay else [name for name in self._links if name not in members]

@@ -9,6 +9,9 @@ To find a difference, each node sends the SHA-256 of its encoded state to its pe
 arrived for IDLE_USEC, and at every BUSY_ENTRIES entries. Both occasions have the same index on all nodes.
 The checksums bypass the log, so that a leader with a wrong state is outvoted like any other node. Every row
 is encoded anew, because a cached row would hide a change that no entry has made.
+
+In two tiers, only the mesh is counted. A parent sends its checksum to its children once a majority of the
+mesh has the same checksum, so a child that differs from it has the wrong state.
 """
 
 import hashlib
@@ -69,6 +72,10 @@ class Replica:
         self._encoder = SnapshotEncoder()
         self._checksums: dict[NodeName, StateChecksum] = {}
         """The last checksum of this node and of each peer."""
+        self._agreed: StateChecksum | None = None
+        """This node's last checksum that a majority of the mesh shares."""
+        self._parents: StateChecksum | None = None
+        """The last checksum from a parent."""
         self._differing: dict[NodeName, int] = {}
         """The peers whose last comparable checksum differed, each with the index of the first difference."""
         self._quiet_until: dict[NodeName, Usec] = {}
@@ -123,9 +130,17 @@ class Replica:
         if (own := self._checksums.get(self._view.me)) is not None:
             self._view.outbox.send(peer, own)
 
+    def child_attached(self, peer: NodeName) -> None:
+        """Send a child the last checksum of the majority."""
+        if self._agreed is not None:
+            self._view.outbox.send(peer, self._agreed)
+
     def receive(self, peer: NodeName, message: StateChecksum) -> None:
         """Record the checksum of a peer. May raise DivergedError."""
-        self._checksums[peer] = message
+        if peer == self._view.parent:
+            self._parents = message
+        else:
+            self._checksums[peer] = message
         self._compare()
 
     def _publish(self) -> None:
@@ -134,7 +149,7 @@ class Replica:
             return  # the next log begins at the same index, with a state that has no successor
         digest = hashlib.sha256(encoder.encode(view.state)).digest()
         own = self._checksums[view.me] = StateChecksum(index=view.state.applied, digest=digest)
-        for peer in view.connected:
+        for peer in view.connected if view.parent is None else [view.parent]:
             view.outbox.send(peer, own)
         # Compare in a later step. A step that raises sends nothing, so no peer could report the difference.
         self._compare_at = Usec(view.now + SLICE_USEC)
@@ -143,12 +158,20 @@ class Replica:
         own = self._checksums.get(self._view.me)
         if own is None:
             return
+        if self._parents is not None and self._parents.index == own.index and self._parents != own:
+            raise DivergedError(
+                f"this node's cluster state at entry {own.index} differs from that of the voters"
+            )
         digests = {name: one.digest for name, one in self._checksums.items() if one.index == own.index}
         others = [name for name, digest in digests.items() if digest != own.digest]
         if others and (winners := self._majority(digests)) and digests[winners[0]] != own.digest:
             raise DivergedError(
                 f"this node's cluster state at entry {own.index} differs from that of {', '.join(winners)}"
             )
+        if self._view.state.mesh and self._agreed != own and self._view.me in self._majority(digests):
+            self._agreed = own
+            for child in self._view.children:
+                self.child_attached(child)
         for name in digests:
             if name not in others:
                 self._differing.pop(name, None)
@@ -168,8 +191,10 @@ class Replica:
 
         Satellites do not count, because they must not be able to stop another node.
         """
+        nodes = self._view.state.nodes
+        rows = [nodes[name] for name in sorted(self._view.state.mesh or nodes) if name in nodes]
         counted = [
-            name for name, row in sorted(self._view.state.nodes.items())
+            row.name for row in rows
             if row.role is not RequestedRole.SATELLITE and row.state is not NodeState.LEFT
         ]  # fmt: skip
         for digest, count in Counter(digests[name] for name in counted if name in digests).items():

@@ -5,7 +5,7 @@ Any component may add to the outbox. Only ``Node`` empties it: it reconciles the
 queue is empty, and then returns the effects to the agent or the simulator, which executes them in order.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
 from synod.base.ids import NodeName, UnitName
@@ -19,6 +19,7 @@ from synod.engine.protocol.messages import (
     Relayable,
     RemoteJob,
     RemoteJobDone,
+    Routable,
 )
 from synod.log.protocol.messages import AppendEntries
 
@@ -29,6 +30,7 @@ class Outbox:
     def __init__(self, me: NodeName) -> None:
         self._me: Final = me
         self._connected: Mapping[NodeName, None] = {}
+        self._router: Callable[[NodeName, Routable], bool] | None = None
         self._effects: list[Effect] = []
         self._notices: dict[NodeName, int] = {}
         """For each peer, the position in ``_effects`` of a message that only announces a commit."""
@@ -37,6 +39,10 @@ class Outbox:
     def share_connected(self, connected: Mapping[NodeName, None]) -> None:
         """Keep a read-only reference to the table of connected peers, which send() consults."""
         self._connected = connected
+
+    def share_router(self, router: Callable[[NodeName, Routable], bool]) -> None:
+        """Keep the function that sends a message through the tiers, and returns whether it has a route."""
+        self._router = router
 
     # Effects
 
@@ -67,9 +73,12 @@ class Outbox:
     def send(self, peer: NodeName, message: PeerMessage) -> None:
         """Send a message to a peer.
 
-        If the peer is not connected, every connected peer is asked to relay barriers, remote jobs and their
-        replies. Other messages are not relayed.
+        A Routable message from or to a child goes through the parents. If any other peer is not connected,
+        every connected peer is asked to relay barriers, remote jobs and their replies.
         """
+        router = None if peer in self._connected else self._router
+        if router is not None and isinstance(message, Routable) and router(peer, message):
+            return
         if peer in self._connected or not isinstance(
             message, Barrier | BarrierDone | RemoteJob | RemoteJobDone
         ):

@@ -39,7 +39,7 @@ def required(command: Command, sender: NodeName) -> Right:  # noqa: C901 (a tabl
     match command:
         case commands.NoOp():
             return Right.MEMBER
-        case commands.Plan() | commands.ForgetFailures() | commands.GiveUpWaiting():
+        case commands.Plan() | commands.ForgetFailures() | commands.GiveUpWaiting() | commands.SetMesh():
             return Right.LEADER
         case commands.SetNode(boot="", state=NodeState.LOST) | commands.SetDesired(only_if_unneeded=True):
             return Right.LEADER

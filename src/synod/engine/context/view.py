@@ -16,6 +16,7 @@ from synod.base.usec import Usec
 from synod.engine.context.job_tracker import JobTracker
 from synod.engine.context.lease_state import LeaseState
 from synod.engine.context.outbox import Outbox
+from synod.engine.protocol.messages import NodeRoute
 from synod.model.commands import NodeState, Origin, RequestedRole
 from synod.model.replicas.levels import SUPPORTED_LEVEL, level_of, upgrade_hint
 from synod.model.rows import Grant, Row
@@ -34,17 +35,9 @@ class NodeView:
     """One node's knowledge of itself and of the cluster."""
 
     def __init__(
-        self,
-        *,
-        me: NodeName,
-        boot: str,
-        agent: int,
-        is_booting: bool,
-        has_log: bool = True,
-        stops: tuple[UnitName, ...] = (),
-        origin: Origin | None = None,
-        level: int = SUPPORTED_LEVEL,
-    ) -> None:
+        self, *, me: NodeName, boot: str, agent: int, is_booting: bool, has_log: bool = True,
+        stops: tuple[UnitName, ...] = (), origin: Origin | None = None, level: int = SUPPORTED_LEVEL,
+    ) -> None:  # fmt: skip
         """``agent`` increases with every agent start; ``stops`` are an earlier agent's stop marks."""
         self.me: Final = me
         self.boot = boot
@@ -86,6 +79,11 @@ class NodeView:
         self.is_self_fencing = self.is_shutting_down = self.is_leaving = self.is_quorum_ending = False
         self.connected: Mapping[NodeName, None] = {}
         self.detours: Mapping[NodeName, Mapping[NodeName, None]] = {}
+        self.is_child = False
+        self.parent: NodeName | None = None
+        self.children: Mapping[NodeName, object] = {}
+        self.relayed: Mapping[NodeName, NodeRoute] = {}
+        self.grant_holders: Mapping[NodeName, int] = {}
         self.stop_failed: Mapping[UnitName, None] = {}
         self.overdue: Mapping[UnitName, None] = {}
         self.open_gates: Mapping[UnitName, Epoch] = {}
@@ -191,9 +189,33 @@ class NodeView:
     def share_peers(
         self, connected: Mapping[NodeName, None], detours: Mapping[NodeName, Mapping[NodeName, None]]
     ) -> None:
-        """Publish the connected peers and, for each disconnected node, the peers that can relay to it."""
+        """Publish the peers of MESH streams and, for each disconnected node, the peers that relay to it."""
         self.connected, self.detours = connected, detours
         self.outbox.share_connected(connected)
+
+    # The next four methods belong to topology.py, attachment.py, children.py and routes.py in tiers/
+
+    def set_child(self, *, is_child: bool) -> None:
+        """Record whether this node needs a parent, by the newest mesh that it knows."""
+        self.is_child = is_child
+
+    def set_parent(self, parent: NodeName | None) -> None:
+        """Record the parent to which this node is attached."""
+        self.parent = parent
+
+    def share_children(self, children: Mapping[NodeName, object]) -> None:
+        """Publish the children that are attached to this node."""
+        self.children = children
+
+    def share_relayed(self, routes: Mapping[NodeName, NodeRoute]) -> None:
+        """Publish the nodes that are reached through the tiers: children, and on a child all others."""
+        self.relayed = routes
+
+    # Owned by fencing/lease_need.py
+
+    def share_grant_holders(self, counts: Mapping[NodeName, int]) -> None:
+        """Publish the nodes that have grants or pre-existing instances, each with their number."""
+        self.grant_holders = counts
 
     # Owned by units/reporter.py
 
@@ -318,8 +340,16 @@ class NodeView:
         return [*((peer, peer) for peer in self.connected), *detours]
 
     def is_reachable(self, node: NodeName) -> bool:
-        """Whether a node is this node, is connected, or can be reached through a relay."""
-        return node == self.me or node in self.connected or node in self.detours
+        """Whether a node is this node, is in contact, or can be reached through a relay."""
+        return node == self.me or self.is_in_contact(node) or node in self.detours
+
+    def is_in_contact(self, node: NodeName) -> bool:
+        """Whether another node is reached in the normal way: by a MESH stream, or through the tiers."""
+        return node in self.connected or node in self.relayed
+
+    def needs_lease(self, node: NodeName) -> bool:
+        """Whether the leader expects a node to renew its lease (docs/safety.md, 3.11)."""
+        return not self.state.is_child(node) or node in self.grant_holders
 
     # Units in the log
 

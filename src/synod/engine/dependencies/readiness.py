@@ -9,9 +9,12 @@ number, so that the receiver can drop older messages.
 
 An export is *confirmed* if it is local, or if its node has announced its exports over a route that is still
 intact. An unconfirmed export may be outdated: it keeps dependents running, but does not let them start.
+
+In two tiers, the parents pass the exports on (tiers/routes.py). A child gets only the exports of the units
+to which it has *subscribed*. For any other unit it uses the states in the log, which arrive later.
 """
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -20,6 +23,7 @@ from synod.engine.context.view import EPOCH_NONE, NodeView
 from synod.engine.protocol.messages import Announce, Export, Ready
 from synod.model.commands import NodeState
 from synod.model.spec import UnitSpec
+from synod.model.unit_state import UP_STATES
 
 _LIVE_STATES = (NodeState.ONLINE, NodeState.LEAVING, NodeState.UNMANAGED)
 
@@ -46,7 +50,7 @@ class Readiness:
         They are considered up until their nodes have announced their exports to this agent.
         """
         self._exports = {unit: gates[unit] for unit in up_files if unit in gates}
-        self._routes: dict[NodeName, dict[NodeName, None]] = {}
+        self._routes: dict[NodeName, dict[str, None]] = {}
         """For each node, the peers through which its announcement arrived over a route that is intact.
 
         A direct route is listed under the node's own name. The exports of a node without an entry are
@@ -54,6 +58,45 @@ class Readiness:
         """
         self.sequence = 1
         """Incremented with every change of this node's exports."""
+        self._observer: Callable[[Ready], None] | None = None
+        self._subscribed: frozenset[UnitName] | None = None
+        self._needed: frozenset[UnitName] = frozenset()
+
+    def observe(self, observer: Callable[[Ready], None]) -> None:
+        """Call ``observer`` with each later change of this node's exports."""
+        self._observer = observer
+
+    def set_needed(self, units: frozenset[UnitName]) -> None:
+        """Record the units that local starts and stops depend on. The log cannot confirm those as up."""
+        self._needed = units
+
+    def set_subscribed(self, units: frozenset[UnitName] | None) -> None:
+        """Record the units whose exports arrive from now on; None for all units."""
+        old, self._subscribed = self._subscribed, units
+        if old == units:
+            return
+        for record in self._peers.values():
+            record.sequence = 0  # even an older announcement has exports that the record lacks
+        self._view.outbox.enqueue(
+            self._view.state.rows if old is None or units is None else sorted(old ^ units)
+        )
+
+    def _is_from_log(self, unit: UnitName) -> bool:
+        return self._subscribed is not None and unit not in self._subscribed
+
+    def _confirms(self, node: NodeName, unit: UnitName) -> bool:
+        """Whether a holder's export of the unit is confirmed."""
+        is_awaited = unit in self._needed and self._is_from_log(unit)
+        return node == self._view.me or (node in self._routes and not is_awaited)
+
+    def _logged_peers(self, unit: UnitName, states: tuple[NodeState, ...]) -> list[NodeName]:
+        """List the other nodes on which the log records the unit as up."""
+        row, nodes = self._view.row(unit), self._view.state.nodes
+        hosts = row.observed if row.is_per_node else row.hosts()
+        return [
+            name for name in hosts
+            if name != self._view.me and row.observed.get(name) in UP_STATES and nodes[name].state in states
+        ]  # fmt: skip
 
     def holders(self, unit: UnitName) -> tuple[NodeName, ...]:
         """List the nodes on which the unit is up, sorted by name. Unconfirmed exports are included."""
@@ -68,6 +111,8 @@ class Readiness:
         return self._view.state.is_paused and bool(self._exporting_peers(unit, (NodeState.LOST,)))
 
     def _exporting_peers(self, unit: UnitName, states: tuple[NodeState, ...]) -> list[NodeName]:
+        if self._is_from_log(unit):
+            return self._logged_peers(unit, states)
         nodes, found = self._view.state.nodes, list[NodeName]()
         for name, record in self._peers.items():
             row = nodes.get(name)
@@ -138,7 +183,7 @@ class Readiness:
         """
         holders = self.holders(provider)
         if is_sure:
-            holders = tuple(name for name in holders if name == self._view.me or name in self._routes)
+            holders = tuple(name for name in holders if self._confirms(name, provider))
         return self.suffice(holders, provider, spec)
 
     def suffice(self, holders: Collection[NodeName], provider: UnitName, spec: UnitSpec | None) -> bool:
@@ -171,6 +216,8 @@ class Readiness:
 
         A fenced incarnation is left out, because it is proven to run nothing.
         """
+        if self._is_from_log(unit):
+            return self._logged_peers(unit, _LIVE_STATES)
         claims = [(name, record.boot) for name, record in self._peers.items() if unit in record.exports]
         return [name for name, boot in claims if not self._is_fenced(name, boot)]
 
@@ -184,7 +231,7 @@ class Readiness:
         Running units do not stop for lack of confirmation, because the loss of a stream does not show that
         the provider is down.
         """
-        return any(name == self._view.me or name in self._routes for name in self.holders(unit))
+        return any(self._confirms(name, unit) for name in self.holders(unit))
 
     def has_route(self, peer: NodeName) -> bool:
         """Whether a peer has announced its exports over an intact route, and can reply to a barrier."""
@@ -207,14 +254,14 @@ class Readiness:
         if not is_single or len(holders) != 1 or not self.is_confirmed(unit):
             return EPOCH_NONE
         exports = self._exports if holders[0] == self._view.me else self._peers[holders[0]].exports
-        return exports[unit]
+        return exports.get(unit, EPOCH_NONE)
 
     def lost(self, peer: NodeName) -> None:
         """Drop the route to a peer, and every route through it."""
         for node in list(self._routes):
             self.route_lost(node, by=peer)
 
-    def route_lost(self, node: NodeName, *, by: NodeName) -> None:
+    def route_lost(self, node: NodeName, *, by: str) -> None:
         """Drop the route to ``node`` through the peer ``by``: messages on it may have been lost."""
         relays = self._routes.get(node, {})
         if by in relays:
@@ -250,16 +297,22 @@ class Readiness:
         )
         for relay, node in self._view.routes:
             self._view.outbox.send_via(relay, node, message)
+        if self._observer is not None:
+            self._observer(message)
 
     def announce(self, relay: NodeName, node: NodeName) -> None:
         """Send all exports of this node to ``node`` over a new route through ``relay``."""
-        exports = tuple(Export(unit=unit, epoch=epoch) for unit, epoch in self._exports.items())
-        message = Announce(
-            boot=self._view.boot, agent=self._view.agent, exports=exports, sequence=self.sequence
-        )
-        self._view.outbox.send_via(relay, node, message)
+        self._view.outbox.send_via(relay, node, self.announcement(self._view.me))
 
-    def receive_announce(self, peer: NodeName, message: Announce, *, by: NodeName) -> None:
+    def announcement(self, node: NodeName) -> Announce:
+        """Return the present exports of this node, or of a node that has announced its exports."""
+        view = self._view
+        own = _PeerExports(view.boot, view.agent, self.sequence, self._exports)
+        record = own if node == view.me else self._peers[node]
+        exports = tuple(Export(unit=unit, epoch=epoch) for unit, epoch in record.exports.items())
+        return Announce(boot=record.boot, agent=record.agent, exports=exports, sequence=record.sequence)
+
+    def receive_announce(self, peer: NodeName, message: Announce, *, by: str) -> None:
         """Replace a peer's exports, unless a later message has arrived over another route."""
         old = self._peers.get(peer, _PeerExports())
         if message.boot == old.boot and message.agent < old.agent:

@@ -156,7 +156,7 @@ class RemoteJobs:
         for number, pending in list(self._pending.items()):
             for node in [node for node in pending.missing if node != view.me]:
                 agent, row = self._readiness.agent_of(node), view.state.nodes.get(node)
-                if node not in view.connected and agent is not None:
+                if not view.is_in_contact(node) and agent is not None:
                     pending.cut_off.setdefault(node, agent)
                 is_gone = not view.is_reachable(node) and (row is None or row.state in _GONE)
                 if is_gone or pending.cut_off.get(node, agent) != agent:

@@ -28,7 +28,7 @@ from typing import Final
 
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName, UnitName
-from synod.base.usec import USEC_PER_SEC, Usec
+from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.engine.context.view import EPOCH_NONE, NodeView
 from synod.engine.dependencies.graph import (
     deferred_stops,
@@ -52,7 +52,8 @@ REPEAT_USEC: Final = Usec(1 * USEC_PER_SEC)
 """The interval at which an unanswered barrier is resent and the hold's timeout is extended."""
 EXTENSION_USEC: Final = Usec(10 * USEC_PER_SEC)
 """The timeout extension that a hold gets with each resend, while all awaited nodes are reachable."""
-
+CHILD_DELAY_USEC: Final = Usec(3500 * USEC_PER_MSEC)
+"""How long a child may rely on a parent's quorum: the stream's timeout, and the time for a failover."""
 
 NOW: Final = Usec(0)
 NO_CLIENT: Final = -1
@@ -239,11 +240,13 @@ class StopBarriers:
         A connected node is queried, because it replies immediately. For an online node that is not
         connected, the barrier waits for the maximum election timeout, which is the time that this node needs
         to detect the loss of the quorum. After that, the barrier waits only as long as this node has no
-        quorum.
+        quorum. A child needs longer to detect that.
         """
-        if self._view.now < raised.begun + self._log_core.timing.election_max:
-            return node in self._view.connected or self._is_online(node)
-        return node not in self._view.connected and self._is_online(node) and not self._log_core.quorate
+        view = self._view
+        wait = self._log_core.timing.election_max + (CHILD_DELAY_USEC if view.is_child else 0)
+        if view.now < raised.begun + wait:
+            return view.is_in_contact(node) or self._is_online(node)
+        return not view.is_in_contact(node) and self._is_online(node) and not self._log_core.quorate
 
     def _is_online(self, node: NodeName) -> bool:
         return self._view.state.nodes[node].state is NodeState.ONLINE
@@ -484,16 +487,12 @@ class StopBarriers:
 
     def recheck(self) -> None:
         """Check the barriers again: the log may show that an awaited node or a requesting peer is gone."""
-        connected = {
-            self._view.me,
-            *self._view.connected,
-        }  # these nodes will reply, so skip them to save time
-        for raised in [
-            raised
-            for raised in self._raised.values()
-            if raised.missing and (connected.isdisjoint(raised.missing) or raised.unit in self._view.overdue)
-        ]:
-            self._progress(raised)
+        view = self._view
+        for raised in list(self._raised.values()):
+            # A node in contact will reply, so skip its barrier to save time.
+            expects_reply = view.me in raised.missing or any(map(view.is_in_contact, raised.missing))
+            if raised.missing and (not expects_reply or raised.unit in view.overdue):
+                self._progress(raised)
         for key, served in list(self._served.items()):
             if self._boot(served.peer) != served.boot:
                 del self._served[key]

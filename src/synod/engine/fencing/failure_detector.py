@@ -32,6 +32,10 @@ In the first two cases, the leader waits:
 - as after a reset from the moment at which the leader got back its first stream, or its streams to a
   majority of the voters: until then, the silence of a node may have been an outage of the network.
 
+A child has no stream to the leader. The first two cases then apply to the stream to its parent, and gossip
+must suspect the child too. Otherwise, and if the parent itself was lost, the child has the length of its
+lease to find another parent. The third case applies only to a child that needs a lease (lease_need.py).
+
 If etcd keeps the log, no node votes, so a majority cannot show that the leader is not isolated. A leader
 that reaches less than half of the other nodes therefore first *offers* the leadership, through etcd, to the
 nodes that it cannot reach. Such a node becomes the leader only if it is alive.
@@ -51,7 +55,7 @@ from synod.engine.context.view import NodeView
 from synod.engine.fencing.fence import Fencing
 from synod.engine.fencing.lease import Lease
 from synod.engine.protocol.events import NodeStalled
-from synod.engine.protocol.messages import Reachability
+from synod.engine.protocol.messages import Reachability, RouteLost
 from synod.log.protocol.quorum import majority
 from synod.model.commands import NodeState, Proof, SetNode
 from synod.model.rows import NodeRow
@@ -78,6 +82,8 @@ class _Loss:
     """Whether the peer's kernel still acknowledged data at the heartbeat timeout."""
     stalled: int = 0
     """For how many microseconds this node's own process has been stalled since."""
+    is_reported: bool = False
+    """Whether the node is a child, and its parent has reported the end of the stream."""
 
     @property
     def reported_at(self) -> Usec:
@@ -128,7 +134,8 @@ class FailureDetector:
         """The next time at which a node may become lost or fenced; None unless this node is the leader."""
         if not self._view.is_leading:
             return None
-        deadlines = [self._lease.expires_at(name) for name in self._view.state.nodes]
+        leased = [*(self._view.state.mesh or self._view.state.nodes), *self._view.grant_holders]
+        deadlines = [self._lease.expires_at(name) for name in leased]
         deadlines.extend(self._fencing.deadline)
         for name in self._losses:
             deadlines += [*self.deadlines(name), self._reconnected_by(name)]
@@ -153,7 +160,8 @@ class FailureDetector:
     def grace(self, name: NodeName) -> Usec:
         """Return by how much a node's lease lengthens the wait for its stream."""
         row = self._view.state.nodes.get(name)
-        return self._lease.usual.of(row).grace(has_watchdog=row is not None and row.has_watchdog)
+        has_watchdog = row is not None and row.has_watchdog and self._view.needs_lease(name)
+        return self._lease.usual.of(row).grace(has_watchdog=has_watchdog)
 
     def _loss(self, name: NodeName) -> _Loss:
         """Return how a node's stream ended. A node that was never connected is treated as reset now."""
@@ -168,6 +176,18 @@ class FailureDetector:
         self._report(peer, is_heard=False)
         if self._view.is_leading and is_silent:
             self._lease.renew_now()  # the confirmation round shows whether a majority is left
+
+    def child_attached(self, name: NodeName) -> None:
+        """Record that a child has a parent that this node reaches."""
+        self._losses.pop(name, None)
+        self._fencing.forget(name)
+
+    def child_detached(self, name: NodeName, report: RouteLost | None) -> None:
+        """Record that a child has no parent any more. There is no report if the parent was lost."""
+        if report is None:
+            self._losses[name] = _Loss(self._view.now, is_silent=False)
+        else:
+            self._losses[name] = _Loss(self._view.now, report.is_silent, report.is_hung, is_reported=True)
 
     def observe(self, event: GossipEvent) -> None:
         """Record an event from gossip or from the link monitor."""
@@ -260,7 +280,7 @@ class FailureDetector:
         """
         nodes = self._view.state.nodes.items()
         others = [name for name, row in nodes if row.state is NodeState.ONLINE and name != self._view.me]
-        reached = sum(name in self._view.connected for name in others)
+        reached = sum(self._view.is_in_contact(name) for name in others)
         return len(others) > 1 and 2 * reached < len(others)
 
     def _offer(self, name: NodeName) -> bool:
@@ -274,9 +294,9 @@ class FailureDetector:
 
     def _reason(self, name: NodeName, row: NodeRow) -> str:
         """Return why a node is considered lost, or an empty string."""
-        if row.has_watchdog and self._lease.has_expired(name):
+        if row.has_watchdog and self._view.needs_lease(name) and self._lease.has_expired(name):
             return "its lease has expired"
-        if name in self._view.connected:
+        if self._view.is_in_contact(name):
             return ""
         if self._is_connected_to_others(name) and self._is_only_out_of_reach(name):
             self._transfer_leadership(name)
@@ -311,7 +331,13 @@ class FailureDetector:
             return ""
         if self._lacks_reports(name) and loss.reported_at > self._view.now:
             return ""
+        if self._may_seek_parent(name, loss):
+            return "it has had no parent for the length of its lease"
         return "its heartbeats timed out" if loss.is_silent else "its stream was reset and not reconnected"
+
+    def _may_seek_parent(self, name: NodeName, loss: _Loss) -> bool:
+        """Whether a node is a child that its parent and gossip have not both found to be unreachable."""
+        return self._view.state.is_child(name) and not (loss.is_reported and self._suspicions.accusers(name))
 
     def _lost_not_before(self, name: NodeName, loss: _Loss) -> Usec:
         """Return the earliest time at which a disconnected node may be declared lost.
@@ -319,7 +345,7 @@ class FailureDetector:
         A node that answers probes gets the length of its lease to reconnect. It gets no more, because a node
         without a stream is of no use to the cluster.
         """
-        if self._suspicions.has_answered_probe(name, loss.since):
+        if self._suspicions.has_answered_probe(name, loss.since) or self._may_seek_parent(name, loss):
             timing = self._lease.usual.of(self._view.state.nodes.get(name))
             return max(self._waited_at(name, loss), Usec(loss.since + timing.lease))
         return self._waited_at(name, loss)
@@ -369,5 +395,5 @@ class FailureDetector:
             if row.newcomer is not None:
                 reason = "it has booted again, and the lease of its previous boot has expired"
             self._fencing.proved(name, row, Proof.LEASE, reason)
-        elif row.has_copy or (name != self._view.me and name not in self._view.connected):
+        elif row.has_copy or (name != self._view.me and not self._view.is_in_contact(name)):
             self._fencing.fence(name, row)

@@ -90,7 +90,7 @@ class Fencing:
             return
         view, attempts = self._view, self._attempts.setdefault(name, _Attempts())
         if attempts.fencer is not None:
-            is_reachable = attempts.fencer == view.me or attempts.fencer in view.connected
+            is_reachable = attempts.fencer == view.me or view.is_in_contact(attempts.fencer)
             if is_reachable and attempts.until is not None and attempts.until > view.now:
                 return
             problem = "did not reply in time" if is_reachable else "is unreachable"
@@ -98,7 +98,7 @@ class Fencing:
         if attempts.until is not None and attempts.until > view.now:
             return
         fencers = fencers_of(view.state, name)
-        reachable = [node for node in fencers if node == view.me or node in view.connected]
+        reachable = [node for node in fencers if node == view.me or view.is_in_contact(node)]
         untried = [node for node in reachable if node not in attempts.tried]
         if untried:
             self._send(name, row, attempts, view.me if view.me in untried else untried[0])
@@ -194,7 +194,7 @@ class Fencing:
     def receive_request(self, peer: NodeName, order: FenceOrder) -> None:
         """Run this node's fence device, unless the target is connected or is a new incarnation."""
         row = self._view.state.nodes.get(order.target)
-        is_back = order.target in self._view.connected and not (row is not None and row.has_copy)
+        is_back = self._view.is_in_contact(order.target) and not (row is not None and row.has_copy)
         if row is None or row.boot != order.boot or is_back:
             self._send_result(peer, order, is_confirmed=False, text="the node has returned")
             return

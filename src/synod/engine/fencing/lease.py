@@ -33,6 +33,9 @@ The log records the length of each node's lease (LeaseSec=). An entry that lengt
 A confirmation round costs a message to every node and back. To let all leases share one round, each reply
 directs the holder to send its next request just before the leader renews its own lease. That can only make
 the holder send the request earlier, never later.
+
+A child sends its requests to its parent (tiers/lease_batches.py), and only while it needs a lease
+(lease_need.py).
 """
 
 from collections.abc import Callable
@@ -175,7 +178,9 @@ class Lease:
         self._renew_at: Usec | None = None
         self._is_urgent = False
         self._begun_at: Usec | None = None
-        self._inherited_deadline: Final = inherited_deadline
+        self._inherited_deadline = inherited_deadline
+        self.waiting_since: Usec | None = None
+        """When the first request since the last renewal was sent; None if there is no such request."""
         self.is_abandoned = False
         """Whether this node has stopped renewing its lease. Only a new agent resumes."""
 
@@ -184,9 +189,9 @@ class Lease:
         """No earlier leader renewed a lease for a request sent after this time. None unless leading."""
         self._replied_at: dict[NodeName, Usec] = {}
         """When this leader last replied to each node."""
-        self._queued: list[tuple[NodeName, int]] = []
-        """The requests, as (node, nonce), that wait for the next confirmation round."""
-        self._confirming: list[tuple[NodeName, int]] = []
+        self._queued: list[tuple[NodeName, LeaseRequest]] = []
+        """The requests, each with its sender, that wait for the next confirmation round."""
+        self._confirming: list[tuple[NodeName, LeaseRequest]] = []
         """The requests of the current round."""
         self._token = 0
         self._round_began_at = Usec(0)
@@ -264,9 +269,21 @@ class Lease:
     # The holder's side
 
     def begin(self) -> None:
-        """Begin to renew the lease, once this node is a member. Later calls do nothing."""
+        """Begin to renew the lease, unless that has begun."""
         if self._begun_at is None:
-            self._begun_at = self._renew_at = self._view.now
+            self._begun_at = self._view.now
+            self._renew_at = None if self.is_abandoned else self._view.now
+            self._is_urgent = self._view.is_child  # a start may be waiting
+
+    def suspend(self) -> None:
+        """Give the lease up until the next begin(). No exclusive unit may be running."""
+        self._begun_at = self._renew_at = self._base = self._inherited_deadline = self.waiting_since = None
+        self._sent.clear()
+
+    @property
+    def is_suspended(self) -> bool:
+        """Whether this node is a child that needs no lease."""
+        return self._begun_at is None and self._view.is_child and self._view.is_member
 
     def renew_now(self) -> None:
         """Send the next request immediately, and do not let it wait for a shared confirmation round."""
@@ -275,7 +292,7 @@ class Lease:
 
     def abandon(self) -> None:
         """Stop renewing: this node cannot follow the log (docs/safety.md, 3.6), or must fence itself."""
-        self.is_abandoned, self._renew_at = True, None
+        self.is_abandoned, self._renew_at, self.waiting_since = True, None, None
 
     def leader_changed(self, leader: NodeName | None, *, is_leading: bool, confirmed_at: Usec) -> None:
         """Record the current leader, and renew immediately if the leader has changed.
@@ -305,15 +322,14 @@ class Lease:
     def _send_request(self) -> None:
         self._nonce += 1
         self._sent[self._nonce] = self._view.now
+        self.waiting_since = sooner(self.waiting_since, self._view.now)
         while len(self._sent) > UNANSWERED_MAX:
             del self._sent[next(iter(self._sent))]
         if self._counted_from is not None:
             self.receive_request(self._view.me, LeaseRequest(nonce=self._nonce))
             self._start_round()  # other nodes wait for it, even if this node's request is refused
-        elif self.leader is not None:
-            self._view.outbox.send(
-                self.leader, LeaseRequest(nonce=self._nonce, can_wait=not self._is_urgent)
-            )
+        elif (peer := self._view.parent or self.leader) is not None:
+            self._view.outbox.send(peer, LeaseRequest(nonce=self._nonce, can_wait=not self._is_urgent))
 
     def receive_reply(self, message: LeaseReply) -> None:
         """Handle the leader's reply, which renews the lease unless a later request has done so."""
@@ -323,6 +339,7 @@ class Lease:
         if self._base is not None and sent <= self._base:
             return
         self._base = sent
+        self.waiting_since = None
         if message.again_usec > 0:
             self._renew_at = sooner(self._renew_at, Usec(self._view.now + message.again_usec))
 
@@ -330,13 +347,19 @@ class Lease:
 
     def receive_request(self, peer: NodeName, message: LeaseRequest) -> None:
         """Queue a request for the next confirmation round. A lost or fenced node gets no reply."""
-        row = self._view.state.nodes.get(peer)
-        if self._counted_from is None or row is None or row.state in (NodeState.LOST, NodeState.FENCED):
+        if self._counted_from is None or not self._renewable(peer, message):
             return
-        self._queued.append((peer, message.nonce))
+        self._queued.append((peer, message))
         is_soon = self._renew_at is not None and self._renew_at <= self._view.now + 2 * AHEAD_USEC
         if not (message.can_wait and is_soon):
             self._start_round()
+
+    def _renewable(self, peer: NodeName, message: LeaseRequest) -> list[NodeName]:
+        """List the nodes for which a request asks, and which are neither lost nor fenced."""
+        nodes, ended = self._view.state.nodes, (NodeState.LOST, NodeState.FENCED)
+        return [
+            name for name in message.children or (peer,) if name in nodes and nodes[name].state not in ended
+        ]
 
     def forget(self, peer: NodeName) -> None:
         """Drop the requests of a peer whose stream has ended: its next agent may use the same nonces."""
@@ -345,6 +368,8 @@ class Lease:
 
     def registered(self, node: NodeName) -> None:
         """Treat a node's registration as a renewal, so that the node has time to send its first request."""
+        if node == self._view.me:
+            self.waiting_since = None  # the requests of a lost node were ignored
         if self._counted_from is not None:
             self._replied_at[node] = self._view.now
 
@@ -365,15 +390,16 @@ class Lease:
         self.last_round_at = self._round_began_at if is_leading else self.last_round_at
         own: list[int] = []
         again = max(self._renew_at - AHEAD_USEC - self._view.now, 0) if self._renew_at is not None else 0
-        for peer, nonce in waiting if is_leading else []:
-            row = self._view.state.nodes.get(peer)
-            if row is None or row.state in (NodeState.LOST, NodeState.FENCED):
-                continue
-            self._replied_at[peer] = self._view.now
-            if peer == self._view.me:
-                own.append(nonce)
-            else:
-                self._view.outbox.send(peer, LeaseReply(nonce=nonce, again_usec=again))
+        for peer, request in waiting if is_leading else []:
+            renewed = self._renewable(peer, request)
+            self._replied_at |= dict.fromkeys(renewed, self._view.now)
+            if renewed and peer == self._view.me:
+                own.append(request.nonce)
+            elif renewed:
+                children = tuple(renewed) if request.children else ()
+                self._view.outbox.send(
+                    peer, LeaseReply(nonce=request.nonce, again_usec=again, children=children)
+                )
         self._start_round()
         return own
 

@@ -168,7 +168,7 @@ class StopFailures:
     def _have_others_quorum(self) -> bool:
         """Whether the log has a quorum without this node. Of two voters, the other needs a fence device."""
         view, voters = self._view, self._voters()
-        others = [name for name in voters if name != view.me and name in view.connected]
+        others = [name for name in voters if name != view.me and view.is_in_contact(name)]
         if len(voters) == PAIR and view.me in voters:
             return any(view.me in view.state.nodes[name].fences for name in others)
         return not voters or len(others) >= majority(len(voters))

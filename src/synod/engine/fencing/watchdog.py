@@ -35,6 +35,7 @@ from synod.engine.context.lease_state import LEASE_TRANSITIONS, LeaseInput, Leas
 from synod.engine.context.view import NodeView
 from synod.engine.fencing.forced_stop import ForcedStops
 from synod.engine.fencing.lease import Lease
+from synod.engine.fencing.lease_need import LeaseNeed
 from synod.engine.protocol.effects import RemoveLease, SetWatchdog, WriteIncarnation, WriteLease
 from synod.engine.protocol.events import WatchdogChecked
 from synod.model.commands import NodeState
@@ -60,10 +61,13 @@ class ExclusiveUnits(Protocol):
 class WatchdogControl:
     """Owns the watchdog's deadline, the lease file in /run, and the view's fields for lease and watchdog."""
 
-    def __init__(self, view: NodeView, lease: Lease, units: ExclusiveUnits, until: Usec | None) -> None:
+    def __init__(
+        self, view: NodeView, lease: Lease, need: LeaseNeed, units: ExclusiveUnits, until: Usec | None
+    ) -> None:
         """``until`` is the deadline that an earlier agent has left; None if the watchdog is disarmed."""
         self._view = view
         self._lease = lease
+        self._need = need
         self._units = units
         self._until = until
         self.forced_stops: Final = ForcedStops(view, lease, units.granted, lambda: self._until)
@@ -90,12 +94,15 @@ class WatchdogControl:
         view = self._view
         if not view.is_member:
             return
-        self._lease.begin()
+        if self._need.is_needed_here or self.may_fire or self._units.may_run_any:
+            self._lease.begin()
+        else:
+            self._lease.suspend()
         self.refresh()
         self.forced_stops.reconcile()
         is_fresh = self._lease.is_fresh
         may_run_any = self._units.may_run_any or self.forced_stops.is_reset_needed
-        if self._has_lease_file and not is_fresh:
+        if self._has_lease_file and not is_fresh and not self._lease.is_suspended:
             self._report_lease_lost()
         # Until this agent has read its units from PID 1, an exclusive unit may be running without the agent
         # knowing of it.

@@ -10,12 +10,17 @@ from typing import Final
 from synod.base.codec import Codec, MalformedError
 from synod.engine.protocol.messages import (
     Announce,
+    Attach,
     Barrier,
     BarrierDone,
     FenceDone,
     FenceOrder,
     LeaseReply,
     LeaseRequest,
+    MeshUpdate,
+    NodeReady,
+    NodeRoute,
+    ParentStatus,
     PeerMessage,
     PrefetchHint,
     Reachability,
@@ -23,6 +28,9 @@ from synod.engine.protocol.messages import (
     Relay,
     RemoteJob,
     RemoteJobDone,
+    Routed,
+    RouteLost,
+    RouteUpdates,
     StateChecksum,
 )
 from synod.log.protocol.codec import MESSAGE_BYTES_MAX, TAGS
@@ -45,6 +53,14 @@ _CODEC: Final = Codec(
         43: FenceDone,
         44: PrefetchHint,
         48: StateChecksum,
+        49: MeshUpdate,
+        50: ParentStatus,
+        51: Attach,
+        52: NodeRoute,
+        53: NodeReady,
+        54: RouteLost,
+        55: RouteUpdates,
+        56: Routed,
     },
     max_bytes=MESSAGE_BYTES_MAX,
 )

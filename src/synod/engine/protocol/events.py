@@ -19,7 +19,7 @@ from synod.model.spec import UnitSpec
 from synod.model.unit_state import LocalUnit
 
 _FOR_THE_LOG: Final = Message | LeaseRequest
-"""Messages that only the log handles. A lease request only makes the log confirm this node as the leader."""
+"""Messages that only the log handles. A lease request only waits for a confirmation round or a batch."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

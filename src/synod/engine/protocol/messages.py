@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Messages between agents: readiness, barriers, remote jobs, leases and fencing.
+"""Messages between agents: readiness, barriers, remote jobs, leases, fencing and routes.
 
 These messages do not change the replicated state. Readiness bypasses the log, so that a dependent can start
 without waiting for a commit; the provider's state is reported to the log afterwards. The rules are in
@@ -10,6 +10,7 @@ number that the sender of a request chooses, and that the reply repeats.
 """
 
 from dataclasses import dataclass
+from enum import Enum
 
 from synod.base.ids import Epoch, NodeName, UnitName
 
@@ -101,6 +102,8 @@ class LeaseRequest:
     nonce: int
     can_wait: bool = False
     """True for a scheduled renewal, which no start is waiting for."""
+    children: tuple[NodeName, ...] = ()
+    """If not empty, a parent requests the renewal of these nodes' leases instead of its own."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -110,6 +113,8 @@ class LeaseReply:
     nonce: int
     again_usec: int = 0
     """The delay after which a request would share the sender's next confirmation; 0 for no preference."""
+    children: tuple[NodeName, ...] = ()
+    """For a parent's request: the children whose leases are renewed, at least one."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -152,11 +157,110 @@ class StateChecksum:
     digest: bytes
 
 
-Relayable = Announce | Ready | Barrier | BarrierDone | RemoteJob | RemoteJobDone
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MeshUpdate:
+    """The nodes of the mesh as of the log entry ``index``; empty if the cluster has a single tier."""
+
+    index: int
+    nodes: tuple[NodeName, ...]
+
+
+class ParentHealth(Enum):
+    """Whether a parent can serve its children, in its own judgement."""
+
+    SERVING = "serving"
+    NO_LEADER = "no-leader"
+    """It has no working leader, but an election may change that at any moment."""
+    CUT_OFF = "cut-off"
+    """It reaches no majority of the voters, or cannot follow the log."""
+    LEAVING = "leaving"
+    """It is shutting down, or leaving the cluster."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ParentStatus:
+    """The sender accepts children. Sent on a new stream, after each change of health, and periodically."""
+
+    health: ParentHealth
+    commit: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Attach:
+    """The sender uses the receiver as its parent. It repeats the message when a field changes."""
+
+    units: tuple[UnitName, ...]
+    """The units whose exports the sender needs."""
+    unresponsive: tuple[NodeName, ...]
+    """The parents that the sender has recently left, because they answered but relayed nothing."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NodeRoute:
+    """The sender reaches ``node``. This replaces what the sender has said about that node before."""
+
+    node: NodeName
+    parent: NodeName
+    """The node's parent; empty for a node of the mesh."""
+    unresponsive: tuple[NodeName, ...] = ()
+    """See Attach."""
+    exports: Announce | None = None
+    """None while the sender has no confirmed exports of the node."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NodeReady:
+    """An export of ``node`` has changed."""
+
+    node: NodeName
+    ready: Ready
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RouteLost:
+    """The sender no longer reaches ``node``. The node's parent sets the flags, as in the event PeerLost."""
+
+    node: NodeName
+    is_silent: bool = False
+    is_hung: bool = False
+
+
+RouteChange = NodeRoute | NodeReady | RouteLost
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RouteUpdates:
+    """Changes of the sender's route table, in order (tiers/routes.py)."""
+
+    agent: str
+    """Identifies the sender's process, within which ``sequence`` increases."""
+    sequence: int
+    changes: tuple[RouteChange, ...]
+    is_complete: bool = False
+    """Whether the changes list the whole table."""
+    units: tuple[UnitName, ...] | None = None
+    """In the reply to an Attach: the units whose exports the child gets from this message on."""
+
+
+Routable = Barrier | BarrierDone | RemoteJob | RemoteJobDone | FenceOrder | FenceDone
+"""The messages for a single node that parents pass on."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Routed:
+    """A message from or to a child. ``hops`` counts its streams so far, which ends a routing loop."""
+
+    source: NodeName
+    target: NodeName
+    message: Routable
+    hops: int = 0
+
+
+Relayable = Announce | Ready | Barrier | BarrierDone | RemoteJob | RemoteJobDone | RouteUpdates
 """The messages that may be relayed through another node."""
 Safety = LeaseRequest | LeaseReply | Reachability | FenceOrder | FenceDone
 """The messages that a takeover depends on."""
-PeerMessage = Relayable | Safety | PrefetchHint | StateChecksum
+PeerMessage = Relayable | Safety | PrefetchHint | StateChecksum | MeshUpdate | ParentStatus | Attach | Routed
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

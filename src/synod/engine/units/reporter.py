@@ -166,6 +166,9 @@ class Reporter:
         view = self._view
         if self._is_reporting or self._compared is view.specs:
             return
+        is_unprotected = view.state.nodes[view.me].has_watchdog and not view.may_announce_watchdog
+        if is_unprotected and not view.needs_lease(view.me):
+            return  # this child had no lease, and reports a running instance once its watchdog is armed
         self._compared = view.specs
         known = {
             unit: row.reports[view.me] for unit, row in view.state.rows.items() if view.me in row.reports

@@ -48,7 +48,6 @@ from synod.log.protocol.effects import (
     TransferRejected,
 )
 from synod.log.protocol.entries import Durable, Entry
-from synod.log.protocol.snapshot import Snapshot
 from synod.log.protocol.events import (
     Answered,
     ChangeMembership,
@@ -62,6 +61,7 @@ from synod.log.protocol.events import (
     Tick,
     TransferLeadership,
 )
+from synod.log.protocol.snapshot import Snapshot
 from synod.log.protocol.timing import Timing
 
 

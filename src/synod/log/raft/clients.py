@@ -12,10 +12,17 @@ from synod.base.usec import Usec
 from synod.log.protocol.effects import Committed, Install, ProposalRejected, ReadFailed
 from synod.log.protocol.entries import ReqId
 from synod.log.protocol.events import Propose
-from synod.log.protocol.messages import Forward, ForwardBatch, ForwardRefused, Message, ReadReply, ReadRequest
+from synod.log.protocol.messages import (
+    Forward,
+    ForwardBatch,
+    ForwardRefused,
+    Message,
+    ReadReply,
+    ReadRequest,
+)
+from synod.log.protocol.read_index import Readers
 from synod.log.protocol.timing import PAYLOAD_BYTES_MAX, PENDING_PROPOSALS_MAX
 from synod.log.raft.leader import Leadership
-from synod.log.protocol.read_index import Readers
 from synod.log.raft.state import State
 
 _NONCE_LIMIT = 1 << 63

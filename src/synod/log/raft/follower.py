@@ -12,7 +12,6 @@ from synod.base.usec import Usec
 from synod.log.protocol.effects import Role
 from synod.log.protocol.entries import Entry
 from synod.log.protocol.events import Learn
-from synod.log.protocol.snapshot import Snapshot
 from synod.log.protocol.messages import (
     AppendAccepted,
     AppendEntries,
@@ -21,6 +20,7 @@ from synod.log.protocol.messages import (
     SnapshotReceived,
     StaleTerm,
 )
+from synod.log.protocol.snapshot import Snapshot
 from synod.log.raft.compaction import Compaction
 from synod.log.raft.election import Election
 from synod.log.raft.snapshot_transfer import Incoming
@@ -91,8 +91,8 @@ class Follower:
         state.horizon = max(state.horizon, event.commit)
         if not isinstance(content, Snapshot):
             new = tuple(entry for entry in content if entry.index > state.commit)
-            follows = new[0].index == state.commit + 1 and new[0].term >= (state.log.term_at(state.commit) or 0)
-            if follows and self.merge(new):
+            last_term = state.log.term_at(state.commit) or 0
+            if new[0].index == state.commit + 1 and new[0].term >= last_term and self.merge(new):
                 state.commit_relayed(event.last_index)
         elif state.log.term_at(content.index) == content.term:
             state.commit_relayed(content.index)

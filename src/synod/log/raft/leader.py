@@ -12,8 +12,8 @@ from synod.log.protocol.effects import Effect, TransferRejected
 from synod.log.protocol.entries import Entry, ReqId
 from synod.log.protocol.membership import Configuration, Operation
 from synod.log.protocol.messages import AppendAccepted, AppendRefused, SnapshotReceived, TimeoutNow
-from synod.log.protocol.timing import UNCOMMITTED_BYTES_MAX, UNCOMMITTED_ENTRIES_MAX
 from synod.log.protocol.read_index import Barrier, Barriers
+from synod.log.protocol.timing import UNCOMMITTED_BYTES_MAX, UNCOMMITTED_ENTRIES_MAX
 from synod.log.raft.replication import Replication
 from synod.log.raft.state import State
 

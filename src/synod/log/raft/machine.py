@@ -40,7 +40,6 @@ from synod.log.protocol.effects import (
     TransferRejected,
 )
 from synod.log.protocol.entries import Durable, Entry
-from synod.log.protocol.snapshot import Snapshot
 from synod.log.protocol.events import (
     ChangeMembership,
     Compact,
@@ -77,6 +76,7 @@ from synod.log.protocol.messages import (
     VoteRequest,
     is_sensible,
 )
+from synod.log.protocol.snapshot import Snapshot
 from synod.log.protocol.timing import TAIL_BYTES, Timing
 from synod.log.raft.clients import Clients
 from synod.log.raft.compaction import Compaction

@@ -73,7 +73,7 @@ class RelayedLog:
         has_new_child = isinstance(event, Receive) and isinstance(event.message, Follow)
         if not self._was_child and not has_new_child and self._parent.is_unused:
             return self.backend.step(event, now)
-        was_relayed, role, leader, was_quorate = self._status is not None, self.role, self.leader, self.quorate
+        was_relayed, was_quorate, before = self._status is not None, self.quorate, (self.role, self.leader)
         effects = self._relay(event, now)
         if effects is None:
             effects = list(self.backend.step(event, now))
@@ -81,7 +81,7 @@ class RelayedLog:
         if not self._parent.is_unused:
             effects = self._parent.settle(effects, now)
         if was_relayed or self._status is not None:
-            effects = self._report_status(effects, (role, leader), now, was_quorate=was_quorate)
+            effects = self._report_status(effects, before, now, was_quorate=was_quorate)
         return tuple(effects)
 
     def _relay(self, event: Event, now: Usec) -> list[Effect] | None:

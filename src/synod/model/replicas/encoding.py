@@ -49,6 +49,7 @@ COMMANDS: Final = Codec(
         51: commands.SetAddress,
         52: commands.RestoreDesired,
         55: commands.ConfirmPause,
+        56: commands.SetMesh,
         # Parts of the above.
         64: commands.SpecReport,
         65: UnitSpec,

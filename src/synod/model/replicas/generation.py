@@ -40,6 +40,7 @@ def begin_generation(state: ClusterState, founder: NodeRow, index: int, *, runni
     All tickets are revoked, because the lost part of the log may have given them up to another site.
     """
     state.successor, state.poweroff, state.tokens = "", 0, {}
+    state.mesh, state.mesh_index = (), 0
     for name in list(state.tickets):
         state.apply(SetTicket(ticket=name, verb=TicketVerb.REVOKE, at_usec=index), index)
     own = state.nodes.get(founder.name)

@@ -54,6 +54,7 @@ COMMAND_LEVELS: Final[dict[type, int]] = {
     commands.SetAttribute: 1,
     commands.SetDesired: 1,
     store.SetFiles: 1,
+    commands.SetMesh: 1,
     commands.SetNode: 1,
     commands.SetProperty: 1,
     commands.SetTicket: 1,

@@ -147,7 +147,7 @@ class OrderChecker(Checker):
         is_short_of_time = view is not None and bool(view.is_lease_expiring or view.overdue)
         if view is not None and is_short_of_time and any(map(view.must_stop_for_lease, machine.specs)):
             for other in self._machines:
-                if other != machine.name and (other not in view.connected or view.overdue):
+                if other != machine.name and (not view.is_in_contact(other) or view.overdue):
                     self._apart[machine.name, other] = self._clock.now
 
     def _is_out_of_reach(

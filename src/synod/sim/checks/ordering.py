@@ -57,12 +57,13 @@ class SequenceChecker(Checker):
             self._peace.pop(machine.name, None)
             return
         view = agent.node.view
-        is_same = peace is not None and peace.agent is agent and peace.peers == view.connected.keys()
+        peers = frozenset([*view.connected, *view.relayed])
+        is_same = peace is not None and peace.agent is agent and peace.peers == peers
         is_active = view.is_current and not view.is_lease_expiring
         if peace and is_same and is_active and now <= peace.until + STILL_USEC:
             peace.until = now
         else:
-            self._peace[machine.name] = _StablePeriod(agent, frozenset(view.connected), now, now)
+            self._peace[machine.name] = _StablePeriod(agent, peers, now, now)
 
     def populated(self, machine: Machine, unit: UnitName, *, is_populated: bool) -> None:
         """Record when an instance ends, because other nodes may consider it up for a while."""

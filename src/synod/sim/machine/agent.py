@@ -25,6 +25,7 @@ from synod.engine.protocol.requests import (
 )
 from synod.gossip import events as gossip
 from synod.log.protocol.effects import Ask, Persist
+from synod.model.commands import RequestedRole
 from synod.model.spec import UnitSpec
 from synod.model.unit_state import mirror_of
 from synod.sim.core.clock import Alarm, Rng, Timekeeper
@@ -67,6 +68,7 @@ class Machine(Protocol):
     watchdog: Watchdog
     files: UnitFiles
     run: dict[str, int]
+    members: dict[NodeName, RequestedRole]
     news_usec: int
     """The longest delay of an update from PID 1 to the agent; the shortest is a tenth of it."""
 
@@ -379,7 +381,10 @@ class Agent:
             case effects.SetStreams():
                 self._streams = effect
         streams = self._streams
-        wanted = dict.fromkeys(self._members if streams.mesh is None else streams.mesh, StreamKind.MESH)
+        saved = [] if self.node.view.is_registered else [name for name in self.machine.members if name != me]
+        wanted = dict.fromkeys(
+            [*self._members, *saved] if streams.mesh is None else streams.mesh, StreamKind.MESH
+        )
         wanted |= dict.fromkeys(streams.parents, StreamKind.PARENT)
         self._network.set_wanted(me, wanted, is_idle=streams.is_idle)
 

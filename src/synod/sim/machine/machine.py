@@ -16,7 +16,7 @@ from synod.log.protocol.effects import Ask
 from synod.log.protocol.membership import Configuration
 from synod.log.protocol.stored import Stored
 from synod.log.raft.machine import Raft
-from synod.model.commands import Origin
+from synod.model.commands import Origin, RequestedRole
 from synod.model.rows import LEASE_USEC
 from synod.model.spec import UnitSpec
 from synod.sim.core.clock import Clock, DriftingClock, Rng, Timekeeper
@@ -88,6 +88,8 @@ class Machine:
         self.news_usec = NEWS_USEC
         self.journal: list[tuple[int, str, UnitName | None, MessageId | None]] = []
         self.founders: tuple[NodeName, ...] = ()
+        self.members: dict[NodeName, RequestedRole] = {}
+        """The members of which this node was told when it joined."""
         self.is_member = False
         """Whether there is a /etc/synod/member, so that the agent starts."""
         self.is_on = False
@@ -235,7 +237,7 @@ class Machine:
         clone.hardware, clone.boots, clone.ended = f"{self.hardware}'", self.boots, self.ended
         clone.enabled, clone.founders, clone.leases = self.enabled, self.founders, self.leases
         clone.is_member, clone.growth_bytes_min = self.is_member, self.growth_bytes_min
-        clone.devices, clone.switch_off = self.devices, self.switch_off
+        clone.devices, clone.switch_off, clone.members = self.devices, self.switch_off, self.members
         self._network, self._watch, self.devices, self.is_member = Network(clock, rng), watch, {}, False
         if self.agent is not None:
             self.agent.rewire(self._network)
@@ -278,6 +280,7 @@ class Machine:
             watchdog_deadline=self.watchdog.deadline,
             lease=LeaseTiming(asked=Usec(self.leases[(self.boots + self._agents) % len(self.leases)])),
             growth_bytes_min=self.growth_bytes_min,
+            members=self.members,
         )
         self.agent = Agent(self, node, self.clock, self.rng, self._network)
         self.agent.start()

@@ -1,0 +1,258 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""A parent's service to its children: its own status, and the routes and exports of all nodes.
+
+The parent sends its children's routes and exports to the other nodes of the mesh. It sends each child the
+routes of all nodes, but only the exports to which that child has subscribed. Both go out in batches.
+"""
+
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from typing import Final
+
+from synod.base.batching import BatchTimer
+from synod.base.ids import NodeName, UnitName
+from synod.base.usec import USEC_PER_SEC, Usec, sooner
+from synod.engine.context.view import NodeView
+from synod.engine.dependencies.readiness import Readiness
+from synod.engine.protocol.effects import CloseStream, PublishFact
+from synod.engine.protocol.messages import (
+    Announce,
+    Attach,
+    NodeReady,
+    NodeRoute,
+    ParentHealth,
+    ParentStatus,
+    Ready,
+    RouteChange,
+    RouteLost,
+    RouteUpdates,
+)
+from synod.engine.tiers.choice import CHILDREN
+from synod.engine.tiers.routes import Routes
+from synod.log.protocol.interface import LogCore
+from synod.log.protocol.quorum import majority
+from synod.log.protocol.timing import VOTERS_MAX
+
+STATUS_USEC: Final = Usec(5 * USEC_PER_SEC)
+"""The interval of a parent's status, which shows an idle child that the parent's engine still works."""
+LOAD_USEC: Final = Usec(1 * USEC_PER_SEC)
+"""The delay before a changed load is gossiped, so that a failover causes few updates."""
+NO_PARENT: Final = NodeName("")
+
+
+@dataclass(slots=True)
+class _Child:
+    units: frozenset[UnitName]
+    unresponsive: tuple[NodeName, ...]
+    has_announced: bool = False
+
+
+class Children:
+    """The CHILD streams of this node. Owns the view's ``children``."""
+
+    def __init__(
+        self,
+        view: NodeView,
+        log: LogCore,
+        readiness: Readiness,
+        routes: Routes,
+        has_failed: Callable[[], bool],
+    ) -> None:
+        """``has_failed`` returns whether this node has given up following the log."""
+        self._view = view
+        self._log = log
+        self._readiness = readiness
+        self._routes = routes
+        self._has_failed = has_failed
+        self._agent: Final = f"{view.boot}/{view.agent}"
+        self._streams: dict[NodeName, None] = {}
+        """The peers of all CHILD streams, attached or not."""
+        self._attached: Final[dict[NodeName, _Child]] = {}
+        view.share_children(self._attached)
+        self._told_health: ParentHealth | None = None
+        self._status_at: Usec | None = None
+        self._published_load = -1
+        self._publish_at: Usec | None = None
+        self._greeted: dict[tuple[NodeName, NodeName], None] = {}
+        """The routes in the mesh (NodeView.routes) on which the complete table was sent."""
+        self._for_mesh: list[RouteChange] = []
+        self._for_children: list[RouteChange] = []
+        self._sequence = 0
+        self._timer = BatchTimer()
+        self._announced_boot = ""
+        """The incarnation of this node whose exports the children have; "" until it has read its units."""
+
+    @property
+    def deadline(self) -> Usec | None:
+        """When reconcile() must be called."""
+        return sooner(self._timer.deadline, sooner(self._status_at, self._publish_at))
+
+    # The streams of children
+
+    def connected(self, peer: NodeName) -> None:
+        """Offer this node as a parent on a new CHILD stream, if it accepts children."""
+        self._streams[peer] = None
+        if self._told_health is not None:
+            self._view.outbox.send(
+                peer, ParentStatus(health=self._told_health, commit=self._log.commit_index)
+            )
+
+    def lost(self, peer: NodeName, *, is_silent: bool, is_hung: bool) -> None:
+        """Report the end of a CHILD stream to the mesh."""
+        self._streams.pop(peer, None)
+        if self._attached.pop(peer, None) is not None:
+            self._change(RouteLost(node=peer, is_silent=is_silent, is_hung=is_hung))
+
+    def attach(self, peer: NodeName, message: Attach) -> None:
+        """Accept a child or its new subscription, and send it the routes and exports that it lacks."""
+        view, old = self._view, self._attached.get(peer)
+        child = _Child(
+            frozenset(message.units), message.unresponsive[:VOTERS_MAX], bool(old and old.has_announced)
+        )
+        names = dict.fromkeys([view.me, *view.connected, *view.detours, *view.relayed])
+        self.flush()
+        if old is not None:
+            added = child.units - old.units
+            names = {
+                name: None for name in names
+                if name == view.me or not added.isdisjoint(self._readiness.exports_of(name))
+            }  # fmt: skip
+        self._attached[peer] = child
+        changes = _only(child.units, [self._describe(name) for name in names])
+        view.outbox.send(peer, replace(self._updates(changes), is_complete=old is None, units=message.units))
+        if old is None or old.unresponsive != child.unresponsive:
+            self._set_route(peer, self._readiness.announcement(peer) if child.has_announced else None)
+
+    def receive_exports(self, peer: NodeName, message: Announce | Ready) -> None:
+        """Apply the exports of a child, and pass them on."""
+        if peer not in self._attached:
+            return
+        if isinstance(message, Announce):
+            self._attached[peer].has_announced = True
+            self._set_route(peer, message)
+        else:
+            self._change(NodeReady(node=peer, ready=message))
+
+    def _set_route(self, peer: NodeName, exports: Announce | None) -> None:
+        unresponsive = self._attached[peer].unresponsive
+        self._change(NodeRoute(node=peer, parent=self._view.me, unresponsive=unresponsive, exports=exports))
+
+    def _change(self, change: RouteChange) -> None:
+        self._for_mesh.append(change)
+        self._routes.apply(self._view.me, change)
+
+    # Changes of other nodes
+
+    def route_changed(self, node: NodeName) -> None:
+        """Queue a node's present route and exports for the children."""
+        if self._attached:
+            self._for_children.append(self._describe(node))
+
+    def export_changed(self, node: NodeName, message: Ready) -> None:
+        """Queue a change of an export for the children that have subscribed to the unit."""
+        if self._attached:
+            self._for_children.append(NodeReady(node=node, ready=message))
+
+    def forget_greeting(self, relay: NodeName, node: NodeName | None) -> None:
+        """Send the complete table again on a mesh route; without ``node``, on all routes of a peer."""
+        for route in list(self._greeted):
+            if route == (relay, node) or (node is None and relay in route):
+                del self._greeted[route]
+
+    def _describe(self, node: NodeName) -> RouteChange:
+        view = self._view
+        if not view.is_reachable(node):
+            return RouteLost(node=node)
+        is_confirmed = bool(self._announced_boot) if node == view.me else self._readiness.has_route(node)
+        exports = self._readiness.announcement(node) if is_confirmed else None
+        return replace(view.relayed.get(node) or NodeRoute(node=node, parent=NO_PARENT), exports=exports)
+
+    # Sending
+
+    def reconcile(self, *, is_parent: bool) -> None:
+        """Send what is due. A node that is no parent closes the streams of its former children."""
+        view = self._view
+        if is_parent:
+            self._send_status()
+            self._publish_load()
+            self._greet()
+            if self._announced_boot != view.boot and view.is_current and view.are_units_read:
+                self._announced_boot = view.boot
+                self.route_changed(view.me)
+        elif self._told_health is not None:
+            self._told_health = self._status_at = self._publish_at = None
+            for peer in list(self._streams):
+                view.outbox.put(CloseStream(peer=peer, reason="this node is no longer a parent"))
+        if self._timer.take(
+            view.now, len(self._attached), has_work=bool(self._for_mesh or self._for_children)
+        ):
+            self.flush()
+
+    def flush(self) -> None:
+        """Send the queued changes now. A barrier or its reply must not overtake them."""
+        outbox = self._view.outbox
+        if self._for_mesh:
+            message, self._for_mesh = self._updates(self._for_mesh), []
+            for relay, node in self._greeted:
+                outbox.send_via(relay, node, message)
+        if self._for_children:
+            changes, self._for_children = self._for_children, []
+            messages: dict[frozenset[UnitName], RouteUpdates] = {}
+            for name, child in self._attached.items():
+                if child.units not in messages:
+                    messages[child.units] = self._updates(_only(child.units, changes))
+                if messages[child.units].changes:
+                    outbox.send(name, messages[child.units])
+
+    def _greet(self) -> None:
+        for route in self._view.routes:
+            if route not in self._greeted:
+                self.flush()
+                self._greeted[route] = None
+                table = replace(self._updates(self._routes.own_children()), is_complete=True)
+                self._view.outbox.send_via(route[0], route[1], table)
+
+    def _updates(self, changes: list[RouteChange]) -> RouteUpdates:
+        self._sequence += 1
+        return RouteUpdates(agent=self._agent, sequence=self._sequence, changes=tuple(changes))
+
+    def _send_status(self) -> None:
+        health, now = self._health, self._view.now
+        if health is not self._told_health or self._status_at is None or self._status_at <= now:
+            self._told_health, self._status_at = health, Usec(now + STATUS_USEC)
+            status = ParentStatus(health=health, commit=self._log.commit_index)
+            for peer in self._streams:
+                self._view.outbox.send(peer, status)
+
+    @property
+    def _health(self) -> ParentHealth:
+        view, voters = self._view, self._log.voters
+        if self._has_failed():
+            return ParentHealth.CUT_OFF
+        if view.is_shutting_down or view.is_leaving:
+            return ParentHealth.LEAVING
+        if self._log.quorate and view.is_current and (view.is_leading or self._log.leader in view.connected):
+            return ParentHealth.SERVING
+        reached = sum(name == view.me or name in view.connected for name in voters)
+        return ParentHealth.CUT_OFF if voters and reached < majority(len(voters)) else ParentHealth.NO_LEADER
+
+    def _publish_load(self) -> None:
+        if self._published_load == len(self._attached):
+            self._publish_at = None
+        elif self._publish_at is None:
+            self._publish_at = Usec(self._view.now + LOAD_USEC)
+        elif self._publish_at <= self._view.now:
+            self._published_load, self._publish_at = len(self._attached), None
+            self._view.outbox.put(PublishFact(name=CHILDREN, value=str(self._published_load)))
+
+
+def _only(units: frozenset[UnitName], changes: list[RouteChange]) -> list[RouteChange]:
+    """Return the changes without the exports of other units."""
+    kept: list[RouteChange] = []
+    for change in changes:
+        if isinstance(change, NodeRoute) and change.exports is not None and change.exports.exports:
+            exports = tuple(export for export in change.exports.exports if export.unit in units)
+            kept.append(replace(change, exports=replace(change.exports, exports=exports)))
+        elif not isinstance(change, NodeReady) or change.ready.unit in units:
+            kept.append(change)
+    return kept
