@@ -196,7 +196,9 @@ class World:
             if isinstance(effect, SendPacket):
                 self.packets += 1
                 target = self.hosts.get(effect.peer)
-                if target is not None:
+                if target is not None and effect.is_on_stream:
+                    self.post_on_stream(host, target, self.packed(effect.messages))
+                elif target is not None:
                     self.post(host, target, self.packed(effect.messages))
         self.arm(host)
         return effects
@@ -303,6 +305,14 @@ class World:
                 else:
                     self.receive(target, source.name, messages)
         self.at(self.rng.randrange(self.delay // 4, self.delay), arrive)
+
+    def post_on_stream(self, source: Host, target: Host, messages: tuple[Message, ...]) -> None:
+        def arrive() -> None:
+            if target.is_up and target.is_stopped:
+                target.waiting.append((source.name, messages))
+            elif target.is_up and source.name in target.streams:
+                self.receive(target, source.name, messages)
+        self.at(self.delay, arrive)
 
     def receive(self, target: Host, source: NodeName, messages: tuple[Message, ...]) -> tuple[Effect, ...]:
         return self.step(target, PacketReceived(peer=source, messages=messages))

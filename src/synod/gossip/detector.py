@@ -13,25 +13,49 @@ helper that gets no ack sends a nack, which shows that at least the helper and t
 While every member has a stream, a probe cannot lead to a suspicion, and only shows that datagrams get
 through. So after a prompt ack the detector skips some periods. It still wakes up for each period, because a
 late period is how a node detects its own stall.
+
+With two tiers, some mesh node has a stream to each live member, and these rules apply instead:
+
+- Each lost stream gets one probe, immediately and beside all other probes. On a mesh node, local health does
+  not lengthen it, because the leader waits for the result.
+- Members are probed in turn only once per calm interval. That finds a child that failed with its parent. A
+  child sleeps in between, because it draws no conclusion from its streams.
+- Only a mesh node that has lost the stream suspects a member on its own. Every other prober needs a nack
+  from each live mesh node, and a helper that has a stream to the member sends none. So neither blocked
+  datagrams nor a busy processor cause a suspicion of a member that has a stream.
+- Each node pings the mesh nodes at growing intervals, to measure round trips and detect blocked datagrams.
 """
 
 from dataclasses import dataclass, field
+from enum import Enum
 
 from synod.base.ids import NodeName
-from synod.base.usec import Usec
-from synod.gossip.effects import DatagramsBlocked, ProbeAnswered
-from synod.gossip.members import Member, Status
+from synod.base.usec import Usec, sooner
+from synod.gossip.effects import DatagramsBlocked, ProbeAnswered, RoundTripMeasured
+from synod.gossip.members import Member, Status, Tier
 from synod.gossip.messages import Ack, Nack, Ping, PingRequest
 from synod.gossip.opinions import Opinions
 from synod.gossip.state import State
-from synod.gossip.timing import BLOCKED_PROBES, FAULTY_PINGS_MAX, RELAYS_MAX
+from synod.gossip.timing import BACKOFF, BLOCKED_PROBES, FAULTY_PINGS_MAX, RELAYS_MAX, ROUND_TRIPS_KEPT
+
+
+class _Cause(Enum):
+    """Why a member is probed. With a single tier it is always TURN."""
+
+    TURN = "turn"
+    LOST_STREAM = "lost stream"
+    MEASUREMENT = "measurement"
+    """Such a probe has no helpers, and causes no suspicion."""
 
 
 @dataclass(slots=True, kw_only=True)
 class _Probe:
-    """The probe of the current protocol period."""
+    """A probe in progress."""
 
     member: Member
+    cause: _Cause
+    incarnation: int
+    """The member's incarnation when the probe began."""
     seq: int
     began: Usec
     ask_others: Usec | None
@@ -48,7 +72,7 @@ class _Relay:
     asker: NodeName
     seq: int
     """The sequence number of the requester's PingRequest."""
-    target: NodeName
+    target: Member
     nack_due: Usec
 
 
@@ -61,7 +85,13 @@ class Detector:
         self._order: list[Member] = []
         self._cursor = 0
         self._seq = state.entropy.below(1 << 32)
-        self._probe: _Probe | None = None
+        self._probes: dict[int, _Probe] = {}
+        """By sequence number. There is at most one for each member."""
+        self._lost: dict[NodeName, Member] = {}
+        """With two tiers: the members whose lost stream has not led to the result of a probe yet."""
+        self._round_trips: dict[NodeName, list[Usec]] = {}
+        self._measure_due: Usec | None = None
+        self._measure_pause = state.timing.probe_interval
         self._next = Usec(0)
         self._calm_until = Usec(0)
         self._relays: dict[int, _Relay] = {}
@@ -74,17 +104,17 @@ class Detector:
     def deadline(self) -> Usec | None:
         """The time at which tick() must be called."""
         times = [relay.nack_due for relay in self._relays.values()]
-        probe = self._probe
-        if probe is not None:
-            times.append(probe.end if probe.ask_others is None else probe.ask_others)
-        elif self._order:
+        times += [one.end if one.ask_others is None else one.ask_others for one in self._probes.values()]
+        if self._order and not self._probes:
             times.append(self._next)
+        if self._measure_due is not None:
+            times.append(self._measure_due)
         return min(times, default=None)
 
     @property
-    def asked_member(self) -> Member | None:
-        """The member that is being probed, or None."""
-        return None if self._probe is None else self._probe.member
+    def asked_members(self) -> list[Member]:
+        """The members that are being probed."""
+        return [probe.member for probe in self._probes.values()]
 
     # Members
 
@@ -101,58 +131,111 @@ class Detector:
         del self._order[place]
         if place < self._cursor:
             self._cursor -= 1
-        if self._probe is not None and self._probe.member is member:
-            self._probe = None
+        self._cancel(member)
+        self._lost.pop(member.name, None)
+        self._round_trips.pop(member.name, None)
         self._relays = {seq: relay for seq, relay in self._relays.items()
-                        if member.name not in (relay.asker, relay.target)}
+                        if member.name not in (relay.asker, relay.target.name)}
 
     def hasten(self, member: Member) -> None:
-        """Probe a member next, and immediately if no probe is in progress."""
+        """Probe a member whose stream was lost. With a single tier, a probe in progress ends first."""
+        if self._state.has_tiers:
+            self._lost[member.name] = member
+            self._ask(member, _Cause.LOST_STREAM)
+            return
         place = self._order.index(member)
         if place >= self._cursor:
             self._order.insert(self._cursor, self._order.pop(place))
         else:
             self._order.insert(self._cursor - 1, self._order.pop(place))
             self._cursor -= 1
-        if self._probe is None:
+        if not self._probes:
             self._next = self._state.now
+
+    def tier_changed(self) -> None:
+        """Discard the probes that began under the rules of the previous tier."""
+        if not self._state.has_tiers:
+            self._lost.clear()
+            self._measure_due = None
+        self.abandon()
+
+    def measure_soon(self, name: NodeName) -> None:
+        """Measure the mesh within a period, if ``name`` is a mesh node whose round trip is unknown."""
+        state = self._state
+        if name in state.mesh_names and name not in self._round_trips:
+            self._measure_pause = state.timing.probe_interval
+            soon = Usec(state.now + state.entropy.below(self._measure_pause))
+            self._measure_due = sooner(self._measure_due, soon)
 
     # Time
 
     def tick(self) -> None:
-        """Send overdue nacks, advance or end the current probe, and begin the next probe."""
-        now, probe = self._state.now, self._probe
+        """Send overdue nacks, advance or end the probes, and begin the next probe."""
+        state, now = self._state, self._state.now
         for seq, relay in list(self._relays.items()):
             if now >= relay.nack_due:
                 del self._relays[seq]
-                self._state.send(relay.asker, Nack(seq=relay.seq))
-        if probe is not None and now >= probe.end:
-            self._probe = None
-            self._failed(probe)
-        elif probe is not None and probe.ask_others is not None and now >= probe.ask_others:
-            self._ask_others(probe)
-        if self._probe is None and now >= self._next:
+                if not (state.has_tiers and relay.target.is_connected):
+                    state.send(relay.asker, Nack(seq=relay.seq))
+        for probe in list(self._probes.values()):
+            if now >= probe.end:
+                del self._probes[probe.seq]
+                self._failed(probe)
+            elif probe.ask_others is not None and now >= probe.ask_others:
+                self._ask_others(probe)
+        if not self._probes and now >= self._next:
             self._begin()
+        if self._measure_due is not None and now >= self._measure_due:
+            pause = Usec(min(self._measure_pause * BACKOFF, state.timing.measure_interval))
+            self._measure_pause = pause
+            self._measure_due = Usec(now + pause - state.entropy.below(pause // BACKOFF))
+            self._measure(state.some(state.mesh, len(state.mesh_names)))
 
     def abandon(self) -> None:
-        """Discard the current probe without a result, and begin another immediately."""
-        self._probe = None
+        """Discard the probes without a result, and begin again immediately."""
+        self._probes.clear()
         self._next = self._state.now
+        for member in self._lost.values():
+            self._ask(member, _Cause.LOST_STREAM)
+
+    def _cancel(self, member: Member) -> None:
+        for seq in [seq for seq, probe in self._probes.items() if probe.member is member]:
+            del self._probes[seq]
 
     def _begin(self) -> None:
-        state, faulty = self._state, 0
+        state = self._state
         self._next = Usec(state.now + state.health.scaled(state.timing.probe_interval))
-        if state.now < self._calm_until and self._is_calm:
-            return
-        self._calm_until = state.now
+        if state.has_tiers:
+            if state.now >= self._calm_until:
+                self._calm_until = Usec(state.now + state.timing.calm_interval)
+                self._ask_next()
+            is_child = state.tier is Tier.CHILD
+            self._next = self._calm_until if is_child else Usec(state.now + state.timing.probe_interval)
+        elif state.now >= self._calm_until or not self._is_calm:
+            self._calm_until = state.now
+            self._ask_next()
+
+    def _ask_next(self) -> None:
+        state, faulty = self._state, 0
         for _ in range(len(self._order)):
             member = self._advance()
             if member.is_reachable:
-                self._ask(member)
+                self._ask(member, _Cause.TURN)
                 return
             if member.status is Status.FAULTY and faulty < FAULTY_PINGS_MAX:
                 faulty += 1
                 self._ping(member, self._new_seq())
+            # The member may be running, and know only old addresses of the mesh.
+            if state.has_tiers:
+                for one in state.some([one for one in state.mesh if one.profile.attributes], 1):
+                    state.tell(member.name, one.profile)
+                return
+
+    def _measure(self, members: list[Member]) -> None:
+        asked = self.asked_members
+        for member in members:
+            if member not in asked:
+                self._ask(member, _Cause.MEASUREMENT)
 
     def _advance(self) -> Member:
         if self._cursor >= len(self._order):
@@ -160,13 +243,25 @@ class Detector:
         self._cursor += 1
         return self._order[self._cursor - 1]
 
-    def _ask(self, member: Member) -> None:
+    def _ask(self, member: Member, cause: _Cause) -> None:
         state = self._state
-        self._probe = _Probe(member=member, seq=self._new_seq(), began=state.now, end=self._next,
-                             ask_others=Usec(state.now + state.health.scaled(state.timing.probe_timeout)))
-        self._ping(member, self._probe.seq)
-        if member.stream_lost is not None:
-            self._ask_helpers(self._probe)
+        timeout, period = state.timing.probe_timeout, state.timing.probe_interval
+        if cause is _Cause.TURN:
+            timeout, period = state.health.scaled(timeout), state.health.scaled(period)
+        probe = _Probe(member=member, cause=cause, incarnation=member.incarnation, seq=self._new_seq(),
+                       began=state.now, ask_others=Usec(state.now + timeout), end=Usec(state.now + period))
+        self._cancel(member)
+        self._probes[probe.seq] = probe
+        self._ping(member, probe.seq)
+        # Most streams between a child and a mesh node are closed on purpose, so their helpers can wait.
+        is_equal = not state.has_tiers or member.name in state.mesh_names
+        if member.stream_lost is not None and is_equal and self._decides_alone(probe):
+            self._ask_helpers(probe)
+
+    def _decides_alone(self, probe: _Probe) -> bool:
+        """Whether a failure of the probe causes a suspicion even without nacks from the mesh."""
+        tier = self._state.tier
+        return tier is Tier.SINGLE or (tier is Tier.MESH and probe.cause is _Cause.LOST_STREAM)
 
     def _ping(self, member: Member, seq: int) -> None:
         """Ping a member. Include any suspicion of it, so that it can refute that (Lifeguard, IV.C)."""
@@ -176,12 +271,19 @@ class Detector:
     def _ask_others(self, probe: _Probe) -> None:
         probe.ask_others = None
         self._ping(probe.member, probe.seq)
-        self._ask_helpers(probe)
+        if probe.cause is not _Cause.MEASUREMENT:
+            self._ask_helpers(probe)
 
     def _ask_helpers(self, probe: _Probe) -> None:
         state, member = self._state, probe.member
-        others = [other for other in state.members.reachable() if other is not member]
-        helpers = [helper.name for helper in state.some(others, state.timing.helpers)]
+        if not state.has_tiers:
+            others = [other for other in state.members.reachable() if other is not member]
+            chosen = state.some(others, state.timing.helpers)
+        elif self._decides_alone(probe):
+            chosen = state.some(state.members.reachable(), state.timing.helpers + 1)  # may draw the member
+        else:
+            chosen = [other for other in state.mesh if other.status is Status.ALIVE]
+        helpers = [helper.name for helper in chosen if helper is not member]
         probe.helpers = tuple(dict.fromkeys((*probe.helpers, *helpers)))
         for helper in helpers:
             state.send(helper, PingRequest(seq=probe.seq, target=member.name))
@@ -190,26 +292,60 @@ class Detector:
         state, member = self._state, probe.member
         if state.deaf_since is not None:
             return
-        state.health.worsen(len(probe.helpers) - len(probe.nacks) if probe.helpers else 1)
-        if not member.has_stream(state.now, probe.began):
-            self._opinions.accuse(member)
+        is_heard = member.has_stream(state.now, probe.began)
+        if is_heard:
+            member.deaf_probes += 1
+            if member.deaf_probes >= BLOCKED_PROBES:
+                self._set_blocked(member, is_blocked=True)
+        if state.has_tiers:
+            self._failed_with_tiers(probe)
             return
-        member.deaf_probes += 1
-        if member.deaf_probes >= BLOCKED_PROBES and not member.is_blocked:
-            member.is_blocked = True
-            state.effects.append(DatagramsBlocked(peer=member.name, is_blocked=True))
+        state.health.worsen(len(probe.helpers) - len(probe.nacks) if probe.helpers else 1)
+        if not is_heard:
+            self._opinions.accuse(member)
 
-    def _answered(self, probe: _Probe) -> None:
-        self._probe, member = None, probe.member
-        if member.stream_lost is not None and member.stream_lost <= probe.began:
-            self._state.effects.append(ProbeAnswered(peer=member.name))
-        self._state.health.improve()
-        member.deaf_probes = 0
-        if member.is_blocked:
-            member.is_blocked = False
-            self._state.effects.append(DatagramsBlocked(peer=member.name, is_blocked=False))
-        if not probe.helpers and probe.ask_others is not None and self._is_calm:
-            self._calm_until = Usec(probe.began + self._state.timing.calm_interval)
+    def _failed_with_tiers(self, probe: _Probe) -> None:
+        state, member = self._state, probe.member
+        if member.incarnation != probe.incarnation:
+            self._ask(member, probe.cause)  # the member may have started after the last ping
+            return
+        self._lost.pop(member.name, None)
+        if member.is_connected:
+            self._measure([] if member.is_blocked else [member])
+        elif self._decides_alone(probe) or 0 < len(probe.helpers) == len(probe.nacks):
+            self._opinions.accuse(member)
+        elif probe.helpers and not probe.nacks:
+            state.health.worsen(1)
+            self._measure([one for one in state.mesh if one.is_connected and not one.is_blocked])
+
+    def _answered(self, probe: _Probe, *, is_direct: bool) -> None:
+        state, member = self._state, probe.member
+        del self._probes[probe.seq]
+        self._lost.pop(member.name, None)
+        is_after_loss = member.stream_lost is not None and member.stream_lost <= probe.began
+        if is_after_loss and (probe.cause is _Cause.LOST_STREAM or not state.has_tiers):
+            state.effects.append(ProbeAnswered(peer=member.name))
+        state.health.improve()
+        if is_direct or not state.has_tiers:  # or the next measurement would report the member again
+            member.deaf_probes = 0
+            self._set_blocked(member, is_blocked=False)
+        is_prompt = not probe.helpers and probe.ask_others is not None
+        if is_prompt and member.name in state.mesh_names:
+            self._note_round_trip(member.name, Usec(state.now - probe.began))
+        if is_prompt and not state.has_tiers and self._is_calm:
+            self._calm_until = Usec(probe.began + state.timing.calm_interval)
+        if probe.cause is _Cause.TURN:
+            self._measure([one for one in state.mesh if one.is_connected and one.is_blocked])
+
+    def _set_blocked(self, member: Member, *, is_blocked: bool) -> None:
+        if member.is_blocked != is_blocked:
+            member.is_blocked = is_blocked
+            self._state.effects.append(DatagramsBlocked(peer=member.name, is_blocked=is_blocked))
+
+    def _note_round_trip(self, name: NodeName, span: Usec) -> None:
+        spans = self._round_trips[name] = [*self._round_trips.get(name, ()), span][-ROUND_TRIPS_KEPT:]
+        if self._state.tier is Tier.CHILD:
+            self._state.effects.append(RoundTripMeasured(peer=name, span=min(spans)))
 
     @property
     def _is_calm(self) -> bool:
@@ -228,27 +364,23 @@ class Detector:
         if target is None or len(self._relays) >= RELAYS_MAX:
             return
         seq = self._new_seq()
-        self._relays[seq] = _Relay(asker=peer, seq=request.seq, target=target.name,
+        self._relays[seq] = _Relay(asker=peer, seq=request.seq, target=target,
                                    nack_due=Usec(state.now + state.timing.nack_timeout))
         self._ping(target, seq)
 
     def acknowledged(self, peer: NodeName, ack: Ack) -> None:
-        """Complete the current probe, or forward the ack to the member that requested the ping."""
-        probe, relay = self._probe, self._relays.get(ack.seq)
-        if (
-            probe is not None
-            and probe.seq == ack.seq
-            and (peer == probe.member.name or peer in probe.helpers)
-        ):
-            self._answered(probe)
-        elif relay is not None and relay.target == peer:
+        """Complete a probe, or forward the ack to the member that requested the ping."""
+        probe, relay = self._probes.get(ack.seq), self._relays.get(ack.seq)
+        if probe is not None and (peer == probe.member.name or peer in probe.helpers):
+            self._answered(probe, is_direct=peer == probe.member.name)
+        elif relay is not None and relay.target.name == peer:
             del self._relays[ack.seq]
             self._state.send(relay.asker, Ack(seq=relay.seq))
 
     def refused(self, peer: NodeName, nack: Nack) -> None:
         """Record a nack: the helper is reachable, but got no ack from the member either."""
-        probe = self._probe
-        if probe is not None and probe.seq == nack.seq and peer in probe.helpers:
+        probe = self._probes.get(nack.seq)
+        if probe is not None and peer in probe.helpers:
             probe.nacks[peer] = None
 
     def _new_seq(self) -> int:

@@ -16,8 +16,8 @@ from synod.gossip.messages import Profile, Rumour, bytes_max
 _Subject = tuple[NodeName, bool]
 """A node, and whether the update is about its profile."""
 
-_ROOM_LEAST: Final = 16
-"""A lower bound on the size of an update, in bytes."""
+_MISFITS_MAX: Final = 16
+"""A packet is full after this many updates did not fit, so that its cost is independent of the queue."""
 
 
 class Queue:
@@ -31,23 +31,29 @@ class Queue:
         """Whether there is no update to send."""
         return not any(self._tiers)
 
-    def add(self, rumour: Rumour) -> None:
-        """Queue an update, replacing any update about the same subject."""
+    def __len__(self) -> int:
+        return sum(map(len, self._tiers))
+
+    def add(self, rumour: Rumour, told: int = 0) -> None:
+        """Queue an update as if it had been sent ``told`` times, replacing any about the same subject."""
         subject = (rumour.node, isinstance(rumour, Profile))
         self._drop(subject)
-        self._put(0, subject, rumour)
+        self._put(told, subject, rumour)
 
     def take(self, room: int, limit: int) -> list[Rumour]:
         """Return the updates that fit in ``room`` bytes. Drop an update after ``limit`` transmissions."""
         taken: list[tuple[int, _Subject, Rumour]] = []
+        misfits = 0
         for told, tier in enumerate(self._tiers):
             for subject, rumour in tier.items():
-                if room < _ROOM_LEAST:
+                if misfits == _MISFITS_MAX:
                     break
                 size = bytes_max(rumour)
                 if size <= room:
                     room -= size
                     taken.append((told, subject, rumour))
+                else:
+                    misfits += 1
         for told, subject, rumour in taken:
             del self._tiers[told][subject]
             if told + 1 < limit:

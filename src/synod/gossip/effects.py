@@ -16,6 +16,8 @@ class SendPacket:
     peer: NodeName
     messages: tuple[Message, ...]
     """Their total size is within COMPOUND_BYTES_MAX."""
+    is_on_stream: bool = False
+    """Whether to send it on the peer's stream instead of in a datagram."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -32,6 +34,21 @@ class StatusChanged:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ProbeAnswered:
     """A peer answered a probe that began after its stream was lost, so it was alive after the loss."""
+
+    peer: NodeName
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RoundTripMeasured:
+    """A mesh node answered a direct probe of this child. ``span`` is the shortest recent round trip."""
+
+    peer: NodeName
+    span: Usec
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PeerRestarted:
+    """A peer without a stream has published a profile of a new incarnation, as it does after each start."""
 
     peer: NodeName
 
@@ -81,4 +98,4 @@ class NodeStalled:
 
 
 Effect = (SendPacket | StatusChanged | ProbeAnswered | AttributesChanged | AttributeRejected | Refuted
-          | DatagramsBlocked | NodeStalled)
+          | DatagramsBlocked | NodeStalled | RoundTripMeasured | PeerRestarted)

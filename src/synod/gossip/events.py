@@ -5,6 +5,7 @@ from dataclasses import dataclass
 
 from synod.base.ids import NodeName
 from synod.base.usec import Usec
+from synod.gossip.members import Tier
 from synod.gossip.messages import Message
 
 
@@ -73,9 +74,18 @@ class SetAttribute:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class SetTier:
+    """This node's tier or the mesh has changed. The initial tier is SINGLE."""
+
+    tier: Tier
+    mesh: tuple[NodeName, ...] = ()
+    """The other nodes of the mesh. They need not be members yet."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Leave:
     """This node is leaving on purpose: announce its departure. Finished once the deadline is None."""
 
 
 Event = (Tick | PacketReceived | StreamHeard | StreamLost | LinkMonitor | MemberAdded | MemberRemoved
-         | SetAttribute | Leave)
+         | SetAttribute | SetTier | Leave)

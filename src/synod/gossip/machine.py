@@ -21,19 +21,22 @@ Invariants:
 
 ``step`` passes each event to the responsible component:
 
-- Detector probes one member in each period, less often while all members have streams, and suspects members
-  that do not respond.
+- Detector probes one member in each period, less often while streams watch all members, and suspects
+  members that do not respond.
 - Opinions keeps the status of each member, and declares a member faulty when its suspicion times out.
 - Myself refutes wrong updates about this node.
 - Queue holds new updates. They are piggybacked on every packet, and are also sent to a few random members in
   rounds until the queue is empty.
 - Exchange periodically compares the whole state with one member.
 
+With two tiers, a node also sends its suspicions and its updates about itself directly to each mesh node, and
+a parent does that for its children. These packets use streams where possible, so that the leader gets them
+at once, and even if datagrams are blocked.
+
 The deadline is the earliest deadline of these components. An event that comes long after it shows that this
 node has stalled, and the lost time does not count towards any timeout.
 """
 
-from collections.abc import Iterable
 from typing import assert_never
 
 from synod.base.ids import NodeName
@@ -49,12 +52,13 @@ from synod.gossip.events import (
     MemberRemoved,
     PacketReceived,
     SetAttribute,
+    SetTier,
     StreamHeard,
     StreamLost,
     Tick,
 )
-from synod.gossip.exchange import Exchange
-from synod.gossip.members import Member, MemberView, Status
+from synod.gossip.exchange import REPLY_MARK, Exchange
+from synod.gossip.members import Member, MemberView, Status, Tier
 from synod.gossip.messages import (
     Ack,
     Alive,
@@ -74,7 +78,7 @@ from synod.gossip.messages import (
 from synod.gossip.myself import Myself
 from synod.gossip.opinions import Opinions
 from synod.gossip.state import State
-from synod.gossip.timing import MESSAGES_MAX, REFUTATIONS_MAX, Timing
+from synod.gossip.timing import MESSAGES_MAX, MINOR_QUEUED_MAX, MINOR_RETRANSMITS, REFUTATIONS_MAX, Timing
 
 
 class Gossip:
@@ -95,6 +99,7 @@ class Gossip:
         self._exchange = Exchange(self._state, self._myself)
         self._round_due = Usec(0)
         self._is_started = False
+        self._had_stream = False
 
     # Read-only properties
 
@@ -120,10 +125,11 @@ class Gossip:
 
     @property
     def awaited(self) -> tuple[NodeName, ...]:
-        """The peers whose streams matter now: the member being probed, and suspect or faulty members."""
-        asked = self._detector.asked_member
-        names = [] if asked is None else [asked.name]
-        names += [member.name for member in self._state.members.accused]
+        """The peers whose streams matter now: those being probed, and suspect or faulty members."""
+        state = self._state
+        accused = state.mesh if state.tier is Tier.CHILD else state.members.accused
+        names = [member.name for member in self._detector.asked_members]
+        names += [one.name for one in accused if one.is_connected and one.status is not Status.ALIVE]
         return tuple(dict.fromkeys(names))
 
     def view(self, peer: NodeName) -> MemberView | None:
@@ -148,14 +154,7 @@ class Gossip:
     def step(self, event: Event, now: Usec) -> tuple[Effect, ...]:
         """Handle an event at time ``now``, which must never decrease, and return the effects."""
         state = self._state
-        due, before = self.deadline, state.now
-        state.now = max(state.now, now)
-        if not self._is_started:
-            self._is_started = True
-            self._detector.start()
-            self._myself.announce()
-        elif due is not None and state.now - max(due, before) > state.timing.stall:
-            self._stood_still(Usec(state.now - max(due, before)))
+        self._advance_to(now)
         match event:
             case Tick():
                 self._tick()
@@ -168,13 +167,51 @@ class Gossip:
                 self._own_link(is_up=is_up)
             case SetAttribute(name=name, value=value):
                 self._myself.set_attribute(name, value)
+            case SetTier():
+                self._set_tier(event)
             case Leave():
                 self._myself.leave()
                 self._round_due = state.now  # a leaving node cannot wait for the next round
             case _:
                 assert_never(event)
-        effects, state.effects = tuple(state.effects), []
-        return effects
+        return state.flush()
+
+    def _advance_to(self, now: Usec) -> None:
+        state = self._state
+        due, before = self.deadline, state.now
+        state.now = max(state.now, now)
+        if not self._is_started:
+            self._is_started = True
+            self._detector.start()
+            self._myself.announce()
+        elif due is not None and state.now - max(due, before) > state.timing.stall:
+            self._stood_still(Usec(state.now - max(due, before)))
+
+    def _set_tier(self, event: SetTier) -> None:
+        state = self._state
+        tier, mesh = state.tier, state.mesh_names
+        state.tier, state.mesh_names = event.tier, event.mesh
+        if tier is not event.tier:
+            self._detector.tier_changed()
+            for member in state.mesh:
+                if member.is_connected:
+                    self._stream_began(member)
+        for name in event.mesh:
+            if name not in mesh:
+                self._detector.measure_soon(name)
+
+    def _stream_began(self, member: Member) -> None:
+        state = self._state
+        if not state.has_tiers:
+            self._exchange.hasten(member.name)
+            return
+        self._exchange.compare_ends(member.name)
+        self._detector.measure_soon(member.name)
+        if member.name in state.mesh_names:
+            self._exchange.hasten(member.name if state.tier is Tier.MESH else None)
+        if not self._had_stream:  # the host may have dropped all packets so far
+            self._had_stream = True
+            self._myself.announce()
 
     def _stood_still(self, span: Usec) -> None:
         """Extend the timeouts by the stall, and by a period in which to read the queued packets."""
@@ -240,21 +277,22 @@ class Gossip:
         state = self._state
         if at < max(member.stream_heard or 0, member.stream_lost or 0):
             return
-        if member.stream_heard is None:
-            self._exchange.hasten(member.name)
+        is_new = not member.is_connected
         member.stream_heard, member.stream_lost = at, None
+        if is_new:
+            self._stream_began(member)
         if member.status is Status.ALIVE or self._myself.is_leaving:
             return
         if member.told is None or state.now - member.told >= state.timing.probe_interval:
             member.told = state.now
-            state.send(member.name, member.rumour)
+            state.tell(member.name, member.rumour)
 
     # Peers
 
-    def _receive(self, peer: NodeName, messages: Iterable[Message]) -> None:
+    def _receive(self, peer: NodeName, messages: tuple[Message, ...]) -> None:
         """Handle a packet: refutations first, then suspicions, so that the replies reflect both."""
         refutations: dict[NodeName, Rumour] = {}
-        for message in sorted(tuple(messages)[:MESSAGES_MAX], key=_turn):
+        for message in sorted(messages[:MESSAGES_MAX], key=_turn):
             if not is_sensible(message):
                 continue
             self._digest(peer, message)
@@ -263,7 +301,19 @@ class Gossip:
                 if refutation is not None:
                     refutations[message.node] = refutation
         if refutations:
-            self._state.send(peer, *refutations.values())
+            self._state.tell(peer, *refutations.values())
+        minor = self._opinions.take_minor()
+        if minor and messages[0] != REPLY_MARK:
+            self._queue_minor(minor)
+
+    def _queue_minor(self, rumours: list[Rumour]) -> None:
+        state = self._state
+        free = max(0, MINOR_QUEUED_MAX - len(state.queue))
+        told = max(0, state.timing.retransmits(state.members.nodes) - MINOR_RETRANSMITS)
+        for rumour in rumours[:free]:
+            state.queue.add(rumour, told)
+        if len(rumours) > free:
+            self._exchange.hasten()  # the other nodes drop updates too
 
     def _digest(self, peer: NodeName, message: Message) -> None:
         match message:

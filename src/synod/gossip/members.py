@@ -7,15 +7,28 @@ incarnation that it applies to, and a refutation needs a greater incarnation. No
 updates in any order reach the same state.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from enum import Enum
+from hashlib import blake2s
 from typing import Final
+from zlib import crc32
 
 from synod.base.ids import NodeName
 from synod.base.usec import Usec
-from synod.gossip.messages import Alive, Attributes, Faulty, Profile, Suspect
+from synod.gossip.messages import Alive, Attributes, Faulty, Profile, Suspect, Version
 from synod.gossip.suspicion import Suspicion
+from synod.gossip.timing import BUCKETS
+
+
+class Tier(Enum):
+    """The place of this node in the cluster (synod-scale(7))."""
+
+    SINGLE = "single"
+    """The cluster has one tier: all nodes keep streams to all."""
+
+    MESH = "mesh"
+    CHILD = "child"
 
 
 class Status(Enum):
@@ -38,6 +51,30 @@ class Status(Enum):
 
 
 _RANKS: Final = {status: rank for rank, status in enumerate(Status)}
+_NO_PROFILE: Final = Profile(node=NodeName(""), incarnation=0, sequence=0, attributes=())
+
+
+def bucket_of(node: NodeName) -> int:
+    """Return the index of a node's checksum in a Digest."""
+    return crc32(node.encode()) % BUCKETS
+
+
+def version_of(node: NodeName, incarnation: int, status: Status, profile: Profile) -> Version:
+    """Return a node's row in an exchange, in which a faulty node counts as suspect."""
+    return Version(node=node, incarnation=incarnation, rank=_exchanged_rank(status),
+                   profile_incarnation=profile.incarnation, profile_sequence=profile.sequence)
+
+
+def checksum_of(node: NodeName, incarnation: int, status: Status, profile: Profile) -> int:
+    """Return the 32-bit checksum of that row; 0 if nothing is known about the node."""
+    if not incarnation and not profile.incarnation:
+        return 0
+    text = f"{node} {incarnation} {_exchanged_rank(status)} {profile.incarnation} {profile.sequence}"
+    return int.from_bytes(blake2s(text.encode(), digest_size=4).digest())  # equal changes of two CRCs cancel
+
+
+def _exchanged_rank(status: Status) -> int:
+    return _RANKS[Status.SUSPECT if status is Status.FAULTY else status]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -64,7 +101,7 @@ class Member:
         self.status = Status.ALIVE
         self.accusers: tuple[NodeName, ...] = ()
         self.suspicion: Suspicion | None = None
-        self.profile = Profile(node=name, incarnation=0, sequence=0, attributes=())
+        self.profile = _NO_PROFILE
         self.stream_heard: Usec | None = None
         self.stream_lost: Usec | None = None
         """When its stream was lost. None while it has a stream, or if it never had a stream."""
@@ -80,9 +117,14 @@ class Member:
         return self.status is Status.ALIVE or self.status is Status.SUSPECT
 
     @property
+    def is_connected(self) -> bool:
+        """Whether this node has a stream to it."""
+        return self.stream_heard is not None
+
+    @property
     def is_undoubted(self) -> bool:
         """Whether it is alive, has a stream, and answered its last probe."""
-        return self.status is Status.ALIVE and self.stream_heard is not None and not self.deaf_probes
+        return self.status is Status.ALIVE and self.is_connected and not self.deaf_probes
 
     @property
     def rumour(self) -> Alive | Suspect | Faulty:
@@ -118,7 +160,13 @@ class Members:
 
     def __init__(self) -> None:
         self._all: dict[NodeName, Member] = {}
-        self._suspects: dict[NodeName, Member] = {}
+        self._deadlines: dict[NodeName, Usec] = {}
+        self._accused: dict[NodeName, Member] = {}
+        self._reachable: list[Member] | None = []
+        """None if the list must be built again."""
+        self._buckets: dict[int, list[Member]] = {}
+        self.checksums: Final = [0] * BUCKETS
+        """For each bucket, the exclusive or of its members' checksums."""
 
     def __iter__(self) -> Iterator[Member]:
         return iter(self._all.values())
@@ -134,12 +182,17 @@ class Members:
     @property
     def suspects(self) -> list[Member]:
         """The members whose suspicion timer is running."""
-        return list(self._suspects.values())
+        return [self._all[name] for name in self._deadlines]
+
+    @property
+    def deadline(self) -> Usec | None:
+        """When the first suspicion times out."""
+        return min(self._deadlines.values(), default=None)
 
     @property
     def accused(self) -> list[Member]:
         """The members that are suspect or faulty."""
-        return [member for member in self._all.values() if member.status in (Status.SUSPECT, Status.FAULTY)]
+        return list(self._accused.values())
 
     def get(self, name: NodeName) -> Member | None:
         """Return a member, or None."""
@@ -148,29 +201,61 @@ class Members:
     def add(self, name: NodeName) -> Member:
         """Add a member in its initial state."""
         member = self._all[name] = Member(name)
+        self._buckets.setdefault(bucket_of(name), []).append(member)
+        if self._reachable is not None:
+            self._reachable.append(member)
         return member
 
     def remove(self, name: NodeName) -> None:
         """Forget a member."""
-        del self._all[name]
-        self._suspects.pop(name, None)
+        member = self._all.pop(name)
+        self._toggle_checksum(member)
+        self._buckets[bucket_of(name)].remove(member)
+        self._deadlines.pop(name, None)
+        self._accused.pop(name, None)
+        self._reachable = None
 
-    def reachable(self) -> list[Member]:
+    def reachable(self) -> Sequence[Member]:
         """Return the members that are alive or suspect."""
-        return [member for member in self._all.values() if member.is_reachable]
+        if self._reachable is None:
+            self._reachable = [member for member in self._all.values() if member.is_reachable]
+        return self._reachable
+
+    def in_bucket(self, bucket: int) -> Sequence[Member]:
+        """Return the members of a bucket."""
+        return self._buckets.get(bucket, ())
+
+    def set_profile(self, member: Member, profile: Profile) -> None:
+        """Replace a member's profile."""
+        self._toggle_checksum(member)
+        member.profile = profile
+        self._toggle_checksum(member)
 
     def settle(self, member: Member, incarnation: int, status: Status, accusers: tuple[NodeName, ...] = (),
                suspicion: Suspicion | None = None) -> None:
         """Apply a newer update to a member."""
         assert member.is_older_than(incarnation, status)
+        was_reachable = member.is_reachable
+        self._toggle_checksum(member)
         member.incarnation, member.status, member.accusers = incarnation, status, accusers
+        self._toggle_checksum(member)
+        if member.is_reachable != was_reachable:
+            self._reachable = None
+        if status in (Status.SUSPECT, Status.FAULTY):
+            self._accused[member.name] = member
+        else:
+            self._accused.pop(member.name, None)
         self.suspect(member, suspicion)
 
     def suspect(self, member: Member, suspicion: Suspicion | None) -> None:
         """Replace a member's suspicion; None ends it."""
         member.suspicion = suspicion
         if suspicion is None:
-            self._suspects.pop(member.name, None)
+            self._deadlines.pop(member.name, None)
         else:
             member.accusers = suspicion.accusers
-            self._suspects[member.name] = member
+            self._deadlines[member.name] = suspicion.deadline
+
+    def _toggle_checksum(self, member: Member) -> None:
+        checksum = checksum_of(member.name, member.incarnation, member.status, member.profile)
+        self.checksums[bucket_of(member.name)] ^= checksum

@@ -31,13 +31,13 @@ class Myself:
 
     def announce(self) -> None:
         """Queue this node's status and profile for dissemination."""
-        self._state.queue.add(self.rumour)
-        self._state.queue.add(self.profile)
+        self._publish(self.rumour)
+        self._publish(self.profile)
 
     def leave(self) -> None:
         """Announce this node's departure."""
         self.is_leaving = True
-        self._state.queue.add(self.rumour)
+        self._publish(self.rumour)
 
     def set_attribute(self, name: str, value: str | None) -> None:
         """Change an attribute, or emit AttributeRejected if the result is invalid."""
@@ -50,7 +50,7 @@ class Myself:
             self._state.effects.append(AttributeRejected(name=name, reason=problem))
         elif attributes != self.profile.attributes:
             self._say_profile(attributes)
-            self._state.queue.add(self.profile)
+            self._publish(self.profile)
 
     def hear(self, rumour: Rumour) -> None:
         """Handle an update about this node, and override it if it is wrong."""
@@ -72,7 +72,7 @@ class Myself:
             self._outlive(incarnation)
         elif incarnation + 1 < COUNT_MAX:
             self.incarnation = incarnation + 1
-            state.queue.add(self.rumour)
+            self._publish(self.rumour)
         if accuser != state.name:
             state.health.worsen(1)
             state.effects.append(Refuted(accuser=accuser, incarnation=self.incarnation))
@@ -87,3 +87,7 @@ class Myself:
     def _say_profile(self, attributes: tuple[tuple[str, str], ...]) -> None:
         self.profile = Profile(node=self._state.name, incarnation=self.incarnation,
                                sequence=self.profile.sequence + 1, attributes=attributes)
+
+    def _publish(self, rumour: Rumour) -> None:
+        self._state.queue.add(rumour)
+        self._state.tell_mesh(rumour)

@@ -4,18 +4,23 @@
 A newer update is applied and disseminated, and a change of status is reported to the host. This node never
 declares a member faulty while data arrives on its stream. Other nodes may do so; the member then receives
 that update and refutes it.
+
+With two tiers, a child's profile and its first Alive are *minor* updates: nothing waits for them, and there
+are thousands when a cluster starts. The caller decides whether they are disseminated; see take_minor().
 """
 
 from dataclasses import replace
+from sys import intern
 
 from synod.base.ids import NodeName
 from synod.base.usec import Usec
-from synod.gossip.effects import AttributesChanged, StatusChanged
-from synod.gossip.members import Member, Status
+from synod.gossip.effects import AttributesChanged, PeerRestarted, StatusChanged
+from synod.gossip.members import Member, Status, Tier
 from synod.gossip.messages import Alive, Faulty, Profile, Rumour, Suspect
 from synod.gossip.myself import Myself
 from synod.gossip.state import State
 from synod.gossip.suspicion import Suspicion
+from synod.gossip.timing import MINOR_QUEUED_MAX
 
 
 class Opinions:
@@ -24,14 +29,17 @@ class Opinions:
     def __init__(self, state: State, myself: Myself) -> None:
         self._state = state
         self._myself = myself
+        self._minor: list[tuple[Member, Rumour]] = []
 
     @property
     def deadline(self) -> Usec | None:
         """When the next suspicion times out. None while this node's own link is down."""
-        if self._state.deaf_since is not None:
-            return None
-        return min((member.suspicion.deadline for member in self._state.members.suspects
-                    if member.suspicion is not None), default=None)
+        return self._state.members.deadline if self._state.deaf_since is None else None
+
+    def take_minor(self) -> list[Rumour]:
+        """Return the minor updates since the last call that are still current. They were not queued."""
+        minor, self._minor = self._minor, []
+        return [rumour for member, rumour in minor if rumour in (member.profile, member.rumour)]
 
     def hear(self, rumour: Rumour) -> None:
         """Handle an update about any node."""
@@ -57,6 +65,7 @@ class Opinions:
         if member.is_reachable:
             known = max(1, member.incarnation)  # 1 is the lowest valid incarnation
             self.hear(Suspect(node=member.name, incarnation=known, accuser=self._state.name))
+        self._state.tell_mesh(member.rumour)
 
     def refutation(self, accusation: Suspect | Faulty) -> Alive | None:
         """Return the Alive that overrides an already handled suspicion, or None if there is none."""
@@ -69,8 +78,8 @@ class Opinions:
 
     def tick(self) -> None:
         """Declare members faulty whose suspicion has timed out, unless their stream shows them alive."""
-        state = self._state
-        for member in state.members.suspects if state.deaf_since is None else ():
+        state, due = self._state, self.deadline
+        for member in state.members.suspects if due is not None and due <= state.now else ():
             suspicion = member.suspicion
             if suspicion is None or state.now < suspicion.deadline:
                 continue
@@ -105,8 +114,9 @@ class Opinions:
         state, before = self._state, member.status
         if not member.is_older_than(rumour.incarnation, status):
             return
+        is_minor = not member.incarnation and status is Status.ALIVE
         state.members.settle(member, rumour.incarnation, status, accusers, suspicion)
-        state.queue.add(rumour)
+        self._pass_on(member, rumour, is_minor=is_minor)
         if status is not before:
             state.effects.append(StatusChanged(peer=member.name, status=status, accusers=accusers,
                                                incarnation=member.incarnation))
@@ -114,8 +124,26 @@ class Opinions:
     def _learn(self, member: Member, profile: Profile) -> None:
         if profile.version <= member.profile.version:
             return
-        changed = profile.attributes != member.profile.attributes
-        member.profile = profile
-        self._state.queue.add(profile)
-        if changed:
-            self._state.effects.append(AttributesChanged(peer=member.name, attributes=profile.attributes))
+        state, before = self._state, member.profile
+        # Most members have the same names and values, so keep one copy of each.
+        attributes = tuple((intern(name), intern(value)) for name, value in profile.attributes)
+        state.members.set_profile(member, Profile(node=member.name, incarnation=profile.incarnation,
+                                                  sequence=profile.sequence, attributes=attributes))
+        self._pass_on(member, member.profile, is_minor=True)
+        if state.has_tiers and not member.is_connected and profile.incarnation > before.incarnation:
+            state.effects.append(PeerRestarted(peer=member.name))
+        if attributes != before.attributes:
+            state.effects.append(AttributesChanged(peer=member.name, attributes=attributes))
+
+    def _pass_on(self, member: Member, rumour: Rumour, *, is_minor: bool) -> None:
+        state = self._state
+        is_child = state.has_tiers and member.name not in state.mesh_names
+        if is_child and state.tier is Tier.MESH and member.is_connected:
+            # The child's datagrams may be blocked, so its parent publishes its updates too.
+            state.tell_mesh(rumour)
+            if not is_minor or len(state.queue) < MINOR_QUEUED_MAX:
+                state.queue.add(rumour)
+        elif is_child and is_minor:
+            self._minor.append((member, rumour))
+        else:
+            state.queue.add(rumour)

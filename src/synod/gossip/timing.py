@@ -56,6 +56,19 @@ BUCKETS: Final = 64
 EXCHANGE_PACKETS_MAX: Final = 8
 """The most packets in a reply of an exchange: 10 kB. The rest waits for the next exchange."""
 
+MINOR_RETRANSMITS: Final = 6
+"""How often a node sends a minor update. One node in e^6, or 400, misses it and waits for an exchange."""
+
+MINOR_QUEUED_MAX: Final = 16
+"""The queue length from which minor updates are left to exchanges, which send each only once to a node."""
+
+ROUND_TRIPS_KEPT: Final = 3
+"""The round trips of which the shortest is reported, so that a busy moment does not count as distance."""
+
+BACKOFF: Final = 4
+"""With two tiers, the factor by which the pauses between exchanges and between measurements grow."""
+
+_MEASURE_INTERVAL: Final = Usec(300 * USEC_PER_SEC)
 _PROBE_INTERVAL: Final = Usec(1 * USEC_PER_SEC)
 _CALM_INTERVAL: Final = Usec(10 * USEC_PER_SEC)
 _PROBE_TIMEOUT: Final = Usec(500 * USEC_PER_MSEC)
@@ -75,7 +88,10 @@ class Timing:
     """The protocol period. Each has one probe, so the load does not depend on the size of the cluster."""
 
     calm_interval: Usec = _CALM_INTERVAL
-    """The probe interval while all members have streams. Blocked datagrams are detected that much later."""
+    """The probe interval while streams watch all members. Blocked datagrams are detected that much later."""
+
+    measure_interval: Usec = _MEASURE_INTERVAL
+    """The longest pause between measurements of the mesh. 1000 children cost a voter 4 pings a second."""
 
     probe_timeout: Usec = _PROBE_TIMEOUT
     """The timeout of a direct probe. It leaves the second half of the period for the indirect probe."""

@@ -14,17 +14,19 @@ from synod import __version__
 from synod.agent.member.gossip import GossipKeyring, GossipService
 from synod.base.errors import SynodError
 from synod.base.ids import NodeName
+from synod.engine.protocol.effects import SetStreams
 from synod.engine.protocol.events import (
     Event,
     OwnLinkChanged,
     PeerAnsweredProbe,
     PeerFacts,
+    PeerRoundTrip,
     PeerStatusChanged,
 )
 from synod.gossip.members import Status
 from synod.host.journal import Journal
 from synod.net.keychain import Keychain, found_keys
-from synod.net.sealed import PACKET_BYTES_MAX, Sealer, new_session
+from synod.net.sealed import PACKET_BYTES_MAX, Opened, Rejection, Sealer, new_session
 from synod.net.streams import PeerAddress
 
 LOOPBACK = "127.0.0.1"
@@ -40,6 +42,7 @@ class Node:
         self.journal = io.StringIO()
         self.told: list[Event] = []
         self.streams: dict[NodeName, float] = {}
+        self.connected: dict[NodeName, Node] = {}
         self.offers: list[tuple[NodeName, bytes]] = []
         self.keychain = Keychain(root / name, "prod.1")
         self.keys = GossipKeyring(name, self.keychain, lambda peer, data: self.offers.append((peer, data)))
@@ -47,6 +50,7 @@ class Node:
             node=name,
             keys=self.keys,
             heard=self.streams.get,
+            send_frame=self._send_frame,
             feed=self._feed,
             journal=Journal(root / "no-journal", fallback=self.journal),
             facts={"version": __version__},
@@ -57,6 +61,9 @@ class Node:
     def _feed(self, event: Event) -> None:
         self.told.append(event)
         self.look()
+
+    def _send_frame(self, peer: NodeName, _: int, data: bytes) -> None:
+        asyncio.get_running_loop().call_soon(self.connected[peer].gossip_service.receive, self.name, data)
 
     def look(self) -> None:
         """Let whoever waits for something look again."""
@@ -192,10 +199,40 @@ async def test_a_port_that_is_taken_is_one_line(make: Make, tmp_path: Path) -> N
     (a,) = make(A)
     other = GossipService(node=B, keys=GossipKeyring(B, Keychain(tmp_path / "b", "prod.1"), lambda *_: None),
                      heard=lambda _: None, feed=lambda _: None, journal=Journal(tmp_path),
-                     facts={})  # fmt: skip
+                     send_frame=lambda *_: None, facts={})  # fmt: skip
     with pytest.raises(SynodError, match="cannot use UDP"):
         other.start(LOOPBACK, a.gossip_service.port)
     other.stop()
+
+
+# Two tiers
+
+
+def attach(child: Node, parent: Node) -> None:
+    parent.gossip_service.set_streams(SetStreams(mesh=()))
+    child.gossip_service.set_streams(SetStreams(mesh=(), parents=(parent.name,), candidates=(parent.name,)))
+    for one, other in ((child, parent), (parent, child)):
+        one.connected[other.name] = other
+        one.gossip_service.stream_began(other.name)
+
+
+async def test_a_child_learns_the_load_of_its_parent_and_the_round_trip(make: Make) -> None:
+    a, b = make(A, B)
+    attach(b, a)
+    a.gossip_service.publish("children", "1")
+    await b.hears(PeerFacts(peer=A, facts=(("children", "1"), ("version", __version__))))
+    await b.until(lambda: any(isinstance(event, PeerRoundTrip) and event.peer == A for event in b.told))
+
+
+async def test_a_node_whose_clock_was_set_back_is_accepted_without_a_stream(make: Make) -> None:
+    a, b, c = make(A, B, C)
+    earlier_run = Sealer(c.keychain.keyring, C, b"\xff" * 16)
+    b.keys.opener.open(earlier_run.seal(B, b""))
+    assert b.keys.opener.open(c.keys.sealer.seal(B, b"")) is Rejection.OLD_SESSION
+    attach(b, a)
+    attach(c, a)
+    await b.hears(PeerFacts(peer=C, facts=(("version", __version__),)))
+    assert isinstance(b.keys.opener.open(c.keys.sealer.seal(B, b"")), Opened)
 
 
 # Keys

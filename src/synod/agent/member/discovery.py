@@ -7,7 +7,7 @@ Invariants (docs/safety.md, 4.14 and 4.15):
    Peers and the log keep the address with the highest serial, so the order of arrival does not matter.
 2. The node saves the new address before it announces it, and only when address_obstacle() finds nothing.
    Until then the peers treat it as before, which may be as a copy.
-3. An address from a third node or from name resolution is used only for inquiries, never for streams.
+3. An address from a third node, gossip or name resolution is used only for inquiries, never for streams.
 4. A report of a later generation is trusted only from the recorded address of a member that is not a
    satellite. A removed node keeps its certificate, and must not be able to stop the cluster.
 """
@@ -29,6 +29,7 @@ from synod.agent.member.streams import Streams
 from synod.base.errors import CopyError, LostError, StorageError, SupersededError
 from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_SEC
+from synod.engine.cluster.suspicion import ADDRESS
 from synod.engine.node import Node
 from synod.engine.protocol.requests import Commit, Request
 from synod.log.raft.machine import Raft
@@ -215,7 +216,8 @@ class Discovery:
         if may_all_differ and name not in self._resolving:
             self._resolving[name] = spawn(self._resolve(name))
         hint = self._hints.get(name, member.address)
-        return list(dict.fromkeys([member.address, hint, *self._resolved.get(name, ())]))
+        gossiped = filter(is_address, [self._owner.node.suspicions.fact(name, ADDRESS)])
+        return list(dict.fromkeys([member.address, hint, *gossiped, *self._resolved.get(name, ())]))
 
     async def _resolve(self, name: NodeName) -> None:
         """Look a name up for the next round. A resolver may take much longer than a round."""

@@ -7,6 +7,7 @@ from typing import Protocol, assert_never
 from synod.agent.local.activation import ActivationFilter
 from synod.agent.local.fencer import Fencer
 from synod.agent.local.jobs import JobRunner
+from synod.agent.member.gossip import GossipService
 from synod.agent.member.log_backend import Log
 from synod.agent.member.streams import Streams
 from synod.base.ids import NodeName
@@ -41,6 +42,7 @@ class Executor:
         boot: str,
         log: Log,
         streams: Streams,
+        gossip: GossipService,
         jobs: JobRunner,
         gate_files: GateFiles,
         journal: Journal,
@@ -56,6 +58,7 @@ class Executor:
         self._boot = boot
         self._log = log
         self._streams = streams
+        self._gossip = gossip
         self._jobs = jobs
         self._gate_files = gate_files
         self._journal = journal
@@ -78,11 +81,12 @@ class Executor:
                 self._streams.connect(effect)
             case effects.Disconnect(peer=peer):
                 self._streams.disconnect(peer)
-            case effects.SetStreams() | effects.CloseStream():
+            case effects.SetStreams():
+                self._gossip.set_streams(effect)
+            case effects.CloseStream():
                 pass
-
-            case effects.PublishFact():
-                pass
+            case effects.PublishFact(name=name, value=value):
+                self._gossip.publish(name, value)
             case effects.RunJob():
                 self._jobs.run(effect)
             case effects.KillUnit(unit=unit):

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Runs the gossip core over sealed datagrams on the node's port, and passes its results to the node.
 
-The members are the nodes to which this node keeps a stream, so they come from the log. Stream heartbeats are
+The members come from the log. With two tiers, the core sends some packets on streams. Stream heartbeats are
 far more frequent than they are relevant, so streams are consulted only when the core is about to reach a
 conclusion, and only those that it waits for. Datagrams that the kernel has already received are delivered
 before a tick, because one of them may be the awaited reply.
@@ -30,7 +30,8 @@ from synod.base.errors import StorageError
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.base.usec import USEC_PER_SEC, Usec
-from synod.engine.cluster.suspicion import KERNEL, OS, VERSION, event_of
+from synod.engine.cluster.suspicion import KERNEL, OS, VERSION, event_of, tier_of
+from synod.engine.protocol.effects import SetStreams
 from synod.engine.protocol.events import Event as NodeEvent
 from synod.engine.protocol.events import OwnLinkChanged, PeerFacts
 from synod.gossip import effects, events
@@ -58,6 +59,8 @@ TICK_SEC_MIN: Final = 0.001
 Heard = Callable[[NodeName], float | None]
 """Returns the loop time of the last activity on a peer's stream; None without a stream."""
 UNKNOWN: Final = "unknown"
+GOSSIP_KIND: Final = 10
+"""Frame kind of a gossip packet on a stream. It is not sealed, because TLS protects it."""
 
 
 class GossipKeyring:
@@ -132,6 +135,7 @@ class GossipService:
         node: NodeName,
         keys: GossipKeyring,
         heard: Heard,
+        send_frame: Callable[[NodeName, int, bytes], None],
         feed: Callable[[NodeEvent], None],
         journal: Journal,
         facts: Mapping[str, str],
@@ -139,7 +143,7 @@ class GossipService:
     ) -> None:
         """Initialize without I/O. ``facts`` describe this machine, and are gossiped to all members.
 
-        No packet is sent while ``may_send`` returns False. A copy of a member must send none: the peers
+        No datagram is sent while ``may_send`` returns False. A copy of a member must send none: the peers
         would reject the member's own packets afterwards, as those of an older session.
         """
         self._may_send = may_send
@@ -147,15 +151,17 @@ class GossipService:
         self._facts = dict(facts)
         self._keys = keys
         self._heard = heard
+        self._send_frame = send_frame
         self._feed = feed
         self._journal = journal
         self._gossip = Gossip(name=node, entropy=SystemEntropy(), incarnation=wall_clock())
-        self._endpoint = DatagramEndpoint(keys.sealer, keys.opener, self._receive)
+        self._endpoint = DatagramEndpoint(keys.sealer, keys.opener, self.receive)
         self._members: dict[NodeName, None] = {}
         self._events: deque[events.Event] = deque()
         self._is_stepping = False
         self._is_running = False
         self._timer: asyncio.TimerHandle | None = None
+        self._armed_for: Usec | None = None
         self.malformed = 0
         """The number of packets from members that this version could not decode."""
 
@@ -193,6 +199,23 @@ class GossipService:
             "rejected": {kind: count for kind, count in sorted(rejected.items()) if count},
         }
 
+    def publish(self, name: str, value: str) -> None:
+        """Gossip a fact about this node; "" withdraws it. Every node gets PeerFacts, this one included.
+
+        Each change costs every node several packets. gossip/timing.py limits the size of all facts; a change
+        beyond that is logged, and not gossiped.
+        """
+        if self._facts.get(name, "") == value:
+            return
+        self._facts = {key: text for key, text in (self._facts | {name: value}).items() if text}
+        if self._is_running:
+            self._step(events.SetAttribute(name=name, value=value or None))
+            self._feed(PeerFacts(peer=self._node, facts=tuple(self._facts.items())))
+
+    def set_streams(self, streams: SetStreams) -> None:
+        """Follow the engine's choice of streams, which shows this node's tier and the mesh."""
+        self._step(tier_of(streams))
+
     # Events from the streams
 
     def members_are(self, peers: Mapping[NodeName, PeerAddress]) -> None:
@@ -227,7 +250,8 @@ class GossipService:
 
     # The core
 
-    def _receive(self, peer: NodeName, payload: bytes) -> None:
+    def receive(self, peer: NodeName, payload: bytes) -> None:
+        """Handle an authenticated packet, from a datagram or from a frame of GOSSIP_KIND."""
         try:
             messages = decode_gossip(payload)
         except MalformedError:
@@ -249,15 +273,19 @@ class GossipService:
         self._rearm()
 
     def _rearm(self) -> None:
+        deadline = self._gossip.deadline
+        if self._timer is not None and deadline == self._armed_for:
+            return
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
-        deadline = self._gossip.deadline
+        self._armed_for = deadline
         if deadline is not None and self._is_running:
             delay = max((deadline - now()) / USEC_PER_SEC, TICK_SEC_MIN)
             self._timer = asyncio.get_running_loop().call_later(delay, self._tick)
 
     def _tick(self) -> None:
+        self._timer = None
         self._endpoint.drain()
         loop_now, present = asyncio.get_running_loop().time(), now()
         for peer in self._gossip.awaited:
@@ -272,11 +300,17 @@ class GossipService:
         if word is not None:
             self._feed(word)
         match effect:
+            case effects.SendPacket(peer=peer, messages=messages, is_on_stream=True):
+                self._send_frame(peer, GOSSIP_KIND, encode_gossip(messages))
             case effects.SendPacket(peer=peer, messages=messages) if self._may_send():
                 self._endpoint.send(peer, encode_gossip(messages))
             case effects.StatusChanged(peer=peer, status=status, accusers=accusers):
                 source = f" (reported by {', '.join(accusers)})" if accusers else ""
                 _logger.info("Gossip status of '%s' changed to '%s'%s.", peer, status.value, source)
+            case effects.PeerRestarted(peer=peer):
+                self._keys.opener.forget(peer)  # its clock may have been set back, and no stream will begin
+            case effects.AttributeRejected(name=name, reason=reason):
+                _logger.warning("Cannot publish the fact '%s', ignoring: %s.", name, reason)
             case effects.Refuted(accuser=accuser):
                 _logger.info("'%s' suspected this node; refuting the suspicion.", accuser)
             case effects.NodeStalled(span=span):

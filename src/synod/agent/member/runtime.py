@@ -18,7 +18,7 @@ from synod.agent.member.certificate import CertificateRenewal
 from synod.agent.member.discovery import Discovery
 from synod.agent.member.enrollment import JoinAuthorizer
 from synod.agent.member.executor import Clients, Executor
-from synod.agent.member.gossip import GossipKeyring, GossipService, facts_of_host
+from synod.agent.member.gossip import GOSSIP_KIND, GossipKeyring, GossipService, facts_of_host
 from synod.agent.member.link_monitor import LinkMonitor
 from synod.agent.member.log_backend import Log
 from synod.agent.member.log_migration import Migration
@@ -37,6 +37,7 @@ from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
 from synod.base.refusals import Refusals
 from synod.base.usec import USEC_PER_SEC, Usec
+from synod.engine.cluster.suspicion import ADDRESS
 from synod.engine.fencing.fence import fencers_of
 from synod.engine.node import Node
 from synod.engine.protocol.effects import Effect
@@ -111,6 +112,7 @@ class RunningMember:
             boot=boot,
             log=log,
             streams=self._streams,
+            gossip=self._gossip_service,
             jobs=unit_monitor.jobs,
             gate_files=gate_files,
             journal=journal,
@@ -127,15 +129,18 @@ class RunningMember:
         self._tasks: list[asyncio.Task[None]] = []
 
     def _make_gossip(self, journal: Journal) -> GossipService:
-        return GossipService(
+        service = GossipService(
             node=self.membership.node,
             keys=self._keys,
             heard=self._streams.heard,
+            send_frame=self._streams.send_frame,
             feed=self.feed,
             journal=journal,
-            facts=facts_of_host(),
+            facts=facts_of_host() | {ADDRESS: self.membership.address},
             may_send=lambda: self._streams.was_accepted,
         )
+        self._streams.receive_frames(GOSSIP_KIND, service.receive)
+        return service
 
     def _make_node(self, boot: str, gate_files: GateFiles, *, is_booting: bool) -> Node:
         """Build the engine from the files in /run, after removing grant files of other incarnations."""
@@ -181,6 +186,7 @@ class RunningMember:
         """Replace the membership, on disk first. Raises StorageError."""
         self._files.save(membership)
         self.membership = membership
+        self._gossip_service.publish(ADDRESS, membership.address)
 
     def record_shutdown(self) -> None:
         """If a shutdown has stopped all exclusive units, record that for the next boot."""

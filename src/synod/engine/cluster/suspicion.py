@@ -5,7 +5,8 @@ Nothing here is proof (docs/safety.md, section 1): no node is declared lost, fen
 suspicion. A suspicion is shown to administrators, and cancels the peer's last answer to a probe. Such an
 answer only makes the failure detector wait, and for no longer than a lease.
 
-Gossip also carries *facts*: key-value pairs that each node publishes about itself, for display.
+Gossip also carries *facts*: key-value pairs that each node publishes about itself. They are not
+authenticated beyond membership, so they serve only for display and as hints.
 """
 
 from dataclasses import dataclass
@@ -15,8 +16,10 @@ from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.context.view import NodeView
 from synod.engine.protocol import events
+from synod.engine.protocol.effects import SetStreams
 from synod.gossip import effects
-from synod.gossip.members import Status
+from synod.gossip.events import SetTier
+from synod.gossip.members import Status, Tier
 
 UNRELIABLE_USEC: Final = Usec(1 * USEC_PER_SEC)
 """How long observations are unreliable after a stall or a link change; exceeds the heartbeat timeout."""
@@ -27,6 +30,8 @@ OS: Final = "os"
 """The fact that holds a node's distribution and its version."""
 KERNEL: Final = "kernel"
 """The fact that holds a node's kernel release."""
+ADDRESS: Final = "address"
+"""The fact that holds a node's address. Any member could forge it, so it is only a hint for inquiries."""
 
 Event = (
     events.PeerStatusChanged
@@ -53,12 +58,22 @@ def event_of(effect: effects.Effect) -> events.Event | None:
             return events.PeerStatusChanged(peer=peer, status=status, accusers=accusers)
         case effects.ProbeAnswered(peer=peer):
             return events.PeerAnsweredProbe(peer=peer)
+        case effects.RoundTripMeasured(peer=peer, span=span):
+            return events.PeerRoundTrip(peer=peer, span=span)
         case effects.AttributesChanged(peer=peer, attributes=attributes):
             return events.PeerFacts(peer=peer, facts=attributes)
         case effects.NodeStalled(span=span):
             return events.NodeStalled(span=span)
         case _:
             return None
+
+
+def tier_of(streams: SetStreams) -> SetTier:
+    """Translate the streams that the engine has chosen into an event for gossip."""
+    if streams.mesh is None:
+        return SetTier(tier=Tier.SINGLE)
+    mesh = tuple(sorted({*streams.mesh, *streams.parents, *streams.candidates}))
+    return SetTier(tier=Tier.CHILD if mesh and not streams.mesh else Tier.MESH, mesh=mesh)
 
 
 class Suspicions:

@@ -11,6 +11,7 @@ from typing import Final, Protocol, assert_never
 from synod.base.ids import Index, NodeName, UnitName
 from synod.base.streams import StreamKind
 from synod.base.usec import USEC_PER_MSEC, Usec
+from synod.engine.cluster.suspicion import tier_of
 from synod.engine.node import Node
 from synod.engine.protocol import effects, events
 from synod.engine.protocol.codec import decode_message, encode_message
@@ -31,7 +32,7 @@ from synod.model.unit_state import mirror_of
 from synod.sim.core.clock import Alarm, Rng, Timekeeper
 from synod.sim.machine.bus import REFRESH_USEC, Bus
 from synod.sim.machine.disk import Disk
-from synod.sim.machine.gossip import GossipService
+from synod.sim.machine.gossip import GOSSIP_PREFIX, GossipService
 from synod.sim.machine.network import HEARTBEAT_TIMEOUT_USEC, Network
 from synod.sim.machine.pid1 import ServiceManager
 from synod.sim.machine.pid1_state import Waiter
@@ -233,8 +234,11 @@ class Agent:
         self._gossip(gossip.StreamLost(peer=peer))
 
     def received(self, peer: NodeName, data: bytes) -> None:
-        """Pass a received message to the node."""
-        self.step(events.Received(peer=peer, message=_decode(data)))
+        """Pass a received message to the node, or to gossip."""
+        if data.startswith(GOSSIP_PREFIX):
+            self.received_datagram(peer, data.removeprefix(GOSSIP_PREFIX))
+        else:
+            self.step(events.Received(peer=peer, message=_decode(data)))
 
     def received_datagram(self, peer: NodeName, data: bytes) -> None:
         """Pass a received datagram to gossip."""
@@ -336,7 +340,7 @@ class Agent:
             case effects.CloseStream(peer=peer):
                 self._network.close(machine.name, peer)
             case effects.PublishFact(name=name, value=value):
-                self._gossip(gossip.SetAttribute(name=name, value=value))
+                self._gossip(gossip.SetAttribute(name=name, value=value or None))
             case effects.RunJob():
                 self.bus.run(effect)
             case effects.KillUnit(unit=unit):
@@ -380,6 +384,7 @@ class Agent:
                 self._gossip(gossip.MemberRemoved(name=peer))
             case effects.SetStreams():
                 self._streams = effect
+                self._gossip(tier_of(effect))
         streams = self._streams
         saved = [] if self.node.view.is_registered else [name for name in self.machine.members if name != me]
         wanted = dict.fromkeys(

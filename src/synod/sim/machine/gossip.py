@@ -17,6 +17,8 @@ from synod.sim.machine.network import Network
 
 SET_BACK_CHANCE: Final = 0.05
 """The probability that the wall clock was set back, so that an agent starts with too low an incarnation."""
+GOSSIP_PREFIX: Final = b"\xc1"
+"""Marks a gossip packet on a stream, like the agent's frame kind. No MessagePack value begins with it."""
 
 
 class GossipService:
@@ -46,9 +48,14 @@ class GossipService:
             word = event_of(effect)
             if word is not None:
                 self._feed(word)
-            if isinstance(effect, effects.SendPacket):
+            if isinstance(effect, effects.SendPacket) and effect.is_on_stream:
+                self._network.send(self._name, effect.peer, GOSSIP_PREFIX + encode_gossip(effect.messages))
+            elif isinstance(effect, effects.SendPacket):
                 self._network.send_datagram(self._name, effect.peer, encode_gossip(effect.messages))
         self._alarm.set()
+        # Unlike the agent, the simulated network accepts a stream before the peer is a member here.
+        if isinstance(event, events.MemberAdded) and self._network.is_heard(self._name, event.name):
+            self.step(events.StreamHeard(peer=event.name))
 
     def rewire(self, network: Network) -> None:
         """Use another network from now on."""
