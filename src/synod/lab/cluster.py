@@ -16,7 +16,7 @@ from types import TracebackType
 from typing import Any, Self
 
 from synod.base.errors import NoSuchObjectError, TimedOutError, UsageError
-from synod.lab import cgroup, inotify, machine, network, remains, rootfs, state
+from synod.lab import cgroup, limits, machine, network, remains, rootfs, state
 from synod.lab.process import Identity, LabError, require_programs, require_root, wait_until
 from synod.lab.state import OUTSIDE
 
@@ -26,6 +26,8 @@ _STATE_SEC = 5.0
 _WRITE_SEC = 30.0
 _SETTLE_SEC = 10.0
 _BOOT_POLL_SEC = 0.1
+_BOOTING_MAX = 6
+"""How many nodes boot at once. Dozens would share the processors until their start jobs time out."""
 _WRITE = 'mkdir -p "$(dirname "$1")" && cat >"$1"'
 _BOOTED = ("running", "degraded")
 
@@ -204,14 +206,16 @@ class Lab:
 
     def _build(self) -> None:
         made = self.state
-        inotify.make_room(len(made.nodes))
+        limits.make_room(len(made.nodes))
         network.make_lan(self.name)
         network.plug(made, OUTSIDE)
-        for node in made.nodes:
+        for number, node in enumerate(made.nodes):
+            if number >= _BOOTING_MAX:
+                self.wait_booted(made.nodes[number - _BOOTING_MAX])
             machine.format_disk(made, node)
             network.plug(made, node)
             machine.start_runner(made, node)
-        for node in made.nodes:
+        for node in made.nodes[-_BOOTING_MAX:]:
             self.wait_booted(node)
         with state.changed(self.name, lambda old: replace(old, complete=True, owner=self._owner)):
             pass

@@ -10,7 +10,7 @@ import shutil
 from pathlib import Path
 
 from synod.base.errors import NoSuchObjectError
-from synod.lab import cgroup, inotify, network, state
+from synod.lab import cgroup, limits, network, state
 
 
 def labs() -> tuple[str, ...]:
@@ -35,7 +35,7 @@ def remove(name: str, directory: Path) -> None:
     state.forget(name)
     if not labs():
         cgroup.remove_root()
-        inotify.restore()
+        limits.restore()
 
 
 def _is_orphan(name: str) -> bool:
