@@ -23,6 +23,7 @@ class MessageId(StrEnum):
     """
 
     NODE_LOST = "2393d78af06f47df8dbb63c489c0fd81"
+    NODE_LOSS_COMMITTED = "e5a1c8f3264b4d7d9f60b2a47c19d83e"
     NODE_FENCED = "4f2967a2c59a4ac3a0ccdfd3df9f4d89"
     NODE_COPIED = "c07a5be1d3f94c2b8a61e49d70b3f582"
     NODE_SUPERSEDED = "9b3e71c4a05d4f86b2d7e8146c5fa039"

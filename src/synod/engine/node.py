@@ -64,6 +64,7 @@ from synod.model.commands import (
     RequestedRole,
     ResetFailed,
     SetDesired,
+    SetNode,
 )
 from synod.model.replicas.levels import SUPPORTED_LEVEL
 from synod.model.saved_state import SavedState
@@ -505,6 +506,8 @@ class Node:
             self._components.health.reset(command.units)
         elif isinstance(command, CloseLog) and not change.refusal:
             self._close(entry.index, entry.term)
+        elif isinstance(command, SetNode) and not change.refusal:
+            self._components.failure_detector.applied(command)
 
     def denied(self, req: ReqId, reason: str) -> None:
         """Settle a proposal that the leader will never accept."""

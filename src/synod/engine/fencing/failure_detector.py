@@ -46,7 +46,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from synod.base.ids import NodeName
-from synod.base.messages import PRIORITY_WARNING, MessageId
+from synod.base.messages import PRIORITY_INFO, PRIORITY_WARNING, MessageId
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec, sooner
 from synod.engine.cluster.suspicion import Event as GossipEvent
 from synod.engine.cluster.suspicion import Suspicions
@@ -243,6 +243,12 @@ class FailureDetector:
         return any(peer not in self._peers_of for peer in self._view.connected if peer != node)
 
     # Conclusions
+
+    def applied(self, command: SetNode) -> None:
+        """Write a committed loss to this node's journal, except during the replay of the log."""
+        if command.state is NodeState.LOST and self._view.is_registered:
+            text = f"The leader has declared '{command.node}' lost."
+            self._view.outbox.report(MessageId.NODE_LOSS_COMMITTED, PRIORITY_INFO, text)
 
     def step_down(self) -> None:
         """Withdraw the proposals that declare nodes lost: this former leader may have been isolated."""
