@@ -13,14 +13,14 @@ def test_one_address_cannot_take_all_the_room() -> None:
 
 def test_strangers_share_a_limit_and_known_addresses_have_their_own() -> None:
     admission = Admission(total_max=2, per_address_max=2)
-    admission.set_known(["node"])
+    admission.add_known(["node"])
     assert [admission.admit(address) for address in ("x", "y", "z")] == [True, True, False]
     assert [admission.admit("node") for _ in range(3)] == [True, True, False]
 
 
 def test_known_addresses_do_not_use_up_the_strangers_room() -> None:
     admission = Admission(total_max=2, per_address_max=2)
-    admission.set_known(["node"])
+    admission.add_known(["node"])
     assert admission.admit("node")
     assert admission.admit("node")
     assert [admission.admit(address) for address in ("x", "y", "z")] == [True, True, False]

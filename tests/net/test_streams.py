@@ -127,21 +127,21 @@ async def test_an_idle_connection_stays(cluster: Cluster) -> None:
 
 async def test_who_changes_the_pace_expects_it_of_its_peers(cluster: Cluster) -> None:
     a, b = await cluster.pair()
-    a.pool.heartbeat_usec = b.pool.heartbeat_usec = Usec(60_000_000)
+    a.pool.heartbeats.interval_usec = b.pool.heartbeats.interval_usec = Usec(60_000_000)
     await asyncio.sleep(0.1)
     heard = a.pool.heard(B)
     await asyncio.sleep(0.5)  # twice what a silent peer was given
     assert (a.pool.connected, a.pool.heard(B)) == ((B,), heard)
-    a.pool.heartbeat_usec = QUICK.heartbeat_usec
-    a.pool._check()
+    a.pool.heartbeats.interval_usec = QUICK.heartbeat_usec
+    a.pool.heartbeats.check()
     await a.log.has("lost b: no heartbeat")
 
 
 async def test_a_heartbeat_that_is_nearly_due_goes_when_a_message_comes(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("synod.net.streams.NEARLY", 0.0)
-    monkeypatch.setattr("synod.net.link.NEARLY", 0.0)
+    monkeypatch.setattr("synod.net.links.heartbeats.NEARLY", 0.0)
+    monkeypatch.setattr("synod.net.links.connection.NEARLY", 0.0)
     a, b = await cluster.pair(StreamSettings(heartbeat_usec=Usec(60_000_000)))
     heard = a.pool.heard(B)
     assert a.pool.send(B, 1, b"news")
@@ -153,7 +153,7 @@ async def test_a_heartbeat_that_is_nearly_due_goes_when_a_message_comes(
 async def test_only_who_wants_to_know_is_told_that_a_kernel_does_not_answer(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch, is_doubting: bool
 ) -> None:
-    monkeypatch.setattr("synod.net.link.is_answered", lambda *_: False)
+    monkeypatch.setattr("synod.net.links.connection.is_answered", lambda *_: False)
     a, _ = await cluster.pair(dataclasses.replace(QUICK, is_doubting=is_doubting))
     await asyncio.sleep(0.5)  # five times as long as it takes to doubt
     assert ("doubted b" in a.log.lines) is is_doubting
@@ -327,7 +327,7 @@ async def test_a_copy_finds_the_original_at_its_own_address(cluster: Cluster) ->
     original.pool.check_own_address(original.address)
     copy.pool.check_own_address(original.address)
     await copy.log.has("displaced")
-    await asyncio.wait_for(until(lambda: A in original.pool._answered), WAIT_SEC)
+    await asyncio.wait_for(until(lambda: A in original.pool._copies.answered), WAIT_SEC)
     assert set(original.log.lines) == {"copy of a at 127.0.0.1"}
     assert original.pool.connected == copy.pool.connected == ()
 

@@ -7,11 +7,13 @@ beyond the handshake, and plain text is never interpreted.
 
 Unauthenticated connections are limited in time and number. Unknown addresses share one limit, which no
 single address can exhaust. Addresses of known nodes have their own limits, so a flood cannot keep members
-from connecting.
+from connecting. Members outside the mesh take turns for their handshakes, so that an iteration of the loop
+stays short when all children of a lost parent connect at once.
 """
 
 import asyncio
 import socket
+from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
 from typing import Final, Protocol, cast
@@ -28,6 +30,8 @@ from synod.tasks import spawn
 _PAUSE_SEC: Final = 0.1
 """How long to stop accepting when the process has no file descriptor left."""
 _SHUTDOWN_SEC: Final = 1.0
+_ACCEPTS_MAX: Final = 32
+"""The most connections accepted in an iteration of the loop, so that a flood does not starve other work."""
 
 _JOIN_BUFFER_BYTES: Final = 64 << 10
 
@@ -39,12 +43,23 @@ class Admission:
         """Allow ``total_max`` connections from unknown addresses, and ``per_address_max`` per address."""
         self._total_max = total_max
         self._per_address_max = per_address_max
-        self._known: frozenset[str] = frozenset()
+        self._known: Counter[str] = Counter()
         self._open: dict[str, int] = {}
 
-    def set_known(self, addresses: Iterable[str]) -> None:
-        """Set the addresses of the known nodes."""
-        self._known = frozenset(addresses)
+    def add_known(self, addresses: Iterable[str]) -> None:
+        """Add the addresses of a known node. Several nodes may share an address."""
+        self._known.update(addresses)
+
+    def remove_known(self, addresses: Iterable[str]) -> None:
+        """Undo a call of add_known()."""
+        for address in addresses:
+            self._known[address] -= 1
+            if not self._known[address]:
+                del self._known[address]
+
+    def is_known(self, address: str) -> bool:
+        """Return whether a known node has this address."""
+        return address in self._known
 
     @property
     def open_total(self) -> int:
@@ -79,6 +94,9 @@ class Acceptor(Protocol):
         self, peer: NodeName, certificate_fingerprint: str, transport: asyncio.Transport
     ) -> asyncio.Protocol:
         """Return the protocol for an authenticated peer's connection. Raise PeerError to refuse it."""
+
+    def is_urgent(self, address: str) -> bool:
+        """Return whether the handshake with the known node at an address must not wait for its turn."""
 
     def refused(self, address: str, reason: str) -> None:
         """Handle the report that a connection was refused."""
@@ -115,6 +133,7 @@ class StreamServer:
         self._context = server_context(identity)
         self._socket: socket.socket | None = None
         self._welcoming: set[asyncio.Task[None]] = set()
+        self._turns = asyncio.Semaphore(settings.handshakes_max)
 
     @property
     def port(self) -> int:
@@ -149,32 +168,56 @@ class StreamServer:
             asyncio.get_running_loop().add_reader(self._socket, self._accept, self._socket)
 
     def _accept(self, listener: socket.socket) -> None:
-        """Accept one connection per iteration of the loop, so that a flood does not starve other work."""
+        for _ in range(_ACCEPTS_MAX):
+            if not self._accept_one(listener):
+                break
+
+    def _accept_one(self, listener: socket.socket) -> bool:
+        """Accept a connection, and return whether it was admitted."""
         loop = asyncio.get_running_loop()
         try:
             connection, source = listener.accept()
         except (BlockingIOError, ConnectionAbortedError):
-            return
+            return False
         except OSError as error:
             # Out of descriptors or memory. Pause, because accept(2) would fail again immediately.
             loop.remove_reader(listener)
             loop.call_later(_PAUSE_SEC, self._resume)
             self._acceptor.refused("-", f"cannot accept connections: {explain(error)}")
-            return
+            return False
         address = plain_address(source[0])
         if not self.admission.admit(address):
             connection.close()
             self._acceptor.refused(address, "too many unauthenticated connections")
-            return
+            return False
         connection.setblocking(False)
         task = spawn(self._welcome(connection, address))
         self._welcoming.add(task)
         task.add_done_callback(self._welcoming.discard)
+        return True
+
+    async def _take_turn(self, connection: socket.socket) -> asyncio.Future[None]:
+        """Wait for a turn, which lasts until the result is cancelled, or for ``handshake_turn_usec``.
+
+        Raises TimeoutError, and closes the connection, when the client must have given up.
+        """
+        try:
+            async with asyncio.timeout(self._settings.dial_usec / USEC_PER_SEC):
+                await self._turns.acquire()
+        except (TimeoutError, asyncio.CancelledError):
+            connection.close()
+            raise
+        turn = spawn(asyncio.sleep(self._settings.handshake_turn_usec / USEC_PER_SEC))
+        turn.add_done_callback(lambda _: self._turns.release())
+        return turn
 
     async def _welcome(self, connection: socket.socket, address: str) -> None:
         """Run the handshake of a connection and, for a joining node, the whole join."""
         inbound = _Inbound(self)  # kept here, because uvloop returns its own protocol instead
+        is_child, turn = self.admission.is_known(address) and not self._acceptor.is_urgent(address), None
         try:
+            if is_child:
+                turn = await self._take_turn(connection)
             tune(connection, self._settings.user_timeout_usec)
             await asyncio.get_running_loop().connect_accepted_socket(
                 lambda: inbound,
@@ -184,7 +227,9 @@ class StreamServer:
                 ssl_shutdown_timeout=_SHUTDOWN_SEC,
             )
         except OSError as error:
-            self._acceptor.refused(address, f"the handshake failed: {explain(error)}")
+            # A child abandons its other handshakes when it has found a parent.
+            if not (is_child and isinstance(error, ConnectionResetError | BrokenPipeError | TimeoutError)):
+                self._acceptor.refused(address, f"the handshake failed: {explain(error)}")
         else:
             if inbound.refusal is not None:
                 self._acceptor.refused(address, inbound.refusal)
@@ -192,6 +237,8 @@ class StreamServer:
                 await self._serve(inbound.exchange, address)
         finally:
             self.admission.release(address)
+            if turn is not None:
+                turn.cancel()
 
     async def _serve(self, exchange: Exchange, address: str) -> None:
         try:

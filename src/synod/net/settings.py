@@ -11,6 +11,8 @@ HEARTBEAT_USEC: Final = Usec(125 * USEC_PER_MSEC)
 """With STALL_USEC, a silent stream ends after 0.63 s, so a takeover by fencing can end within a second."""
 CALM_HEARTBEAT_USEC: Final = Usec(275 * USEC_PER_MSEC)
 """The interval if every takeover waits for a lease. It is long enough that the log's heartbeats suffice."""
+IDLE_HEARTBEAT_USEC: Final = Usec(USEC_PER_SEC)
+"""The interval between a parent and a child without a lease. No takeover waits for that timeout."""
 STALL_USEC: Final = Usec(500 * USEC_PER_MSEC)
 """A shorter time would report a machine as lost when its scheduler or disk stalls."""
 CHECK_USEC: Final = Usec(25 * USEC_PER_MSEC)
@@ -22,6 +24,7 @@ REDIAL_USEC: Final = Usec(230 * USEC_PER_MSEC)
 FAST_REDIAL_USEC: Final = Usec(15 * USEC_PER_SEC)
 """Longer than the default lease. After that, the peer is probably off."""
 HANDSHAKE_USEC: Final = Usec(5 * USEC_PER_SEC)
+HANDSHAKE_TURN_USEC: Final = Usec(100 * USEC_PER_MSEC)
 JOIN_USEC: Final = Usec(30 * USEC_PER_SEC)
 """A join waits for a commit, and may have to wait for an election first."""
 BACKOFF_USEC_MIN: Final = Usec(50 * USEC_PER_MSEC)
@@ -35,6 +38,8 @@ class StreamSettings:
 
     heartbeat_usec: Usec = HEARTBEAT_USEC
     """A node sends a heartbeat when it has sent nothing for about this long."""
+    idle_heartbeat_usec: Usec = IDLE_HEARTBEAT_USEC
+    """That time on the stream of a child that holds no lease."""
     stall_usec: Usec = STALL_USEC
     """A peer whose heartbeat is overdue by this time is lost. The next check detects that."""
     check_usec: Usec = CHECK_USEC
@@ -64,6 +69,12 @@ class StreamSettings:
     """The limit on kind and payload of a frame, sent or received."""
     queue_bytes_max: int = 2 * FRAME_BYTES_MAX
     """The limit on the send queue of a peer. It must be large enough for the largest frame."""
+    child_queue_bytes_max: int = 6 << 20
+    """No frame is added to a longer queue of a child. The window of the relayed log fits in."""
+    handshakes_max: int = 8
+    """The most concurrent handshakes with members outside the mesh. Each takes a few ms of CPU time."""
+    handshake_turn_usec: Usec = HANDSHAKE_TURN_USEC
+    """For how long a handshake counts towards that limit, so that slow clients do not block the others."""
     strangers_max: int = 64
     """The most unauthenticated connections from all unknown addresses."""
     strangers_per_address_max: int = 16

@@ -11,7 +11,8 @@ from typing import Final
 from synod.base.errors import SynodError
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
 
-_BACKLOG: Final = 256
+_BACKLOG: Final = 4096
+"""Room for all children of a lost parent. This is also the default limit of Linux, net.core.somaxconn."""
 _INFORMATION: Final = struct.Struct("=24x I 28x I")
 """Two fields of struct tcp_info (linux/tcp.h): tcpi_unacked in segments, and tcpi_last_ack_recv in ms."""
 
@@ -103,7 +104,7 @@ def is_answered(connection: socket.socket | None, seconds: float) -> bool:
     A busy machine still acknowledges data, because its kernel does so without running any process.
     """
     if connection is None or connection.fileno() < 0:
-        return True  # Just closed (asyncio shows that in both ways). The link is about to be notified.
+        return True  # Just closed (asyncio shows that in both ways). The protocol is about to be notified.
     information = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _INFORMATION.size)
     unacknowledged, last_msec = _INFORMATION.unpack(information)
     return bool(unacknowledged == 0 or last_msec < seconds * 1000)

@@ -1,52 +1,57 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Streams to all peers: one connection for each pair of nodes, kept up while both are members.
+"""The streams of a node: at most one to each member, kept up while either end wants it.
 
-This module decides which node connects, when it retries, and which connection is current. It does not
-interpret messages.
+This module decides which node connects, and which stream is current. It does not interpret messages.
 
 Invariants:
 
-- The node with the smaller name opens the connection, so there are never two to choose from. When the other
-  node lacks a connection, it *knocks*: it connects, authenticates and disconnects, and is called back
-  immediately. So a restarted node is connected after at most two handshakes.
+- A child opens the stream to its parent. In the mesh, the node with the smaller name opens the stream, so
+  there are never two to choose from. When the other node lacks a connection, it *knocks*: it connects,
+  authenticates and disconnects, and is called back immediately. If the two ends want different kinds, they
+  get a PARENT stream.
 - ``on_connected`` and ``on_lost`` alternate for each peer, and ``on_message`` comes only between them. A
   loss is reported immediately and exactly once, and all queued frames are lost with it. After
-  ``on_connected``, both sides start without any state from earlier connections.
-- Frames arrive in the order sent, or the connection is lost. A single frame is never dropped.
-- A connection is confirmed when the first frame from the other side arrives. The handshake is not enough,
-  because in TLS 1.3 the client finishes before the server has checked its certificate.
-- A newer confirmed connection from the same peer replaces the older connection, which is at best half open.
-- A copy of a peer's disk has the peer's certificate (docs/safety.md, 4.7). So the first frame, also of a
-  knock, identifies the sender's process. A connection is refused while another process of the peer is heard.
-  A connection from an address other than the peer's is refused until a knock at the peer's address has
-  reached the same process, as it does if the peer has several addresses or a forwarded port.
-- A peer gets a connection only if ``is_allowed`` accepts its name and certificate. ``set_peers`` checks all
-  connections again.
+  ``on_connected``, both sides start without any state from earlier streams.
+- A stream has a connection on each working link, and ends with its last connection (links/stream.py).
+- Frames arrive in the order sent, or the stream is lost. A single frame is never dropped.
+- A connection is confirmed when the hello of the other side arrives. The handshake is not enough, because in
+  TLS 1.3 the client finishes before the server has checked its certificate.
+- A newer stream from the same peer replaces the older stream, which is at best half open.
+- A copy of a peer's disk has the peer's certificate (docs/safety.md, 4.7). So the hello identifies the
+  sender's process. A connection is refused while another process of the peer is heard. A connection from an
+  address other than the peer's is refused until the same process has answered at the peer's address, as it
+  does if the peer has a forwarded port.
+- A peer gets a connection only if ``is_allowed`` accepts its name and certificate. ``set_peer`` checks the
+  peer's connections again.
 """
 
 import asyncio
-import contextlib
-import math
 import secrets
 import socket
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
-from typing import Final, Protocol, cast
+from functools import partial
+from typing import Final, Protocol
 
 from synod.base.errors import PeerError
 from synod.base.ids import NodeName
-from synod.base.usec import USEC_PER_SEC, Usec
+from synod.base.streams import StreamKind
+from synod.base.usec import USEC_PER_SEC
 from synod.net.authority import fingerprint
+from synod.net.frames import Frame, encode_frame
 from synod.net.keys import TlsIdentity
-from synod.net.link import HEARTBEAT, NEARLY, PROCESS_BYTES, PeerLink
+from synod.net.links.connection import CONTROL, Connection
+from synod.net.links.copies import CopyDetector
+from synod.net.links.dialer import Dialer, dial
+from synod.net.links.heartbeats import HeartbeatTimer
+from synod.net.links.hello import PROCESS_BYTES, STREAM_ID_BYTES, Hello, Purpose
+from synod.net.links.stream import Stream
 from synod.net.server import Handler, StreamServer
 from synod.net.settings import StreamSettings
-from synod.net.sockets import connect_repeatedly, explain
-from synod.net.tls import ALPN_PEER, SERVER_NAME, client_context, peer_of
+from synod.net.tls import ALPN_PEER, client_context, peer_of
 from synod.tasks import spawn
 
-HEARD_SEC: Final = 1.0
-"""A process that was heard within this time counts as running. Longer than any heartbeat interval."""
+UNWANTED: Final = "it is no longer needed"
 
 IsAllowed = Callable[[NodeName, str], bool]
 """Whether the replicated state lists this node with a certificate of this fingerprint."""
@@ -56,7 +61,7 @@ class StreamEvents(Protocol):
     """The callbacks of a pool's owner. They run in the event loop, and must not block."""
 
     def on_connected(self, peer: NodeName) -> None:
-        """Handle a new connection. Nothing carries over from earlier connections."""
+        """Handle a new stream. Nothing carries over from earlier streams."""
 
     def on_message(self, peer: NodeName, kind: int, data: bytes) -> None:
         """Handle a message from a connected peer, in order. ``kind`` is 1 to 255."""
@@ -65,7 +70,7 @@ class StreamEvents(Protocol):
         """Handle that a peer's kernel has stopped acknowledging data. If that lasts, on_lost follows."""
 
     def on_lost(self, peer: NodeName, reason: str) -> None:
-        """Handle the loss of the connection to a peer."""
+        """Handle the loss of the stream to a peer."""
 
     def on_refused(self, address: str, reason: str) -> None:
         """Handle a refused connection. Any host can cause this, so limit the rate of logging."""
@@ -83,10 +88,16 @@ class PeerAddress:
 
     host: str
     port: int
+    more_hosts: tuple[str, ...] = ()
+
+    @property
+    def hosts(self) -> tuple[str, ...]:
+        """The peer's address on each link."""
+        return (self.host, *self.more_hosts)
 
 
 class StreamPool:
-    """All streams of one node."""
+    """All streams of one node. Until set_wanted(), it wants a MESH stream to every peer."""
 
     def __init__(
         self,
@@ -99,79 +110,58 @@ class StreamPool:
         """Prepare the pool, without I/O. Raise PeerError if the identity is invalid."""
         self.node = identity.node
         self.settings = settings or StreamSettings()
-        self.heartbeat_usec = self.settings.heartbeat_usec
-        """May be changed while streams are up. Both ends of each stream should use the same value."""
+        self.heartbeats = HeartbeatTimer(self.settings.heartbeat_usec, self.settings.check_usec)
+        """Its interval may be changed while streams are up. Both ends should use the same value."""
+        self._idle_heartbeats = HeartbeatTimer(self.settings.idle_heartbeat_usec, self.settings.check_usec)
         self.server = StreamServer(identity, self, self.settings, serve_join)
         self._events = events
         self._is_allowed = is_allowed
         self._authority_pem = identity.authority_pem
         self._context = client_context(identity)
-        self._links: dict[NodeName, PeerLink] = {}
-        self._unconfirmed: list[PeerLink] = []
-        self._dialers: dict[NodeName, _Dialer] = {}
         self._own_fingerprint = fingerprint(identity.certificate_pem)
         self.process = secrets.token_bytes(PROCESS_BYTES)
-        self._answered: dict[NodeName, bytes] = {}
-        """The process that last answered a knock at each node's address."""
-        self._newcomers: dict[NodeName, tuple[bytes, float]] = {}
-        """For each peer, the last process other than the connected process, and when it first connected."""
-        self._own_check: asyncio.Task[None] | None = None
-        self._checking: asyncio.Handle | None = None
-        self._may_check_at = math.inf
-        """From this time on, an incoming message runs the next check early, which saves a wakeup."""
+        self._link_count = 1
+        self._peers: dict[NodeName, PeerAddress] = {}
+        self._mesh: Collection[NodeName] | None = None
+        self._parents: Collection[NodeName] = ()
+        self._is_idle = False
+        self._streams: dict[NodeName, Stream] = {}
+        self._unconfirmed: dict[NodeName, list[Connection]] = {}
+        self._dialers: dict[NodeName, list[Dialer]] = {}
+        """For each wanted peer with a known address, the dialer of each link."""
+        self._single_dials: dict[tuple[NodeName, int, Purpose], asyncio.Task[str]] = {}
+        self._copies = CopyDetector(events.on_copy)
+        self._own_checks: list[asyncio.Task[None]] = []
 
     def start(self, address: str, port: int, bound: socket.socket | None = None) -> None:
-        """Listen as StreamServer.start() does, and start the heartbeats. Port 0 selects a free port."""
+        """Listen as StreamServer.start() does. Port 0 selects a free port."""
         self.server.start(address, port, bound)
-        self._check()
 
     def check_own_address(self, address: PeerAddress) -> None:
-        """Knock at this node's own address until a process answers. If it is another, call on_displaced."""
-        if self._own_check is not None:
-            self._own_check.cancel()
-        self._own_check = spawn(self._knock_at_own(address))
+        """Connect to this node's addresses until a process answers. If it is another, call on_displaced."""
+        for task in self._own_checks:
+            task.cancel()
+        self._own_checks = [spawn(self._identify_own(address, link)) for link in range(len(address.hosts))]
 
-    async def _knock_at_own(self, address: PeerAddress) -> None:
-        while self.node not in self._answered:
-            with contextlib.suppress(OSError, PeerError):  # the network may not be up yet
-                await self.dial(self.node, address, self.settings.dial_usec)
+    async def _identify_own(self, address: PeerAddress, link: int) -> None:
+        while self.node not in self._copies.answered:  # the network may not be up yet
+            await self._dial(self.node, address, link, Purpose.IDENTIFY)
             await asyncio.sleep(self.settings.backoff_usec_max / USEC_PER_SEC)
 
     async def stop(self) -> None:
         """Close all streams without reporting losses. Queued frames are sent if the peer reads soon."""
-        if self._own_check is not None:
-            self._own_check.cancel()
-        if self._checking is not None:
-            self._checking.cancel()
-        dialers, self._dialers = list(self._dialers.values()), {}
-        links, self._links = list(self._links.values()), {}
-        unconfirmed, self._unconfirmed = self._unconfirmed, []
-        for link in (*links, *unconfirmed):
-            link.close_when_sent()
-        await asyncio.gather(*(dialer.stop() for dialer in dialers))
+        dialing = [dialer.task for dialers in self._dialers.values() for dialer in dialers]
+        tasks = (*dialing, *self._own_checks, *self._single_dials.values())
+        for task in tasks:
+            task.cancel()
+        connections = [one for peer in self._streams | self._unconfirmed for one in self._connections(peer)]
+        self._dialers, self._streams = {}, {}
+        for connection in connections:
+            connection.close_when_sent("this node stops")
         await self.server.stop()
-
-    def set_peers(self, peers: Mapping[NodeName, PeerAddress]) -> None:
-        """Connect to exactly these peers from now on, except for this node itself.
-
-        Closes the connections of peers that are no longer listed, and of peers that ``is_allowed`` now
-        refuses. A peer that connected before it was ever listed keeps its connection.
-        """
-        wanted = {name: address for name, address in peers.items() if name != self.node}
-        self.server.admission.set_known(address.host for address in wanted.values())
-        for name, dialer in list(self._dialers.items()):
-            if wanted.get(name) != dialer.address:
-                del self._dialers[name]
-                self._answered.pop(name, None)
-                dialer.cancel()
-            if name not in wanted and name in self._links:
-                self._links[name].close("the node is no longer a peer")
-        for name, address in wanted.items():
-            if name not in self._dialers:
-                self._dialers[name] = _Dialer(self, name, address)
-        for link in (*self._links.values(), *self._unconfirmed):
-            if not self._is_member(link.peer, link.certificate_fingerprint):
-                link.close("the node is no longer a member")
+        await asyncio.gather(*tasks, return_exceptions=True)
+        self.heartbeats.cancel()
+        self._idle_heartbeats.cancel()
 
     def replace_identity(self, identity: TlsIdentity) -> None:
         """Use a renewed certificate for new connections. Raise PeerError if the identity is invalid."""
@@ -179,297 +169,356 @@ class StreamPool:
         self._own_fingerprint = fingerprint(identity.certificate_pem)
         self.server.replace_identity(identity)
 
+    # The members, and the wanted streams
+
+    def set_peers(self, peers: Mapping[NodeName, PeerAddress]) -> None:
+        """Call set_peer() for these peers, and remove all others."""
+        for name in {**self._peers, **self._streams, **peers}:
+            self.set_peer(name, peers.get(name))
+
+    def set_peer(self, peer: NodeName, address: PeerAddress | None) -> None:
+        """Add a peer, change its address, or remove it with None. This node itself is ignored.
+
+        Closes the stream if the peer is removed, or if ``is_allowed`` now refuses it. A peer that connected
+        before it was ever added keeps its stream.
+        """
+        if peer == self.node:
+            return
+        old = self._peers.get(peer)
+        if address != old:
+            if old is not None:
+                self.server.admission.remove_known(self._peers.pop(peer).hosts)
+            if address is not None:
+                self._peers[peer] = address
+                self.server.admission.add_known(address.hosts)
+            self._copies.forget(peer)
+            self._restart_dialers(peer)
+        for connection in self._connections(peer):
+            if address is None and old is not None:
+                connection.close("the node is no longer a peer")
+            elif not self._is_allowed(peer, connection.certificate_fingerprint):
+                connection.close("the node is no longer a member")
+
+    def set_link_count(self, count: int) -> None:
+        """Set the number of this node's addresses. Two nodes use the links on which both have one."""
+        if count != self._link_count:
+            self._link_count = count
+            for peer in tuple(self._dialers):
+                self._restart_dialers(peer)
+
+    def set_wanted(
+        self, mesh: Collection[NodeName] | None, parents: Collection[NodeName] = (), *, is_idle: bool = False
+    ) -> None:
+        """Choose the streams that this node keeps up. ``mesh`` is None for all peers.
+
+        A peer that is not added yet is dialed when it is. If the wanted kind of a peer changes, a MESH or
+        PARENT stream of another kind is closed. ``is_idle`` selects the long interval on PARENT streams.
+        """
+        names = (*self._dialers, *(self._peers if mesh is None else mesh), *parents)
+        before = {peer: self._wanted_kind(peer) for peer in names}
+        self._mesh, self._parents, self._is_idle = mesh, parents, is_idle
+        for peer in [peer for peer, kind in before.items() if kind is not self._wanted_kind(peer)]:
+            self._restart_dialers(peer)
+            self._abandon_dials(peer)
+            if self.kind_of(peer) not in (self._wanted_kind(peer), StreamKind.CHILD):
+                self.close(peer, UNWANTED)
+        for peer in parents:
+            for connection in self._attached(peer):
+                if connection.kind is StreamKind.PARENT:
+                    connection.set_idle(is_idle=is_idle)
+
+    def close(self, peer: NodeName, reason: str) -> None:
+        """Close a peer's stream, if there is one. ``on_lost`` gets a reason that begins with CLOSED."""
+        for connection in self._attached(peer):
+            connection.close_on_purpose(reason)
+
+    def _wanted_kind(self, peer: NodeName) -> StreamKind | None:
+        if peer in self._parents:
+            return StreamKind.PARENT
+        return StreamKind.MESH if self._mesh is None or peer in self._mesh else None
+
+    # Sending, and queries
+
     def send(self, peer: NodeName, kind: int, data: bytes) -> bool:
         """Queue a message of kind 1 to 255, and return whether the peer is connected.
 
-        Never blocks. True does not guarantee delivery, because the connection may still be lost. A full
-        queue resets the connection (see PeerLink.send), and ``on_lost`` is called before False is returned.
+        Never blocks. True does not guarantee delivery, because the stream may still be lost. A full queue
+        resets its connection (see Connection.send), and ``on_lost`` is called before False is returned.
         Raises TooLargeError if the message exceeds the frame limit.
         """
-        assert kind != HEARTBEAT
-        link = self._links.get(peer)
-        return link is not None and link.send(kind, data)
+        assert kind != CONTROL
+        stream = self._streams.get(peer)
+        return stream is not None and stream.send(encode_frame(kind, data, self.settings.frame_bytes_max))
 
     @property
     def connected(self) -> tuple[NodeName, ...]:
-        """The peers that have a confirmed connection, sorted by name."""
-        return tuple(sorted(self._links))
+        """The peers that have a stream, sorted by name."""
+        return tuple(sorted(self._streams))
+
+    @property
+    def wanted(self) -> tuple[NodeName, ...]:
+        """The added peers to which this node wants a stream."""
+        return tuple(self._dialers)
+
+    def kind_of(self, peer: NodeName) -> StreamKind | None:
+        """Return the kind of a peer's stream, or None if the peer is not connected."""
+        stream = self._streams.get(peer)
+        return None if stream is None else stream.kind
+
+    def links_of(self, peer: NodeName) -> list[int]:
+        """Return the links on which a peer's stream has a connection, in ascending order."""
+        return sorted(connection.link for connection in self._attached(peer))
 
     def heard(self, peer: NodeName) -> float | None:
         """Return the loop time at which data last arrived from a peer, or None if it is not connected."""
-        link = self._links.get(peer)
-        return None if link is None else link.heard
+        stream = self._streams.get(peer)
+        return None if stream is None else stream.heard
 
     def process_of(self, peer: NodeName) -> bytes:
         """Return the id of a peer's connected process, or b"" if the peer is not connected."""
-        link = self._links.get(peer)
-        return b"" if link is None else link.process
+        stream = self._streams.get(peer)
+        return b"" if stream is None else stream.process
 
-    def problem(self, peer: NodeName) -> str | None:
-        """Return why a peer of ``set_peers`` is not connected, as a message; None if it is connected."""
-        dialer = self._dialers.get(peer)
-        return None if dialer is None or peer in self._links else dialer.problem
+    def problem(self, peer: NodeName, link: int = 0) -> str | None:
+        """Return why a link to a wanted peer has no connection, as a message; None if it has one."""
+        dialer = self._dialer(peer, link)
+        return None if dialer is None or link in self.links_of(peer) else dialer.problem
 
-    # Callbacks of the links, the server and the dialers
+    def _attached(self, peer: NodeName) -> tuple[Connection, ...]:
+        stream = self._streams.get(peer)
+        return () if stream is None else tuple(stream.connections.values())
+
+    def _connections(self, peer: NodeName) -> tuple[Connection, ...]:
+        return (*self._attached(peer), *self._unconfirmed.get(peer, ()))
+
+    # Outgoing connections
+
+    def _dialer(self, peer: NodeName, link: int) -> Dialer | None:
+        dialers = self._dialers.get(peer, [])
+        return dialers[link] if link < len(dialers) else None
+
+    def _restart_dialers(self, peer: NodeName) -> None:
+        for dialer in self._dialers.pop(peer, ()):
+            dialer.task.cancel()
+        address, purpose = self._peers.get(peer), self._purpose(peer)
+        if address is None or purpose is Purpose.CALLBACK:
+            return
+        for link in range(min(self._link_count, len(address.hosts))):
+            dialer = Dialer(
+                partial(self._dial, peer, address, link, purpose), partial(self._is_connected, peer, link),
+                self.settings, knocks=purpose is Purpose.KNOCK,
+            )  # fmt: skip
+            self._dialers.setdefault(peer, []).append(dialer)
+            if purpose is Purpose.PARENT:
+                dialer.redial_fast()
+
+    def _purpose(self, peer: NodeName) -> Purpose:
+        """Return the purpose with which this node may now ask a peer for a stream."""
+        kind = self._wanted_kind(peer)
+        if kind is StreamKind.MESH:
+            return Purpose.KNOCK if peer < self.node else Purpose.MESH
+        return Purpose.CALLBACK if kind is None else Purpose.PARENT
+
+    def _pending_dials(self, peer: NodeName) -> list[Connection]:
+        pending = self._unconfirmed.get(peer, ())
+        return [one for one in pending if one.is_outgoing and one.purpose.is_stream]
+
+    def _abandon_dials(self, peer: NodeName) -> None:
+        for connection in self._pending_dials(peer):
+            connection.close_on_purpose(UNWANTED)
+
+    def _is_connected(self, peer: NodeName, link: int) -> bool:
+        """Return whether a link needs no attempt: it has a connection, or the peer is a child and dials."""
+        connections = (*self._attached(peer), *self._pending_dials(peer))
+        return any(one.link == link or one.kind is StreamKind.CHILD for one in connections)
+
+    def _dial_once(self, peer: NodeName, link: int, purpose: Purpose) -> None:
+        """Connect because the peer has connected. The peer repeats its attempt if this one fails."""
+        address, key = self._peers.get(peer), (peer, link, purpose)
+        if address is not None and link < len(address.hosts) and key not in self._single_dials:
+            task = self._single_dials[key] = spawn(self._dial(peer, address, link, purpose))
+            task.add_done_callback(lambda _: self._single_dials.pop(key))
+
+    async def _dial(
+        self, peer: NodeName, address: PeerAddress, link: int, purpose: Purpose, is_fast: bool = False
+    ) -> str:
+        # A stream must not begin on a link that drops large packets, if there is another link.
+        is_padded = purpose.is_stream and min(self._link_count, len(address.hosts)) > 1
+        take = partial(self._take, peer, Hello(self.process, purpose, link, is_padded=is_padded))
+        host = address.hosts[link]
+        return await dial(host, address.port, self._context, take, self.settings, is_fast=is_fast)
+
+    def _take(self, peer: NodeName, hello: Hello, transport: asyncio.Transport) -> asyncio.Protocol:
+        """Authenticate the server of an outgoing connection. Raise PeerError unless it is ``peer``."""
+        tls = transport.get_extra_info("ssl_object")
+        if tls.selected_alpn_protocol() != ALPN_PEER:
+            raise PeerError("the peer does not use Synod's protocol")
+        name, certificate = peer_of(tls, self._authority_pem)
+        if name != peer:
+            raise PeerError(f"the peer is '{name}', expected '{peer}'")
+        if hello.purpose not in (Purpose.IDENTIFY, self._purpose(peer)):
+            raise PeerError(UNWANTED)
+        others = (*self._attached(peer), *self._pending_dials(peer))
+        stream = others[0].ours.stream if others else secrets.token_bytes(STREAM_ID_BYTES)
+        connection = self._open(peer, certificate, transport, is_outgoing=True)
+        connection.send_hello(hello._replace(stream=stream))
+        return connection
+
+    def _open(
+        self, peer: NodeName, certificate: str, transport: asyncio.Transport, *, is_outgoing: bool
+    ) -> Connection:
+        is_own = peer == self.node
+        if not (certificate == self._own_fingerprint if is_own else self._is_allowed(peer, certificate)):
+            raise PeerError(f"'{peer}' with this certificate is not a member")
+        pending = self._unconfirmed.setdefault(peer, [])
+        if len(pending) >= self.settings.strangers_per_address_max:
+            raise PeerError(f"'{peer}' has too many unconfirmed connections")
+        connection = Connection(peer, certificate, transport, self, self.settings, is_outgoing=is_outgoing)
+        pending.append(connection)
+        self.heartbeats.add(connection)
+        return connection
+
+    # Callbacks of the server
 
     def accept_peer(
         self, peer: NodeName, certificate_fingerprint: str, transport: asyncio.Transport
     ) -> asyncio.Protocol:
         """Accept the connection or the knock of an authenticated peer. Raise PeerError to refuse it."""
-        if not self._is_member(peer, certificate_fingerprint):
-            raise PeerError(f"'{peer}' with this certificate is not a member")
         return self._open(peer, certificate_fingerprint, transport, is_outgoing=False)
 
-    def _is_member(self, name: NodeName, certificate_fingerprint: str) -> bool:
-        if name == self.node:
-            return certificate_fingerprint == self._own_fingerprint
-        return self._is_allowed(name, certificate_fingerprint)
-
-    def _is_knock(self, link: PeerLink) -> bool:
-        return link.peer == self.node or link.is_outgoing == (link.peer < self.node)
+    def is_urgent(self, address: str) -> bool:
+        """Return whether this node wants a stream to the peer at an address."""
+        return any(address in self._peers[peer].hosts for peer in self._dialers)
 
     def refused(self, address: str, reason: str) -> None:
         """Report a refused connection to the owner."""
         self._events.on_refused(address, reason)
 
-    def link_confirmed(self, link: PeerLink) -> None:
-        """Make the link the current connection to its peer, unless it is a knock or comes from a copy."""
-        self._unconfirmed.remove(link)
-        if self._is_knock(link):
-            self._finish_knock(link)
-            return
-        if not link.is_outgoing:
-            if self._is_taken(link) or not self._is_at_its_address(link):
-                link.close(f"the machine at {link.address} may be a copy of '{link.peer}'")
-                return
-            link.send(HEARTBEAT, self.process)
-        older = self._links.get(link.peer)
-        if older is not None:
-            older.close("replaced by a newer connection")
-        self._links[link.peer] = link
-        self._events.on_connected(link.peer)
+    # Callbacks of the connections
 
-    def _finish_knock(self, link: PeerLink) -> None:
-        is_copy = link.peer == self.node and link.process != self.process
-        if link.is_outgoing:
-            self._answered[link.peer] = link.process
+    def confirmed(self, connection: Connection) -> None:
+        """Add a connection to its peer's stream or begin a new stream, unless the connection is refused."""
+        peer = connection.peer
+        if peer == self.node or not connection.purpose.is_stream:
+            self._finish_knock(connection)
+            return
+        if not connection.is_outgoing and (refusal := self._refusal(connection)):
+            connection.close(refusal)
+            return
+        if peer in self._streams and not self._streams[peer].is_named_by(connection):
+            for older in self._attached(peer):
+                older.close("replaced by a newer connection")
+            if not connection.is_outgoing and (refusal := self._refusal(connection)):
+                connection.close(refusal)  # the owner has changed the wanted streams in on_lost
+        if not connection.is_closed:
+            self._attach(connection)
+
+    def _attach(self, connection: Connection) -> None:
+        peer, current = connection.peer, self._streams.get(connection.peer)
+        self._forget_unconfirmed(connection)
+        if not connection.is_outgoing:
+            own_id = current.own_id if current else secrets.token_bytes(STREAM_ID_BYTES)
+            connection.send_hello(connection.theirs._replace(process=self.process, stream=own_id))
+        stream = self._streams[peer] = current or Stream(connection)
+        stream.attach(connection)
+        if stream.kind is StreamKind.PARENT:
+            connection.set_idle(is_idle=self._is_idle)
+        if current is None:
+            self._events.on_connected(peer)
+
+    def _refusal(self, incoming: Connection) -> str:
+        """Return why a connection must not carry a stream, or ""."""
+        peer, wanted = incoming.peer, self._wanted_kind(incoming.peer)
+        if self._copies.is_taken(incoming, self._streams.get(peer)) or not self._is_at_its_address(incoming):
+            return f"the machine at {incoming.address} may be a copy of '{peer}'"
+        if wanted is StreamKind.PARENT and (incoming.kind is StreamKind.MESH or self.node < peer):
+            return f"this node opens the stream to '{peer}' itself"
+        return UNWANTED if wanted is None and incoming.purpose is Purpose.CALLBACK else ""
+
+    def _is_at_its_address(self, incoming: Connection) -> bool:
+        """Return whether a connection comes from the machine at the peer's address. If unknown, find out."""
+        address = self._peers.get(incoming.peer)
+        if address is None or incoming.address in address.hosts or self._copies.has_answered(incoming):
+            return True
+        for link in range(len(address.hosts)):
+            self._dial_once(incoming.peer, link, Purpose.IDENTIFY)
+        return False
+
+    def _finish_knock(self, connection: Connection) -> None:
+        peer, link = connection.peer, connection.link
+        is_copy = peer == self.node and connection.theirs.process != self.process
+        if connection.is_outgoing:
+            self._copies.note_answer(connection)
         else:
-            link.send(HEARTBEAT, self.process)
-        link.close_when_sent()
-        if is_copy and link.is_outgoing:
+            connection.send_hello(connection.theirs._replace(process=self.process))
+        connection.close_when_sent(UNWANTED)
+        if is_copy and connection.is_outgoing:
             self._events.on_displaced()
         elif is_copy:
-            self._events.on_copy(self.node, link.address)
-        elif not link.is_outgoing and link.peer in self._dialers:
-            self._is_taken(link)
-            self._dialers[link.peer].call_now()
+            self._events.on_copy(self.node, connection.address)
+        elif not connection.is_outgoing:
+            self._copies.is_taken(connection, self._streams.get(peer))
+            if connection.purpose is Purpose.KNOCK:
+                self._call_back(peer, link)
 
-    def _is_taken(self, link: PeerLink) -> bool:
-        """Return whether another process of the link's peer is connected, and may still be running.
-
-        That process may have just died. So a copy is reported only if it is heard after the newcomer.
-        """
-        current = self._links.get(link.peer)
-        if current is None or current.process == link.process:
-            return False
-        process, since = self._newcomers.get(link.peer, (None, 0.0))
-        if process != link.process:
-            self._newcomers[link.peer] = link.process, link.heard
-        elif current.heard > since + HEARD_SEC:
-            self._events.on_copy(link.peer, link.address)
-        return link.heard - current.heard < HEARD_SEC
-
-    def _is_at_its_address(self, link: PeerLink) -> bool:
-        """Return whether the link comes from the machine at the peer's address. If unknown, knock there."""
-        dialer = self._dialers.get(link.peer)
-        if dialer is None or link.address == dialer.address.host:
-            return True
-        if self._answered.get(link.peer) != link.process:
+    def _call_back(self, peer: NodeName, link: int) -> None:
+        if (dialer := self._dialer(peer, link)) is not None:
             dialer.call_now()
-            return False
-        return True
+        elif not self._is_connected(peer, link):
+            self._dial_once(peer, link, self._purpose(peer))
 
-    def link_received(self, link: PeerLink, kind: int, data: bytes) -> None:
-        """Pass on a message."""
-        if link.heard >= self._may_check_at and self._checking is not None:
-            self._checking.cancel()
-            self._checking, self._may_check_at = asyncio.get_running_loop().call_soon(self._check), math.inf
-        self._events.on_message(link.peer, kind, data)
+    def received(self, connection: Connection, number: int, frame: Frame) -> None:
+        """Pass on the messages that are now in order."""
+        self.heartbeats.note_wakeup(connection.heard)
+        for kind, data in self._streams[connection.peer].receive(number, frame):
+            self._events.on_message(connection.peer, kind, data)
 
-    def link_doubted(self, link: PeerLink) -> None:
-        """Report a doubted peer to the owner, if the link is its current connection."""
-        if self._links.get(link.peer) is link:
-            self._events.on_doubted(link.peer)
+    def has_read(self, connection: Connection) -> None:
+        """Answer a parent's heartbeat early. Close a new connection if earlier frames do not arrive."""
+        if connection.kind is StreamKind.PARENT:
+            self._timer_of(connection).note_wakeup(connection.heard)
+        is_new = connection.heard - connection.opened < self.settings.stall_usec / USEC_PER_SEC
+        if not is_new and self._streams[connection.peer].is_behind(connection):
+            connection.close("earlier frames were lost on another link")
 
-    def link_closed(self, link: PeerLink, reason: str) -> None:
-        """Report the loss once, and begin to reconnect."""
-        dialer = self._dialers.get(link.peer)
-        if dialer is not None and not self._is_knock(link):
-            dialer.lost(reason, was_confirmed=link.is_confirmed)
-        if link in self._unconfirmed:
-            self._unconfirmed.remove(link)
-        elif self._links.get(link.peer) is link:
-            del self._links[link.peer]
-            self._events.on_lost(link.peer, reason)
+    def _timer_of(self, connection: Connection) -> HeartbeatTimer:
+        return self._idle_heartbeats if connection.is_idle and connection.is_peer_idle else self.heartbeats
 
-    def is_connected(self, peer: NodeName) -> bool:
-        """Return whether there is a connection, also one that is not confirmed yet."""
-        return peer in self._links or any(
-            link.peer == peer and not self._is_knock(link) for link in self._unconfirmed
-        )
+    def pace_changed(self, connection: Connection) -> None:
+        """Move a connection to the timer of its interval."""
+        self._stop_checks(connection)
+        self._timer_of(connection).add(connection)
 
-    async def dial(self, peer: NodeName, address: PeerAddress, redial_usec: Usec) -> None:
-        """Connect once, or knock if the peer must connect. Raise OSError or PeerError on failure.
+    def _stop_checks(self, connection: Connection) -> None:
+        self.heartbeats.discard(connection)
+        self._idle_heartbeats.discard(connection)
 
-        An unanswered SYN is followed by another after ``redial_usec``.
-        """
-        user_timeout = self.settings.user_timeout_usec
-        async with asyncio.timeout(self.settings.dial_usec / USEC_PER_SEC):
-            connection = await connect_repeatedly(address.host, address.port, user_timeout, redial_usec)
-            outbound = _Outbound(self, peer)
-            await asyncio.get_running_loop().create_connection(
-                lambda: outbound,
-                sock=connection,
-                ssl=self._context,
-                server_hostname=SERVER_NAME,
-                ssl_handshake_timeout=self.settings.dial_usec / USEC_PER_SEC,
-                ssl_shutdown_timeout=1.0,
-            )
-            if outbound.refusal is not None:
-                raise PeerError(outbound.refusal)
+    def doubted(self, connection: Connection) -> None:
+        """Report a doubted peer to the owner, if its stream has no other connection."""
+        if self._attached(connection.peer) == (connection,):
+            self._events.on_doubted(connection.peer)
 
-    def take(self, peer: NodeName, transport: asyncio.Transport) -> asyncio.Protocol:
-        """Authenticate the server of an outgoing connection. Raise PeerError unless it is ``peer``."""
-        stream = transport.get_extra_info("ssl_object")
-        if stream.selected_alpn_protocol() != ALPN_PEER:
-            raise PeerError("the peer does not use Synod's protocol")
-        name, certificate_fingerprint = peer_of(stream, self._authority_pem)
-        if name != peer:
-            raise PeerError(f"the peer is '{name}', expected '{peer}'")
-        if not self._is_member(name, certificate_fingerprint):
-            raise PeerError(f"'{name}' with this certificate is not a member")
-        return self._open(peer, certificate_fingerprint, transport, is_outgoing=True)
+    def closed(self, connection: Connection, reason: str) -> None:
+        """Begin to reconnect. Report the loss of the stream if this was its last connection."""
+        peer, attached = connection.peer, self._attached(connection.peer)
+        self._stop_checks(connection)
+        self._forget_unconfirmed(connection)
+        is_last = attached == (connection,)
+        for link, dialer in enumerate(self._dialers.get(peer, ())):
+            if is_last or (link == connection.link and connection.purpose.is_stream):
+                dialer.lost(reason, was_confirmed=connection in attached)
+        if connection in attached:
+            self._streams[peer].detach(connection)
+        if is_last:
+            del self._streams[peer]
+            for pending in self._pending_dials(peer):
+                if not pending.is_confirmed:
+                    pending.close(reason)  # the peer would add it to the stream that has ended here
+            self._events.on_lost(peer, reason)
 
-    def _open(
-        self, peer: NodeName, certificate: str, transport: asyncio.Transport, *, is_outgoing: bool
-    ) -> PeerLink:
-        link = PeerLink(peer, certificate, transport, self, self.settings, is_outgoing=is_outgoing)
-        for other in tuple(self._unconfirmed):
-            if (other.peer, other.address, other.is_outgoing) == (peer, link.address, is_outgoing):
-                other.close("replaced by a newer connection")
-        self._unconfirmed.append(link)
-        if is_outgoing:  # the server replies only if it accepts this process
-            link.send(HEARTBEAT, self.process)
-        return link
-
-    def _check(self) -> None:
-        """Check all streams, and schedule the next check. A new stream needs no check before that."""
-        loop, settings = asyncio.get_running_loop(), self.settings
-        now, interval = loop.time(), self.heartbeat_usec / USEC_PER_SEC
-        wanted = now + interval
-        try:
-            for link in (*self._links.values(), *self._unconfirmed):
-                wanted = min(wanted, link.check(self.heartbeat_usec))
-        finally:
-            soonest = loop.time() + settings.check_usec / USEC_PER_SEC
-            self._checking = loop.call_at(max(soonest, wanted), self._check)
-            # Count back from the next check. Counted from this check, the messages that make a heartbeat
-            # unnecessary would always arrive slightly too early. Frequent checks are never run early.
-            self._may_check_at = max(wanted - (1 - NEARLY) * interval, now + NEARLY * interval / 2)
-
-
-class _Outbound(asyncio.Protocol):
-    """The temporary protocol of an outgoing connection, until the handshake identifies the server."""
-
-    def __init__(self, pool: StreamPool, peer: NodeName) -> None:
-        self.refusal: str | None = None
-        self._pool = pool
-        self._peer = peer
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        stream = cast(asyncio.Transport, transport)  # uvloop's transport is not a subclass
-        try:
-            link = self._pool.take(self._peer, stream)
-        except PeerError as error:
-            self.refusal = str(error)
-            stream.abort()
-            return
-        stream.set_protocol(link)
-
-
-class _Dialer:
-    """Keeps connecting to a peer, or knocking, while there is no connection."""
-
-    def __init__(self, pool: StreamPool, peer: NodeName, address: PeerAddress) -> None:
-        self.address = address
-        self.problem = "not tried yet"
-        self._pool = pool
-        self._peer = peer
-        self._knocked = asyncio.Event()
-        self._closed = asyncio.Event()
-        self._was_confirmed = False
-        self._fast_redial_until = -math.inf
-        self._task = spawn(self._run())
-
-    def call_now(self) -> None:
-        """Skip the backoff, because the peer has knocked. The peer's own backoff limits the rate."""
-        self._knocked.set()
-
-    def lost(self, reason: str, *, was_confirmed: bool) -> None:
-        """Record that a connection to the peer has ended."""
-        self.problem = reason
-        self._was_confirmed = was_confirmed
-        if was_confirmed:
-            span = self._pool.settings.fast_redial_usec / USEC_PER_SEC
-            self._fast_redial_until = asyncio.get_running_loop().time() + span
-        self._closed.set()
-
-    @property
-    def _redials_fast(self) -> bool:
-        """Whether a stream was lost recently: the network may return at any moment, and leases are aging."""
-        return asyncio.get_running_loop().time() < self._fast_redial_until
-
-    def cancel(self) -> None:
-        self._task.cancel()
-
-    async def stop(self) -> None:
-        self._task.cancel()
-        await asyncio.gather(self._task, return_exceptions=True)
-
-    async def _run(self) -> None:
-        shortest = self._pool.settings.backoff_usec_min / USEC_PER_SEC
-        longest = self._pool.settings.backoff_usec_max / USEC_PER_SEC
-        redial = self._pool.settings.redial_usec / USEC_PER_SEC
-        delay = shortest
-        if self._peer < self._pool.node:
-            await self._wait(delay)  # the peer will probably connect without a knock
-        while True:
-            self._knocked.clear()
-            if not self._pool.is_connected(self._peer):
-                await self._attempt()
-            if self._pool.is_connected(self._peer):
-                self._closed.clear()
-                await self._closed.wait()
-                if self._was_confirmed:
-                    delay = shortest
-            await self._wait(min(delay, max(redial, shortest)) if self._redials_fast else delay)
-            delay = min(2 * delay, longest)
-
-    async def _wait(self, delay: float) -> None:
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(delay * (1 - secrets.randbelow(500) / 1000)):
-                await self._knocked.wait()
-
-    async def _attempt(self) -> None:
-        settings = self._pool.settings
-        redial = settings.redial_usec if self._redials_fast else Usec(2 * settings.dial_usec)  # never
-        try:
-            await self._pool.dial(self._peer, self.address, redial)
-        except TimeoutError:
-            self.problem = f"no answer from {self.address.host} port {self.address.port}"
-        except OSError as error:
-            self.problem = f"{self.address.host} port {self.address.port}: {explain(error)}"
-        except PeerError as error:
-            self.problem = str(error)
-        else:
-            self.problem = "waiting for the peer to connect"
+    def _forget_unconfirmed(self, connection: Connection) -> None:
+        pending = self._unconfirmed.get(connection.peer, [])
+        if connection in pending:
+            pending.remove(connection)
+            if not pending:
+                del self._unconfirmed[connection.peer]

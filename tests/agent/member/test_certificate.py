@@ -13,6 +13,7 @@ from synod.agent.member.certificate import CertificateRenewal
 from synod.agent.member.membership import Member
 from synod.agent.member.streams import CERTIFICATE_KIND, RENEWAL_KIND, Streams
 from synod.base.ids import NodeName
+from synod.engine.protocol.effects import SetStreams
 from synod.engine.protocol.events import Event, PeerConnected, PeerLost
 from synod.net.authority import NODE_DAYS, fingerprint, renew, renewal_due
 from synod.net.keys import TlsIdentity, load_identity, save_authority_key, save_identity
@@ -36,6 +37,7 @@ class Agent:
         self.probes: list[bytes] = []
         self.streams.receive_frames(PROBE_KIND, lambda _, data: self.probes.append(data))
         self.streams.start(LOOPBACK, me.port)
+        self.streams.set_wanted(SetStreams(mesh=None))
 
     def clock(self) -> datetime.datetime:
         return self.now

@@ -114,6 +114,8 @@ class Agent:
     def _perform(self, effect: effects.Effect) -> None:
         if isinstance(effect, _PERFORMED):
             self._executor.perform(effect)
+        elif isinstance(effect, effects.SetStreams):  # the executor would also pass it to gossip
+            self._streams.set_wanted(effect)
 
 
 async def main(disk: Path, addresses: dict[NodeName, str]) -> None:

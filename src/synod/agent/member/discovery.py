@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Finds the members to which this node has no stream, and changes this node's address.
+"""Finds the members to which a wanted stream is missing, and changes this node's address.
 
 Invariants (docs/safety.md, 4.14 and 4.15):
 
@@ -15,6 +15,7 @@ Invariants (docs/safety.md, 4.14 and 4.15):
 import asyncio
 import contextlib
 import logging
+import random
 import socket
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import replace
@@ -33,7 +34,7 @@ from synod.engine.cluster.suspicion import ADDRESS
 from synod.engine.node import Node
 from synod.engine.protocol.requests import Commit, Request
 from synod.log.raft.machine import Raft
-from synod.model.commands import RequestedRole, SetAddress
+from synod.model.commands import NodeState, RequestedRole, SetAddress
 from synod.model.rows import is_address
 from synod.net.authority import fingerprint
 from synod.net.keys import TlsIdentity
@@ -43,6 +44,10 @@ FIRST_SEC: Final = 0.1
 """The delay before the first inquiries. Most streams of a starting agent are up by then."""
 REPEAT_SEC: Final = 1.0
 """The pause between two rounds of inquiries, like the longest pause between two attempts to connect."""
+ABSENT_MAX: Final = 4
+"""The most members that a round queries although this node wants no stream to them."""
+INQUIRIES_MAX: Final = 64
+"""The most concurrent inquiries, so that the handshakes of a survey do not delay heartbeats."""
 
 _logger = logging.getLogger(__name__)
 
@@ -97,9 +102,13 @@ class Discovery:
         self._inquiries = Inquiries(identity, self._report_to, self._heard)
         self._hints: dict[NodeName, str] = {}
         self._first_hand: dict[NodeName, Hint] = {}
-        """The address that each member reported itself. Only these are forwarded, to avoid stale hints."""
+        """The changed addresses that members reported themselves. Only these are forwarded as hints."""
         self._resolved: dict[NodeName, list[str]] = {}
         self._resolving: dict[NodeName, asyncio.Task[None]] = {}
+        self._turns = asyncio.Semaphore(INQUIRIES_MAX)
+        self._absent: list[NodeName] = []
+        self._none_absent_at = -1
+        """The index of the last state in which all members were online."""
         self.timer: Final = CoalescedTimer(REPEAT_SEC)
         self.warning = ""
         """The problem with this node's address, for ``synodctl status``; empty if there is none."""
@@ -121,7 +130,7 @@ class Discovery:
         ))  # fmt: skip
 
     async def run(self) -> None:
-        """Work until cancelled. No inquiry is sent while all streams are up and the address is unchanged."""
+        """Work until cancelled. A healthy cluster sends no inquiries."""
         await asyncio.sleep(FIRST_SEC)
         while True:
             warning = await (self._change_address() if self._new_address else self._find_missing())
@@ -132,14 +141,17 @@ class Discovery:
             await self.timer.take()
 
     async def _find_missing(self) -> str:
-        """Query the members without a stream. Return a warning if this node's address is outdated, or "".
+        """Query the wanted peers without a stream. Return a warning if this node's address is outdated.
 
-        If this machine has lost the address, all members are queried. They still accept the process that
-        they know, but would refuse the next agent as a copy.
+        If this machine has lost the address, all wanted peers are queried. They still accept the process
+        that they know, but would refuse the next agent as a copy.
         """
-        members, own = self._streams.members, self._owner.membership
+        members, own = self._streams.wanted_members, self._owner.membership
         missing = [one for one in members if not self._streams.process_of(one.name)]
-        reports = await self.survey(missing if self._link.is_up else members)
+        absent = self._next_absent(has_stream=len(missing) < len(members))
+        reports = await self.survey(dict.fromkeys([*(missing if self._link.is_up else members), *absent]))
+        if len(missing) < len(members):
+            reports = {one.name: reports[one.name] for one in members if one.name in reports}
         seen = [report.seen_address for report in reports.values() if report.seen_address]
         if not seen or own.address in seen or await self._process_at(own.address):
             return ""
@@ -150,7 +162,45 @@ class Discovery:
             f"has changed, set Address={seen[0]} in synod.conf and restart synod.service"
         )
 
+    def _next_absent(self, *, has_stream: bool) -> list[Member]:
+        """Return a few of the members that a cluster with two tiers is not in contact with, in rotation.
+
+        The cluster may have been recovered on such a member, or the member may know no current address of a
+        parent. A child with a parent leaves this to the mesh.
+        """
+        node, mesh = self._owner.node, self._streams.wanted.mesh
+        if mesh is None or (has_stream and not mesh):
+            return []
+        is_quorate = node.log_core.quorate
+
+        def is_absent(name: NodeName) -> bool:
+            row = node.state.nodes.get(name)
+            is_online = is_quorate and row is not None and row.state is NodeState.ONLINE
+            return not is_online and not self._streams.process_of(name)
+
+        if not self._absent and not (is_quorate and self._none_absent_at == node.state.applied):
+            self._absent = [one.name for one in self._streams.members if is_absent(one.name)]
+            random.shuffle(self._absent)  # or all nodes would query the same member at the same time
+            self._none_absent_at = -1 if self._absent else node.state.applied
+        count = ABSENT_MAX if mesh else 1
+        names, self._absent = self._absent[:count], self._absent[count:]
+        return self._known([name for name in names if is_absent(name)])
+
+    def _known(self, names: Collection[NodeName]) -> list[Member]:
+        return [member for name in dict.fromkeys(names) if (member := self._streams.member(name))]
+
     # This node's address
+
+    @property
+    def _voters(self) -> Collection[NodeName]:
+        """The voters, or if they are not known, the nodes that may vote."""
+        voters, members = self._owner.node.log_core.voters, self._owner.membership.members
+        return voters or [one.name for one in members if one.role is not RequestedRole.SATELLITE]
+
+    def _possible_peers(self) -> list[Member]:
+        """Return the voters, and the other members to which this node may open a stream."""
+        wanted = [one.name for one in self._streams.wanted_members]
+        return self._known([*self._voters, *wanted, *self._streams.wanted.candidates])
 
     async def _change_address(self) -> str:
         """Try to change to Address=. Return a warning with the obstacle, or "" after the change."""
@@ -165,11 +215,13 @@ class Discovery:
             return f"this node cannot change its address from {old} to {new} yet: {obstacle}"
         _logger.info("Changed this node's address from %s to %s.", old, new)
         self.check_own_address()
+        if self._streams.wanted.mesh is not None:  # tell the possible children, or the possible parents
+            await self.survey(None if self._streams.wanted.mesh else self._possible_peers())
         return await self._find_missing()
 
     async def _obstacle(self, old: str, new: str) -> str:
         at_old, at_new, reports = await asyncio.gather(
-            self._process_at(old), self._process_at(new), self.survey(self._streams.members)
+            self._process_at(old), self._process_at(new), self.survey(self._possible_peers())
         )
         node, own, process = self._owner.node, self._owner.membership, self._streams.process
         row = node.state.nodes.get(own.node)
@@ -179,8 +231,7 @@ class Discovery:
             return "it last ran on other hardware, so this may be a copy; let it leave and join again"
         if at_new != process and all(report.seen_address != new for report in reports.values()):
             return f"it does not answer at {new}; check Address= in synod.conf"
-        eligible = [one.name for one in own.members if one.role is not RequestedRole.SATELLITE]
-        return address_obstacle(own.node, process, node.log_core.voters or eligible, reports)
+        return address_obstacle(own.node, process, self._voters, reports)
 
     async def _process_at(self, address: str) -> bytes:
         """Return the id of the process that runs as this node at an address, or b""."""
@@ -227,7 +278,9 @@ class Discovery:
         del self._resolving[name]
 
     async def _inquire(self, member: Member, address: str) -> Report | None:
-        if (answer := await self._inquiries.ask(address, member.port)) is None:
+        async with self._turns:
+            answer = await self._inquiries.ask(address, member.port)
+        if answer is None:
             return None
         party, report = answer
         is_believed = address == member.address and member.role is not RequestedRole.SATELLITE
@@ -243,12 +296,11 @@ class Discovery:
             return
         if is_address(report.address):
             self._streams.set_address(party.node, report.address, report.address_serial)
-        names = {member.name for member in self._streams.members}
         own = Hint(node=party.node, address=report.new_address or report.address)
-        if is_address(own.address):
+        if is_address(own.address) and (report.new_address or report.address_serial):
             self._first_hand[party.node] = own
         for hint in (*report.hints, own):
-            if hint.node in names and is_address(hint.address):
+            if self._streams.member(hint.node) and is_address(hint.address):
                 self._hints[hint.node] = hint.address
 
     @property

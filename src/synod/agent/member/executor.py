@@ -83,8 +83,9 @@ class Executor:
                 self._streams.disconnect(peer)
             case effects.SetStreams():
                 self._gossip.set_streams(effect)
-            case effects.CloseStream():
-                pass
+                self._streams.set_wanted(effect)
+            case effects.CloseStream(peer=peer, reason=reason):
+                self._streams.close(peer, reason)
             case effects.PublishFact(name=name, value=value):
                 self._gossip.publish(name, value)
             case effects.RunJob():

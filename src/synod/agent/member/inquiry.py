@@ -44,7 +44,7 @@ class Report:
     generation: int
     is_quorate: bool
     process: bytes = b""
-    """The id of the sender's process; see net/link.py."""
+    """The id of the sender's process; see net/links/hello.py."""
     address: str = ""
     address_serial: int = 0
     new_address: str = ""

@@ -2,9 +2,10 @@
 """Sends the engine's messages over the pool of TLS streams, and decides which peers may connect.
 
 Until the log has been read, the members saved on disk may connect. After that, only the members in the log
-may connect.
+may connect. The engine chooses with SetStreams to which of the members this node connects.
 """
 
+import asyncio
 import logging
 import socket
 from collections.abc import Callable, Iterable, Mapping
@@ -17,18 +18,17 @@ from synod.base.ids import NodeName
 from synod.base.refusals import Refusals
 from synod.base.usec import USEC_PER_MSEC
 from synod.engine.protocol.codec import decode_message, encode_message
-from synod.engine.protocol.effects import Connect
+from synod.engine.protocol.effects import Connect, SetStreams
 from synod.engine.protocol.events import CopyRefused, Event, PeerConnected, PeerLost, Received
 from synod.engine.protocol.messages import PeerMessage, Relay
 from synod.log.protocol.messages import Message
 from synod.log.runtime.clock import now
-from synod.model.commands import RequestedRole
 from synod.net.join import JoinService
 from synod.net.keys import TlsIdentity
-from synod.net.link import HUNG, SILENCE
+from synod.net.links.connection import CLOSED, CLOSED_BY_PEER, HUNG, SILENCE
 from synod.net.server import Handler
 from synod.net.settings import CALM_HEARTBEAT_USEC, HEARTBEAT_USEC
-from synod.net.streams import PeerAddress, StreamPool
+from synod.net.streams import UNWANTED, PeerAddress, StreamPool
 from synod.net.tls import ALPN_INQUIRY
 
 MESSAGE_KIND = 1
@@ -53,7 +53,7 @@ class Watch(Protocol):
     """An additional observer of the streams: the gossip service."""
 
     def members_are(self, peers: Mapping[NodeName, PeerAddress]) -> None:
-        """Handle a change of the peers to which streams are kept."""
+        """Handle a change of the members or their addresses."""
 
     def stream_began(self, peer: NodeName) -> None:
         """Handle a new stream."""
@@ -86,15 +86,29 @@ class Streams:
         self._pool = StreamPool(
             identity, self, self.is_allowed, serve_join=join.serve if join is not None else None
         )
+        self._addresses: dict[NodeName, PeerAddress] = {}
+        self._announcing: asyncio.Handle | None = None
+        self.set_wanted(SetStreams(mesh=()))
 
     @property
     def members(self) -> tuple[Member, ...]:
         """The other members, as far as known."""
         return tuple(self._members.values())
 
+    def member(self, name: NodeName) -> Member | None:
+        """Return another member, or None if it is not known."""
+        return self._members.get(name)
+
+    @property
+    def wanted_members(self) -> list[Member]:
+        """The members to which this node wants a stream."""
+        return [self._members[name] for name in self._pool.wanted]
+
     def start(self, address: str, port: int, bound: socket.socket | None = None) -> None:
-        """Listen, and connect to the members. Without ``bound``, raises SynodError if the port is in use."""
+        """Listen, and open the wanted streams. Without ``bound``, raises SynodError on a port in use."""
         self._pool.start(address, port, bound)
+        for name in self._members:
+            self._update(name)
         self._announce()
 
     def check_own_address(self, address: str, port: int, displaced: Callable[[], None]) -> None:
@@ -112,8 +126,17 @@ class Streams:
             self._encoded = message, encode_message(message)
         self._pool.send(peer, MESSAGE_KIND, self._encoded[1])
 
+    def set_wanted(self, effect: SetStreams) -> None:
+        """Keep these streams from now on. A peer that is not a known member yet is dialed when it is."""
+        self.wanted = effect
+        self._pool.set_wanted(effect.mesh, effect.parents, is_idle=effect.is_idle)
+
+    def close(self, peer: NodeName, reason: str) -> None:
+        """Close the stream to a member, if there is one. An end that wants the stream opens it again."""
+        self._pool.close(peer, reason)
+
     def connect(self, effect: Connect) -> None:
-        """Keep a stream to a member.
+        """Add a member.
 
         The member's known address is kept while the log is replayed, or if it is newer than the effect's.
         """
@@ -127,7 +150,7 @@ class Streams:
             name=effect.peer, address=effect.address, port=effect.port, fingerprint=effect.fingerprint,
             role=effect.role, address_serial=effect.address_serial,
         )  # fmt: skip
-        self._announce()
+        self._update(effect.peer)
 
     def set_address(self, peer: NodeName, address: str, serial: int) -> None:
         """Use a member's address from now on, if its serial is above that of the known address."""
@@ -135,7 +158,7 @@ class Streams:
         if serial > known.address_serial:
             _logger.info("The address of '%s' is now %s.", peer, address)
             self._members[peer] = replace(known, address=address, address_serial=serial)
-            self._announce()
+            self._update(peer)
 
     def serve_inquiries(self, handler: Handler) -> None:
         """Pass all later inquiries on this node's port to ``handler``."""
@@ -153,20 +176,19 @@ class Streams:
     def disconnect(self, peer: NodeName) -> None:
         """Close the stream to a node that is no longer a member."""
         self._members.pop(peer, None)
-        self._announce()
+        self._update(peer)
 
     def keep_only(self, names: Iterable[NodeName]) -> None:
         """Drop all members except ``names``, such as saved members that the log does not list."""
         kept = frozenset(names)
         for name in [name for name in self._members if name not in kept]:
-            del self._members[name]
-        self._announce()
+            self.disconnect(name)
 
     def keep_pace(self, *, has_devices: bool) -> None:
         """Use fast heartbeats only with fence devices. They would not speed up a takeover by lease."""
         interval = HEARTBEAT_USEC if has_devices else CALM_HEARTBEAT_USEC
-        if interval != self._pool.heartbeat_usec:
-            self._pool.heartbeat_usec = interval
+        if interval != self._pool.heartbeats.interval_usec:
+            self._pool.heartbeats.interval_usec = interval
             reason = "the cluster has fence devices" if has_devices else "no node has a fence device"
             _logger.info("Sending heartbeats every %d ms, because %s.", interval // USEC_PER_MSEC, reason)
 
@@ -194,11 +216,19 @@ class Streams:
         """Return the reason why there is no stream to a member."""
         return self._pool.problem(peer)
 
+    def _update(self, name: NodeName) -> None:
+        if (member := self._members.get(name)) is None:
+            self._addresses.pop(name, None)
+        else:
+            self._addresses[name] = PeerAddress(host=member.address, port=member.port)
+        self._pool.set_peer(name, self._addresses.get(name))
+        if self._announcing is None:  # a snapshot adds all members in one step
+            self._announcing = asyncio.get_running_loop().call_soon(self._announce)
+
     def _announce(self) -> None:
-        peers = {name: PeerAddress(host=one.address, port=one.port) for name, one in self._members.items()}
-        self._pool.set_peers(peers)
+        self._announcing = None
         if self.watch is not None:
-            self.watch.members_are(peers)
+            self.watch.members_are(self._addresses)
 
     def is_allowed(self, name: NodeName, fingerprint: str) -> bool:
         """Return whether a member has this name, and the key with this fingerprint."""
@@ -210,10 +240,12 @@ class Streams:
     def on_connected(self, peer: NodeName) -> None:
         """Report a new stream to gossip and to the engine."""
         self.was_accepted = True
+        member, kind = self._members[peer], self._pool.kind_of(peer)
+        assert kind is not None
         if self.watch is not None:
             self.watch.stream_began(peer)
-        member = self._members.get(peer)  # the loss of the previous stream may have dropped it
-        self._feed(PeerConnected(peer=peer, role=member.role if member else RequestedRole.SATELLITE))
+        if self._pool.kind_of(peer) is not None:  # an event from gossip may have made the engine close it
+            self._feed(PeerConnected(peer=peer, role=member.role, kind=kind))
 
     def on_message(self, peer: NodeName, kind: int, data: bytes) -> None:
         """Decode a frame and pass it on. Ignore frames that cannot be decoded, as the peer may be newer."""
@@ -235,7 +267,11 @@ class Streams:
 
     def on_lost(self, peer: NodeName, reason: str) -> None:
         """Report a lost stream to the engine and to gossip."""
-        _logger.info("Stream to '%s' lost: %s", peer, reason)
+        if reason.startswith(CLOSED):
+            is_routine = reason == CLOSED_BY_PEER or reason.endswith(UNWANTED)
+            _logger.log(logging.DEBUG if is_routine else logging.INFO, "Stream to '%s' %s.", peer, reason)
+        else:
+            _logger.info("Stream to '%s' lost: %s", peer, reason)
         self._feed(PeerLost(peer=peer, is_silent=reason.startswith(SILENCE), is_hung=reason.endswith(HUNG)))
         if self.watch is not None:
             self.watch.stream_ended(peer)
