@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 
 from synod.base.ids import Epoch, NodeName, UnitName
+from synod.base.node_map import NodeMap
 from synod.model.attributes import Condition, Operator
 from synod.model.commands import Desired, NodeState, Release, RequestedRole, StopReason
 from synod.model.recovery import eligible_nodes, note_failure
@@ -26,7 +27,7 @@ class Case:
             name: NodeRow(name=name, address=name, port=1, fingerprint="f", state=NodeState.ONLINE)
             for name in (A, B, C)
         }
-        reports = dict.fromkeys(self.nodes, self.specs.add(spec))
+        reports = NodeMap(dict.fromkeys(self.nodes, self.specs.add(spec)))
         self.row = Row(unit=DB, spec=spec, reports=reports, desired=Desired.STARTED, has_been_up=True)
 
     def fail(self, node: NodeName, *, ending: StopReason = StopReason.FAILED) -> None:

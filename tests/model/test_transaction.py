@@ -7,6 +7,7 @@ tests/scenarios/dependencies tests the rest of the module.
 import pytest
 
 from synod.base.ids import NodeName, UnitName
+from synod.base.node_map import NodeMap
 from synod.model.commands import Desired, StopReason
 from synod.model.rows import Row
 from synod.model.spec import UnitSpec
@@ -30,7 +31,7 @@ def test_what_follows_from_an_end(ending: StopReason, has_run: bool, started: Un
     rows, edges = {spec.unit: Row(unit=spec.unit, spec=spec) for spec in specs}, Edges()
     for spec in specs:
         edges.replace(None, spec)
-    rows[DB].desired, rows[DB].observed = Desired.STARTED, {NodeName("a"): "inactive"}
+    rows[DB].desired, rows[DB].observed = Desired.STARTED, NodeMap({NodeName("a"): "inactive"})
     transaction = Transaction(rows, edges, 7)
     transaction.ended(rows[DB], ending, has_run=has_run, is_unclean=False)
     assert [unit for unit, row in rows.items() if row.revision == 7] == ([started] if started else [])

@@ -6,6 +6,7 @@ from dataclasses import replace
 from hypothesis import strategies as st
 
 from synod.base.ids import Epoch, NodeName, UnitName
+from synod.base.node_map import NodeMap
 from synod.model.attributes import INFINITY, Condition, Operator, Preference
 from synod.model.commands import Desired, NodeState, RequestedRole
 from synod.model.placement import Affinity
@@ -28,7 +29,7 @@ def make(*specs: UnitSpec, nodes: tuple[NodeName, ...] = NODES) -> ClusterState:
             name=name, address=name, port=1, fingerprint="f", state=NodeState.ONLINE, boot="1"
         )
     for spec in specs:
-        reports = dict.fromkeys(nodes, state.specs.add(spec))
+        reports = NodeMap(dict.fromkeys(nodes, state.specs.add(spec)))
         state.rows[spec.unit] = Row(unit=spec.unit, spec=spec, reports=reports, desired=Desired.STARTED)
         state.edges.replace(None, spec)
     return state

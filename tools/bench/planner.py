@@ -29,6 +29,7 @@ from xml.etree import ElementTree
 from harness import command
 from harness.results import last_line, table
 from synod.base.ids import Epoch, NodeName, UnitName
+from synod.base.node_map import NodeMap
 from synod.importers.cib.load import load
 from synod.importers.cib.parse.document import parse
 from synod.model.commands import Desired, NodeState
@@ -211,7 +212,7 @@ def agent(nodes: int, count: int, chain: int, share: int = 0) -> dict[str, float
         )
     for number, unit in enumerate(units):
         spec = UnitSpec(unit=unit, colocate_with=(units[number - 1],) if number % chain else ())
-        reports = dict.fromkeys(names, state.specs.add(spec))
+        reports = NodeMap(dict.fromkeys(names, state.specs.add(spec)))
         state.rows[unit] = Row(unit=unit, spec=spec, reports=reports, desired=Desired.STARTED)
         state.edges.replace(None, spec)
     found = {"all": clock(partial(_plan_as_leader, state, units)) * 1e3}

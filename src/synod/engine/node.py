@@ -56,14 +56,9 @@ from synod.model.commands import (
     CloseLog,
     Command,
     NodeState,
-    NoOp,
-    Observe,
     Origin,
-    Plan,
-    Release,
     RequestedRole,
     ResetFailed,
-    SetDesired,
     SetNode,
 )
 from synod.model.replicas.levels import SUPPORTED_LEVEL
@@ -476,10 +471,7 @@ class Node:
         change = self.state.apply(command, entry.index)
         components.replica.state_changed()
         self._compaction.applied(command, change)
-        # The reporter compares this node with the log again, except after the frequent entries that every
-        # start and stop produces.
-        if not isinstance(command, SetDesired | Plan | Observe | Release | NoOp):
-            components.reporter.compare_again()
+        components.reporter.applied(command, change)
         self.view.outbox.enqueue(change.units)
         for unit in change.units:
             components.start_requests.grace.note_entry(unit)

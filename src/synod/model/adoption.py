@@ -16,7 +16,8 @@ Invariant 4: the annotations of witnesses and of nodes that have left do not cou
 Source: docs/safety.md, 7.1 and 7.2.
 """
 
-from collections.abc import Mapping
+import hashlib
+from collections.abc import Iterable, Mapping
 from typing import Final
 
 from synod.base.ids import NodeName, UnitName
@@ -51,6 +52,40 @@ def take(row: Row, node: NodeName, report: SpecReport, specs: SpecIndex, index: 
         row.found.setdefault(node, index)
 
 
+def take_adopted(row: Row, node: NodeName, text: str) -> None:
+    """Record a node's first report of a unit that does not run there. ``text`` is the adopted_digest()."""
+    row.reports[node] = text
+    row.found.pop(node, None)
+
+
+def adopted_digest(row: Row, specs: SpecIndex) -> str:
+    """Return the digest of the adopted annotation; "" if there is none, or if no node reports it."""
+    for text in row.reports.groups:
+        if row.spec is not None and specs.is_same(text, row.spec):
+            return text
+    return ""
+
+
+def checksum(digests: Iterable[str]) -> bytes:
+    """Return the SHA-256 of a sequence of digests, or no bytes for an empty sequence."""
+    text = " ".join(digests)
+    return hashlib.sha256(text.encode()).digest() if text else b""
+
+
+def is_unanimous(row: Row, specs: SpecIndex) -> bool:
+    """Whether all reports have the adopted annotation. The states of the nodes then change nothing."""
+    return len(row.reports.groups) == 1 and bool(adopted_digest(row, specs))
+
+
+def needs_no_node(row: Row) -> bool:
+    """Whether a further node with the adopted annotation changes nothing for the unit's other nodes."""
+    if row.spec is None or row.found or row.errors or len(row.reports.groups) > 1:
+        return False
+    if row.spec.instances is None:
+        return row.desired is None
+    return row.desired is not Desired.STARTED or len(row.staying_on) >= row.spec.instances
+
+
 def withdraw(row: Row, node: NodeName, specs: SpecIndex) -> bool:
     """Drop a node's report of a unit's annotation, and return whether there was a report."""
     before = row.reports.pop(node, None)
@@ -60,7 +95,7 @@ def withdraw(row: Row, node: NodeName, specs: SpecIndex) -> bool:
 
 
 def _forget_unless_reported(text: str | None, row: Row, specs: SpecIndex) -> None:
-    if text is not None and text not in row.reports.values():
+    if text is not None and text not in row.reports.groups:
         specs.forget(text)
 
 
@@ -69,10 +104,18 @@ def candidates(row: Row, nodes: Nodes) -> dict[NodeName, str]:
     return {node: text for node, text in row.reports.items() if nodes[node].is_worker}
 
 
+def _online_digests(row: Row, nodes: Nodes) -> list[str]:
+    """List the distinct digests that online nodes report, other than witnesses."""
+    return [
+        text for text, names in row.reports.groups.items()
+        if any(nodes[name].state is NodeState.ONLINE and nodes[name].is_worker for name in names)
+    ]  # fmt: skip
+
+
 def readopt(row: Row, nodes: Nodes, specs: SpecIndex, edges: Edges, index: int) -> bool:
     """Adopt the spec that all online nodes report, if they agree. Return whether the spec changed."""
-    voices = [text for node, text in candidates(row, nodes).items() if nodes[node].state is NodeState.ONLINE]
-    if len(dict.fromkeys(voices)) != 1 or (row.spec is not None and specs.is_same(voices[0], row.spec)):
+    voices = _online_digests(row, nodes)
+    if len(voices) != 1 or (row.spec is not None and specs.is_same(voices[0], row.spec)):
         return False
     if _is_limited_by_the_silent(row, specs.get(voices[0]).instances, nodes, specs):
         return False
@@ -132,14 +175,14 @@ def differing(row: Row, nodes: Nodes, specs: SpecIndex) -> list[NodeName]:
     spec = row.spec
     if spec is None:
         return []
-    return sorted(node for node, text in candidates(row, nodes).items() if not specs.is_same(text, spec))
+    others = (names for text, names in row.reports.groups.items() if not specs.is_same(text, spec))
+    return sorted(name for names in others for name in names if nodes[name].is_worker)
 
 
 def limit(row: Row, nodes: Nodes, specs: SpecIndex) -> int | None:
     """Return the lowest Instances= of the adopted spec and of the online nodes; None for no limit."""
     said = [row.spec.instances] if row.spec is not None else []
-    said += [specs.get(text).instances for node, text in candidates(row, nodes).items()
-             if nodes[node].state is NodeState.ONLINE]  # fmt: skip
+    said += [specs.get(text).instances for text in _online_digests(row, nodes)]
     return min((number for number in said if number is not None), default=None)
 
 

@@ -145,6 +145,10 @@ class ReportSpecs:
     node: NodeName
     reports: tuple[SpecReport, ...]
     is_complete: bool = False
+    adopted: bytes = b""
+    """A bitmap over ``ClusterState.rows``: further units, idle on the node, with the adopted annotation."""
+    checksum: bytes = b""
+    """The ``adoption.checksum()`` of those annotations. The command is refused if one has changed since."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

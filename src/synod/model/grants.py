@@ -130,6 +130,8 @@ def void(
             row.lose(grant, StopReason.FAILED, "the node went down")
             units.append(unit)
         row.fail_counts.pop(node, None)  # a new incarnation gets a new chance
+        if lost_at is None and node not in row.observed and node not in row.found:
+            continue
         is_free = adoption.is_per_node(row, node, specs) or (node in row.found and node not in row.reports)
         if lost_at is not None and (is_free or row.found.get(node, 0) > lost_at):
             row.observed[node] = adoption.UNHEARD

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field, replace
 from typing import Final
 
 from synod.base.ids import Epoch, NodeName, UnitName
+from synod.base.node_map import NodeMap
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.model.attributes import (
     ATTRIBUTES_MAX,
@@ -94,7 +95,7 @@ class Row:
     unit: UnitName
     spec: UnitSpec | None = None
     """The adopted annotation; None until the online nodes first agree on an annotation."""
-    reports: dict[NodeName, str] = field(default_factory=dict)
+    reports: NodeMap = field(default_factory=NodeMap)
     """Digest of the annotation on each node that has the unit."""
     desired: Desired | None = None
     revision: int = 0
@@ -108,8 +109,11 @@ class Row:
     fail_counts: dict[NodeName, FailCount] = field(default_factory=dict)
     homes: dict[int, NodeName] = field(default_factory=dict)
     """The node that last held the grant of each instance. The instance stays there if possible."""
-    observed: dict[NodeName, str] = field(default_factory=dict)
-    """The state that each node reported last. A start request drops a per-node unit's down states."""
+    observed: NodeMap = field(default_factory=NodeMap)
+    """The state that each node reported last. A start request drops a per-node unit's down states.
+
+    A node without a grant does not report an exclusive unit that has only ever been inactive there.
+    """
     found: dict[NodeName, int] = field(default_factory=dict)
     """The nodes with a pre-existing instance, each with the index of the entry that recorded it."""
 
@@ -141,8 +145,8 @@ class Row:
     def copy(self) -> "Row":
         """Return a copy that shares no mutable part with this row."""
         return replace(
-            self, reports=dict(self.reports), grants=dict(self.grants), fail_counts=dict(self.fail_counts),
-            homes=dict(self.homes), observed=dict(self.observed), found=dict(self.found),
+            self, reports=self.reports.copy(), grants=dict(self.grants), fail_counts=dict(self.fail_counts),
+            homes=dict(self.homes), observed=self.observed.copy(), found=dict(self.found),
             stopped_with=dict(self.stopped_with), lacks=dict(self.lacks),
             oneshot_results=dict(self.oneshot_results),
             stopping=dict(self.stopping), start_locks=dict(self.start_locks), errors=dict(self.errors),
@@ -209,17 +213,17 @@ class Row:
     @property
     def is_seen_up(self) -> bool:
         """Whether the last report of any node shows the unit as active."""
-        return any(state in UP_STATES for state in self.observed.values())
+        return any(state in UP_STATES for state in self.observed.groups)
 
     @property
     def is_seen_alive(self) -> bool:
         """Whether the last report of any node shows the unit as active, activating or in auto-restart."""
-        return self.is_seen_up or any(one in ("activating", AUTO_RESTART) for one in self.observed.values())
+        return self.is_seen_up or any(one in ("activating", AUTO_RESTART) for one in self.observed.groups)
 
     @property
     def is_seen_gone(self) -> bool:
         """Whether every node that has reported on the unit reports it as down. True without reports."""
-        return all(map(self.has_ended_on, self.observed))
+        return all(state in DOWN_STATES for state in self.observed.groups)
 
     @property
     def is_left_down(self) -> bool:
@@ -297,7 +301,8 @@ class Row:
 
     def forget_ends(self) -> None:
         """Drop the down states and the oneshot results, so that the nodes report them again."""
-        self.observed = {node: active for node, active in self.observed.items() if active not in DOWN_STATES}
+        live = {active: nodes for active, nodes in self.observed.groups.items() if active not in DOWN_STATES}
+        self.observed = NodeMap.of_groups(live)
         self.oneshot_results = {}
 
     def forget_node(self, node: NodeName) -> None:
@@ -308,7 +313,10 @@ class Row:
 
     def grant_on(self, node: NodeName) -> Grant | None:
         """Return the grant that a node holds, if any."""
-        return next((grant for grant in self.grants.values() if grant.node == node), None)
+        for grant in self.grants.values():
+            if grant.node == node:
+                return grant
+        return None
 
     def is_given_up_on(self, node: NodeName) -> bool:
         """Whether the unit's fail count on a node has reached FailureLimit=, or its first start failed."""

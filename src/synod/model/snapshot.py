@@ -8,18 +8,23 @@ field is an error. So versions that have applied the same entries write the same
 The codec of commands is not used, because it inspects each value. It would take a quarter of a second for
 5,000 units, and a snapshot is made between two heartbeats.
 
+A set of nodes is written as a bitmap over the table of nodes.
+
 Edges are not written, nor are specs that are neither reported nor adopted. All collections keep their order,
 and edges are sorted, so that a later command has the same effect on a state and on its decoded copy.
 """
 
 from collections.abc import Callable, Mapping
 from dataclasses import fields
+from functools import cache
 from typing import Any, Final, TypeVar
 
 import msgpack
 
 from synod.base.codec import MalformedError, require_complete, values_getter
-from synod.base.ids import UnitName
+from synod.base.ids import NodeName, UnitName
+from synod.base.node_map import NodeMap, NodeSet, from_bitmap, to_bitmap
+from synod.model.adoption import adopted_digest
 from synod.model.attributes import Condition, Operator, Preference
 from synod.model.commands import (
     AddToken,
@@ -84,6 +89,7 @@ _VALUES: Final[dict[type, Callable[[object], tuple[object, ...]]]] = {
     record: values_getter(record, names) for record, names in _FIELDS.items()
 }
 _FACT_VALUES: Final = values_getter(ClusterState, _FACTS)
+_OBSERVED: Final = _FIELDS[Row].index("observed")
 _Record = TypeVar("_Record")
 
 
@@ -102,14 +108,15 @@ class SnapshotEncoder:
         """Invalidate the cached rows that an applied command may have changed."""
         if isinstance(command, SetNode | Fenced | RemoveNode | PowerOff):
             self._rows.clear()  # these commands also change rows that Change.units does not list
-        for unit in change.units:
+        for unit in (*change.units, *change.offered):
             self._rows.pop(unit, None)
 
     def prepare(self, state: ClusterState, count: int) -> bool:
         """Encode up to ``count`` rows into the cache, and return whether all rows are cached now."""
         stale = [unit for unit in state.rows if unit not in self._rows]
+        bitmap = cache(lambda nodes: to_bitmap(state.nodes, nodes))
         for unit in stale[:count]:
-            self._rows[unit] = _pack(_row_out(state.rows[unit], state.specs))
+            self._rows[unit] = _pack(_row_out(state.rows[unit], state.specs, bitmap))
         return len(stale) <= count
 
     def encode(self, state: ClusterState) -> bytes:
@@ -150,16 +157,19 @@ _PACKER: Final = msgpack.Packer(default=lambda record: _VALUES[type(record)](rec
 """Reused, because a fresh one allocates a buffer of a megabyte."""
 
 
-def _row_out(row: Row, specs: SpecIndex) -> tuple[object, ...]:
+def _row_out(row: Row, specs: SpecIndex, bitmap: Callable[[NodeSet], bytes]) -> tuple[object, ...]:
     """Return a row's values, preceded by its (digest, spec) pairs. The values refer to specs by position."""
-    texts = tuple(dict.fromkeys(row.reports.values()))
+    texts = sorted(row.reports.groups)
     known = [(text, specs.get(text)) for text in texts]
-    adopted = next((place for place, (_, spec) in enumerate(known) if spec == row.spec), None)
+    text = adopted_digest(row, specs)
+    adopted = texts.index(text) if text else None
     if adopted is None and row.spec is not None:
         adopted = len(known)
         known.append(("", row.spec))  # no node reports it any more
-    reports = {node: texts.index(text) for node, text in row.reports.items()}
-    unit, _, _, *others = _VALUES[Row](row)
+    reports = [(place, bitmap(row.reports.groups[text])) for place, text in enumerate(texts)]
+    values = list(_VALUES[Row](row))
+    values[_OBSERVED] = sorted([(active, bitmap(nodes)) for active, nodes in row.observed.groups.items()])
+    unit, _, _, *others = values
     return (known, unit, adopted, reports, *others)
 
 
@@ -173,9 +183,10 @@ def _state(head: Any, rows: Any, known: Mapping[str, UnitSpec]) -> ClusterState:
     state = ClusterState(**named)
     state.nodes = {node.name: node for node in map(_node_in, nodes)}
     state.alarms = [(index, _alarm_in(alarm)) for index, alarm in alarms]
+    node_set = cache(lambda bitmap: frozenset(from_bitmap(state.nodes, bitmap)))
     for reported, *values in rows:
         specs = [(text, known.get(text) or _spec_in(spec)) for text, spec in reported]
-        row = _row_in(values, specs)
+        row = _row_in(values, specs, node_set)
         state.rows[row.unit] = row
         state.specs.by_digest.update((text, spec) for text, spec in specs if text)
         state.edges.replace(None, row.spec)
@@ -239,11 +250,18 @@ def _conditions_in(values: Any) -> tuple[Condition, ...]:
     return tuple(_make(Condition, condition, operator=Operator(condition[1])) for condition in values)
 
 
-def _row_in(values: Any, specs: list[tuple[str, UnitSpec]]) -> Row:
+def _map_in(values: Any, text: Callable[[Any], str], node_set: Callable[[bytes], NodeSet]) -> NodeMap:
+    if isinstance(values, dict):  # an older format had an item for each node
+        return NodeMap({NodeName(node): text(value) for node, value in values.items()})
+    return NodeMap.of_groups({text(value): node_set(bitmap) for value, bitmap in values})
+
+
+def _row_in(values: Any, specs: list[tuple[str, UnitSpec]], node_set: Callable[[bytes], NodeSet]) -> Row:
     named = _named(_FIELDS[Row], values)
     adopted, desired, failure = named["spec"], named["desired"], named["failure"]
     named["spec"] = specs[adopted][1] if adopted is not None else None
-    named["reports"] = {node: specs[place][0] for node, place in named["reports"].items()}
+    named["reports"] = _map_in(named["reports"], lambda place: specs[place][0], node_set)
+    named["observed"] = _map_in(named.get("observed", ()), str, node_set)
     named["desired"] = Desired(desired) if desired is not None else None
     named["failure"] = (
         _make(Failure, failure, ending=StopReason(failure[1])) if failure is not None else None

@@ -13,9 +13,11 @@ The state is a single mutable object, owned by engine.Node. A copy for each entr
 proportion to the size of the cluster.
 """
 
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 from synod.base.ids import NodeName, UnitName, is_unit_name
+from synod.base.node_map import from_bitmap
 from synod.model import adoption
 from synod.model.commands import (
     AcknowledgeAlarms,
@@ -91,6 +93,8 @@ class Change:
     """Why the command did not take effect; empty if it did."""
     units: tuple[UnitName, ...] = ()
     nodes: tuple[NodeName, ...] = ()
+    offered: tuple[UnitName, ...] = ()
+    """Further units, which have only gained a node that they do not need. That node and the leader care."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -137,10 +141,12 @@ class ClusterState:
             self.revision = index
         if self.alarms and not change.refusal:
             self.alarms = uncured(self.alarms, self.rows, self.nodes, self.specs)
-        if change.nodes:
-            levels = (row.level for row in self.nodes.values() if row.state is not NodeState.LEFT)
-            self.level = max(self.level, min(levels, default=1))
+        if change.nodes and all(level > self.level for level in self._levels()):
+            self.level = min(self._levels(), default=self.level)
         return change
+
+    def _levels(self) -> Iterator[int]:
+        return (row.level for row in self.nodes.values() if row.state is not NodeState.LEFT)
 
     def _inconsistency(self, command: Command) -> str:
         """Return why a command names something that the state lacks, or contradicts itself; else ""."""
@@ -408,6 +414,11 @@ class ClusterState:
 
     def _report(self, command: ReportSpecs, index: int) -> Change:
         reports = {report.unit: report for report in command.reports}
+        marked = from_bitmap(self.rows.values(), command.adopted)
+        same = [row for row in marked if command.node not in row.reports and row.unit not in reports]
+        digests = [adoption.adopted_digest(row, self.specs) for row in same]
+        if "" in digests or adoption.checksum(digests) != command.checksum:
+            return Change(refusal=f"an annotation has changed since '{command.node}' compared its own")
         if command.is_complete:
             gone = (
                 unit
@@ -419,11 +430,16 @@ class ClusterState:
             row = self.rows.setdefault(unit, Row(unit=unit, is_paused=self.is_paused))
             adoption.take(row, command.node, report, self.specs, index)
             self._readopt(row, index)
-        return Change(units=tuple(reports))
+        units, offered = list(reports), list[UnitName]()
+        for row, text in zip(same, digests, strict=True):
+            (offered if adoption.needs_no_node(row) else units).append(row.unit)
+            adoption.take_adopted(row, command.node, text)
+        return Change(units=tuple(units), offered=tuple(offered))
 
     def _readopt_all(self, node: NodeName, index: int) -> list[UnitName]:
         """Repeat adoption after a node's state changed. Return units whose spec or limit may differ."""
         rows = [row for row in self.rows.values() if node in row.reports]
+        rows = [row for row in rows if row.found or not adoption.is_unanimous(row, self.specs)]
         changed = [row.unit for row in rows if self._readopt(row, index)]
         unsettled = (row for row in rows if row.found or adoption.differing(row, self.nodes, self.specs))
         return [*changed, *(row.unit for row in unsettled)]

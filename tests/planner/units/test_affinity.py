@@ -7,6 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from synod.base.ids import NodeName, UnitName
+from synod.base.node_map import NodeMap
 from synod.model.attributes import INFINITY, Preference
 from synod.model.placement import Affinity
 from synod.model.spec import UnitSpec
@@ -90,7 +91,7 @@ def test_an_affinity_keeps_no_unit_from_running(state: ClusterState) -> None:
         for unit, other in state.rows.items():
             spec = replace(spec_of(state, unit), prefer_with=(), prefer_apart=())
             text = bare.specs.add(spec)
-            bare.rows[unit] = replace(other, spec=spec, reports=dict.fromkeys(other.reports, text))
+            bare.rows[unit] = replace(other, spec=spec, reports=NodeMap(dict.fromkeys(other.reports, text)))
             bare.edges.replace(None, spec)
         assert Placer(bare, dict(placed)).open_nodes(bare.rows[row.unit], placed) == before
         assert (Placer(state, dict(placed)).place(row) is not None) == bool(before)

@@ -10,6 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from synod.base.ids import NodeName, UnitName
+from synod.base.node_map import NodeMap
 from synod.model.attributes import Preference
 from synod.model.commands import Command, Desired, DrainNode, SetDesired, StopReason
 from synod.model.placement import Spread, Use, capacity
@@ -195,7 +196,7 @@ def test_nobody_leaves_a_node_that_is_none_without_him(
     )
     state.nodes[A].attributes, state.nodes[B].attributes = {"memory": "2"}, {"memory": "1"}
     hold(state, W, A)
-    state.rows[V].observed = {A: "active", B: "inactive"}
+    state.rows[V].observed = NodeMap({A: "active", B: "inactive"})
     assert plan(state, [U]) is None
 
 

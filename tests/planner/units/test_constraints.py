@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 
 from synod.base.ids import NodeName, UnitName
+from synod.base.node_map import NodeMap
 from synod.model.attributes import INFINITY, Condition, Operator, Preference
 from synod.model.commands import Desired, NodeState, RequestedRole, StopReason
 from synod.model.rows import FailCount, Failure, NodeRow, Row
@@ -28,7 +29,7 @@ def state(*specs: UnitSpec) -> ClusterState:
     """Two nodes online that have all these units, which are wanted."""
     found = ClusterState(cluster="c", cluster_id="i", nodes={A: node(A), B: node(B)})
     for spec in specs:
-        reports = dict.fromkeys((A, B), found.specs.add(spec))
+        reports = NodeMap(dict.fromkeys((A, B), found.specs.add(spec)))
         found.rows[spec.unit] = Row(unit=spec.unit, spec=spec, reports=reports, desired=Desired.STARTED)
         found.edges.replace(None, spec)
     return found
@@ -150,7 +151,7 @@ def test_every_obstacle_is_told() -> None:
 
 def test_a_unit_that_nobody_has() -> None:
     found = state(UnitSpec(unit=DB))
-    found.rows[DB].spec, found.rows[DB].reports = None, {}
+    found.rows[DB].spec, found.rows[DB].reports = None, NodeMap({})
     assert "no node of the cluster has an annotated unit 'db.service'" in say(found)
 
 

@@ -8,6 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from synod.base.ids import NodeName
+from synod.base.node_map import NodeMap
 from synod.model.attributes import Preference
 from synod.model.commands import Desired, NewGrant
 from synod.model.snapshot import encode_state
@@ -34,7 +35,7 @@ def roles(draw: st.DrawFn) -> ClusterState:
         hold(state, U, *draw(st.lists(st.sampled_from(nodes), unique=True, max_size=instances)))
     told = nodes if instances is None else [grant.node for grant in row.grants.values()]
     words = st.sampled_from(["active", "active", "activating", "inactive", "failed", ""])
-    row.observed = {node: word for node in told if (word := draw(words))}
+    row.observed = NodeMap({node: word for node in told if (word := draw(words))})
     hold(state, V, *draw(st.lists(st.sampled_from(nodes), max_size=1)))
     for node in nodes:
         state.nodes[node].attributes = {"wal": str(draw(st.integers(0, 3)))}
@@ -49,8 +50,8 @@ def test_no_order_of_nodes_changes_a_plan(state: ClusterState, rng: random.Rando
     rng.shuffle(names)
     other = replace(state, nodes={name: state.nodes[name] for name in names}, rows={})
     for unit, row in state.rows.items():
-        observed = {name: row.observed[name] for name in names if name in row.observed}
-        reports = {name: row.reports[name] for name in names}
+        observed = NodeMap({name: row.observed[name] for name in names if name in row.observed})
+        reports = NodeMap({name: row.reports[name] for name in names})
         other.rows[unit] = replace(row, observed=observed, reports=reports)
     assert plan(other, [V, U]) == plan(state, [U, V])
 
@@ -80,9 +81,9 @@ def test_one_that_is_up_is_better_than_the_best() -> None:
     for node, value in (A, "1"), (B, "2"), (C, "3"):
         state.nodes[node].attributes = {"wal": value}
     assert orders(state) == [C], "all of them are on their way"
-    state.rows[U].observed = {A: "active", B: "active"}
+    state.rows[U].observed = NodeMap({A: "active", B: "active"})
     assert orders(state) == [B]
-    state.rows[U].observed = {A: "failed", B: "inactive"}
+    state.rows[U].observed = NodeMap({A: "failed", B: "inactive"})
     assert orders(state) == [C]
 
 
@@ -90,13 +91,13 @@ def test_nothing_follows_what_nobody_wants() -> None:
     state = make(UnitSpec(unit=U, instances=None), ROLE)
     state.rows[U].desired = Desired.STOPPED
     assert plan(state, [V]) is None
-    state.rows[U].observed = {B: UP_STATES[0]}
+    state.rows[U].observed = NodeMap({B: UP_STATES[0]})
     assert orders(state) == [B], "somebody has started it there"
 
 
 def test_why_it_is_not_where_the_other_one_is_down() -> None:
     state = make(UnitSpec(unit=U, instances=None), ROLE)
-    state.applied, state.rows[U].observed = 7, {A: "active", B: "failed", C: "failed"}
+    state.applied, state.rows[U].observed = 7, NodeMap({A: "active", B: "failed", C: "failed"})
     answer = counterfactual(DryRun(encode_state(state)), V, B)
     assert answer.found is not None
     verbs = [suggestion.verb for suggestion in answer.found.suggestions]

@@ -10,6 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from synod.base.ids import NodeName, UnitName
+from synod.base.node_map import NodeMap
 from synod.model.attributes import INFINITY, Preference
 from synod.model.commands import Command, Desired, NodeState, RequestedRole
 from synod.model.rows import NodeRow
@@ -443,7 +444,7 @@ def test_no_order_changes_a_plan(state: ClusterState, rng: random.Random) -> Non
         keys = {key: tuple(shuffled(rng, getattr(spec, key))) for key in lists}
         mixed = replace(spec, **keys)  # type: ignore[arg-type]
         text = other.specs.add(mixed)
-        reports = dict.fromkeys(shuffled(rng, row.reports), text)
+        reports = NodeMap(dict.fromkeys(shuffled(rng, row.reports), text))
         fail_counts = dict(shuffled(rng, row.fail_counts.items()))
         other.rows[unit] = replace(row, spec=mixed, reports=reports, fail_counts=fail_counts)
         other.edges.replace(None, mixed)
@@ -456,7 +457,7 @@ def test_interrupted_plans_come_to_rest(state: ClusterState, rng: random.Random)
     """Proofs come one at a time, in any order, each followed by a new plan of what it touched or of all."""
     state = decode_state(encode_state(state))  # nodes that are lost stay so: none of their proofs comes
     for row in state.rows.values():
-        row.observed = {grant.node: "active" for grant in row.grants.values()}
+        row.observed = NodeMap({grant.node: "active" for grant in row.grants.values()})
     for _ in range(STEPS_MAX):
         found = plan(state, shuffled(rng, state.rows))
         possible: list[Command] = list(proofs(state))
@@ -477,7 +478,7 @@ def test_interrupted_plans_come_to_rest(state: ClusterState, rng: random.Random)
 def test_a_rehearsed_move_that_starts_first_comes_to_its_end() -> None:
     state = make(UnitSpec(unit=U, starts_first=True))
     hold(state, U, A)
-    state.rows[U].observed = {A: "active"}
+    state.rows[U].observed = NodeMap({A: "active"})
     state.nodes[A].is_drained = True
     assert settle(state)
     assert [grant.node for grant in state.rows[U].grants.values()] == [B]

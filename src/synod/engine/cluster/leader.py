@@ -135,6 +135,7 @@ class LeaderTasks:
         if self._check_at is None:
             self._check_at = Usec(self._view.now + CHECK_USEC)
         self._unplanned |= dict.fromkeys(self._view.state.rows if change.nodes else change.units)
+        self._unplanned |= dict.fromkeys(change.offered)
 
     def plan(self) -> None:
         """Propose a plan for the marked units, unless an earlier plan is still unsettled."""

@@ -80,7 +80,7 @@ class StopWait:
         # A node may be lost before it has reported a start.
         states = {
             name: UNHEARD for name in row.reports if nodes[name].state is NodeState.LOST
-        } | row.observed
+        } | dict(row.observed)
         alive = (name for name in sorted(states) if not row.has_ended_on(name))
         return [name for name in alive if states[name] != UNHEARD or not barred(spec, nodes[name])]
 
@@ -89,7 +89,7 @@ class StopWait:
         view = self._view
         dependents = map(view.row, view.state.edges.needed_by.get(unit, ()))
         stopped = (row for row in dependents if view.stopped_with(row.unit) == unit)
-        running = (row.unit for row in stopped if row.is_seen_up or "deactivating" in row.observed.values())
+        running = (row.unit for row in stopped if row.is_seen_up or "deactivating" in row.observed.groups)
         return next(running, None)
 
     def _end_superseded(self, command: PendingCommand, row: Row) -> None:

@@ -6,6 +6,9 @@ replay of the past, and the node does not act on it.
 
 The state of a unit is reported as an *observation*. Observations are collected for OBSERVE_USEC and proposed
 in a single entry, except that those for which another unit may be waiting are proposed immediately.
+
+Every node applies every report. So a node does not send an annotation that the cluster has already adopted,
+nor the state of an exclusive unit that it has never run.
 """
 
 from collections.abc import Mapping
@@ -14,14 +17,16 @@ from typing import Final
 
 from synod.base.codec import TooLargeError
 from synod.base.ids import UnitName
+from synod.base.node_map import to_bitmap
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
 from synod.engine.dependencies.conflicts import is_contested
 from synod.engine.protocol.events import DevicesLoaded
 from synod.engine.units.per_node import PerNodeController
-from synod.model.adoption import UNHEARD
+from synod.model.adoption import UNHEARD, adopted_digest, checksum
 from synod.model.commands import (
+    Command,
     NodeState,
     Observation,
     Observe,
@@ -33,7 +38,7 @@ from synod.model.commands import (
 from synod.model.replicas.encoding import encode_command
 from synod.model.rows import Row
 from synod.model.spec import UnitSpec
-from synod.model.spec_index import first_piece
+from synod.model.spec_index import PIECE_UNITS, first_piece
 from synod.model.state import Change
 from synod.model.unit_state import AUTO_RESTART, DOWN_STATES, UP_STATES
 
@@ -60,9 +65,13 @@ class Reporter:
         self._is_reporting = False
         self._compared: Mapping[UnitName, UnitSpec] | None = None
         """The local annotations that were last compared with the log, so that they are compared once."""
+        self._level = view.state.level
+        """The cluster's feature level at that comparison."""
         self._observed: dict[UnitName, str] = {}
         self._changed: dict[UnitName, None] = {}
         """Units whose state the log may not have. A report checks only these, not every unit."""
+        self._omitted: dict[UnitName, None] = {}
+        """Units whose state was not reported because of _is_unused()."""
         self._stopped: dict[UnitName, None] = {}
         """Instances of per-node units that have had a stop job since they were last up."""
         self._releasing_claims: dict[UnitName, None] = {}
@@ -162,6 +171,15 @@ class Reporter:
         """Compare the annotations again at the next reconcile(), because the log may have changed."""
         self._compared = None
 
+    def applied(self, command: Command, change: Change) -> None:
+        """Follow an entry that concerns this node's annotations, possibly one from an earlier agent."""
+        view = self._view
+        is_own = isinstance(command, ReportSpecs) and command.node == view.me
+        if is_own:
+            view.outbox.enqueue(change.offered)
+        if is_own or view.me in change.nodes or self._level != view.state.level:
+            self.compare_again()
+
     def _report_specs(self) -> None:
         view = self._view
         if self._is_reporting or self._compared is view.specs:
@@ -169,7 +187,7 @@ class Reporter:
         is_unprotected = view.state.nodes[view.me].has_watchdog and not view.may_announce_watchdog
         if is_unprotected and not view.needs_lease(view.me):
             return  # this child had no lease, and reports a running instance once its watchdog is armed
-        self._compared = view.specs
+        self._compared, self._level = view.specs, view.state.level
         known = {
             unit: row.reports[view.me] for unit, row in view.state.rows.items() if view.me in row.reports
         }
@@ -183,7 +201,7 @@ class Reporter:
         changed = [unit for unit in changed if not view.level_obstacle(view.specs[unit])]
         gone = [unit for unit in known if unit not in view.specs]
         for unit in (*changed, *(unit for unit in view.specs if unit not in self._observed)):
-            if view.me in view.row(unit).observed:
+            if view.me in view.row(unit).observed or unit in self._omitted:
                 self.unit_seen(unit)  # it may have changed while this agent had no annotation for it
         to_report = [unit for unit in sorted([*changed, *gone]) if not view.jobs.is_stale(unit)]
         if len(to_report) < len(changed) + len(gone):
@@ -195,6 +213,15 @@ class Reporter:
         def settled(_: Change | None) -> None:
             self._is_reporting, self._compared = False, None
 
+        self._proposals.put(self._next_report(to_report), settled)
+
+    def _next_report(self, units: list[UnitName]) -> ReportSpecs:
+        """Return the entry that reports these units, or the first piece of them if many need their spec."""
+        view = self._view
+        digests = {unit: text for unit in units if (text := self._adopted_digest(unit))}
+        if len(units) - len(digests) > PIECE_UNITS:
+            units = first_piece(units, view.specs)
+        same = frozenset(unit for unit in units if unit in digests)
         reports = tuple(
             SpecReport(
                 unit=unit,
@@ -202,9 +229,19 @@ class Reporter:
                 is_running=self._is_running(unit),
                 error=view.errors.get(unit, ""),
             )
-            for unit in first_piece(to_report, view.specs)
+            for unit in units
+            if unit not in same
         )
-        self._proposals.put(_limit_size(ReportSpecs(node=view.me, reports=reports)), settled)
+        return _limit_size(ReportSpecs(
+            node=view.me, reports=reports, adopted=to_bitmap(view.state.rows, same),
+            checksum=checksum(digests[unit] for unit in view.state.rows if unit in same),
+        ))  # fmt: skip
+
+    def _adopted_digest(self, unit: UnitName) -> str:
+        """Return the digest of a unit's annotation if a bit of ``ReportSpecs.adopted`` says all; else ""."""
+        view, row = self._view, self._view.row(unit)
+        is_plain = view.me not in row.reports and unit not in view.errors and not self._is_running(unit)
+        return adopted_digest(row, view.state.specs) if is_plain and row.spec == view.specs.get(unit) else ""
 
     def _is_running(self, unit: UnitName) -> bool:
         """Whether the unit runs here, and is annotated here or was adopted as a per-node unit.
@@ -249,6 +286,7 @@ class Reporter:
 
     def _observe(self, unit: UnitName, active: str) -> None:
         self._observed[unit], self._changed[unit] = active, None
+        self._omitted.pop(unit, None)
 
     def _note_stop(self, unit: UnitName) -> None:
         """Record whether an instance has a stop job, to distinguish a stop from a crash.
@@ -320,6 +358,9 @@ class Reporter:
         view, row = self._view, self._view.row(unit)
         if unit in self._observed:
             self._changed[unit] = None  # the log may have dropped the last report
+        if unit in self._omitted and not self._is_unused(unit):
+            del self._omitted[unit]
+            self._observe_at = self._observe_at or Usec(view.now + OBSERVE_USEC)
         is_unread = unit not in view.observed_units or view.may_be_starting(unit)
         if view.me not in row.found or not self.is_complete or is_unread:
             return
@@ -327,6 +368,17 @@ class Reporter:
         if is_awaited and self._observe_at is None:
             self._observe(unit, self._state(unit))
             self._observe_at = Usec(view.now + OBSERVE_USEC)
+
+    def _is_unused(self, unit: UnitName) -> bool:
+        """Whether an exclusive unit has only been inactive here, and no decision depends on that.
+
+        The planner must know of a unit that stays down under a grant.
+        """
+        view, row = self._view, self._view.row(unit)
+        is_listed = view.me in row.observed or view.me in row.found or unit in self._releasing_claims
+        if is_listed or row.spec is None or row.is_per_node or self._observed[unit] != "inactive":
+            return False
+        return row.grant_on(view.me) is None or view.jobs.is_being_started(unit)
 
     def _is_unreported(self, row: Row, active: str) -> bool:
         """Whether the state must be reported. For a pre-existing instance, "down" is always reported."""
@@ -358,13 +410,15 @@ class Reporter:
             return
         self._observe_at = None
         view, unreported = self._view, self._oneshot_results.unreported
+        unused = dict.fromkeys(filter(self._is_unused, self._changed))
+        self._omitted |= unused
         known = ((unit, self._observed[unit]) for unit in self._changed if unit in view.state.rows)
         to_report = [
             Observation(
                 unit=unit, active=active, is_stopped=self._is_stopped(unit), oneshot_result=unreported(unit)
             )
             for unit, active in known
-            if self._is_unreported(view.state.rows[unit], active)
+            if unit not in unused and self._is_unreported(view.state.rows[unit], active)
         ]
         self._changed = {item.unit: None for item in to_report}
         changed = tuple(item for item in to_report if not self._is_early(item.unit, item.active))

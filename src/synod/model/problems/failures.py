@@ -23,7 +23,7 @@ def is_failed(row: Row) -> bool:
 
 def has_failures(row: Row) -> bool:
     """Whether the state records a failure of the unit, even if the unit was recovered."""
-    return is_failed(row) or bool(row.fail_counts) or "failed" in row.observed.values()
+    return is_failed(row) or bool(row.fail_counts) or "failed" in row.observed.groups
 
 
 def is_job(rows: Mapping[UnitName, Row], row: Row) -> bool:
@@ -47,10 +47,10 @@ def reset_failed(
     for row in found:
         row.fail_counts = {}
         # Each online node resets the unit in its PID 1 when it applies this entry.
-        row.observed |= {
+        row.observed.update({
             node: "inactive" for node, state in row.observed.items()
             if state == "failed" and nodes[node].state is NodeState.ONLINE
-        }  # fmt: skip
+        })  # fmt: skip
         _end_failure(rows, row, index)
     return tuple(row.unit for row in found)
 

@@ -10,6 +10,7 @@ from collections.abc import Iterable
 from itertools import chain
 
 from synod.base.ids import NodeName, UnitName
+from synod.model.adoption import adopted_digest
 from synod.model.attributes import INFINITY
 from synod.model.rows import Row
 from synod.model.spec import UnitSpec
@@ -40,7 +41,7 @@ class ScoreTables:
         if spec is None:
             return dict.fromkeys(nodes, -INFINITY)
         few = self._confines(row, spec, placed, along)
-        asked = self._special(row, spec, placed, along) if few is None else few
+        asked = self._special(row, placed, along) if few is None else few
         odd: dict[str, int] = {name: number(self.score(row, name, placed, along)) for name in asked}
         if few is not None:
             return make(("few", *odd.items()), (), lambda: {**dict.fromkeys(nodes, -INFINITY), **odd})
@@ -82,12 +83,9 @@ class ScoreTables:
             )
         ]  # fmt: skip
 
-    def _special(
-        self, row: Row, spec: UnitSpec, placed: Placed, along: tuple[UnitName, ...]
-    ) -> Iterable[NodeName]:
+    def _special(self, row: Row, placed: Placed, along: tuple[UnitName, ...]) -> Iterable[NodeName]:
         """List the nodes whose score may differ from the base table of the annotation."""
-        is_same = self._state.specs.is_same
-        same = [text for text in dict.fromkeys(row.reports.values()) if is_same(text, spec)]
+        same = row.reports.groups.get(adopted_digest(row, self._state.specs), frozenset())
         separated_units = self.separated_units(row)
         if any(name in along for name in separated_units):
             return self._nodes
@@ -98,7 +96,7 @@ class ScoreTables:
             special |= dict.fromkeys(name for name in self._nodes if any(
                 self._affinities.reasons(row, name, _suppose(row, name, placed, along))
             ))  # fmt: skip
-        return [name for name in self._nodes if name in special or row.reports.get(name) not in same]
+        return [name for name in self._nodes if name in special or name not in same]
 
 
 def _suppose(row: Row, node: NodeName, placed: Placed, along: tuple[UnitName, ...]) -> Placed:

@@ -39,7 +39,7 @@ Machines = Mapping[NodeName, Machine]
 
 def is_active(machine: Machine, unit: UnitName) -> bool:
     """Whether a machine is on and a unit is active on it."""
-    return machine.is_on and machine.services.show(unit).active == "active"
+    return machine.is_on and machine.services.is_active(unit)
 
 
 def is_down(machine: Machine, unit: UnitName) -> bool:
@@ -97,7 +97,7 @@ class CopiesChecker(Checker):
         copies = [
             name
             for name, other in self._machines.items()
-            if other.is_on and not other.is_forged and other.services.show(unit).is_populated
+            if other.is_on and not other.is_forged and other.services.is_populated(unit)
         ]
         # With MoveMode=start-first, each instance may run on two nodes while it moves.
         if len(copies) > spec.instances * (2 if spec.starts_first else 1):
@@ -268,7 +268,8 @@ class OrderChecker(Checker):
             return  # the dependents relied on another instance, which was lost recently
         for other in self._machines.values():
             for name, spec in other.specs.items():
-                is_running = other.is_on and other.services.show(name).is_populated
+                if not (unit in spec.after and other.is_on and other.services.is_populated(name)):
+                    continue
                 # As on a single node, a dependency added during its provider's stop has no effect.
                 is_late = self._annotated[other.name, name] > self._asked.get((machine.name, unit), 0)
                 # A node that must stop before its watchdog expires waits, like PID 1, for units but not for
@@ -276,7 +277,7 @@ class OrderChecker(Checker):
                 is_left_over = other is machine and unit in self._yielded and is_down(other, name)
                 is_left_over = is_left_over or (other is machine and _has_survived_stop(machine, name))
                 is_excused = is_late or is_left_over or self._is_out_of_reach(machine, unit, other, name)
-                if is_running and not is_excused and self._stands_on(spec, unit):
+                if not is_excused and self._stands_on(spec, unit):
                     raise ViolationError(
                         f"I3 stop: {unit} stops on {machine.name} while {name} runs on {other.name}"
                     )

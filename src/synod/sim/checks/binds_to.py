@@ -23,6 +23,9 @@ from synod.sim.machine.machine import Machine
 BOUND_USEC: Final = 9 * USEC_PER_SEC
 """The time to detect a loss, commit it, and enqueue the unit's stop job. The job itself may take longer."""
 
+_Index = dict[UnitName, list[tuple[UnitName, UnitName]]]
+"""For each unit, the pairs of a unit and its BindsTo= provider in which it appears."""
+
 
 @dataclass(frozen=True, slots=True)
 class _Binding:
@@ -43,6 +46,8 @@ class BindsToChecker(Checker):
         self._orphans: dict[_Binding, int] = {}
         self._knowing_since: dict[NodeName, int] = {}
         self._stepped_at: dict[NodeName, int] = {}
+        self._indexes: dict[NodeName, tuple[object, _Index]] = {}
+        """The annotations of each node, with their index."""
 
     def moved(self, machine: Machine, unit: UnitName, old: str, new: str) -> None:
         """Update the orphans when a unit becomes active or ceases to be active."""
@@ -56,14 +61,24 @@ class BindsToChecker(Checker):
 
     def _changed(self, changed: UnitName) -> None:
         for machine in self._machines.values():
-            for unit, spec in machine.specs.items():
-                for provider in spec.binds_to:
-                    if changed in (unit, provider):
-                        self._check_binding(machine, _Binding(machine.name, machine.boots, unit, provider))
+            for unit, provider in self._index(machine).get(changed, ()):
+                self._check_binding(machine, _Binding(machine.name, machine.boots, unit, provider))
+
+    def _index(self, machine: Machine) -> _Index:
+        known = self._indexes.get(machine.name)
+        if known is not None and known[0] is machine.specs:
+            return known[1]
+        index: _Index = {}
+        for unit, spec in machine.specs.items():
+            for provider in spec.binds_to:
+                index.setdefault(unit, []).append((unit, provider))
+                index.setdefault(provider, []).append((unit, provider))
+        self._indexes[machine.name] = machine.specs, index
+        return index
 
     def _check_binding(self, machine: Machine, binding: _Binding) -> None:
-        is_carried = any(is_active(other, binding.provider) for other in self._machines.values())
-        if is_carried or not is_active(machine, binding.unit):
+        others = self._machines.values()
+        if not is_active(machine, binding.unit) or any(is_active(one, binding.provider) for one in others):
             self._orphans.pop(binding, None)
         else:
             self._orphans.setdefault(binding, self._clock.now)

@@ -125,7 +125,7 @@ class GrantChecker(Checker):
         running = [
             name
             for name, machine in self._machines.items()
-            if machine.is_on and not machine.is_forged and machine.services.show(unit).is_populated
+            if machine.is_on and not machine.is_forged and machine.services.is_populated(unit)
         ]
         granted = [grant.node for grant in row.grants.values()]
         # The cluster is not responsible for pre-existing instances, for instances on nodes without the
@@ -144,7 +144,7 @@ class GrantChecker(Checker):
             if row.spec is None or (row.is_wanted and self.state.rows[unit].is_wanted):
                 continue  # both were running before the conflict was annotated, so both should run
             for machine in self._machines.values():
-                is_left = machine.is_on and machine.services.show(name).is_populated
+                is_left = machine.is_on and machine.services.is_populated(name)
                 is_ours = not row.spec.is_exclusive or row.grant_on(machine.name) is not None
                 if is_left and is_ours and not machine.is_forged:
                     raise ViolationError(f"I1 conflict: {unit} starts while {name} runs on {machine.name}")
@@ -193,7 +193,7 @@ class GrantChecker(Checker):
         for unit in machine.specs:
             is_open = GRANT + unit in machine.run and LEASE in machine.run
             is_in_question = machine.is_on and self._is_exclusive(machine, unit)
-            if is_in_question and (is_open or machine.services.show(unit).is_populated):
+            if is_in_question and (is_open or machine.services.is_populated(unit)):
                 return True
         return False
 

@@ -47,6 +47,16 @@ class ServiceManager:
         shown = known.show(self.job_of(unit))
         return replace(shown, load="masked") if unit in self._files.masked else shown
 
+    def is_active(self, unit: UnitName) -> bool:
+        """Whether a unit is active. The checkers ask every machine, and show() takes much longer."""
+        known = self._units.get(unit)
+        return known is not None and known.active == "active"
+
+    def is_populated(self, unit: UnitName) -> bool:
+        """Whether a unit has a process."""
+        known = self._units.get(unit)
+        return known is not None and known.is_populated
+
     def runs(self, unit: UnitName) -> int:
         """Return how often a unit's process was started in this boot."""
         known = self._units.get(unit)

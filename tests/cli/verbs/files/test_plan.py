@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from synod.base.ids import Epoch, NodeName, UnitName
+from synod.base.node_map import NodeMap
 from synod.model.commands import (
     Desired,
     DrainNode,
@@ -52,7 +53,7 @@ def about_to_move(files: dict[str, bytes] | None = None) -> bytes:
     state.files.contents.update(files or {})
     spec = UnitSpec(unit=DB)
     state.rows[DB] = Row(
-        unit=DB, spec=spec, reports=dict.fromkeys(state.nodes, state.specs.add(spec)), pin=other,
+        unit=DB, spec=spec, reports=NodeMap(dict.fromkeys(state.nodes, state.specs.add(spec))), pin=other,
         desired=Desired.STARTED, grants={0: Grant(instance=0, node=NODE, epoch=Epoch(1))},
     )  # fmt: skip
     return final(data={"node": NODE, "image": b64encode(encode_state(state)).decode(), "active": []})
