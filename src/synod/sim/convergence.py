@@ -43,6 +43,8 @@ def repair_all(world: World) -> None:
         if machine.specs != world.specs:
             machine.reload(world.specs)
         machine.is_crash_looping = False
+        if machine.agent is not None:
+            machine.agent.set_relaying(is_relaying=True)
         machine.devices.update(dict.fromkeys(machine.devices, "works"))
 
 
@@ -72,7 +74,8 @@ def _confirm_original_off(world: World, name: NodeName) -> None:
     """Power off the machine that a copy has replaced, and tell the cluster."""
     if (original := world.originals.running(name)) is not None:
         original.power_cut()
-    world.synodctl(name, ConfirmOff(node=name))
+    by = name if world.network.roles[name].may_administer else next(iter(world.machines))
+    world.synodctl(by, ConfirmOff(node=name))
 
 
 def resolve_conflicts(world: World, state: ClusterState, row: Row) -> None:
@@ -130,11 +133,24 @@ def divergence(world: World) -> list[str]:
             return [f"{machine.name} is busy"]
         if machine.watchdog.is_armed and not _needs_watchdog(machine.agent.node):
             return [f"the watchdog of {machine.name} is armed needlessly"]
+        if problem := _route_problem(machine.agent.node):
+            return [f"{machine.name} {problem}"]
     reasons = (
         _divergence_of(world, node, unit) or _log_mismatch(world, row)
         for unit, row in node.state.rows.items()
     )
     return [*filter(None, reasons), *world.colocations.left_behind()]
+
+
+def _route_problem(node: Node) -> str:
+    """Return what is wrong with a node's streams or routes in a cluster of two tiers, or ""."""
+    view = node.view
+    if not view.state.mesh:
+        return ""
+    if view.is_child and (view.connected or node.tiers.attachment.streams != (view.parent,)):
+        return "does not have exactly one stream, to its parent"
+    missing = [name for name in view.state.nodes if name != view.me and not node.readiness.has_route(name)]
+    return f"lacks the exports of {', '.join(missing)}" if missing else ""
 
 
 def _needs_watchdog(node: Node) -> bool:

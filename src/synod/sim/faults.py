@@ -309,6 +309,27 @@ def _break_disk(world: World, machine: Machine, fault: Fault) -> None:
     machine.disk.is_broken = True
 
 
+def _fail_parent(world: World, machine: Machine, fault: Fault) -> None:
+    """Break the parent of a node, preferably of a child that runs the unit, in one of six ways."""
+    running = [one for one in world.machines.values() if is_active(one, fault.unit)]
+    views = [one.agent.node.view for one in [*running, machine] if one.agent is not None]
+    view = next((view for view in views if view.parent is not None), None)
+    if view is None or view.parent is None or (agent := world[view.parent].agent) is None:
+        return
+    parent, way = world[view.parent], fault.amount % 6
+    if way == 0:
+        parent.power_cut()
+    elif way == 1:
+        parent.kill_agent()
+    elif way == 2:
+        agent.set_relaying(is_relaying=False)
+    else:
+        groups = [[view.me], [agent.node.log_core.leader or view.me], list(view.state.mesh)]
+        for peer in groups[way - 3]:
+            if peer != parent.name:
+                world.network.cut(parent.name, peer)
+
+
 _INJECTORS: Final[dict[str, _Injector]] = {
     "start": _systemctl("start"),
     "stop": _systemctl("stop"),
@@ -354,4 +375,5 @@ _INJECTORS: Final[dict[str, _Injector]] = {
     "ticket": _set_ticket,
     "pause": _pause,
     "strategy": _choose_strategy,
+    "parent": _fail_parent,
 }

@@ -14,11 +14,12 @@ from typing import Any, Final
 
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
+from synod.engine.cluster.leader import SINGLE_TIER_NODES_MAX
 from synod.engine.node import Node
 from synod.engine.protocol.requests import AttributeRequest, TicketRequest
 from synod.log.protocol.two_node import PAIR
 from synod.model.attributes import NAME, Condition, Operator, Preference
-from synod.model.commands import TicketVerb
+from synod.model.commands import RequestedRole, TicketVerb
 from synod.model.placement import Affinity, Share, Use
 from synod.model.rows import DEFAULT_LEASE_USEC
 from synod.model.spec import Reaction, UnitSpec
@@ -40,6 +41,8 @@ _JOB_INTERFERENCE: Final = ("cancel", "cancel", "timeout", "restartd", "restartd
 _OUTAGES: Final = ("cut", "isolate", "cutoff", "cutoff", "oneway")
 MAINTENANCE_CHANCE: Final = 0.1
 """The fraction of fuzz runs that get each kind of paused outage. These outlast a lease, and so are slow."""
+TWO_TIERS_EVERY: Final = 8
+"""The last of each eight seeds has parents and children. Such a run takes about three times as long."""
 DRIFT_PPM_MAX: Final = 4900
 """Two clocks differ by less than 1 % in speed."""
 
@@ -382,11 +385,33 @@ def draw_overlap(rng: Rng, world: World) -> list[Fault]:
     ]
 
 
+def draw_world(rng: Rng, seed: int, make_node: MakeNode) -> World:
+    """Draw the nodes and their units. In two tiers, the voters have the last names, and so few units."""
+    has_tiers = seed % TWO_TIERS_EVERY == TWO_TIERS_EVERY - 1
+    count = rng.pick((6, 6, 7) if has_tiers else (2, 3, 3, 3, 4, 5))
+    numbers = range(count, 0, -1) if has_tiers else range(1, count + 1)
+    names = tuple(NodeName(f"n{number}") for number in numbers)
+    world = World(seed, names, draw_specs(rng, names), make_node=make_node)
+    if has_tiers:
+        world.roles = dict.fromkeys(names[rng.pick((2, 3, 3, 3, 3, 4, 4, count)) :], RequestedRole.SATELLITE)
+    return world
+
+
+def with_failing_parents(rng: Rng, faults: list[Fault]) -> list[Fault]:
+    """Return the faults of a run in two tiers, with failures of parents shortly after some of them."""
+    found: list[Fault] = []
+    for fault in faults:
+        found.append(fault)
+        if rng.chance(0.2 if fault.name in _CAUSES else 0.03):
+            found.append(replace(fault, name="parent", after_usec=_draw_span(rng, 20, 200, 1500)))
+    return found
+
+
 def make_fuzz_run(seed: int, kept: Sequence[int] | None = None, *, make_node: MakeNode = Node) -> FuzzRun:
     """Draw a world and a schedule; ``kept`` selects the faults to inject by number."""
     rng = Rng("fuzz", seed)
-    names = tuple(NodeName(f"n{number}") for number in range(1, rng.pick((2, 3, 3, 3, 4, 5)) + 1))
-    world = World(seed, names, draw_specs(rng, names), make_node=make_node)
+    world = draw_world(rng, seed, make_node)
+    names = tuple(world.machines)
     units = tuple(next(iter(world.machines.values())).specs)
     upheld = {name for spec in world.specs.values() for name in spec.upholds}
     growth = rng.fork("growth").pick((1 << 10, 1 << 12, 1 << 20))
@@ -426,6 +451,8 @@ def make_fuzz_run(seed: int, kept: Sequence[int] | None = None, *, make_node: Ma
     memory = {name: room.between(2, 6) for name in names} if is_scarce else {}
     faults = with_rare_faults(rng, with_job_interference(rng, faults))
     faults = with_paused_outage(rng.fork("paused outage"), faults)
+    if len(names) > SINGLE_TIER_NODES_MAX:
+        faults = with_failing_parents(rng.fork("parents"), faults)
     return FuzzRun(world, faults, rest_usec, kept, memory, draw_maintenance(rng.fork("maintenance"), faults))
 
 

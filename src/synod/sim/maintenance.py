@@ -20,7 +20,10 @@ def maintain_network(world: World, faults: Sequence[Fault]) -> None:
     Each fault lasts for its ``after_usec``. Raises ViolationError if a unit stops or a machine goes down.
     Afterwards the cluster is resumed, if it has a leader, without repairing the network first.
     """
-    call = world.wait(world.synodctl(faults[0].node, PauseAll(is_paused=True)))
+    node = (
+        faults[0].node if world.network.roles[faults[0].node].may_administer else next(iter(world.machines))
+    )
+    call = world.wait(world.synodctl(node, PauseAll(is_paused=True)))
     if call.status != 0:
         raise StuckError(f"seed {world.seed}: a healthy cluster was not paused: {call.answer}")
     world.maintenance.is_active = True

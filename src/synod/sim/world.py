@@ -70,6 +70,8 @@ class World:
         self.rng = Rng("world", seed)
         self.network = Network(self.clock, self.rng.fork("network"))
         self.machines: dict[NodeName, Machine] = {}
+        self.roles: dict[NodeName, RequestedRole] = {}
+        """The roles with which form() lets nodes join; the default is automatic."""
         self.calls: list[Call] = []
         specs = tuple(specs)
         self.specs = {spec.unit: spec for spec in specs}
@@ -139,7 +141,7 @@ class World:
         self.run_until(lambda: all("booted" in m.run for m in self.machines.values()), "all nodes boot")
         self.init(first.name)
         for name in names:
-            self.join(name, first.name)
+            self.join(name, first.name, self.roles.get(name, RequestedRole.AUTOMATIC))
         members = [first.name, *names]
         self.run_until(lambda: all(self.is_settled(name) for name in members), "all nodes have joined")
 

@@ -113,6 +113,7 @@ def speaking_for_c(world: World, sender: NodeName) -> list[commands.Command]:
         commands.UnitExited(unit=DB, node=C, epoch=epoch, has_failed=True),
         commands.Plan(revision=state(world).revision, grants=(), revokes=(revoke,)),
         commands.ForgetFailures(unit=DB, node=C, count=1),
+        commands.SetMesh(nodes=(sender,)),
         commands.GiveUpWaiting(unit=DB, node=C),
         commands.SetAddress(node=C, address="192.0.2.9", serial=1),
         fenced(world, Proof.DEVICE, sender),

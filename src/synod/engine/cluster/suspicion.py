@@ -1,9 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The results of gossip (SWIM) about each peer, and whether this node's own observations are reliable.
 
-Nothing here is proof (docs/safety.md, section 1): no node is declared lost, fenced or replaced because of a
-suspicion. A suspicion is shown to administrators, and cancels the peer's last answer to a probe. Such an
-answer only makes the failure detector wait, and for no longer than a lease.
+Nothing here is proof (docs/safety.md, section 1): no node is declared lost because of a suspicion alone, and
+none is fenced. A suspicion confirms a parent's report that it has lost a child. It is also shown to
+administrators, and cancels the peer's last answer to a probe. Such an answer only makes the failure detector
+wait, and for no longer than a lease.
 
 Gossip also carries *facts*: key-value pairs that each node publishes about itself. They are not
 authenticated beyond membership, so they serve only for display and as hints.

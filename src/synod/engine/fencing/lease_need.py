@@ -23,8 +23,6 @@ class LeaseNeed:
         self._is_quorate = is_quorate
         self._nodes_of: dict[UnitName, list[NodeName]] = {}
         self._counts: Final = Counter[NodeName]()
-        self._stopped_without_quorum: dict[UnitName, None] = {}
-        """This node's per-node units with OnQuorumLoss=stop, which stop when the lease is not renewed."""
         view.share_grant_holders(self._counts)
 
     def note(self, units: Iterable[UnitName]) -> None:
@@ -32,10 +30,6 @@ class LeaseNeed:
         view = self._view
         for unit in units:
             row = view.row(unit)
-            self._stopped_without_quorum.pop(unit, None)
-            spec = row.spec if row.is_per_node and unit in view.specs else None
-            if spec is not None and spec.stops_without_quorum:
-                self._stopped_without_quorum[unit] = None
             nodes = [grant.node for grant in row.grants.values()] + list(row.found)
             old = self._nodes_of.get(unit, [])
             if nodes == old:
@@ -57,6 +51,6 @@ class LeaseNeed:
         Without a quorum it tries to, because the age of the lease ends several waits, such as an agent stop.
         """
         view = self._view
-        if view.needs_lease(view.me) or not view.is_child or self._stopped_without_quorum:
+        if view.needs_lease(view.me) or not view.is_child:
             return True
         return view.is_self_fencing or not (view.is_current and view.are_units_read and self._is_quorate())

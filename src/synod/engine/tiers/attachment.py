@@ -105,7 +105,9 @@ class ParentMonitor:
         self._log = log
         self._lease = lease
         self._status = status
-        self._attached_at = self._status_at = self._health_since = self._progress_at = view.now
+        self._status_at = self._health_since = self._progress_at = view.now
+        self._counted_from = view.now
+        """No wait counts from before the child attached, or was last delayed by its own disk."""
         self._commit = log.commit_index
 
     def receive(self, status: ParentStatus) -> None:
@@ -120,6 +122,8 @@ class ParentMonitor:
         commit = self._log.commit_index
         if commit != self._commit or commit >= self._status.commit:
             self._commit, self._progress_at = commit, self._view.now
+        if self._log.has_unstored:
+            self._counted_from = self._view.now
 
     @property
     def fails_at(self) -> Usec:
@@ -128,7 +132,7 @@ class ParentMonitor:
         is_leaving_first = health is ParentHealth.LEAVING and not self._view.is_shutting_down
         if health is ParentHealth.CUT_OFF or is_leaving_first:
             return self._health_since
-        overdue_at = self._overdue_at(self._attached_at)
+        overdue_at = self._overdue_at(self._counted_from)
         if health is ParentHealth.NO_LEADER:
             return min(overdue_at, Usec(self._health_since + REPLY_USEC))
         return overdue_at
@@ -136,7 +140,7 @@ class ParentMonitor:
     @property
     def relays_nothing(self) -> bool:
         """Whether the parent has failed although it claimed to serve during the whole wait."""
-        is_overdue = self._overdue_at(self._health_since) <= self._view.now
+        is_overdue = self._overdue_at(max(self._health_since, self._counted_from)) <= self._view.now
         return is_overdue and self._status.health is ParentHealth.SERVING
 
     def _overdue_at(self, begin: Usec) -> Usec:
@@ -146,7 +150,7 @@ class ParentMonitor:
             (self._status_at, STATUS_USEC + REPLY_USEC),
             (self._log.waiting_since, REPLY_USEC),
             (self._progress_at if self._commit < self._status.commit else None, REPLY_USEC),
-            (None if view.relayed else self._attached_at, REPLY_USEC),
+            (None if view.relayed else begin, REPLY_USEC),
         ]
         if view.is_current:  # a lost node gets no renewal from any parent
             waits.append((lease.waiting_since, max(lease.timing.stop_at // 3, LEASE_WAIT_USEC_MIN)))

@@ -62,6 +62,11 @@ class Child:
         """When the oldest proposal without a result was sent to the parent; None if there is none."""
         return next(iter(self._pending.values()), None)
 
+    @property
+    def has_unstored(self) -> bool:
+        """Whether the parent has sent entries that this node has not stored, because of its own disk."""
+        return bool(self._unstored)
+
     def set_parent(self, parent: NodeName | None, now: Usec) -> list[Effect]:
         """Continue with another parent, or without one."""
         self.parent, self._chunks = parent, bytearray()

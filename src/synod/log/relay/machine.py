@@ -45,6 +45,11 @@ class RelayedLog:
         return self._child.waiting_since
 
     @property
+    def has_unstored(self) -> bool:
+        """Whether the parent has sent entries that this node has not stored, because of its own disk."""
+        return self._child.has_unstored
+
+    @property
     def _status(self) -> LogStatus | None:
         status = self._child.status
         return None if status is None or self.backend.role is Role.LEADER else status

@@ -57,6 +57,13 @@ def has_share(machines: Machines, spec: UnitSpec, provider: UnitName) -> bool:
     return share.count <= sum(all(one.holds(name) for one in share.where) for name in up)
 
 
+def has_stalled(machine: Machine, span: int) -> bool:
+    """Whether a node that has made no step for ``span`` has stalled. A child may just have been idle."""
+    agent = machine.agent
+    is_idle = agent is not None and agent.node.view.is_child and agent.thawed_at != machine.clock.now
+    return span > STILL_USEC and not is_idle
+
+
 class Checker:
     """The base class of all checkers. The world calls these hooks, which may raise ViolationError."""
 

@@ -15,7 +15,7 @@ from synod.base.usec import USEC_PER_SEC
 from synod.engine.protocol.effects import Effect
 from synod.model.commands import NodeState
 from synod.model.state import ClusterState
-from synod.sim.checks.base import STILL_USEC, Checker, Machines, is_active
+from synod.sim.checks.base import Checker, Machines, has_stalled, is_active
 from synod.sim.core.clock import Clock
 from synod.sim.core.violation import ViolationError
 from synod.sim.machine.machine import Machine
@@ -86,7 +86,7 @@ class BindsToChecker(Checker):
     def stepped(self, machine: Machine, effects: tuple[Effect, ...]) -> None:
         """Check how long the orphans on a node have been running."""
         name, now, agent = machine.name, self._clock.now, machine.agent
-        stood_still = now - self._stepped_at.get(name, now) > STILL_USEC
+        stood_still = has_stalled(machine, now - self._stepped_at.get(name, now))
         self._stepped_at[name] = now
         if agent is None or not agent.node.log_core.quorate or not agent.node.view.is_current:
             self._knowing_since.pop(name, None)

@@ -14,7 +14,7 @@ from synod.base.usec import USEC_PER_MSEC
 from synod.engine.protocol.effects import Effect
 from synod.model.transaction import stopping_cause
 from synod.model.unit_state import DOWN_JOBS, hold_of, subject_of
-from synod.sim.checks.base import NEWS_USEC, STILL_USEC, Checker, Machines, is_active
+from synod.sim.checks.base import NEWS_USEC, Checker, Machines, has_stalled, is_active
 from synod.sim.core.clock import Clock
 from synod.sim.core.violation import ViolationError
 from synod.sim.machine.agent import Agent
@@ -60,7 +60,7 @@ class SequenceChecker(Checker):
         peers = frozenset([*view.connected, *view.relayed])
         is_same = peace is not None and peace.agent is agent and peace.peers == peers
         is_active = view.is_current and not view.is_lease_expiring
-        if peace and is_same and is_active and now <= peace.until + STILL_USEC:
+        if peace and is_same and is_active and not has_stalled(machine, now - peace.until):
             peace.until = now
         else:
             self._peace[machine.name] = _StablePeriod(agent, peers, now, now)

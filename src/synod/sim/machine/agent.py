@@ -15,6 +15,7 @@ from synod.engine.cluster.suspicion import tier_of
 from synod.engine.node import Node
 from synod.engine.protocol import effects, events
 from synod.engine.protocol.codec import decode_message, encode_message
+from synod.engine.protocol.messages import MeshUpdate, ParentStatus
 from synod.engine.protocol.requests import (
     AwaitRequest,
     GateRequest,
@@ -124,7 +125,7 @@ class Agent:
         self._network = network
         self._members: dict[NodeName, None] = {}
         self._streams = effects.SetStreams(mesh=())
-        self._connected: dict[NodeName, None] = {}
+        self._connected: dict[NodeName, StreamKind] = {}
         self._clients: dict[int, Replied] = {}
         self._waiters: dict[int, Waiter] = {}
         self._client = self._stop_client = 0
@@ -146,6 +147,9 @@ class Agent:
         )  # fmt: skip
         self._backlog: list[Callable[[], None]] | None = None
         """The actions that are deferred while the agent is frozen; None if it is not frozen."""
+        self.thawed_at = -1
+        self._withheld: dict[NodeName, list[bytes]] | None = None
+        """The messages for each child while this parent relays nothing; None while it works."""
 
     def start(self) -> None:
         """Start the agent: listen on the network, start the log and gossip, and read the units."""
@@ -190,10 +194,23 @@ class Agent:
     def thaw(self) -> None:
         """Continue, as after SIGCONT."""
         backlog, self._backlog = self._backlog or [], None
+        self.thawed_at = self._clock.now
         if self.is_alive:
             self._network.unmute(self.machine.name)
         for action in backlog:
             self._do(action)
+
+    def set_relaying(self, *, is_relaying: bool) -> None:
+        """Let this node send its children nothing but its status, or send what it has withheld."""
+        withheld = self._withheld or {}
+        self._withheld = None if is_relaying else withheld
+        for peer in withheld if is_relaying else ():
+            for data in withheld[peer]:
+                self._network.send(self.machine.name, peer, data)
+
+    def _is_relayed(self, effect: effects.Send) -> bool:
+        is_status = isinstance(effect.message, ParentStatus | MeshUpdate)
+        return self._connected.get(effect.peer) is StreamKind.CHILD and not is_status
 
     def _do(self, action: Callable[[], None]) -> None:
         """Run an action of the agent, or defer it while the agent is frozen."""
@@ -222,13 +239,13 @@ class Agent:
     def connected(self, peer: NodeName) -> None:
         """Notify the node and gossip of a new stream."""
         self._gossip(gossip.StreamHeard(peer=peer))
-        self._connected[peer] = None
-        kind = self._network.kind(self.machine.name, peer)
+        kind = self._connected[peer] = self._network.kind(self.machine.name, peer)
         self.step(events.PeerConnected(peer=peer, role=self._network.roles[peer], kind=kind))
 
     def lost(self, peer: NodeName, *, is_silent: bool) -> None:
         """Notify the node and gossip that a stream has ended."""
         self._connected.pop(peer, None)
+        (self._withheld or {}).pop(peer, None)
         is_hung = is_silent and self._network.is_hung(self.machine.name, peer)
         self.step(events.PeerLost(peer=peer, is_silent=is_silent, is_hung=is_hung))
         self._gossip(gossip.StreamLost(peer=peer))
@@ -333,6 +350,8 @@ class Agent:
                 machine.disk.write(effect, self._persisted, self._saved)
             case Ask():
                 machine.ask_service(effect)
+            case effects.Send() if self._withheld is not None and self._is_relayed(effect):
+                self._withheld.setdefault(effect.peer, []).append(encode_message(effect.message))
             case effects.Send(peer=peer, message=message):
                 self._network.send(machine.name, peer, encode_message(message))
             case effects.Connect() | effects.Disconnect() | effects.SetStreams():

@@ -1,0 +1,124 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Readiness, barriers and remote jobs between children, and what a satellite may send its parent."""
+
+
+import pytest
+
+from synod.engine.protocol import messages
+from synod.engine.protocol.codec import encode_message
+from synod.engine.protocol.requests import AttributeRequest, RestartUnits
+from synod.log.protocol import messages as log_messages
+from synod.log.protocol.entries import ReqId
+from synod.model import commands
+from synod.model.replicas.encoding import encode_command
+from synod.sim.core.violation import ViolationError
+from tests.scenarios.helpers import (
+    MSEC,
+    SEC,
+    Order,
+    becomes,
+    behave,
+    node_of,
+    on,
+    places,
+    state,
+    synodctl,
+    systemctl,
+    u,
+    where,
+)
+from tests.scenarios.tiers.clusters import A, B, C, X, Y, Z, attach, record_messages, running_pair, tiered
+
+
+@pytest.mark.parametrize("are_parents_connected", [True, False])
+def test_a_restart_from_a_third_child_keeps_the_order(are_parents_connected: bool) -> None:
+    world = running_pair()
+    if not are_parents_connected:
+        world.network.cut(B, C)
+        world.run(2 * SEC)
+    behave(world, "web", stop_usec=SEC)
+    order = Order(world)
+    assert synodctl(world, "z", RestartUnits(unit=u("db"))).status == 0
+    becomes(world, lambda: places(world) == ("x", "y"), "both are back")
+    assert order.index("web inactive") < order.index("db deactivating")
+    assert order.index("db active") < order.index("web activating")
+
+
+def test_a_barrier_outlasts_the_loss_of_the_dependents_parent() -> None:
+    world = running_pair()
+    order = Order(world)
+    world["c"].power_cut()
+    assert systemctl(world, "x", "stop", "db").status == 0
+    assert order.index("web inactive") < order.index("db deactivating")
+
+
+def test_readiness_and_barriers_reach_only_children_with_a_dependent_unit() -> None:
+    db = on("db", "x")
+    world = tiered(db)
+    web = on("web", "y", requires="db", after="db")
+    world["y"].reload({web.unit: web})
+    attach(world, x="b", y="c", z="c")
+    sent = record_messages(world)
+    assert systemctl(world, "z", "start", "db").status == 0
+    assert where(world, "db") == "x"
+    assert systemctl(world, "y", "start", "web").status == 0
+    assert systemctl(world, "x", "stop", "db").status == 0
+    routed = [
+        (target, type(one))
+        for _, target, one in sent
+        if isinstance(one, messages.RouteUpdates | messages.Routed)
+    ]
+    assert {(Y, messages.RouteUpdates), (Y, messages.Routed)} <= set(routed)
+    assert Z not in dict(routed)
+
+
+def test_a_child_without_a_parent_keeps_providers_up_but_unconfirmed() -> None:
+    world = running_pair()
+    readiness = node_of(world, "y").readiness
+    world.network.reset(Y, C)
+    assert (readiness.is_up(u("db")), readiness.is_confirmed(u("db"))) == (True, False)
+    world.run(500 * MSEC)
+    assert readiness.is_confirmed(u("db"))
+
+
+def test_a_child_whose_state_differs_stops() -> None:
+    world = tiered()
+    node_of(world, "x").state.nodes[Y].is_drained = True
+    synodctl(world, "a", AttributeRequest(node=A, name="rack", value="1"))
+    with pytest.raises(ViolationError, match=r"on x: .* differs from that of the voters"):
+        world.run(3 * SEC)
+
+
+def test_a_satellite_cannot_act_as_a_parent_or_speak_for_another_node() -> None:
+    world = running_pair()
+    log = node_of(world, "a").log_core
+    pause, table = (
+        encode_command(commands.Pause(is_paused=True)),
+        messages.RouteUpdates(agent="", sequence=1, changes=()),
+    )
+    own, foreign = (
+        log_messages.Forward(term=log.term, req=ReqId(client=name, boot="test", seq=1), payload=pause)
+        for name in (X, C)
+    )
+    refused: list[log_messages.Message | messages.PeerMessage | messages.Relay] = [
+        own,
+        foreign,
+        log_messages.ForwardBatch(proposals=(foreign,)),
+        log_messages.LogStatus(leader=X, is_quorate=True),
+        messages.LeaseRequest(nonce=1, children=(Y,)),
+        messages.MeshUpdate(index=1000, nodes=(X,)),
+        messages.Routed(
+            source=Z, target=Y, message=messages.RemoteJob(order=1, unit=u("web"), verb="restart")
+        ),
+        messages.Relay(source=X, target=A, message=table),
+        table,
+    ]
+    for count, message in enumerate(refused, 1):
+        world.network.send(X, B, encode_message(message))
+        world.run(50 * MSEC)
+        assert node_of(world, "b").refused_messages == count, message
+    order = messages.FenceOrder(order=1, target=Y, boot=world["y"].boot)
+    world.network.send(X, B, encode_message(messages.Routed(source=X, target=C, message=order)))
+    world.run(50 * MSEC)
+    assert node_of(world, "c").refused_messages == 1
+    assert (state(world).is_paused, places(world)) == (False, ("x", "y"))

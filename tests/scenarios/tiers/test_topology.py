@@ -1,0 +1,121 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Which nodes have streams to each other, as a cluster grows and shrinks, and how the load is spread."""
+
+from itertools import combinations
+
+from synod.base.messages import MessageId
+from synod.base.usec import Usec
+from synod.engine.protocol import messages
+from synod.engine.protocol.events import PeerRoundTrip
+from synod.engine.protocol.requests import Leave
+from synod.model.commands import RequestedRole
+from synod.sim.convergence import converge
+from synod.sim.world import World
+from tests.scenarios.helpers import (
+    MSEC,
+    SEC,
+    Order,
+    becomes,
+    cluster,
+    node_of,
+    on,
+    said,
+    spec,
+    state,
+    synodctl,
+    systemctl,
+    voters,
+)
+from tests.scenarios.tiers.clusters import (
+    A,
+    B,
+    C,
+    X,
+    Y,
+    Z,
+    parent_of,
+    record_messages,
+    running_pair,
+    tiered,
+)
+
+
+def streams(world: World) -> set[str]:
+    return {
+        one + other for one, other in combinations(world.machines, 2) if world.network.has_stream(one, other)
+    }
+
+
+def loads(world: World) -> list[int]:
+    return [len(node_of(world, name).view.children) for name in "abc"]
+
+
+def test_the_sixth_member_makes_two_tiers_and_its_leaving_one_and_no_unit_is_touched() -> None:
+    world = World(0, "abcxyz", [on("db", "x"), on("web", "y", binds_to="db", after="db")])
+    world.roles = dict.fromkeys((X, Y), RequestedRole.SATELLITE)
+    world.form("bcxy")
+    assert systemctl(world, "a", "start", "web").status == 0
+    world.run(3 * SEC)
+    single_tier, order = streams(world), Order(world)
+    assert len(single_tier) == 10
+
+    world.join("z", "b", RequestedRole.SATELLITE)
+    world.run(8 * SEC)
+    assert streams(world) == {"ab", "ac", "bc"} | {f"{parent_of(world, child)}{child}" for child in "xyz"}
+    assert node_of(world, "a").log_core.learners == ()
+
+    assert synodctl(world, "z", Leave()).status == 0
+    world.run(8 * SEC)
+    assert streams(world) == single_tier
+    assert node_of(world, "a").log_core.learners == (X, Y)
+    assert [line for line in order.lines if line.startswith(("db", "web"))] == []
+    assert said(world["a"], MessageId.NODE_LOST) == []
+
+
+def test_a_child_becomes_a_voter_when_a_voter_leaves() -> None:
+    world = cluster(on("db", "f"), nodes="abcdefg")
+    world.run(5 * SEC)
+    assert systemctl(world, "g", "start", "db").status == 0
+    order = Order(world)
+    assert synodctl(world, "b", Leave()).status == 0
+    becomes(world, lambda: voters(world) == tuple("acdef") == state(world).mesh, "f votes")
+    assert parent_of(world, "f") is None
+    assert [line for line in order.lines if line.startswith("db")] == []
+
+
+def test_a_child_can_admit_a_node_with_a_new_token() -> None:
+    world = World(0, "abcdefg")
+    world.form("bcdef")
+    world.run(5 * SEC)
+    assert parent_of(world, "f") is not None
+    assert world.join("g", "f").status == 0
+    converge(world, rest_usec=SEC)
+
+
+def test_children_return_to_a_parent_that_is_back() -> None:
+    world = tiered(spec("db"), children="rstuvwxyz")
+    world["b"].power_cut()
+    world.run(5 * SEC)
+    world["b"].power_on()
+    world.run(2 * SEC)
+    assert loads(world)[1] == 0
+    becomes(world, lambda: loads(world) == [3, 3, 3], "the load is even", 300 * SEC)
+
+
+def test_a_child_leaves_a_distant_parent() -> None:
+    world = tiered()
+    distant, agent = parent_of(world, "x"), world["x"].agent
+    assert agent is not None
+    for _ in range(15):
+        for voter in (A, B, C):
+            agent.step(PeerRoundTrip(peer=voter, span=Usec((80 if voter == distant else 1) * MSEC)))
+        world.run(SEC)
+    assert parent_of(world, "x") not in (None, distant)
+
+
+def test_an_idle_child_gets_only_the_status_of_its_parent_and_sends_nothing() -> None:
+    world = running_pair()
+    world.run(3 * SEC)
+    sent = record_messages(world)
+    world.run(20 * SEC)
+    assert [type(message) for *ends, message in sent if Z in ends] == [messages.ParentStatus] * 4
