@@ -39,7 +39,6 @@ class DatagramEndpoint:
         self._sealer = sealer
         self._opener = opener
         self._receive = receive
-        self._peers: dict[NodeName, _SocketAddress] = {}
         self._addresses: dict[NodeName, PeerAddress] = {}
         self._socket: socket.socket | None = None
 
@@ -53,7 +52,6 @@ class DatagramEndpoint:
         """Receive, on ``bound`` if it is given; "" means all addresses. Raise SynodError on failure."""
         self._socket = endpoint = bound or bind_datagrams(address, port)
         endpoint.setblocking(False)
-        self._resolve()
         asyncio.get_running_loop().add_reader(endpoint, self._read, READS_MAX)
 
     def stop(self) -> None:
@@ -67,7 +65,6 @@ class DatagramEndpoint:
         """Exchange packets with exactly these nodes from now on. Their hosts must be IP addresses."""
         self._addresses = dict(peers)
         self._opener.set_senders(peers)
-        self._resolve()
 
     def send(self, peer: NodeName, payload: bytes) -> bool:
         """Send a packet, and return whether the kernel accepted it. It may still be lost.
@@ -75,7 +72,7 @@ class DatagramEndpoint:
         Never blocks. Raises TooLargeError for a payload larger than PAYLOAD_BYTES_MAX.
         """
         packet = self._sealer.seal(peer, payload)
-        address = self._peers.get(peer)
+        address = self._resolve(peer)
         try:
             if self._socket is not None and address is not None:
                 self._socket.sendto(packet, address)
@@ -105,15 +102,13 @@ class DatagramEndpoint:
             else:
                 self.rejected[opened] += 1
 
-    def _resolve(self) -> None:
-        """Convert the peers' addresses to the socket's family, and omit those that it cannot reach."""
-        self._peers = {}
-        if self._socket is None:
-            return
-        for name, peer in self._addresses.items():
-            host = _socket_host(peer.host, self._socket.family)
-            if host is not None:
-                self._peers[name] = (host, peer.port)
+    def _resolve(self, name: NodeName) -> _SocketAddress | None:
+        """Return a peer's address in the socket's family, or None if the socket cannot reach it."""
+        peer = self._addresses.get(name)
+        if peer is None or self._socket is None:
+            return None
+        host = _socket_host(peer.host, self._socket.family)
+        return None if host is None else (host, peer.port)
 
 
 def _socket_host(host: str, family: int) -> str | None:
