@@ -216,13 +216,12 @@ def test_without_any_datagrams_the_mesh_learns_of_a_failure_and_of_a_refutation(
     world.checker.demand_no_slander(except_for=dead)
 
 
-def test_a_child_that_may_not_send_learns_the_addresses_of_the_mesh() -> None:
-    world = Tiers(12)
-    child = world.children[0]
-    world.fail(child)
-    for host in world.mesh:
-        world.step(host, SetAttribute(name="address", value="192.0.2.1"))
-    world.run(60 * SEC)
-    world.sever([child.name], world.hosts, both_ways=False)
-    world.boot(child)
-    world.run_until(lambda: any("address" in dict(one.attributes) for one in child.gossip.members), 60 * SEC)
+def test_facts_that_change_on_all_nodes_at_once_reach_all() -> None:
+    world = Tiers(50)
+    world.run(200 * SEC)
+    for host in world.running():
+        world.step(host, SetAttribute(name="links", value="1"))
+    world.run(50 * MSEC)
+    assert all(map(world.knows_all, world.mesh))
+    world.run(10 * SEC)
+    assert all(map(world.knows_all, world.children))

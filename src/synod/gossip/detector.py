@@ -225,10 +225,7 @@ class Detector:
             if member.status is Status.FAULTY and faulty < FAULTY_PINGS_MAX:
                 faulty += 1
                 self._ping(member, self._new_seq())
-            # The member may be running, and know only old addresses of the mesh.
             if state.has_tiers:
-                for one in state.some([one for one in state.mesh if one.profile.attributes], 1):
-                    state.tell(member.name, one.profile)
                 return
 
     def _measure(self, members: list[Member]) -> None:
