@@ -57,6 +57,7 @@ CHANGES = {
     ("leave",): ("leave", {}),
     ("token",): ("token", {}),
     ("token", "--role=witness", "--ttl=2s"): ("token", {"role": "witness", "ttl_usec": 2_000_000}),
+    ("rotate-keys",): ("rotate-keys", {}),
     ("revoke-token", "t7kqy2ab.secret.authority"): ("revoke-token", {"id": "t7kqy2ab"}),
     ("init", "--name", "demo"): ("init", {"cluster": "demo", "address": None, "port": None}),
     ("init", "--name=demo", "--address=[fd00::1]:99"): (

@@ -98,6 +98,7 @@ def fitting(draw: st.DrawFn, state: ClusterState) -> Command:
 anything = st.one_of(
     builds(commands.AddToken, token=st.sampled_from(["t1", "t2"]), secret_hash=st.just(SECRET), node=nodes,
            role=st.sampled_from(RequestedRole)),
+    builds(commands.RotateKeys),
     builds(commands.RevokeToken, token=st.just("t1")),
     builds(commands.Join, token=st.sampled_from(["t1", "t2"]), secret_hash=st.just(SECRET), node=nodes,
            address=st.just("192.0.2.1"), port=st.just(8470), fingerprint=st.just("f"),

@@ -39,7 +39,7 @@ from synod.model.saved_state import SavedState, format_saved_state, parse_saved_
 from synod.model.snapshot import decode_state, encode_state
 from synod.net import authority, join
 from synod.net.frames import FrameDecoder, encode_frame
-from synod.net.keychain import decode_keys, encode_keys, new_ring
+from synod.net.keychain import KeyStatus, decode_keys, encode_keys, new_ring
 from synod.net.sealed import SECRET_BYTES, GossipKey, Keyring, Opener, Sealer, new_session
 from synod.net.tokens import new_token, parse_token
 
@@ -159,7 +159,11 @@ TARGETS: Final = {
     "peer-messages": _codec(decode_message, encode_message, PeerMessage | Relay),
     "log-messages": _codec(decode_message, encode_message, Message),
     "gossip": _codec(decode_gossip, encode_gossip, tuple[gossip.Message, ...]),
-    "gossip-keys": Target(decode_keys, (MalformedError,), lambda: [encode_keys(new_ring(1))]),
+    "gossip-keys": Target(
+        decode_keys,
+        (MalformedError,),
+        lambda: [encode_keys(new_ring(1)), encode_keys(KeyStatus(version=new_ring(1).version))],
+    ),
     "datagrams": Target(
         _open_datagram, (), lambda: [Sealer(_KEYRING, NODES[1], new_session()).seal(NODES[0], b"x")]
     ),

@@ -73,6 +73,10 @@ LATER: Final[Mapping[str, tuple[str, str]]] = {
         "List the tokens with which a node can still join.",
     ),
     "revoke-token": ("synod.cli.verbs.tokens:revoke_token", "Make a token invalid before it is used."),
+    "rotate-keys": (
+        "synod.cli.verbs.tokens:rotate_keys",
+        "Replace the key that encrypts gossip, without downtime.",
+    ),
     "backup": ("synod.cli.verbs.recovery:backup", "Write the cluster's state to a file."),
     "restore": (
         "synod.cli.verbs.recovery:restore",
@@ -105,7 +109,7 @@ GROUPS: Final = (
     ("Problems", ("is-healthy", "acknowledge", "reset-failed")),
     ("Units", ("start", "stop", "restart", "move", "adopt")),
     ("Nodes", ("drain", "undrain", "set-attribute", "get-attribute", "confirm-off", "remove")),
-    ("Membership", ("init", "token", "list-tokens", "revoke-token", "join", "leave")),
+    ("Membership", ("init", "token", "list-tokens", "revoke-token", "rotate-keys", "join", "leave")),
     ("Cluster", ("ticket", "pause", "resume", "poweroff", "set-property", "log")),
     ("Backup and recovery", ("backup", "restore", "recover")),
     (

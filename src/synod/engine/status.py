@@ -10,7 +10,7 @@ from typing import Final
 
 from synod.base.exits import ExitStatus
 from synod.base.ids import UnitName
-from synod.engine.cluster.suspicion import KERNEL, OS, VERSION
+from synod.engine.cluster.suspicion import KERNEL, KEY_GENERATION, OS, VERSION
 from synod.engine.fencing.takeover_time import bounds, is_survived, tolerance
 from synod.engine.node import Node
 from synod.engine.unit_status import Json, describe_unit
@@ -44,7 +44,7 @@ def _node(node: Node, row: NodeRow) -> Json:
         "feature_level": row.level,
         "attributes": dict(sorted(row.current_attributes.items())),
         "suspected_by": [str(name) for name in node.suspicions.accusers(row.name)],
-        **{name: node.suspicions.fact(row.name, name) for name in (VERSION, OS, KERNEL)},
+        **{name: node.suspicions.fact(row.name, name) for name in (VERSION, OS, KERNEL, KEY_GENERATION)},
     }
 
 

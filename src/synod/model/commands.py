@@ -19,6 +19,7 @@ from synod.model.members.commands import InitCluster as InitCluster
 from synod.model.members.commands import Join as Join
 from synod.model.members.commands import RequestedRole as RequestedRole
 from synod.model.members.commands import RevokeToken as RevokeToken
+from synod.model.members.commands import RotateKeys as RotateKeys
 from synod.model.spec import UnitSpec
 
 COMMAND_BYTES_MAX: Final = 1 << 20
@@ -494,6 +495,7 @@ Command = (
     InitCluster
     | AddToken
     | RevokeToken
+    | RotateKeys
     | SetFiles
     | ReportFiles
     | ReportNames

@@ -54,8 +54,8 @@ FORMAT: Final = 1
 """The version of the format. Raise it for any change that an older program would misread."""
 
 _FACTS: Final = (
-    "cluster", "cluster_id", "applied", "revision", "removal", "tokens", "successor", "tickets", "is_paused",
-    "properties", "level", "poweroff", "files", "pause_index", "mesh", "mesh_index",
+    "cluster", "cluster_id", "applied", "revision", "rotation", "tokens", "successor", "tickets",
+    "is_paused", "properties", "level", "poweroff", "files", "pause_index", "mesh", "mesh_index",
 )  # fmt: skip
 """The fields of the state other than its rows, nodes and alarms."""
 

@@ -51,6 +51,7 @@ from synod.model.commands import (
     ResetFailed,
     RestoreDesired,
     RevokeToken,
+    RotateKeys,
     SetAddress,
     SetAttribute,
     SetDesired,
@@ -116,8 +117,8 @@ class ClusterState:
     """The index of the last Pause."""
     properties: dict[str, str] = field(default_factory=dict)
     """The cluster properties that were set; see ``attributes.PROPERTIES``."""
-    removal: int = 0
-    """The index of the last removal of a member. That member may have kept any key that is older."""
+    rotation: int = 0
+    """The index of the last RotateKeys or RemoveNode. The leader replaces a gossip key that is older."""
     successor: str = ""
     """The backend of the log that has replaced this log. Once it is set, every command is refused."""
     level: int = 1
@@ -232,7 +233,7 @@ class ClusterState:
                 return Change(refusal=refusal, units=() if refusal else (command.unit,))
             case UnitExited():
                 return self._interrupt(command, index)
-            case SetTicket() | Pause() | ConfirmPause() | SetProperty() | CloseLog() | NoOp():
+            case SetTicket() | Pause() | ConfirmPause() | SetProperty() | CloseLog() | NoOp() | RotateKeys():
                 return Change(units=self._apply_cluster_command(command, index))
             case SetMesh():
                 return self._set_mesh(command, index)
@@ -240,7 +241,9 @@ class ClusterState:
     # Cluster and nodes
 
     def _apply_cluster_command(
-        self, command: SetTicket | Pause | ConfirmPause | SetProperty | CloseLog | NoOp, index: int
+        self,
+        command: SetTicket | Pause | ConfirmPause | SetProperty | CloseLog | NoOp | RotateKeys,
+        index: int,
     ) -> tuple[UnitName, ...]:
         """Apply a command about the whole cluster, and return the affected units."""
         match command:
@@ -255,6 +258,9 @@ class ClusterState:
             case SetProperty():
                 self.properties[command.name] = command.value
                 return tuple(self.rows)
+            case RotateKeys():
+                self.rotation = index
+                return ()
             case CloseLog():
                 self.successor = command.successor
                 return ()
@@ -362,7 +368,7 @@ class ClusterState:
         if row.state not in (NodeState.LEFT, NodeState.FENCED) and not self.is_off(row):
             return Change(refusal=f"'{row.name}' is {row.state} and may still run units; {row.removal_hint}")
         del self.nodes[command.node]
-        self.removal = index
+        self.rotation = index
         joining.end_tokens_of(self.tokens, command.node)
         units = void(self.rows, command.node, self.specs)
         units += give_up_waiting(self.rows.values(), command.node)

@@ -25,12 +25,13 @@ from synod.engine.protocol.events import (
 )
 from synod.gossip.members import Status
 from synod.host.journal import Journal
-from synod.net.keychain import Keychain, found_keys
-from synod.net.sealed import PACKET_BYTES_MAX, Opened, Rejection, Sealer, new_session
+from synod.net.keychain import new_key
+from synod.net.sealed import PACKET_BYTES_MAX, Keyring, Opened, Rejection, Sealer, new_session
 from synod.net.streams import PeerAddress
 
 LOOPBACK = "127.0.0.1"
 WAIT_SEC = 20.0
+KEYRING = Keyring(label="prod.1", keys=(new_key(),))
 A, B, C = NodeName("a"), NodeName("b"), NodeName("c")
 
 
@@ -43,9 +44,7 @@ class Node:
         self.told: list[Event] = []
         self.streams: dict[NodeName, float] = {}
         self.connected: dict[NodeName, Node] = {}
-        self.offers: list[tuple[NodeName, bytes]] = []
-        self.keychain = Keychain(root / name, "prod.1")
-        self.keys = GossipKeyring(name, self.keychain, lambda peer, data: self.offers.append((peer, data)))
+        self.keys = GossipKeyring(name, KEYRING)
         self.gossip_service = GossipService(
             node=name,
             keys=self.keys,
@@ -94,14 +93,8 @@ Make = Callable[..., list[Node]]
 async def make(tmp_path: Path) -> AsyncIterator[Make]:
     made: list[Node] = []
 
-    def make_all(*names: NodeName, is_introduced: bool = True) -> list[Node]:
-        found_keys(tmp_path / names[0])
+    def make_all(*names: NodeName) -> list[Node]:
         made.extend(Node(name, tmp_path) for name in names)
-        for node in made if is_introduced else ():
-            node.keychain.take(made[0].keychain.offer)
-            node.keys.offered(made[0].name, made[0].keychain.offer)
-            node.keys.sealer.set_keyring(node.keychain.keyring)
-            node.keys.opener.set_keyring(node.keychain.keyring)
         introduce(made)
         return made
 
@@ -197,7 +190,7 @@ def figure(node: Node, name: str) -> int:
 
 async def test_a_port_that_is_taken_is_one_line(make: Make, tmp_path: Path) -> None:
     (a,) = make(A)
-    other = GossipService(node=B, keys=GossipKeyring(B, Keychain(tmp_path / "b", "prod.1"), lambda *_: None),
+    other = GossipService(node=B, keys=GossipKeyring(B, KEYRING),
                      heard=lambda _: None, feed=lambda _: None, journal=Journal(tmp_path),
                      send_frame=lambda *_: None, facts={})  # fmt: skip
     with pytest.raises(SynodError, match="cannot use UDP"):
@@ -226,7 +219,7 @@ async def test_a_child_learns_the_load_of_its_parent_and_the_round_trip(make: Ma
 
 async def test_a_node_whose_clock_was_set_back_is_accepted_without_a_stream(make: Make) -> None:
     a, b, c = make(A, B, C)
-    earlier_run = Sealer(c.keychain.keyring, C, b"\xff" * 16)
+    earlier_run = Sealer(KEYRING, C, b"\xff" * 16)
     b.keys.opener.open(earlier_run.seal(B, b""))
     assert b.keys.opener.open(c.keys.sealer.seal(B, b"")) is Rejection.OLD_SESSION
     attach(b, a)
@@ -235,52 +228,16 @@ async def test_a_node_whose_clock_was_set_back_is_accepted_without_a_stream(make
     assert isinstance(b.keys.opener.open(c.keys.sealer.seal(B, b"")), Opened)
 
 
-# Keys
-
-
-async def test_keys_travel_when_a_stream_begins_and_only_forwards(make: Make) -> None:
-    a, b = make(A, B, is_introduced=False)
-    a.gossip_service.stream_began(B)
-    b.gossip_service.stream_began(A)
-    (to_b,), (to_a,) = a.offers, b.offers
-    a.gossip_service.keys_offered(B, to_a[1])
-    b.gossip_service.keys_offered(A, to_b[1])
-    assert a.keychain.offer == b.keychain.offer == to_b[1]
-    await a.hears(PeerFacts(peer=B, facts=(("version", __version__),)))
-
-
-async def test_a_renewed_key_is_told_to_all_and_gossip_goes_on(make: Make) -> None:
-    a, b = make(A, B)
-    a.keys.renew([B], 0)
-    assert not a.offers, "nobody was removed since the key was made"
-    a.keys.renew([B], 7)
-    a.keys.renew([B], 7)
-    a.keys.retire([B])
-    assert a.keychain.has_old_key, "it is not time"
-    (offer,) = a.offers
-    b.gossip_service.keys_offered(A, offer[1])
-    a.gossip_service.stream_ended(B)
-    await a.hears(PeerAnsweredProbe(peer=B))
-
-
-async def test_nonsense_for_keys_changes_nothing(make: Make) -> None:
-    a, _ = make(A, B)
-    before = a.keychain.offer
-    for data in (b"", b"\xff" * 40, bytes(5000)):
-        a.gossip_service.keys_offered(B, data)
-    assert a.keychain.offer == before
-
-
 # The entry
 
 
-async def test_no_datagram_does_more_than_be_counted(make: Make, tmp_path: Path) -> None:
+async def test_no_datagram_does_more_than_be_counted(make: Make) -> None:
     """Garbage, truncated, damaged, repeated, sealed with a wrong key, sealed but senseless: 2000 of them."""
     a, b = make(A, B)
     rng = random.Random(7)
-    stranger = Sealer(Keychain(tmp_path / "stranger", "prod.1").keyring, B, new_session())
-    elsewhere = Sealer(Keychain(tmp_path / "a", "other.2").keyring, B, new_session())
-    insider = Sealer(b.keychain.keyring, B, new_session())
+    stranger = Sealer(Keyring(label="prod.1", keys=(new_key(),)), B, new_session())
+    elsewhere = Sealer(Keyring(label="other.2", keys=KEYRING.keys), B, new_session())
+    insider = Sealer(KEYRING, B, new_session())
     good = insider.seal(A, b"\x92\x01\x91\x92\x02\x05")
     makers: tuple[Callable[[], bytes], ...] = (
         lambda: rng.randbytes(rng.randrange(PACKET_BYTES_MAX + 200)),

@@ -117,7 +117,7 @@ def test_a_node_that_may_run_units_is_not_removed(log: Log, state: NodeState) ->
 def test_a_node_that_left_is_removed_with_all_that_it_said(log: Log) -> None:
     log.add(SetNode(node=B, state=NodeState.LEFT, boot="b1"))
     log.add(RemoveNode(node=B))
-    assert log.state.removal == log.state.applied, "keys that are older have to be replaced"
+    assert log.state.rotation == log.state.applied, "keys that are older have to be replaced"
     assert list(log.state.nodes) == [A]
     assert list(log.state.rows[DB].reports) == [A]
     assert "not a node" in log.add(RemoveNode(node=B)).refusal

@@ -150,6 +150,7 @@ def test_the_leader_keeps_a_satellite_from_administering() -> None:
     last = node_of(world, "a").log_core.last_index
     forbidden = [
         commands.AddToken(token="t", secret_hash=b"s", node=S),
+        commands.RotateKeys(),
         commands.RevokeToken(token="t"),
         SetFiles(changes=(FileChange(name="a.service", content=b"[Unit]"),)),
         ReportFiles(node=W, revision=0),

@@ -261,6 +261,9 @@ class Handlers:
             case "health-check":
                 own = self._agent.require_member().node.view.specs
                 client.answer(0, data=check_settings(own.get(_unit(params))))
+            case "rotate-keys":
+                member = self._agent.require_member()
+                client.answer(*await member.keys.rotate(member.ask))
             case "migrate-log":
                 member = self._agent.require_member()
                 move = requests.MoveLog(successor=await member.require_ready_to_move())

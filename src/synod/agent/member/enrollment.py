@@ -34,7 +34,7 @@ from synod.net.authority import (
 )
 from synod.net.join import JoinParameters, JoinReply, JoinRequest, join
 from synod.net.join import Member as WireMember
-from synod.net.keychain import found_keys
+from synod.net.keychain import FOUNDED, new_ring, remove_ring, save_ring
 from synod.net.keys import TlsIdentity, load_authority, save_authority_key, save_identity
 from synod.net.tokens import hash_secret, is_token_id, is_token_secret, parse_token
 
@@ -97,7 +97,7 @@ def create_keys(files: MembershipFiles, authority: Authority, node: NodeName, ad
     save_authority_key(files.keys, authority)
     identity = TlsIdentity(authority_pem=authority.certificate_pem, certificate_pem=certificate, key_pem=key)
     save_identity(files.keys, identity)
-    found_keys(files.keys)
+    save_ring(files.keys, new_ring(FOUNDED))
     return fingerprint(certificate)
 
 
@@ -154,6 +154,7 @@ def _keep(
     who = cluster_of(reply.authority_pem)
     mine = next((one for one in reply.members if one.name == node), None)
     files.forget_log()
+    remove_ring(files.keys)  # the ring of an earlier cluster could count as newer than this cluster's
     return Membership(
         cluster=who.name, cluster_id=who.id, node=node, address=mine.address if mine else "", port=port,
         is_founder=False,

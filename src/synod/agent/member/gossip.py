@@ -6,10 +6,6 @@ far more frequent than they are relevant, so streams are consulted only when the
 conclusion, and only those that it waits for. Datagrams that the kernel has already received are delivered
 before a tick, because one of them may be the awaited reply.
 
-The gossip key ring is exchanged over authenticated streams: in both directions when a stream opens, and
-whenever the ring changes. The leader rotates the key after a member is removed, since that member may have
-kept it, and drops the old key once no node can still be sealing with it.
-
 Each node also gossips facts about its machine, which help people to spot a node that differs. Placement
 ignores them and uses only attributes set with synodctl set-attribute.
 """
@@ -20,13 +16,12 @@ import os
 import platform
 import socket
 from collections import Counter, deque
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Mapping
 from typing import Final
 
 from synod import __version__
 from synod.agent.local.clock import wall_clock
 from synod.base.codec import MalformedError
-from synod.base.errors import StorageError
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.base.usec import USEC_PER_SEC, Usec
@@ -40,17 +35,11 @@ from synod.gossip.machine import Gossip
 from synod.host.journal import Journal, Priority
 from synod.log.runtime.clock import SystemEntropy, now
 from synod.net.datagram import DatagramEndpoint
-from synod.net.keychain import Keychain
-from synod.net.sealed import Opener, Sealer, new_session
+from synod.net.sealed import Keyring, Opener, Sealer, new_session
 from synod.net.streams import PeerAddress
-
-OLD_KEY_SEC: Final = 60.0
-"""How long a replaced key is still accepted. This is longer than a stream takes to reconnect."""
 
 _logger = logging.getLogger(__name__)
 
-Offer = Callable[[NodeName, bytes], None]
-"""Sends bytes to a peer on its stream, or drops them if there is no stream."""
 TICK_SEC_MIN: Final = 0.001
 """The shortest timer. An expired deadline is handled in a later iteration of the loop."""
 
@@ -64,66 +53,20 @@ GOSSIP_KIND: Final = 10
 
 
 class GossipKeyring:
-    """The keys that seal and open this node's packets, and their exchange with peers."""
+    """The keys that seal and open this node's packets. keys/service.py supplies them."""
 
-    def __init__(self, node: NodeName, keys: Keychain, offer: Offer) -> None:
-        self.sealer: Final = Sealer(keys.keyring, node, new_session())
-        self.opener: Final = Opener(keys.keyring, node)
-        self._keys = keys
-        self._offer = offer
-        self._since: float | None = None
-        """The loop time since which the current key ring is in use; None until first needed."""
-        self._unsaved: dict[NodeName, bytes] = {}
+    def __init__(self, node: NodeName, keyring: Keyring) -> None:
+        self.sealer: Final = Sealer(keyring, node, new_session())
+        self.opener: Final = Opener(keyring, node)
 
     def stream_began(self, peer: NodeName) -> None:
-        """Send the key ring to a peer that has just authenticated, because its ring may be older.
-
-        Also reset the peer's replay protection, because its clock may have been set back.
-        """
+        """Reset the replay protection of a peer that has authenticated. Its clock may have been set back."""
         self.opener.forget(peer)
-        self._offer(peer, self._keys.offer)
 
-    def offered(self, peer: NodeName, data: bytes) -> None:
-        """Use a peer's key ring if it is newer. The sender also sends it to the other nodes."""
-        try:
-            is_news = self._keys.take(data)
-        except MalformedError as error:
-            _logger.warning("Cannot decode the gossip keys from '%s', ignoring: %s", peer, error)
-            return
-        except StorageError:
-            self._unsaved[peer] = data
-            return
-        if is_news:
-            self._use()
-
-    def save_offers(self) -> None:
-        """Use the key rings that could not be written when they arrived. Call this periodically."""
-        for peer in list(self._unsaved):
-            self.offered(peer, self._unsaved.pop(peer))
-
-    def renew(self, peers: Iterable[NodeName], removal: int) -> None:
-        """Replace the key if it is older than the last removal, because the removed member has it."""
-        if self._keys.removal < removal:
-            self._keys.renew(removal)
-            self._spread(peers)
-
-    def retire(self, peers: Iterable[NodeName]) -> None:
-        """Drop the previous key after OLD_KEY_SEC. Call this periodically."""
-        now = asyncio.get_running_loop().time()
-        self._since = now if self._since is None else self._since
-        if self._keys.has_old_key and now - self._since >= OLD_KEY_SEC:
-            self._keys.retire()
-            self._spread(peers)
-
-    def _spread(self, peers: Iterable[NodeName]) -> None:
-        self._use()
-        for peer in peers:
-            self._offer(peer, self._keys.offer)
-
-    def _use(self) -> None:
-        self._since = asyncio.get_running_loop().time()
-        self.sealer.set_keyring(self._keys.keyring)
-        self.opener.set_keyring(self._keys.keyring)
+    def use(self, keyring: Keyring) -> None:
+        """Use other keys from now on."""
+        self.sealer.set_keyring(keyring)
+        self.opener.set_keyring(keyring)
 
 
 class GossipService:
@@ -238,10 +181,6 @@ class GossipService:
     def stream_ended(self, peer: NodeName) -> None:
         """Handle a lost stream. The peer is probed immediately."""
         self._step(events.StreamLost(peer=peer))
-
-    def keys_offered(self, peer: NodeName, data: bytes) -> None:
-        """Handle a key ring received from a peer."""
-        self._keys.offered(peer, data)
 
     def own_link_changed(self, is_up: bool) -> None:
         """Handle a change of this node's own link. While it is down, this node suspects no peer."""

@@ -18,7 +18,8 @@ from synod.agent.member.certificate import CertificateRenewal
 from synod.agent.member.discovery import Discovery
 from synod.agent.member.enrollment import JoinAuthorizer
 from synod.agent.member.executor import Clients, Executor
-from synod.agent.member.gossip import GOSSIP_KIND, GossipKeyring, GossipService, facts_of_host
+from synod.agent.member.gossip import GOSSIP_KIND, GossipService, facts_of_host
+from synod.agent.member.keys.service import KeyService
 from synod.agent.member.link_monitor import LinkMonitor
 from synod.agent.member.log_backend import Log
 from synod.agent.member.log_migration import Migration
@@ -47,12 +48,10 @@ from synod.host.journal import Journal
 from synod.host.runtime_files import GateFiles
 from synod.host.systemd.logind import SleepInhibitor
 from synod.host.watchdog import WatchdogFiles
-from synod.log.protocol.effects import Role
 from synod.log.runtime.clock import now
 from synod.log.runtime.host import Host
 from synod.model.commands import NodeState, Origin
 from synod.net.join import JoinService
-from synod.net.keychain import Keychain
 from synod.net.keys import load_identity
 from synod.tasks import spawn
 
@@ -102,8 +101,7 @@ class RunningMember:
         others = tuple(member for member in membership.members if member.name != membership.node)
         self._streams = Streams(identity, others, join, self.feed, lambda: not node.view.is_registered)
         self.certificate = CertificateRenewal(files.keys, identity, self._streams, self._issuers)
-        keychain = Keychain(files.keys, membership.cluster_id)
-        self._keys = GossipKeyring(membership.node, keychain, self._streams.offer_keys)
+        self.keys = KeyService(files.keys, membership, node, self._streams)
         self._gossip_service = self._make_gossip(journal)
         self._streams.watch = self._gossip_service
         self._fencer = Fencer(membership.node, self.feed, journal)
@@ -131,7 +129,7 @@ class RunningMember:
     def _make_gossip(self, journal: Journal) -> GossipService:
         service = GossipService(
             node=self.membership.node,
-            keys=self._keys,
+            keys=self.keys.keyring,
             heard=self._streams.heard,
             send_frame=self._streams.send_frame,
             feed=self.feed,
@@ -181,6 +179,7 @@ class RunningMember:
         work = (self._keep_members(), self._keep_files(), self._migration.run(), own_link.run())
         self._tasks = [spawn(one) for one in (*work, self.certificate.run(), self.discovery.run())]
         self._tasks += [spawn(self._installer.run(self.node.view, self.ask)), spawn(self.unit_names.run())]
+        self._tasks.append(spawn(self.keys.run(self._gossip_service.publish)))
 
     def save_membership(self, membership: Membership) -> None:
         """Replace the membership, on disk first. Raises StorageError."""
@@ -216,6 +215,7 @@ class RunningMember:
         self.discovery.timer.note_wakeup()
         self._installer.notice(self.node.view)
         self.unit_names.notice()
+        self.keys.notice()
         if self.node.view.is_registered:
             self._registered.set()
         rows = self.node.state.rows
@@ -330,12 +330,6 @@ class RunningMember:
         """List all members according to the log."""
         return tuple(Member.of(row) for row in self.node.state.nodes.values() if not row.is_former)
 
-    def _keep_keys(self) -> None:
-        """Replace the gossip key after a removal (docs/safety.md, 4.6). Only the leader calls this."""
-        names = tuple(self.node.state.nodes)
-        self._keys.renew(names, self.node.state.removal)
-        self._keys.retire(names)
-
     def _issuers(self) -> list[NodeName]:
         """List the connected members whose role may come with the authority's key."""
         rows = (row for name, row in self.node.state.nodes.items() if name in self.node.view.connected)
@@ -392,12 +386,9 @@ class RunningMember:
                 if members != self.membership.members:
                     self._streams.keep_only([member.name for member in members])
                     self.save_membership(replace(self.membership, members=members))
-                self._keys.save_offers()
-                if self.node.log_core.role is Role.LEADER:
-                    self._keep_keys()
             except StorageError as error:
                 if str(error) != trouble:
-                    _logger.warning("Cannot save the members or their keys, retrying: %s", error)
+                    _logger.warning("Cannot save the members, retrying: %s", error)
                 trouble = str(error)
 
 

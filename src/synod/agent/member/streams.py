@@ -34,7 +34,7 @@ from synod.net.tls import ALPN_INQUIRY
 MESSAGE_KIND = 1
 """Frame kind of all messages between agents."""
 KEYS_KIND = 2
-"""Frame kind of gossip keys. They are secret, and never pass through a state machine."""
+"""Frame kind of gossip keys. They are secret, and never pass through the engine."""
 RENEWAL_KIND = 16
 """Frame kind of a node's certificate, which the receiver is asked to renew."""
 CERTIFICATE_KIND = 17
@@ -61,9 +61,6 @@ class Watch(Protocol):
     def stream_ended(self, peer: NodeName) -> None:
         """Handle a lost stream."""
 
-    def keys_offered(self, peer: NodeName, data: bytes) -> None:
-        """Handle a gossip key ring received from a peer."""
-
 
 class Streams:
     """Owns the stream pool, and translates between its frames and the engine's messages."""
@@ -80,6 +77,7 @@ class Streams:
         self._encoded: tuple[Message | PeerMessage | Relay | None, bytes] = None, b""
         self.watch: Watch | None = None
         self._receivers: dict[int, Callable[[NodeName, bytes], None]] = {}
+        self._listeners: list[Callable[[NodeName], None]] = []
         self.was_accepted = False
         """Whether a peer has ever had a stream to this agent."""
         self._displaced: Callable[[], None] = lambda: None
@@ -192,9 +190,14 @@ class Streams:
             reason = "the cluster has fence devices" if has_devices else "no node has a fence device"
             _logger.info("Sending heartbeats every %d ms, because %s.", interval // USEC_PER_MSEC, reason)
 
-    def offer_keys(self, peer: NodeName, data: bytes) -> None:
-        """Send gossip keys to a peer, or drop them if there is no stream."""
-        self._pool.send(peer, KEYS_KIND, data)
+    @property
+    def connected(self) -> tuple[NodeName, ...]:
+        """The peers of the streams of all kinds, sorted by name."""
+        return self._pool.connected
+
+    def notify_connected(self, listener: Callable[[NodeName], None]) -> None:
+        """Call ``listener`` with the peer of each later stream."""
+        self._listeners.append(listener)
 
     def send_frame(self, peer: NodeName, kind: int, data: bytes) -> None:
         """Send a frame that bypasses the engine, or drop it if there is no stream."""
@@ -242,6 +245,8 @@ class Streams:
         self.was_accepted = True
         member, kind = self._members[peer], self._pool.kind_of(peer)
         assert kind is not None
+        for listener in self._listeners:
+            listener(peer)
         if self.watch is not None:
             self.watch.stream_began(peer)
         if self._pool.kind_of(peer) is not None:  # an event from gossip may have made the engine close it
@@ -249,8 +254,6 @@ class Streams:
 
     def on_message(self, peer: NodeName, kind: int, data: bytes) -> None:
         """Decode a frame and pass it on. Ignore frames that cannot be decoded, as the peer may be newer."""
-        if kind == KEYS_KIND and self.watch is not None:
-            self.watch.keys_offered(peer, data)
         if kind in self._receivers:
             self._receivers[kind](peer, data)
         if kind != MESSAGE_KIND:

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Verbs that list and revoke the join tokens which have not been used yet."""
+"""Verbs for the cluster's secrets: they list and revoke unused join tokens, and replace the gossip key."""
 
 import click
 
@@ -34,6 +34,14 @@ def list_tokens(session: Session) -> None:
 def revoke_token(session: Session, token: str) -> None:
     """Make a token invalid before it is used."""
     session.change("revoke-token", {"id": token.strip().lower().partition(".")[0]})
+
+
+@click.command("rotate-keys")
+@request_options
+@pass_session
+def rotate_keys(session: Session) -> None:
+    """Replace the key that encrypts gossip, without downtime."""
+    session.change("rotate-keys", {})
 
 
 def _time(value: object) -> str:

@@ -33,6 +33,8 @@ KERNEL: Final = "kernel"
 """The fact that holds a node's kernel release."""
 ADDRESS: Final = "address"
 """The fact that holds a node's address. Any member could forge it, so it is only a hint for inquiries."""
+KEY_GENERATION: Final = "key_generation"
+"""The fact that holds the generation of the gossip key with which a node encrypts."""
 
 Event = (
     events.PeerStatusChanged

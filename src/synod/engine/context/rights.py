@@ -32,10 +32,8 @@ class Right(Enum):
 
 
 def required(command: Command, sender: NodeName) -> Right:  # noqa: C901 (a table, one case per kind)
-    """Return the right that ``sender`` needs to propose a command. mypy checks that no command is missing.
-
-    The grants in a SetDesired need no right, because the leader replaces them with its own.
-    """
+    """Return the right that ``sender`` needs to propose a command. mypy checks that none is missing."""
+    # The grants in a SetDesired need no right, because the leader replaces them with its own.
     match command:
         case commands.NoOp():
             return Right.MEMBER
@@ -74,6 +72,7 @@ def required(command: Command, sender: NodeName) -> Right:  # noqa: C901 (a tabl
         case (
             commands.InitCluster()
             | commands.RevokeToken()
+            | commands.RotateKeys()
             | commands.Join()
             | commands.RemoveNode()
             | commands.RestoreDesired()

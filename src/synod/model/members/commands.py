@@ -60,6 +60,11 @@ class RevokeToken:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class RotateKeys:
+    """Asks the leader to replace the gossip key. The key itself never enters the log."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Join:
     """Adds a node to the cluster, and consumes its join token."""
 

@@ -50,6 +50,7 @@ COMMANDS: Final = Codec(
         52: commands.RestoreDesired,
         55: commands.ConfirmPause,
         56: commands.SetMesh,
+        60: commands.RotateKeys,
         # Parts of the above.
         64: commands.SpecReport,
         65: UnitSpec,

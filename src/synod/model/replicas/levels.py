@@ -50,6 +50,7 @@ COMMAND_LEVELS: Final[dict[type, int]] = {
     commands.ResetFailed: 1,
     commands.RestoreDesired: 1,
     commands.RevokeToken: 1,
+    commands.RotateKeys: 1,
     commands.SetAddress: 1,
     commands.SetAttribute: 1,
     commands.SetDesired: 1,
