@@ -15,12 +15,21 @@ from synod.base.errors import IndefiniteError, NotQuorateError, RefusedError, Sy
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_MSEC, Usec
-from synod.net.authority import Authority, create_authority, create_key, create_request, fingerprint, issue
+from synod.net.authority import (
+    Authority,
+    create_authority,
+    create_key,
+    create_request,
+    fingerprint,
+    issue,
+    prove_issuer,
+)
 from synod.net.frames import encode_frame
 from synod.net.join import (
     JOIN_KIND,
     MEMBER_CODEC,
     Greeting,
+    Issuer,
     JoinParameters,
     JoinReply,
     JoinRequest,
@@ -36,7 +45,14 @@ from synod.net.tokens import Token, hash_secret, new_token
 from tests.net.conftest import AUTHORITY, FOREIGN, LOOPBACK, WAIT_SEC, Cluster, Log, Node, new_identity
 
 FIRST = Member(name=NodeName("a"), address=LOOPBACK, port=1, role="voter", certificate_fingerprint="f")
+IDENTITY = new_identity("a")
+PROOF = prove_issuer(AUTHORITY, IDENTITY.certificate_pem)
+CLOSED = Issuer(address=LOOPBACK, port=1)
 SHORT = Usec(300 * USEC_PER_MSEC)
+
+
+def greet() -> Greeting:
+    return Greeting(authority_pem=AUTHORITY.certificate_pem, proof=PROOF)
 
 
 class TokenStore:
@@ -80,7 +96,7 @@ class Member1(Node):
     """A member named ``a`` that takes joining nodes."""
 
     def __init__(self, service: JoinService, tokens: TokenStore, settings: StreamSettings) -> None:
-        identity = new_identity("a", tokens.authority)
+        identity = IDENTITY
         tokens.members["a"] = fingerprint(identity.certificate_pem)
         super().__init__(identity, settings, tokens.members)
         self.pool = StreamPool(identity, self, self.is_member, settings, service.serve)
@@ -88,7 +104,7 @@ class Member1(Node):
 
 def start_member(cluster: Cluster, tokens: TokenStore, service: JoinService | None = None) -> Node:
     settings = StreamSettings(join_usec=Usec(600_000))
-    service = service or JoinService(tokens.authority.certificate_pem, tokens.authorize, tokens.refused)
+    service = service or JoinService(greet, tokens.authorize, tokens.refused)
     return cluster.start(Member1(service, tokens, settings))
 
 
@@ -157,7 +173,7 @@ async def test_the_exit_status_travels_with_the_words(cluster: Cluster) -> None:
         raise NotQuorateError(f"no quorum, so '{request.node}' cannot join now; try again later")
 
     tokens = TokenStore()
-    member = start_member(cluster, tokens, JoinService(AUTHORITY.certificate_pem, no_quorum, tokens.refused))
+    member = start_member(cluster, tokens, JoinService(greet, no_quorum, tokens.refused))
     error = await failure(member, join_parameters(tokens.new_token()))
     assert isinstance(error, NotQuorateError)
     assert str(error) == "no quorum, so 'b' cannot join now; try again later"
@@ -258,7 +274,7 @@ async def test_a_server_in_clear_is_no_synod_node(words: bytes) -> None:
 async def test_a_server_that_hangs_up_is_one_clear_line() -> None:
     async with stranger(b"") as port:
         with pytest.raises(SynodError, match=r"127\.0\.0\.1 port \d+ closed the connection; check address"):
-            await join(LOOPBACK, port, join_parameters(TokenStore().new_token()))
+            await join(LOOPBACK, port, join_parameters(TokenStore().new_token()), busy_usec=SHORT)
 
 
 @pytest.mark.parametrize("protocols", [[], ["h2"], ["synod-join/1"]])
@@ -286,7 +302,7 @@ async def test_no_answer_after_the_secret_was_told_is_an_unknown_outcome(cluster
         await asyncio.Event().wait()
         raise AssertionError
 
-    member = start_member(cluster, tokens, JoinService(AUTHORITY.certificate_pem, think, tokens.refused))
+    member = start_member(cluster, tokens, JoinService(greet, think, tokens.refused))
     error = await failure(member, join_parameters(tokens.new_token()))
     assert isinstance(error, IndefiniteError)
     assert str(error).endswith("may have added this node; repeat the command")
@@ -321,3 +337,86 @@ async def test_rubbish_from_a_joining_node_ends_its_connection(cluster: Cluster,
     await member.log.has("refused 127.0.0.1: joining failed")
     assert tokens.asked == []
     assert member.pool.server.admission.open_total == 0
+
+
+# Members without the authority's key
+
+
+def start_satellite(cluster: Cluster, heard: TokenStore, issuers: list[Issuer], proof: bytes = b"") -> Node:
+    """Start a member that refers to ``issuers``. Any request that it receives goes to ``heard``."""
+    identity = new_identity("s")
+    service = JoinService(
+        lambda: Greeting(authority_pem=AUTHORITY.certificate_pem, proof=proof, issuers=tuple(issuers)),
+        heard.authorize,
+        heard.refused,
+    )
+    node = Node(identity, StreamSettings(), {})
+    node.pool = StreamPool(identity, node, node.is_member, StreamSettings(), service.serve)
+    return cluster.start(node)
+
+
+def at(member: Node) -> Issuer:
+    return Issuer(address=LOOPBACK, port=member.pool.server.port)
+
+
+async def test_a_node_joins_through_a_satellite_at_the_first_issuer_that_works(cluster: Cluster) -> None:
+    async def no_quorum(request: JoinRequest) -> JoinReply:
+        raise NotQuorateError("no quorum")
+
+    tokens, heard = TokenStore(), TokenStore()
+    isolated = start_member(cluster, tokens, JoinService(greet, no_quorum, tokens.refused))
+    impostor = start_satellite(cluster, heard, [], PROOF)
+    issuers = [CLOSED, at(isolated), at(impostor), at(start_member(cluster, tokens))]
+    satellite = start_satellite(cluster, heard, issuers)
+    await join(LOOPBACK, at(satellite).port, join_parameters(tokens.new_token()))
+    assert "b" in tokens.members
+    assert heard.asked == []
+    assert satellite.log.lines == [], "a referral is not a refusal"
+
+
+@pytest.mark.parametrize("proof", [PROOF, b"x"], ids=["copied", "malformed"])
+async def test_a_satellite_cannot_pose_as_an_issuer(cluster: Cluster, proof: bytes) -> None:
+    heard = TokenStore()
+    error = await failure(start_satellite(cluster, heard, [], proof), join_parameters(heard.new_token()))
+    assert str(error).endswith("its signature is not made with the authority's key")
+    assert heard.asked == []
+
+
+async def test_a_referral_to_no_issuer_is_one_clear_line(cluster: Cluster) -> None:
+    heard, issuers = TokenStore(), list[Issuer]()
+    satellite, parameters = start_satellite(cluster, heard, issuers), join_parameters(heard.new_token())
+    issuers.append(at(satellite))
+    assert str(await failure(satellite, parameters)).endswith("neither a satellite nor a witness")
+    issuers.append(CLOSED)
+    assert "can admit this node now: cannot reach 127.0.0.1 port 1" in str(await failure(satellite, parameters))
+
+
+async def test_a_repeated_join_asks_the_issuer_that_may_have_spent_the_token(cluster: Cluster) -> None:
+    tokens, replies = TokenStore(), list[JoinReply]()
+
+    async def confirm_late(request: JoinRequest) -> JoinReply:
+        if not replies:
+            replies.append(await tokens.authorize(request))
+            raise IndefiniteError("not committed in time")
+        return replies[0]
+
+    first = start_member(cluster, tokens, JoinService(greet, confirm_late, tokens.refused))
+    issuers = [at(first), at(start_member(cluster, tokens))]
+    satellite, parameters = start_satellite(cluster, tokens, issuers), join_parameters(tokens.new_token())
+    assert isinstance(await failure(satellite, parameters, timeout_usec=Usec(5_000_000)), IndefiniteError)
+    del issuers[0]
+    assert await join(LOOPBACK, at(satellite).port, parameters) == replies[0]
+
+
+async def test_more_nodes_than_the_limit_of_connections_join_a_large_cluster_at_once(cluster: Cluster) -> None:
+    tokens = TokenStore()
+    longest = dataclasses.replace(FIRST, name=NodeName("n" * 63), certificate_fingerprint="f" * 64)
+
+    async def authorize(request: JoinRequest) -> JoinReply:
+        await member.log.has("refused 127.0.0.1: too many unauthenticated connections")
+        return dataclasses.replace(await tokens.authorize(request), members=(longest,) * 1000)
+
+    member = cluster.start(Member1(JoinService(greet, authorize, tokens.refused), tokens, StreamSettings()))
+    nodes = [join_parameters(tokens.new_token(), f"n{number}") for number in range(30)]
+    replies = await asyncio.gather(*(join(LOOPBACK, at(member).port, node) for node in nodes))
+    assert {len(reply.members) for reply in replies} == {1000}

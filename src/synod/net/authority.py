@@ -155,6 +155,28 @@ def _sign(
     return _pem(builder.sign(_private_key(authority.key_pem), hashes.SHA256()))
 
 
+def prove_issuer(authority: Authority, certificate: bytes) -> bytes:
+    """Return the authority's signature that the node with this certificate has the authority's key.
+
+    The signature covers the node's key, so it is of no use to a node that copies it.
+    """
+    return _private_key(authority.key_pem).sign(_issuer_claim(certificate), ec.ECDSA(hashes.SHA256()))
+
+
+def verify_issuer(proof: bytes, certificate: bytes, authority_certificate: bytes) -> None:
+    """Raise PeerError unless ``proof`` is from prove_issuer(), for this certificate and this authority."""
+    key = _public_key(load_certificate(authority_certificate))
+    try:
+        key.verify(proof, _issuer_claim(certificate), ec.ECDSA(hashes.SHA256()))
+    except InvalidSignature:
+        raise PeerError("its signature is not made with the authority's key") from None
+
+
+def _issuer_claim(certificate: bytes) -> bytes:
+    """Return the signed bytes. They are not DER, so no signature of a certificate is valid for them."""
+    return b"synod issuer 1\0" + fingerprint(certificate).encode()
+
+
 def load_certificate(data: bytes) -> x509.Certificate:
     """Parse a certificate in PEM or DER. Raise PeerError if it is invalid."""
     with _reading(PeerError("the data is not a valid certificate")):

@@ -9,21 +9,26 @@ whether a node may join, and spends the token through the log.
 2. The member sends the certificate of its authority. The node compares its SHA-256 with the token's
    fingerprint, and checks that this authority issued the certificate of the handshake. That proves that the
    other end is a member: a man in the middle has no key for such a certificate.
-3. Only now does the node send the token's secret, its name and its certificate signing request.
-4. The member replies with the certificate and the list of members, or with the reason for a refusal.
+3. An *issuer*, a member that has the authority's key, proves that with a signature in the same message. Any
+   other member lists some issuers instead, and the node begins again with those. The list need not be
+   trusted, because each issuer must pass the same checks.
+4. Only now does the node send the token's secret, its name and its certificate signing request.
+5. The issuer replies with the certificate and the list of members, or with the reason for a refusal.
 
-A node that loses the connection after step 3 cannot know whether the token is spent, and its user repeats
+A node that loses the connection after step 4 cannot know whether the token is spent, and its user repeats
 the command. The node then sends the same request, and ``authorize`` accepts it again. Both ends remember the
-request only in memory, so that works with the same member, and until either agent restarts.
+request only in memory, so that works with the same issuer, and until either agent restarts.
 
-Limit: a removed node still has its certificate and could act as a man in the middle, because a joining node
-cannot consult the log. Tokens therefore expire, and are spent by their first use.
+Limit: a removed issuer still has the authority's key and could act as a man in the middle, because a joining
+node cannot consult the log. Tokens therefore expire, and are spent by their first use.
 """
 
 import asyncio
 import contextlib
 import dataclasses
 import datetime
+import ipaddress
+import secrets
 import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass, field
@@ -31,10 +36,10 @@ from typing import Final
 
 from synod.base import errors
 from synod.base.codec import Codec, MalformedError
-from synod.base.errors import IndefiniteError, PeerError, RefusedError, SynodError
+from synod.base.errors import IndefiniteError, NotQuorateError, PeerError, RefusedError, SynodError
 from synod.base.ids import NodeName, is_node_name
 from synod.base.usec import USEC_PER_SEC, Usec
-from synod.net.authority import cluster_of, fingerprint, matches_key, verify_peer
+from synod.net.authority import cluster_of, fingerprint, matches_key, verify_issuer, verify_peer
 from synod.net.frames import HEADER_BYTES, encode_frame, frame_length
 from synod.net.settings import JOIN_USEC, USER_TIMEOUT_USEC
 from synod.net.sockets import connect, explain, plain_address
@@ -44,11 +49,30 @@ from synod.net.tokens import Token
 JOIN_KIND: Final = 1
 """Frame kind of every message here."""
 
-JOIN_BYTES_MAX: Final = 1 << 20
-"""The largest reply, which fits a list of some thousand members."""
+MEMBERS_MAX: Final = 16_000
+"""The most members in a reply."""
+
+JOIN_BYTES_MAX: Final = 8 << 20
+"""The largest reply, which has 500 bytes for each of MEMBERS_MAX members."""
+
+ISSUERS_MAX: Final = 5
+"""The most issuers that a node tries. If none answers, the join still ends before synodctl's timeout."""
 
 REQUEST_BYTES_MAX: Final = 16 << 10
 """The largest request. It is small because the sender is not authenticated yet."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Issuer:
+    """The IP address and the port of a member that has the authority's key."""
+
+    address: str
+    port: int
+
+    def __post_init__(self) -> None:
+        ipaddress.ip_address(self.address)
+        if not 1 <= self.port <= 0xFFFF:
+            raise ValueError(f"{self.port} is not a valid port number")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -57,6 +81,10 @@ class Greeting:
 
     authority_pem: bytes
     version: int = 1
+    proof: bytes = b""
+    """The result of ``authority.prove_issuer``; empty if the member is not an issuer."""
+    issuers: tuple[Issuer, ...] = ()
+    """Without a proof, the members that the node should ask instead, in this order."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -116,7 +144,7 @@ class JoinRefusal:
 
 
 MEMBER_CODEC: Final = Codec(
-    {1: Greeting, 3: JoinReply, 4: JoinRefusal}, max_bytes=JOIN_BYTES_MAX, max_items=8192
+    {1: Greeting, 3: JoinReply, 4: JoinRefusal}, max_bytes=JOIN_BYTES_MAX, max_items=MEMBERS_MAX
 )
 """The codec for a member's messages."""
 
@@ -129,6 +157,10 @@ Authorize = Callable[[JoinRequest], Awaitable[JoinReply]]
 
 REACH_USEC: Final = Usec(5 * USEC_PER_SEC)
 """The timeout for connecting to a member and receiving its greeting."""
+BUSY_USEC: Final = Usec(20 * USEC_PER_SEC)
+"""For how long a node calls again if members close its connections, as they do while many nodes join."""
+BUSY_DELAY_USEC_MAX: Final = Usec(1 * USEC_PER_SEC)
+"""The longest delay between those calls. Each delay is random, so that the nodes do not call together."""
 
 _HINT: Final = "; check the address, that the port is open, and that a member's agent runs there"
 _REASONS: Final[dict[int, type[SynodError]]] = {
@@ -141,31 +173,32 @@ _REASONS: Final[dict[int, type[SynodError]]] = {
 }  # fmt: skip
 
 
+class _BusyError(SynodError):
+    """A member closed the connection before its greeting. The secret was not sent."""
+
+
 class JoinService:
     """The member's side of the protocol. Pass ``serve`` to the stream server."""
 
     def __init__(
-        self, authority_pem: bytes, authorize: Authorize, refused: Callable[[str, str], None]
+        self, greet: Callable[[], Greeting], authorize: Authorize, refused: Callable[[str, str], None]
     ) -> None:
         """``refused`` is called with the address and the reason for each request that is refused."""
         self._refused = refused
-        self._greeting = _frame(MEMBER_CODEC, Greeting(authority_pem=authority_pem))
+        self._greet = greet
         self._authorize = authorize
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Serve one node; the caller limits the time. Raises OSError when the connection breaks."""
         try:
-            writer.write(self._greeting)
-            async with asyncio.timeout(REACH_USEC / USEC_PER_SEC):
-                payload = await read_frame(reader, REQUEST_BYTES_MAX + 1)
-            caller = plain_address(writer.get_extra_info("peername")[0])
-            answer: JoinReply | JoinRefusal
-            try:
-                answer = await self._answer(NODE_CODEC.decode(payload), caller)
-            except SynodError as error:
-                self._refused(caller, str(error))
-                answer = JoinRefusal(text=str(error), exit_status=error.exit_status)
-            writer.write(_frame(MEMBER_CODEC, answer))
+            greeting = self._greet()
+            writer.write(_frame(MEMBER_CODEC, greeting))
+            if not greeting.proof:
+                # The node closes the connection, because it needs the handshake's certificate until then.
+                with contextlib.suppress(OSError):
+                    await asyncio.wait_for(reader.read(1), REACH_USEC / USEC_PER_SEC)
+                return
+            await self._serve_request(reader, writer)
             await writer.drain()
             writer.close()
             with contextlib.suppress(OSError):  # the node disconnects as soon as it has read the reply
@@ -174,6 +207,18 @@ class JoinService:
             raise ConnectionAbortedError(f"the peer violated the protocol: {error}") from None
         finally:
             writer.transport.abort()
+
+    async def _serve_request(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        async with asyncio.timeout(REACH_USEC / USEC_PER_SEC):
+            payload = await read_frame(reader, REQUEST_BYTES_MAX + 1)
+        caller = plain_address(writer.get_extra_info("peername")[0])
+        answer: JoinReply | JoinRefusal
+        try:
+            answer = await self._answer(NODE_CODEC.decode(payload), caller)
+        except SynodError as error:
+            self._refused(caller, str(error))
+            answer = JoinRefusal(text=str(error), exit_status=error.exit_status)
+        writer.write(_frame(MEMBER_CODEC, answer))
 
     async def _answer(self, request: object, caller: str) -> JoinReply:
         assert isinstance(request, JoinRequest)  # the codec has no other type
@@ -192,6 +237,8 @@ class JoinParameters:
     request: JoinRequest
     key_pem: bytes = dataclasses.field(repr=False)
     """The key that ``request.request_pem`` was made with."""
+    unanswered: list[Issuer] = dataclasses.field(default_factory=list)
+    """The issuers at which this request has an unknown outcome. join() adds to them, and asks them first."""
 
 
 async def join(
@@ -201,30 +248,88 @@ async def join(
     *,
     reach: Usec = REACH_USEC,
     timeout_usec: Usec = JOIN_USEC,
+    busy_usec: Usec = BUSY_USEC,
     now: datetime.datetime | None = None,
 ) -> JoinReply:
-    """Join the cluster of the member at ``host``, and return that member's reply.
+    """Join the cluster of the member at ``host``, and return the reply of an issuer.
 
     Raises SynodError with a one-line message if no member is reached within ``reach``, if the other end is
     not a member of the token's cluster, or if the cluster refuses (with the cluster's message and exit
     status). Raises IndefiniteError if there is no reply within ``timeout_usec``: the node may have been
     added.
     """
-    place = f"{host} port {port}"
-    async with contextlib.AsyncExitStack() as stack:
+    attempt = _Attempt(parameters, reach, timeout_usec, now)
+    loop = asyncio.get_running_loop()
+    end = loop.time() + busy_usec / USEC_PER_SEC
+    while True:
         try:
-            async with asyncio.timeout(reach / USEC_PER_SEC):
-                reader, writer = await stack.enter_async_context(_call(host, port, place))
-                greeting = await _hear_greeting(reader, place)
-        except TimeoutError:
-            raise SynodError(f"no answer from {place}{_HINT}") from None
-        _check_cluster(greeting, parameters.token, writer.get_extra_info("ssl_object"), place, now)
-        answer = await _ask(reader, writer, parameters.request, timeout_usec, place)
-    if isinstance(answer, JoinRefusal):
-        kind = _REASONS.get(answer.exit_status, RefusedError)
-        raise kind(answer.text)
-    _check_reply(answer, greeting, parameters, place)
-    return answer
+            return await attempt.run(host, port)
+        except _BusyError:
+            if loop.time() >= end:
+                raise
+        await asyncio.sleep(secrets.randbelow(BUSY_DELAY_USEC_MAX) / USEC_PER_SEC)
+
+
+@dataclass(frozen=True, slots=True)
+class _Attempt:
+    """One pass over a member and the issuers that it lists. The fields are the arguments of join()."""
+
+    parameters: JoinParameters
+    reach: Usec
+    timeout_usec: Usec
+    now: datetime.datetime | None
+
+    async def run(self, host: str, port: int) -> JoinReply:
+        answer = await self._exchange(host, port)
+        if isinstance(answer, Greeting):
+            answer = await self._follow(answer.issuers, f"{host} port {port}")
+        if isinstance(answer, JoinRefusal):
+            raise _REASONS.get(answer.exit_status, RefusedError)(answer.text)
+        return answer
+
+    async def _follow(self, issuers: tuple[Issuer, ...], place: str) -> JoinReply | JoinRefusal:
+        """Ask one issuer after the other, until one of them decides or may have decided."""
+        unanswered = self.parameters.unanswered
+        failure = SynodError("join through a node that is neither a satellite nor a witness")
+        busy: _BusyError | None = None
+        for issuer in list(dict.fromkeys((*unanswered, *issuers)))[:ISSUERS_MAX]:
+            try:
+                answer = await self._exchange(issuer.address, issuer.port)
+            except IndefiniteError:
+                unanswered.insert(0, issuer)
+                raise
+            except _BusyError as error:
+                if issuer in unanswered:
+                    raise  # any other issuer may find the token spent
+                busy = error
+            except SynodError as error:
+                failure = error
+            else:
+                if not isinstance(answer, Greeting):
+                    return answer
+        text = f"{place} cannot admit nodes, and knows no member that can admit this node now: {failure}"
+        raise busy or type(failure)(text)
+
+    async def _exchange(self, host: str, port: int) -> JoinReply | JoinRefusal | Greeting:
+        """Return the cluster's decision, or the greeting of a member that is not an issuer."""
+        place, parameters = f"{host} port {port}", self.parameters
+        async with contextlib.AsyncExitStack() as stack:
+            try:
+                async with asyncio.timeout(self.reach / USEC_PER_SEC):
+                    reader, writer = await stack.enter_async_context(_call(host, port, place))
+                    stream = writer.get_extra_info("ssl_object")
+                    greeting = await _hear_greeting(reader, place)
+            except TimeoutError:
+                raise SynodError(f"no answer from {place}{_HINT}") from None
+            _check_cluster(greeting, parameters.token, stream, place, self.now)
+            if not greeting.proof:
+                return greeting
+            answer = await _ask(reader, writer, parameters.request, self.timeout_usec, place)
+        if isinstance(answer, JoinReply):
+            _check_reply(answer, greeting, parameters, place)
+        elif (kind := _REASONS.get(answer.exit_status, RefusedError)) in (IndefiniteError, NotQuorateError):
+            raise kind(answer.text)  # not a decision
+        return answer
 
 
 async def cluster_at(host: str, port: int) -> str:
@@ -250,7 +355,7 @@ async def _call(
     except ssl.SSLError:
         raise _no_member(place) from None
     except OSError:  # this also happens if the member has too many connections
-        raise SynodError(f"{place} closed the connection; check address and port, and try again") from None
+        raise _BusyError(f"{place} closed the connection; check address and port, and try again") from None
     try:
         if writer.get_extra_info("ssl_object").selected_alpn_protocol() != ALPN_JOIN:
             raise _no_member(place)
@@ -272,7 +377,7 @@ async def _hear_greeting(reader: asyncio.StreamReader, place: str) -> Greeting:
 def _check_cluster(
     greeting: Greeting, token: Token, stream: ssl.SSLObject, place: str, now: datetime.datetime | None
 ) -> None:
-    """Raise unless the other end is a member of the cluster that made the token."""
+    """Raise unless the other end is a member of the token's cluster, and its proof, if any, is valid."""
     try:
         is_ours = token.is_for(fingerprint(greeting.authority_pem))
         cluster = cluster_of(greeting.authority_pem)
@@ -284,11 +389,10 @@ def _check_cluster(
             "run 'synodctl token' on a node of the cluster to join"
         )
     try:
-        verify_peer(
-            stream.getpeercert(binary_form=True) or b"",
-            greeting.authority_pem,
-            at=now or datetime.datetime.now(datetime.UTC),
-        )
+        certificate = stream.getpeercert(binary_form=True) or b""
+        verify_peer(certificate, greeting.authority_pem, at=now or datetime.datetime.now(datetime.UTC))
+        if greeting.proof:
+            verify_issuer(greeting.proof, certificate, greeting.authority_pem)
     except PeerError as error:
         raise RefusedError(f"{place} cannot prove that it belongs to '{cluster.name}': {error}") from None
 

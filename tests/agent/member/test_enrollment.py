@@ -17,7 +17,7 @@ from synod.host.paths import Paths
 from synod.model.commands import AddToken, Join, RequestedRole
 from synod.model.state import ClusterState
 from synod.net.authority import create_key, create_request, matches_key
-from synod.net.join import JoinParameters, JoinReply, JoinRequest
+from synod.net.join import ISSUERS_MAX, Issuer, JoinParameters, JoinReply, JoinRequest
 from synod.net.keys import load_identity
 from synod.net.tokens import LIFETIME_USEC, Token, hash_secret, new_token
 
@@ -60,6 +60,9 @@ class LocalAdmitter:
         refusal = self.state.join_refusal(join) if request.is_trial else self.state.apply(join, 1).refusal
         if refusal:
             raise RefusedError(refusal)
+
+    def issuers(self) -> tuple[Issuer, ...]:
+        return ()
 
     def members(self) -> tuple[Member, ...]:
         return tuple(
@@ -166,3 +169,14 @@ async def test_a_host_name_is_refused_as_the_address_of_a_node(tmp_path: Path) -
     with pytest.raises(UsageError, match="'b' is not an IP address"):
         await Joiner(files).join(B, "127.0.0.1", 1, token, "automatic", "b", 8470, "embedded")
     assert not files.keys.exists()
+
+
+def test_a_node_is_referred_to_the_administrators_that_are_most_likely_to_answer() -> None:
+    roles = [RequestedRole.SATELLITE, RequestedRole.WITNESS, *[RequestedRole.AUTOMATIC] * 98]
+    members = [
+        Member(name=NodeName(f"n{port}"), address="192.0.2.1", port=port, fingerprint="f", role=role)
+        for port, role in enumerate(roles, 1)
+    ]
+    names = [member.name for member in members]
+    issuers = enrollment.choose_issuers(members, connected=names[:3], online=names[:4])
+    assert ([issuer.port for issuer in issuers[:2]], len(issuers)) == ([3, 4], ISSUERS_MAX)

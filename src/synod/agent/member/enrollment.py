@@ -8,8 +8,10 @@ join warn the administrator about the cluster's current limits.
 import asyncio
 import contextlib
 import ipaddress
+import secrets
 import socket
 import time
+from collections.abc import Collection, Iterable
 from dataclasses import replace
 from typing import Final, Protocol
 
@@ -31,11 +33,12 @@ from synod.net.authority import (
     create_request,
     fingerprint,
     issue,
+    prove_issuer,
 )
-from synod.net.join import JoinParameters, JoinReply, JoinRequest, join
+from synod.net.join import ISSUERS_MAX, Greeting, Issuer, JoinParameters, JoinReply, JoinRequest, join
 from synod.net.join import Member as WireMember
 from synod.net.keychain import FOUNDED, new_ring, remove_ring, save_ring
-from synod.net.keys import TlsIdentity, load_authority, save_authority_key, save_identity
+from synod.net.keys import TlsIdentity, load_authority, load_identity, save_authority_key, save_identity
 from synod.net.tokens import hash_secret, is_token_id, is_token_secret, parse_token
 
 CLUSTER_NAME_LENGTH_MAX: Final = 40
@@ -111,8 +114,8 @@ class Joiner:
 
     def __init__(self, files: MembershipFiles) -> None:
         self._files = files
-        self._pending: dict[tuple[NodeName, str], tuple[bytes, bytes]] = {}
-        """The key and the signing request, in PEM, for each node name and token id that was tried."""
+        self._pending: dict[tuple[NodeName, str], tuple[bytes, bytes, list[Issuer]]] = {}
+        """The key, the signing request and ``JoinParameters.unanswered``, by node name and token id."""
 
     async def join(
         self, node: NodeName, host: str, port: int, token_text: str, role: str,
@@ -122,13 +125,14 @@ class Joiner:
         token, address = parse_token(token_text), _ip_address(address)
         if (node, token.id) not in self._pending:
             key = create_key()
-            self._pending[node, token.id] = (key, create_request(node, key))
-        key, request_pem = self._pending[node, token.id]
+            self._pending[node, token.id] = (key, create_request(node, key), [])
+        key, request_pem, unanswered = self._pending[node, token.id]
         request = JoinRequest(
             token_id=token.id, secret=token.secret, node=node, request_pem=request_pem, address=address,
             port=own_port, role="" if role == "automatic" else role, log=log, level=SUPPORTED_LEVEL,
         )  # fmt: skip
-        reply = await join(host, port, JoinParameters(token=token, request=request, key_pem=key))
+        parameters = JoinParameters(token=token, request=request, key_pem=key, unanswered=unanswered)
+        reply = await join(host, port, parameters)
         self._pending.clear()
         return _keep(self._files, node, reply, key, own_port, log)
 
@@ -183,6 +187,19 @@ class Admitter(Protocol):
     def members(self) -> tuple[Member, ...]:
         """List all members, including the new member."""
 
+    def issuers(self) -> tuple[Issuer, ...]:
+        """List the members to which this node refers a joining node."""
+
+
+def choose_issuers(
+    members: Iterable[Member], connected: Collection[NodeName], online: Collection[NodeName]
+) -> tuple[Issuer, ...]:
+    """Choose up to ISSUERS_MAX members that may administer: connected members first, then online members."""
+    able = [member for member in members if member.role.may_administer]
+    secrets.SystemRandom().shuffle(able)  # spreads many joins over the issuers
+    able.sort(key=lambda member: (member.name not in connected, member.name not in online))
+    return tuple(Issuer(address=member.address, port=member.port) for member in able[:ISSUERS_MAX])
+
 
 class JoinAuthorizer:
     """Admits joining nodes: checks the token, issues the certificate, and spends the token in the log."""
@@ -191,8 +208,17 @@ class JoinAuthorizer:
         self._files = files
         self._membership = membership
         self._admit = admit
+        self._greeting: Greeting | None = None
         self._issued: dict[str, tuple[JoinRequest, bytes]] = {}
         """For each token id, the last signed request, with its secret hashed, and the certificate."""
+
+    def greet(self) -> Greeting:
+        """Return the first message for a joining node: this node's proof as an issuer, or other issuers."""
+        if self._greeting is None:  # kept, because any host can ask for it
+            identity, authority = load_identity(self._files.keys), load_authority(self._files.keys)
+            proof = b"" if authority is None else prove_issuer(authority, identity.certificate_pem)
+            self._greeting = Greeting(authority_pem=identity.authority_pem, proof=proof)
+        return replace(self._greeting, issuers=() if self._greeting.proof else self._admit.issuers())
 
     async def authorize(self, request: JoinRequest) -> JoinReply:
         """Reply to a join request. A request that has made its node a member may be repeated.
@@ -226,10 +252,7 @@ class JoinAuthorizer:
     def _authority(self) -> Authority:
         authority = load_authority(self._files.keys)
         if authority is None:
-            raise RefusedError(
-                "this node cannot issue certificates; join through a node that is neither a satellite nor "
-                "a witness"
-            )
+            raise RefusedError("the member has lost the authority's key; join through another member")
         return authority
 
     def _reply(self, request: JoinRequest) -> JoinReply | None:

@@ -22,7 +22,8 @@ from synod.model.commands import RequestedRole
 from synod.model.rows import NodeRow
 from synod.net.files import read_file, remove_file, write_file
 
-_BYTES_MAX: Final = 1 << 20
+_BYTES_MAX: Final = 16 << 20
+"""The limit on a file. It has a kilobyte for each member of the largest join reply."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

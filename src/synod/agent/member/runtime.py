@@ -16,7 +16,7 @@ from synod.agent.local.unit_monitor import UnitMonitor
 from synod.agent.local.watchdog import WatchdogMonitor
 from synod.agent.member.certificate import CertificateRenewal
 from synod.agent.member.discovery import Discovery
-from synod.agent.member.enrollment import JoinAuthorizer
+from synod.agent.member.enrollment import JoinAuthorizer, choose_issuers
 from synod.agent.member.executor import Clients, Executor
 from synod.agent.member.gossip import GOSSIP_KIND, GossipService, facts_of_host
 from synod.agent.member.keys.service import KeyService
@@ -51,7 +51,7 @@ from synod.host.watchdog import WatchdogFiles
 from synod.log.runtime.clock import now
 from synod.log.runtime.host import Host
 from synod.model.commands import NodeState, Origin
-from synod.net.join import JoinService
+from synod.net.join import Issuer, JoinService
 from synod.net.keys import load_identity
 from synod.tasks import spawn
 
@@ -97,7 +97,7 @@ class RunningMember:
         boot = gate_files.incarnation(boot)
         self._log, self._migration = log, migration
         self.node = node = self._make_node(boot, gate_files, is_booting=is_booting)
-        join = self._join_service(identity.authority_pem)
+        join = self._join_service()
         others = tuple(member for member in membership.members if member.name != membership.node)
         self._streams = Streams(identity, others, join, self.feed, lambda: not node.view.is_registered)
         self.certificate = CertificateRenewal(files.keys, identity, self._streams, self._issuers)
@@ -313,12 +313,12 @@ class RunningMember:
 
     # Admission of nodes
 
-    def _join_service(self, authority_pem: bytes) -> JoinService:
+    def _join_service(self) -> JoinService:
         def refused(address: str, reason: str) -> None:
             log_refusal(self._refused_joins, address, f"Refused a join from {address}: {reason}")
 
         authorizer = JoinAuthorizer(self._files, self.membership, self)
-        return JoinService(authority_pem, authorizer.authorize, refused)
+        return JoinService(authorizer.greet, authorizer.authorize, refused)
 
     async def admit(self, request: Admit) -> None:
         """Check or commit the admission of a node. Raises SynodError with the reason if that fails."""
@@ -329,6 +329,11 @@ class RunningMember:
     def members(self) -> tuple[Member, ...]:
         """List all members according to the log."""
         return tuple(Member.of(row) for row in self.node.state.nodes.values() if not row.is_former)
+
+    def issuers(self) -> tuple[Issuer, ...]:
+        """List the members to which this node refers a joining node."""
+        online = {name for name, row in self.node.state.nodes.items() if row.state is NodeState.ONLINE}
+        return choose_issuers(self._streams.members, set(self._streams.connected), online)
 
     def _issuers(self) -> list[NodeName]:
         """List the connected members whose role may come with the authority's key."""
