@@ -5,6 +5,7 @@ import asyncio
 import datetime
 import socket
 from collections.abc import AsyncIterator, Callable
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -15,6 +16,7 @@ from synod.agent.member.streams import CERTIFICATE_KIND, RENEWAL_KIND, Streams
 from synod.base.ids import NodeName
 from synod.engine.protocol.effects import SetStreams
 from synod.engine.protocol.events import Event, PeerConnected, PeerLost
+from synod.model.commands import RequestedRole
 from synod.net.authority import NODE_DAYS, fingerprint, renew, renewal_due
 from synod.net.keys import TlsIdentity, load_identity, save_authority_key, save_identity
 from tests.net.conftest import AUTHORITY, FOREIGN, LOOPBACK, WAIT_SEC, new_identity
@@ -28,12 +30,12 @@ PROBE_KIND = 255
 class Agent:
     """The streams and the renewal of a member whose clock the test sets."""
 
-    def __init__(self, directory: Path, me: Member, peer: Member) -> None:
-        self.directory, self.peer, self.now = directory, peer.name, NOW
+    def __init__(self, directory: Path, me: Member, peer: Member, *others: Member) -> None:
+        self.directory, self.name, self.now = directory, me.name, NOW
         self.events: list[Event] = []
         identity = load_identity(directory)
-        self.streams = Streams(identity, (peer,), None, self.events.append, lambda: False)
-        self.renewal = CertificateRenewal(directory, identity, self.streams, lambda: [peer.name], self.clock)
+        self.streams = Streams(identity, (peer, *others), None, self.events.append, lambda: False)
+        self.renewal = CertificateRenewal(directory, identity, self.streams, self.clock)
         self.probes: list[bytes] = []
         self.streams.receive_frames(PROBE_KIND, lambda _, data: self.probes.append(data))
         self.streams.start(LOOPBACK, me.port)
@@ -56,7 +58,7 @@ async def until(condition: Callable[[], object]) -> None:
 async def deliver(sender: Agent, receiver: Agent) -> None:
     """Wait until everything that was sent so far has arrived."""
     receiver.probes.clear()
-    sender.streams.send_frame(sender.peer, PROBE_KIND, b"")
+    sender.streams.send_frame(receiver.name, PROBE_KIND, b"")
     await until(lambda: receiver.probes)
 
 
@@ -169,3 +171,21 @@ async def test_a_member_takes_only_a_certificate_for_its_own_name_and_key(pair: 
         a.streams.send_frame(B, CERTIFICATE_KIND, data)
     await exchange(a, b)
     assert b.saved == before
+
+
+@pytest.mark.parametrize("is_member", [True, False])
+async def test_a_witness_forwards_the_renewal_of_a_member(tmp_path: Path, is_member: bool) -> None:
+    """The node b has a stream only to the witness."""
+    first, second = member(A, tmp_path), replace(member(B, tmp_path), role=RequestedRole.SATELLITE)
+    third = replace(member(NodeName("w"), tmp_path), role=RequestedRole.WITNESS)
+    save_authority_key(tmp_path / A, AUTHORITY)
+    a = Agent(tmp_path / A, first, third, *([replace(second, port=1)] if is_member else []))
+    b, witness = Agent(tmp_path / B, second, third), Agent(tmp_path / "w", third, first, second)
+    await until(lambda: a.events and b.events and witness.streams.connected == (A, B))
+    a.now = b.now = EXPIRED
+    await b.renewal.check()
+    for sender, receiver in ((b, witness), (witness, a), (a, witness), (witness, b)):
+        await deliver(sender, receiver)
+    await b.renewal.check()
+    assert renewal_due(b.saved.certificate_pem, EXPIRED) is not is_member
+    await asyncio.gather(a.streams.stop(), b.streams.stop(), witness.streams.stop())

@@ -7,18 +7,28 @@ replacement of node.pem, and every member accepts both certificates, whatever th
 off until after the expiry therefore connects as usual, and renews then (docs/safety.md, 7.9).
 
 A node with the authority's key signs its own certificate. Any other node sends its certificate to one peer
-after the other, until a peer that has the key returns it with new dates.
+after the other, until a peer that has the key returns it with new dates. A child may have
+a parent without the key, such as a witness. That parent forwards the request and the reply. It need not be
+trusted, because a certificate is public, and of no use without the node's key.
 """
 
 import asyncio
 import datetime
 import logging
-from collections.abc import Callable, Sequence
+import secrets
+from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Final
 
-from synod.agent.member.streams import CERTIFICATE_KIND, RENEWAL_KIND, Streams
+from synod.agent.member.streams import (
+    CERTIFICATE_KIND,
+    FORWARDED_CERTIFICATE_KIND,
+    FORWARDED_RENEWAL_KIND,
+    RENEWAL_KIND,
+    Streams,
+)
 from synod.base.errors import PeerError, SynodError
 from synod.base.ids import NodeName
 from synod.net.authority import fingerprint, renew, renewal_due, single_pem, validity, verify_peer
@@ -42,14 +52,12 @@ class CertificateRenewal:
         directory: Path,
         identity: TlsIdentity,
         streams: Streams,
-        issuers: Callable[[], Sequence[NodeName]],
         now: Callable[[], datetime.datetime] = _now,
     ) -> None:
-        """``issuers`` lists the connected peers that may have the authority's key."""
+        """Begin to serve the requests of peers. ``directory`` has the files of ``identity``."""
         self._directory = directory
         self._identity = identity
         self._streams = streams
-        self._issuers = issuers
         self._now = now
         self._attempts = 0
         self._problem = ""
@@ -58,6 +66,8 @@ class CertificateRenewal:
         """A valid new certificate from a peer that is not saved yet."""
         streams.receive_frames(RENEWAL_KIND, self._serve)
         streams.receive_frames(CERTIFICATE_KIND, self._receive)
+        streams.receive_frames(FORWARDED_RENEWAL_KIND, partial(self._serve, is_forwarded=True))
+        streams.receive_frames(FORWARDED_CERTIFICATE_KIND, self._forward_reply)
 
     @property
     def expiry(self) -> datetime.datetime:
@@ -104,9 +114,14 @@ class CertificateRenewal:
         self._streams.replace_identity(identity)
         _logger.info("Renewed this node's certificate; it is valid until %s.", f"{self.expiry:%Y-%m-%d}")
 
+    def _issuers(self) -> tuple[NodeName, ...]:
+        """List the connected members whose role comes with the authority's key."""
+        members = map(self._streams.member, self._streams.connected)
+        return tuple(member.name for member in members if member is not None and member.role.may_administer)
+
     def _ask(self) -> None:
         """Ask the next peer. Raises PeerError once every peer has been asked in vain."""
-        issuers = self._issuers()
+        issuers = self._issuers() or self._streams.connected
         self._attempts += 1
         if issuers:
             peer = issuers[self._attempts % len(issuers)]
@@ -117,17 +132,28 @@ class CertificateRenewal:
                 "such a node is online, and that the clocks agree"
             )
 
-    def _serve(self, peer: NodeName, certificate: bytes) -> None:
-        """Renew the certificate of a peer, if it has the name and the key with which the peer connected."""
+    def _serve(self, peer: NodeName, certificate: bytes, *, is_forwarded: bool = False) -> None:
+        """Renew a certificate that has the name and the key of a member, or forward the request once."""
         try:
-            authority = load_authority(self._directory)
-            if authority is not None:
-                verify_peer(certificate, authority.certificate_pem, expected=peer)
-                if self._streams.is_allowed(peer, fingerprint(certificate)):
-                    renewed = renew(authority, certificate, self._now())
-                    self._streams.send_frame(peer, CERTIFICATE_KIND, renewed)
+            expected = None if is_forwarded else peer
+            node = verify_peer(certificate, self._identity.authority_pem, expected=expected)
+            if not self._streams.is_allowed(node, fingerprint(certificate)):
+                return
+            if (authority := load_authority(self._directory)) is not None:
+                kind = FORWARDED_CERTIFICATE_KIND if is_forwarded else CERTIFICATE_KIND
+                self._streams.send_frame(peer, kind, renew(authority, certificate, self._now()))
+            elif not is_forwarded and (issuers := self._issuers()):
+                issuer = secrets.choice(issuers)  # a repeated request may then reach another issuer
+                self._streams.send_frame(issuer, FORWARDED_RENEWAL_KIND, single_pem(certificate))
         except SynodError as error:
-            _logger.debug("Not renewing the certificate of '%s': %s", peer, error)  # the peer warns
+            _logger.debug("Not renewing a certificate for '%s': %s", peer, error)  # its node warns
+
+    def _forward_reply(self, peer: NodeName, certificate: bytes) -> None:
+        try:
+            node = verify_peer(certificate, self._identity.authority_pem)
+            self._streams.send_frame(node, CERTIFICATE_KIND, single_pem(certificate))
+        except PeerError as error:
+            _logger.debug("Ignoring a certificate from '%s': %s", peer, error)
 
     def _receive(self, peer: NodeName, certificate: bytes) -> None:
         """Keep a certificate if it is from the authority, for this node's name and key, and not yet due."""

@@ -100,7 +100,7 @@ class RunningMember:
         join = self._join_service()
         others = tuple(member for member in membership.members if member.name != membership.node)
         self._streams = Streams(identity, others, join, self.feed, lambda: not node.view.is_registered)
-        self.certificate = CertificateRenewal(files.keys, identity, self._streams, self._issuers)
+        self.certificate = CertificateRenewal(files.keys, identity, self._streams)
         self.keys = KeyService(files.keys, membership, node, self._streams)
         self._gossip_service = self._make_gossip(journal)
         self._streams.watch = self._gossip_service
@@ -334,11 +334,6 @@ class RunningMember:
         """List the members to which this node refers a joining node."""
         online = {name for name, row in self.node.state.nodes.items() if row.state is NodeState.ONLINE}
         return choose_issuers(self._streams.members, set(self._streams.connected), online)
-
-    def _issuers(self) -> list[NodeName]:
-        """List the connected members whose role may come with the authority's key."""
-        rows = (row for name, row in self.node.state.nodes.items() if name in self.node.view.connected)
-        return [row.name for row in rows if row.role.may_administer]
 
     def _others(self) -> dict[NodeName, bool]:
         """Map each other member to whether it is online and connected to this node."""

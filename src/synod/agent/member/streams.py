@@ -39,6 +39,10 @@ RENEWAL_KIND = 16
 """Frame kind of a node's certificate, which the receiver is asked to renew."""
 CERTIFICATE_KIND = 17
 """Frame kind of the renewed certificate."""
+FORWARDED_RENEWAL_KIND = 18
+"""Frame kind of a request for renewal that a node without the authority's key passes on."""
+FORWARDED_CERTIFICATE_KIND = 19
+"""Frame kind of the reply to that request. The receiver passes it on to the node that it names."""
 
 _logger = logging.getLogger(__name__)
 
