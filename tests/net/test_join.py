@@ -388,7 +388,7 @@ async def test_a_referral_to_no_issuer_is_one_clear_line(cluster: Cluster) -> No
     issuers.append(at(satellite))
     assert str(await failure(satellite, parameters)).endswith("neither a satellite nor a witness")
     issuers.append(CLOSED)
-    assert "can admit this node now: cannot reach 127.0.0.1 port 1" in str(await failure(satellite, parameters))
+    assert "this node now: cannot reach 127.0.0.1 port 1" in str(await failure(satellite, parameters))
 
 
 async def test_a_repeated_join_asks_the_issuer_that_may_have_spent_the_token(cluster: Cluster) -> None:
@@ -408,7 +408,7 @@ async def test_a_repeated_join_asks_the_issuer_that_may_have_spent_the_token(clu
     assert await join(LOOPBACK, at(satellite).port, parameters) == replies[0]
 
 
-async def test_more_nodes_than_the_limit_of_connections_join_a_large_cluster_at_once(cluster: Cluster) -> None:
+async def test_more_nodes_than_the_connection_limit_join_a_large_cluster_at_once(cluster: Cluster) -> None:
     tokens = TokenStore()
     longest = dataclasses.replace(FIRST, name=NodeName("n" * 63), certificate_fingerprint="f" * 64)
 

@@ -8,6 +8,7 @@ gates no unit without it. The marker is written last when a node joins, and remo
 
 import json
 import shutil
+from collections.abc import Collection
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -24,6 +25,10 @@ from synod.net.files import read_file, remove_file, write_file
 
 _BYTES_MAX: Final = 16 << 20
 """The limit on a file. It has a kilobyte for each member of the largest join reply."""
+UNSAVED_SHARE: Final = 1 / 8
+"""The growth at which the list is saved. The writes for a growing cluster then total nine times its size."""
+UNSAVED_SEC: Final = 300.0
+"""The age at which a list that lacks a member is replaced in any case."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -168,6 +173,20 @@ class MembershipFiles:
     def forget_log(self) -> None:
         """Delete a log that an incomplete join has left behind."""
         remove_tree(self.log)
+
+
+def is_save_due(
+    saved: tuple[Member, ...], members: tuple[Member, ...], mesh: Collection[NodeName], age_sec: float
+) -> bool:
+    """Return whether ``members`` must replace a different list that was saved ``age_sec`` ago.
+
+    Only new members outside the mesh may wait: a starting agent needs none of them to receive the log, and
+    learns of them from the log.
+    """
+    new = set(members).difference(saved)
+    if len(saved) + len(new) != len(members) or any(member.name in mesh for member in new):
+        return True
+    return len(new) >= UNSAVED_SHARE * len(saved) or age_sec >= UNSAVED_SEC
 
 
 def _plain(member: Member) -> dict[str, str | int]:

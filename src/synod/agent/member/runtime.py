@@ -23,7 +23,7 @@ from synod.agent.member.keys.service import KeyService
 from synod.agent.member.link_monitor import LinkMonitor
 from synod.agent.member.log_backend import Log
 from synod.agent.member.log_migration import Migration
-from synod.agent.member.membership import Member, Membership, MembershipFiles
+from synod.agent.member.membership import Member, Membership, MembershipFiles, is_save_due
 from synod.agent.member.streams import Streams, log_refusal
 from synod.agent.member.unit_names import UnitNames
 from synod.base.errors import (
@@ -367,7 +367,7 @@ class RunningMember:
         Also keep watching the units that this node is responsible for, even if their annotations are gone,
         and block sleep while it holds a grant.
         """
-        seen, trouble = (0, 0), ""
+        seen, trouble, saved_at = (0, 0), "", now()
         while True:
             await self._members_timer.take()
             if seen != (news := (self.node.state.applied, self.node.readiness.sequence)):
@@ -385,7 +385,10 @@ class RunningMember:
             try:
                 if members != self.membership.members:
                     self._streams.keep_only([member.name for member in members])
-                    self.save_membership(replace(self.membership, members=members))
+                    age_sec = (now() - saved_at) / USEC_PER_SEC
+                    if is_save_due(self.membership.members, members, self.node.state.mesh, age_sec):
+                        self.save_membership(replace(self.membership, members=members))
+                        saved_at = now()
             except StorageError as error:
                 if str(error) != trouble:
                     _logger.warning("Cannot save the members, retrying: %s", error)
