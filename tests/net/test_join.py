@@ -40,7 +40,7 @@ from synod.net.join import (
 from synod.net.keys import TlsIdentity
 from synod.net.settings import StreamSettings
 from synod.net.streams import StreamPool
-from synod.net.tls import joining_context, server_context
+from synod.net.tls import ALPN_JOIN, joining_context, server_context
 from synod.net.tokens import Token, hash_secret, new_token
 from tests.net.conftest import AUTHORITY, FOREIGN, LOOPBACK, WAIT_SEC, Cluster, Log, Node, new_identity
 
@@ -288,9 +288,9 @@ async def test_another_tls_server_is_no_synod_node(protocols: list[str]) -> None
 
 async def test_a_server_that_says_nothing_is_given_up_in_time() -> None:
     async with stranger(None) as port:
-        begin = time.monotonic()
+        parameters, begin = join_parameters(TokenStore().new_token()), time.monotonic()
         with pytest.raises(SynodError, match=r"no answer from 127\.0\.0\.1 port"):
-            await join(LOOPBACK, port, join_parameters(TokenStore().new_token()), reach=SHORT)
+            await join(LOOPBACK, port, parameters, reach=SHORT, busy_usec=Usec(0))
         assert time.monotonic() - begin < 2
 
 
@@ -416,7 +416,23 @@ async def test_more_nodes_than_the_connection_limit_join_a_large_cluster_at_once
         await member.log.has("refused 127.0.0.1: too many unauthenticated connections")
         return dataclasses.replace(await tokens.authorize(request), members=(longest,) * 1000)
 
-    member = cluster.start(Member1(JoinService(greet, authorize, tokens.refused), tokens, StreamSettings()))
-    nodes = [join_parameters(tokens.new_token(), f"n{number}") for number in range(30)]
+    settings = StreamSettings(strangers_max=3)
+    member = cluster.start(Member1(JoinService(greet, authorize, tokens.refused), tokens, settings))
+    nodes = [join_parameters(tokens.new_token(), f"n{number}") for number in range(8)]
     replies = await asyncio.gather(*(join(LOOPBACK, at(member).port, node) for node in nodes))
     assert {len(reply.members) for reply in replies} == {1000}
+
+
+async def test_a_node_calls_again_if_a_member_does_not_greet_in_time(cluster: Cluster) -> None:
+    tokens, calls = TokenStore(), Log()
+    service = JoinService(greet, tokens.authorize, tokens.refused)
+
+    async def ignore_first(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        calls.note("call")
+        await (service.serve(reader, writer) if len(calls.lines) > 1 else reader.read())
+        writer.transport.abort()
+
+    member = cluster.start(Member1(service, tokens, StreamSettings()))
+    member.pool.server.handlers[ALPN_JOIN] = ignore_first
+    await join(LOOPBACK, at(member).port, join_parameters(tokens.new_token()), reach=Usec(1_000_000))
+    assert "b" in tokens.members

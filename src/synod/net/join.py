@@ -29,6 +29,7 @@ import dataclasses
 import datetime
 import ipaddress
 import secrets
+import socket
 import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass, field
@@ -158,7 +159,7 @@ Authorize = Callable[[JoinRequest], Awaitable[JoinReply]]
 REACH_USEC: Final = Usec(5 * USEC_PER_SEC)
 """The timeout for connecting to a member and receiving its greeting."""
 BUSY_USEC: Final = Usec(20 * USEC_PER_SEC)
-"""For how long a node calls again if members close its connections, as they do while many nodes join."""
+"""For how long a node calls again while members are busy, as they are when many nodes join at once."""
 BUSY_DELAY_USEC_MAX: Final = Usec(1 * USEC_PER_SEC)
 """The longest delay between those calls. Each delay is random, so that the nodes do not call together."""
 
@@ -174,7 +175,7 @@ _REASONS: Final[dict[int, type[SynodError]]] = {
 
 
 class _BusyError(SynodError):
-    """A member closed the connection before its greeting. The secret was not sent."""
+    """A member accepted the connection, but closed it or did not greet in time. The secret was not sent."""
 
 
 class JoinService:
@@ -312,15 +313,17 @@ class _Attempt:
 
     async def _exchange(self, host: str, port: int) -> JoinReply | JoinRefusal | Greeting:
         """Return the cluster's decision, or the greeting of a member that is not an issuer."""
-        place, parameters = f"{host} port {port}", self.parameters
+        place, parameters, connection = f"{host} port {port}", self.parameters, None
         async with contextlib.AsyncExitStack() as stack:
             try:
                 async with asyncio.timeout(self.reach / USEC_PER_SEC):
-                    reader, writer = await stack.enter_async_context(_call(host, port, place))
+                    connection = await _connect(host, port, place)
+                    reader, writer = await stack.enter_async_context(_handshake(connection, place))
                     stream = writer.get_extra_info("ssl_object")
                     greeting = await _hear_greeting(reader, place)
             except TimeoutError:
-                raise SynodError(f"no answer from {place}{_HINT}") from None
+                failure = SynodError if connection is None else _BusyError
+                raise failure(f"no answer from {place}{_HINT}") from None
             _check_cluster(greeting, parameters.token, stream, place, self.now)
             if not greeting.proof:
                 return greeting
@@ -335,19 +338,25 @@ class _Attempt:
 async def cluster_at(host: str, port: int) -> str:
     """Return the cluster id that the agent at an address claims, unverified; "" without an answer in 5 s."""
     with contextlib.suppress(TimeoutError, SynodError):
-        async with asyncio.timeout(REACH_USEC / USEC_PER_SEC), _call(host, port, host) as (reader, _):
+        async with (
+            asyncio.timeout(REACH_USEC / USEC_PER_SEC),
+            _handshake(await _connect(host, port, host), host) as (reader, _),
+        ):
             return cluster_of((await _hear_greeting(reader, host)).authority_pem).id
     return ""
 
 
-@contextlib.asynccontextmanager
-async def _call(
-    host: str, port: int, place: str
-) -> AsyncIterator[tuple[asyncio.StreamReader, asyncio.StreamWriter]]:
+async def _connect(host: str, port: int, place: str) -> socket.socket:
     try:
-        connection = await connect(host, port, USER_TIMEOUT_USEC)
+        return await connect(host, port, USER_TIMEOUT_USEC)
     except OSError as error:
         raise SynodError(f"cannot reach {place}: {explain(error)}{_HINT}") from None
+
+
+@contextlib.asynccontextmanager
+async def _handshake(
+    connection: socket.socket, place: str
+) -> AsyncIterator[tuple[asyncio.StreamReader, asyncio.StreamWriter]]:
     try:
         reader, writer = await asyncio.open_connection(
             sock=connection, ssl=joining_context(), server_hostname=SERVER_NAME, limit=JOIN_BYTES_MAX
