@@ -62,6 +62,8 @@ def test_options_and_their_values_are_offered(complete: Complete) -> None:
     assert complete("synodctl join h --role s") == ["satellite"]
     assert complete("synodctl set-property Str")[1] == "Strategy=minimal"
     assert complete("synodctl set-property Strategy=b") == ["balanced"]
+    assert complete("synodctl set-property VoterReplaceSec=i") == ["infinity"]
+    assert complete("synodctl set-role node1 a") == ["automatic"]
 
 
 def test_units_and_nodes_are_those_of_the_cluster(complete: Complete, agent: ScriptedAgent) -> None:

@@ -33,6 +33,7 @@ CHANGES = {
     ("adopt", "db", "--from", "node2"): ("adopt", {"unit": "db.service", "node": "node2"}),
     ("drain", "node2"): ("drain", {"node": "node2", "wait": False}),
     ("drain", "node2", "--wait"): ("drain", {"node": "node2", "wait": True}),
+    ("set-role", "node2", "voter"): ("set-role", {"node": "node2", "role": "voter"}),
     ("undrain", "node2"): ("undrain", {"node": "node2"}),
     ("confirm-off", "node2", "--yes"): ("confirm-off", {"node": "node2"}),
     ("remove", "node2"): ("remove", {"node": "node2"}),
@@ -154,7 +155,11 @@ def test_every_query_that_breaks_off_is_exit_7(
     (("set-property", "Strategy"), "Invalid value for 'NAME=VALUE': write Strategy=VALUE; Strategy= resets "
                                    "it; try: synodctl set-property --help"),
     (("set-property", "Speed=9"), "Invalid value for 'NAME=VALUE': 'Speed' is not a cluster property; "
-                                  "use one of: Strategy; try: synodctl set-property --help"),
+                                  "use one of: Strategy, VoterReplaceSec; "
+                                  "try: synodctl set-property --help"),
+    (("set-property", "VoterReplaceSec=0"), "Invalid value for 'NAME=VALUE': '0' is invalid for "
+                                            "VoterReplaceSec=; use a time span from 1s to 4 weeks, or "
+                                            "infinity; try: synodctl set-property --help"),
     (("acknowledge",), "give either the IDs of alarms or --all; 'synodctl status' shows the IDs"),
     (("init",), "Missing option '--name'; try: synodctl init --help"),
     (("join", "h:x", "--token", "T"), "Invalid value for 'ADDR': 'h:x' is not an address; write HOST, "

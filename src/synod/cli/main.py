@@ -108,7 +108,7 @@ GROUPS: Final = (
     ("Inspection", ("status", "list-nodes", "list-units", "list-tickets", "show", "why", "bounds")),
     ("Problems", ("is-healthy", "acknowledge", "reset-failed")),
     ("Units", ("start", "stop", "restart", "move", "adopt")),
-    ("Nodes", ("drain", "undrain", "set-attribute", "get-attribute", "confirm-off", "remove")),
+    ("Nodes", ("drain", "undrain", "set-role", "set-attribute", "get-attribute", "confirm-off", "remove")),
     ("Membership", ("init", "token", "list-tokens", "revoke-token", "rotate-keys", "join", "leave")),
     ("Cluster", ("ticket", "pause", "resume", "poweroff", "set-property", "log")),
     ("Backup and recovery", ("backup", "restore", "recover")),

@@ -133,6 +133,7 @@ class Components:
             self.proposals, self.barriers, self.mirrors, self.rechecks, self.start_requests, self.moves,
             self.stop_requests, self.remote_jobs, self.departure, self.reporter, self.stop_failures,
             self.lease, self.pending_starts, self.replica, self.watchdog.forced_stops, self.pause,
+            self.request_router.roles,
         )  # fmt: skip
 
     def _controllers(
@@ -169,7 +170,7 @@ class Components:
         return RequestRouter(
             view, self.proposals, self.moves, self.start_requests, self.stop_requests,
             self.remote_jobs, self.health, self.stop_failures.busy_mounts, self.departure, self.pause,
-            self.fencing, self.tiebreak, lambda: log_core.quorate,
+            self.fencing, self.tiebreak, log_core,
             lambda name: name in log_core.voters or name in log_core.learners, log.confirm,
         )  # fmt: skip
 

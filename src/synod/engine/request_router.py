@@ -15,6 +15,7 @@ from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.cluster.admission import Admission
 from synod.engine.cluster.departure import Departure
+from synod.engine.cluster.roles import RoleRequests
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
 from synod.engine.dependencies.remote_jobs import RemoteJobs
@@ -54,6 +55,7 @@ from synod.engine.protocol.requests import (
     Request,
     ResetFailures,
     RestartUnits,
+    RoleRequest,
     StartUnits,
     StopUnits,
     TicketRequest,
@@ -61,6 +63,7 @@ from synod.engine.protocol.requests import (
 )
 from synod.engine.units.health import HealthFailures
 from synod.engine.units.reset import failed_stops
+from synod.log.protocol.interface import LogCore
 from synod.model.commands import (
     AcknowledgeAlarms,
     AddToken,
@@ -105,7 +108,7 @@ class RequestRouter:
         pause: PauseControl,
         fencing: Fencing,
         tiebreak: TieBreak,
-        is_quorate: Callable[[], bool],
+        log_core: LogCore,
         is_following: Callable[[NodeName], bool],
         read: Callable[[int], None],
     ) -> None:
@@ -121,7 +124,8 @@ class RequestRouter:
         self._pause = pause
         self._fencing = fencing
         self._tiebreak = tiebreak
-        self._is_quorate = is_quorate
+        self._log_core = log_core
+        self.roles: Final = RoleRequests(view, log_core, self._propose)
         self.admission: Final = Admission(view, read, self._commit, is_following)
         self._confirming: dict[int, ConfirmOff] = {}
         """confirm-off requests for the other of two voters. They wait for the resulting quorum."""
@@ -168,6 +172,9 @@ class RequestRouter:
                 else:
                     self._handle_quorate(client, request)
 
+    def _is_quorate(self) -> bool:
+        return self._log_core.quorate
+
     def _may_break_tie(self, node: NodeName) -> bool:
         """Whether a confirm-off of ``node`` takes effect before its commit, by restoring the quorum."""
         return not self._is_quorate() and node == self._tiebreak.partner and not self._view.is_witness
@@ -194,6 +201,7 @@ class RequestRouter:
         | PauseAll
         | PowerOffAll
         | PropertyRequest
+        | RoleRequest
         | MoveLog,
     ) -> None:
         match request:
@@ -211,6 +219,8 @@ class RequestRouter:
                 self.admission.handle(client, request)
             case Drain():
                 self._drain(client, request)
+            case RoleRequest():
+                self.roles.handle(client, request)
             case ResetFailures():
                 self._reset_failed(client, request.units)
             case Acknowledge():

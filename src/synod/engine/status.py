@@ -39,6 +39,7 @@ def _node(node: Node, row: NodeRow) -> Json:
         "role": _role(node, row),
         "joined_as": row.role.value,
         "parent": _parent(node, row),
+        "assigned_role": row.voting_role.value,
         "state": _node_state(node, row),
         "leader": node.log_core.quorate and node.log_core.leader == row.name,
         "feature_level": row.level,
@@ -51,7 +52,9 @@ def _node(node: Node, row: NodeRow) -> Json:
 def _role(node: Node, row: NodeRow) -> str:
     if row.role in (RequestedRole.WITNESS, RequestedRole.SATELLITE):
         return row.role.value
-    return "voter" if row.name in node.log_core.voters else "learner"
+    if row.name in node.log_core.voters:
+        return "voter"
+    return "satellite" if row.assigned_role is RequestedRole.SATELLITE else "learner"
 
 
 def _parent(node: Node, row: NodeRow) -> str:

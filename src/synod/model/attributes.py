@@ -15,6 +15,8 @@ from decimal import Decimal
 from enum import StrEnum
 from typing import Final
 
+from synod.base.usec import USEC_PER_SEC, Usec, parse_span
+
 INFINITY: Final = 1_000_000
 """The score that means "always". Its negative means "never"."""
 
@@ -22,6 +24,8 @@ NAME: Final = "name"
 ROLE: Final = "role"
 BUILT_IN: Final = (NAME, ROLE)
 """The attributes that every node has and that cannot be set."""
+ZONE: Final = "zone"
+"""The attribute that names a group of nodes that may fail together, such as a rack."""
 
 MEASURE: Final = "@"
 """As the value of a Preference: the attribute is not compared, but used as a number of points."""
@@ -34,11 +38,15 @@ _VALUE = re.compile(r"[A-Za-z0-9_.:/+@~-]{1,128}")
 _NUMBER = re.compile(r"-?[0-9]{1,18}(\.[0-9]{1,9})?")
 STRATEGY: Final = "Strategy"
 """The property that selects how units are distributed over equally suitable nodes, as in Pacemaker."""
+VOTER_REPLACE: Final = "VoterReplaceSec"
+"""The property that sets how long a voter may be absent before another node replaces it."""
+_SPAN_USEC_MAX: Final = parse_span("4w")
 
 PROPERTIES: Final[Mapping[str, tuple[str, ...]]] = {
     STRATEGY: ("utilization", "minimal", "balanced", "default"),
+    VOTER_REPLACE: ("5min", "infinity"),
 }
-"""The allowed values of each cluster property. The first value is the default."""
+"""The values of each cluster property, the default first. VOTER_REPLACE also takes other time spans."""
 
 
 class Operator(StrEnum):
@@ -196,13 +204,32 @@ def _check(attribute: str, value: str) -> None:
 
 def value_of(said: Mapping[str, str], name: str) -> str:
     """Return the value of a property. An unset value, or one from a later version, gives the default."""
-    words = PROPERTIES[name]
-    return said[name] if said.get(name) in words else words[0]
+    value = said.get(name, "")
+    return value if _is_allowed(name, value) else PROPERTIES[name][0]
+
+
+def voter_replace_usec(said: Mapping[str, str]) -> Usec | None:
+    """Return the value of VoterReplaceSec=; None if voters are never replaced."""
+    return _span(value_of(said, VOTER_REPLACE))
+
+
+def _span(value: str) -> Usec | None:
+    try:
+        span = parse_span(value)
+    except ValueError:
+        return None
+    return span if USEC_PER_SEC <= span <= _SPAN_USEC_MAX else None
+
+
+def _is_allowed(name: str, value: str) -> bool:
+    return value in PROPERTIES[name] or (name == VOTER_REPLACE and _span(value) is not None)
 
 
 def check_property(name: str, value: str) -> None:
     """Raise ValueError for an unknown property or an invalid value. An empty value is a valid reset."""
     if name not in PROPERTIES:
         raise ValueError(f"'{name[:80]}' is not a cluster property; use one of: {', '.join(PROPERTIES)}")
-    if value and value not in PROPERTIES[name]:
-        raise ValueError(f"'{value[:80]}' is invalid for {name}=; use one of: {', '.join(PROPERTIES[name])}")
+    if value and not _is_allowed(name, value):
+        words = f"one of: {', '.join(PROPERTIES[name])}"
+        hint = "a time span from 1s to 4 weeks, or infinity" if name == VOTER_REPLACE else words
+        raise ValueError(f"'{value[:80]}' is invalid for {name}=; use {hint}")

@@ -20,6 +20,7 @@ from synod.model.members.commands import Join as Join
 from synod.model.members.commands import RequestedRole as RequestedRole
 from synod.model.members.commands import RevokeToken as RevokeToken
 from synod.model.members.commands import RotateKeys as RotateKeys
+from synod.model.members.commands import SetRole as SetRole
 from synod.model.spec import UnitSpec
 
 COMMAND_BYTES_MAX: Final = 1 << 20
@@ -502,6 +503,7 @@ Command = (
     | Join
     | SetNode
     | DrainNode
+    | SetRole
     | SetAddress
     | RestoreDesired
     | RemoveNode

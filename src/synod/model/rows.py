@@ -376,6 +376,25 @@ class NodeRow:
     """
     is_going_off: bool = False
     """Whether the node's own shutdown or ``confirm-off`` has set its state; see ``ClusterState.is_off``."""
+    assigned_role: RequestedRole | None = None
+    """The role from ``synodctl set-role``, if it differs from ``role``. It gives and takes no rights."""
+
+    @property
+    def voting_role(self) -> RequestedRole:
+        """The role by which the leader decides whether this node votes."""
+        return self.assigned_role or self.role
+
+    def assign_role(self, role: RequestedRole) -> str:
+        """Set ``voting_role``. Return the reason for a refusal, or ""."""
+        if self.state is NodeState.LEFT:
+            return f"'{self.name}' has left the cluster"
+        if role is not self.role and (role is RequestedRole.WITNESS or not self.role.may_administer):
+            return (
+                f"'{self.name}' joined with the role {self.role}, which determines its rights and keys; "
+                f"let it leave, remove it, and let it join again with --role {role}"
+            )
+        self.assigned_role = None if role is self.role else role
+        return ""
 
     @property
     def is_former(self) -> bool:
@@ -383,10 +402,13 @@ class NodeRow:
         return self.state is NodeState.LEFT and not self.fingerprint
 
     def succeeding(self, former: "NodeRow | None") -> "NodeRow":
-        """Return this row with the attributes and the drain flag of an earlier node of the same name."""
+        """Return this row with what an administrator has set for an earlier node of the same name."""
         if former is None:
             return self
-        return replace(self, attributes=dict(former.attributes), is_drained=former.is_drained)
+        return replace(
+            self, attributes=dict(former.attributes), is_drained=former.is_drained,
+            assigned_role=former.assigned_role if self.role is former.role else None,
+        )  # fmt: skip
 
     def set_address(self, address: str, serial: int) -> str:
         """Record a change of the address. Return the reason for a refusal, or ""."""

@@ -226,7 +226,11 @@ def _token_in(values: Any) -> AddToken:
 
 def _node_in(values: Any) -> NodeRow:
     named = dict(zip(_FIELDS[NodeRow], values, strict=False))
-    return _make(NodeRow, values, role=RequestedRole(named["role"]), state=NodeState(named["state"]))
+    assigned = named.get("assigned_role")
+    return _make(
+        NodeRow, values, role=RequestedRole(named["role"]), state=NodeState(named["state"]),
+        assigned_role=None if assigned is None else RequestedRole(assigned),
+    )  # fmt: skip
 
 
 def _spec_in(values: Any) -> UnitSpec:

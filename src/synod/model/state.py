@@ -58,6 +58,7 @@ from synod.model.commands import (
     SetMesh,
     SetNode,
     SetProperty,
+    SetRole,
     SetTicket,
     SpecReport,
     StartLock,
@@ -154,7 +155,7 @@ class ClusterState:
         match command:
             case (
                 SetNode() | DrainNode() | SetAttribute() | RemoveNode() | ReportDevices() | ReportSpecs()
-                | Observe() | SetAddress() | ConfirmPause()
+                | Observe() | SetAddress() | ConfirmPause() | SetRole()
             ) if command.node not in self.nodes:  # fmt: skip
                 return f"'{command.node}' is not a node of this cluster"
             case SetNode():
@@ -220,8 +221,8 @@ class ClusterState:
                 return self._fenced(command, index)
             case ReportDevices() | SetAddress():
                 return self._describe_node(command)
-            case SetAttribute():
-                return self._set_attribute(command)
+            case SetAttribute() | SetRole():
+                return self._configure_node(command)
             case ForgetFailures():
                 refusal = forget(self.rows.get(command.unit), command)
                 return Change(refusal=refusal, units=() if refusal else (command.unit,))
@@ -358,9 +359,12 @@ class ClusterState:
             units += give_up_waiting(self.rows.values(), row.name)
         return Change(units=tuple(units), nodes=(command.node,))
 
-    def _set_attribute(self, command: SetAttribute) -> Change:
+    def _configure_node(self, command: SetAttribute | SetRole) -> Change:
         row = self.nodes[command.node]
-        refusal = row.set_attribute(command.name, command.value, command.boot)
+        if isinstance(command, SetRole):
+            refusal = row.assign_role(command.role)
+        else:
+            refusal = row.set_attribute(command.name, command.value, command.boot)
         return Change(refusal=refusal, nodes=() if refusal else (command.node,))
 
     def _remove(self, command: RemoveNode, index: int) -> Change:

@@ -72,4 +72,5 @@ def test_it_is_shown_and_outlives_the_leader() -> None:
     leader.power_cut()
     world.run(20 * USEC_PER_SEC)
     survivor = next(name for name in "abc" if name != leader.name)
-    assert status.status(node_of(world, survivor))["properties"] == {"Strategy": "minimal"}
+    shown = status.status(node_of(world, survivor))["properties"]
+    assert shown == {"Strategy": "minimal", "VoterReplaceSec": "5min"}

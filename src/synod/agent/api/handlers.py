@@ -374,6 +374,8 @@ def _request(method: str, params: Params) -> requests.Request:  # noqa: C901 (a 
                 node=_node(params), name=_text(params, "name"), value=_optional(params, "value") or "",
                 is_runtime=params.get("runtime") is True,
             )  # fmt: skip
+        case "set-role":
+            return requests.RoleRequest(node=_node(params), role=_role(_text(params, "role")))
         case "pause" | "resume":
             return requests.PauseAll(is_paused=method == "pause")
         case "poweroff":
@@ -444,13 +446,17 @@ def _property(name: str, value: str) -> requests.PropertyRequest:
     return requests.PropertyRequest(name=name, value=value)
 
 
-def _token_limits(params: Params) -> tuple[RequestedRole, int]:
-    role, lifetime = _optional(params, "role") or "automatic", params.get("ttl_usec", LIFETIME_USEC)
+def _role(role: str) -> RequestedRole:
     if role not in tuple(RequestedRole):
         raise UsageError(f"'{role}' is not a role; use voter, satellite or witness")
+    return RequestedRole(role)
+
+
+def _token_limits(params: Params) -> tuple[RequestedRole, int]:
+    role, lifetime = _optional(params, "role") or "automatic", params.get("ttl_usec", LIFETIME_USEC)
     if not isinstance(lifetime, int) or not 0 < lifetime <= LIFETIME_USEC_MAX:
         raise UsageError(f"a token needs a lifetime above 0 and up to {format_span(LIFETIME_USEC_MAX)}")
-    return RequestedRole(role), lifetime
+    return _role(role), lifetime
 
 
 def _alarm_ids(params: Params) -> tuple[int, ...]:

@@ -176,6 +176,20 @@ def poweroff(session: Session, is_all: bool, force: bool) -> None:
     session.change("poweroff", {"force": True} if force else {})
 
 
+@click.command("set-role")
+@click.argument("node", type=Node())
+@click.argument("role", type=click.Choice(("voter", "satellite", "automatic")), metavar="ROLE")
+@request_options
+@pass_session
+def set_role(session: Session, node: str, role: str) -> None:
+    """Set whether a node votes: ROLE is voter, satellite or automatic.
+
+    The node keeps the rights and the keys with which it joined.
+    """
+    session.output.is_verbose = True
+    session.change("set-role", {"node": node, "role": role})
+
+
 @click.command("set-attribute")
 @click.argument("node", type=Node())
 @click.argument("name")
@@ -224,7 +238,7 @@ def list_nodes(session: Session) -> None:
         print_nodes(session.output, data)
 
 
-COMMANDS = (init, token, join, remove, confirm_off, list_nodes, drain, undrain,
+COMMANDS = (init, token, join, remove, confirm_off, list_nodes, drain, undrain, set_role,
             set_attribute, get_attribute, pause, resume, poweroff)
 
 

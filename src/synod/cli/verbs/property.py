@@ -31,7 +31,7 @@ class Property(click.ParamType):
     def shell_complete(
         self, ctx: click.Context, param: click.Parameter, incomplete: str
     ) -> list[CompletionItem]:
-        """Offer every valid assignment."""
+        """Offer the listed values of every property."""
         found = (f"{name}={word}" for name, words in PROPERTIES.items() for word in words)
         return [CompletionItem(text) for text in found if text.startswith(incomplete)]
 

@@ -13,20 +13,12 @@ from collections.abc import Callable, Iterator
 from typing import Final
 
 from synod.base.ids import NodeName, UnitName
-from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
+from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec, sooner
+from synod.engine.cluster.voters import VoterChoice
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
 from synod.log.protocol.membership import Operation
-from synod.log.protocol.two_node import PAIR
-from synod.model.commands import (
-    Desired,
-    ForgetFailures,
-    GiveUpWaiting,
-    NodeState,
-    RequestedRole,
-    SetDesired,
-    SetMesh,
-)
+from synod.model.commands import Desired, ForgetFailures, GiveUpWaiting, NodeState, SetDesired, SetMesh
 from synod.model.rows import Row
 from synod.model.state import Change
 from synod.model.transaction import is_needed
@@ -39,12 +31,8 @@ TimedCommand = ForgetFailures | GiveUpWaiting | SetDesired
 """A command that the leader proposes after a timeout. It has no effect if its condition has changed."""
 CHECK_USEC: Final = Usec(250 * USEC_PER_MSEC)
 """The interval between checks of the membership and the timeouts while any is pending. They can wait."""
-VOTERS_AUTOMATIC_MAX: Final = 5
-"""The most voters that are chosen automatically: two may be lost, and commits stay fast."""
 SINGLE_TIER_NODES_MAX: Final = 5
 """The most members that all have streams to each other. A larger cluster has parents and children."""
-CATCH_UP_ENTRIES: Final = 64
-"""The number of entries by which a learner may lag when it is promoted (Raft dissertation, 4.2.1)."""
 
 ChangeMembers = Callable[[Operation, NodeName], None]
 
@@ -116,6 +104,7 @@ class LeaderTasks:
         self._check_at: Usec | None = None
         """The time of the next check; None if nothing needs a check before the next entry."""
         self._expiry = Expiry(view, proposals)
+        self._choice = VoterChoice(view)
 
     @property
     def deadline(self) -> Usec | None:
@@ -125,6 +114,7 @@ class LeaderTasks:
     def became_leader(self) -> None:
         """Plan every unit again, and restart all expiry timers."""
         self._expiry = Expiry(self._view, self._proposals)
+        self._choice = VoterChoice(self._view)
         self._unplanned = dict.fromkeys(self._view.state.rows)
         self._check_at = self._view.now
 
@@ -132,8 +122,8 @@ class LeaderTasks:
         """Mark the units that an applied entry changed for planning."""
         if not self._view.is_leading:
             return
-        if self._check_at is None:
-            self._check_at = Usec(self._view.now + CHECK_USEC)
+        self._check_at = sooner(self._check_at, Usec(self._view.now + CHECK_USEC))
+        self._choice.note(change.nodes)
         self._unplanned |= dict.fromkeys(self._view.state.rows if change.nodes else change.units)
         self._unplanned |= dict.fromkeys(change.offered)
 
@@ -161,6 +151,7 @@ class LeaderTasks:
         if not self._view.is_leading or self._check_at is None or self._check_at > self._view.now:
             return
         self._expiry.reconcile()
+        self._choice.report(voters)
         self._match_members(voters, learners, lag)
         self._match_mesh(voters)
         is_done = (
@@ -168,7 +159,7 @@ class LeaderTasks:
             and not self._is_setting_mesh
             and self._are_members_matched(voters, learners)
         )
-        self._check_at = None if is_done else Usec(self._view.now + CHECK_USEC)
+        self._check_at = self._choice.next_overdue_at() if is_done else Usec(self._view.now + CHECK_USEC)
 
     def _match_mesh(self, voters: tuple[NodeName, ...]) -> None:
         """Keep the present and the desired voters in the mesh, if the cluster is large enough for one."""
@@ -216,40 +207,9 @@ class LeaderTasks:
             if name not in voters and name not in learners:
                 return self._change(Operation.ADD_LEARNER, name)
         wanted = self.desired_voters(voters)
-        for name in wanted:
-            if name in learners and lag(name) <= CATCH_UP_ENTRIES and nodes[name].state is NodeState.ONLINE:
-                return self._change(Operation.PROMOTE, name)
-        for name in sorted(voters, key=lambda name: (nodes[name].state is not NodeState.LEFT, name)):
-            if name not in wanted and len(voters) > len(wanted):
-                return self._change(Operation.DEMOTE, name)
-        return None
+        change = self._choice.next_change(voters, wanted, {name: lag(name) for name in learners})
+        return None if change is None else self._change(*change)
 
     def desired_voters(self, voters: tuple[NodeName, ...]) -> list[NodeName]:
-        """Choose an odd number of voters. Current voters are preferred, to avoid needless changes.
-
-        A cluster of two nodes has a single voter, because with two voters the loss of either would end the
-        quorum (docs/safety.md, 7.4). The exception is a pair that can fence each other
-        (fencing/two_node.py). A witness votes only if that makes the number odd, and is never the only
-        voter.
-        """
-        nodes = {
-            name: node
-            for name, node in self._view.state.nodes.items()
-            if node.role is not RequestedRole.SATELLITE and node.state is not NodeState.LEFT
-        }
-        requested = [name for name, node in nodes.items() if node.role is RequestedRole.VOTER]
-        ranked = sorted(nodes, key=lambda name: (name not in requested, name not in voters, name))
-        witnesses = [name for name in ranked if nodes[name].role is RequestedRole.WITNESS]
-        limit = max(VOTERS_AUTOMATIC_MAX, len(requested))
-        chosen = [name for name in ranked if name not in witnesses][:limit]
-        if (len(chosen) + len(witnesses)) % 2:
-            return [*chosen, *witnesses]
-        if len(chosen) == PAIR and not witnesses and self._can_fence_each_other(*chosen):
-            present = [name for name in chosen if nodes[name].is_present]
-            return present or chosen[:1]
-        return [*chosen, *witnesses[:-1]] if witnesses else chosen[:-1]
-
-    def _can_fence_each_other(self, first: NodeName, second: NodeName) -> bool:
-        """Whether each of two nodes has a fence device for the other."""
-        nodes = self._view.state.nodes
-        return first in nodes[second].fences and second in nodes[first].fences
+        """Choose the voters, given the current voters; see voters.py."""
+        return self._choice.desired(voters)

@@ -80,13 +80,9 @@ def required(command: Command, sender: NodeName) -> Right:  # noqa: C901 (a tabl
             | SetFiles()
             | commands.AcknowledgeAlarms()
             | commands.ResetFailed()
-            | commands.MoveUnit()
-            | commands.SetTicket()
-            | commands.Pause()
-            | commands.PowerOff()
-            | commands.SetProperty()
-            | commands.CloseLog()
-        ):
+            | commands.MoveUnit() | commands.SetTicket() | commands.Pause() | commands.PowerOff()
+            | commands.SetProperty() | commands.SetRole() | commands.CloseLog()
+        ):  # fmt: skip
             return Right.ADMINISTRATOR
         case _:
             assert_never(command)

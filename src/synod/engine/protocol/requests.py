@@ -261,6 +261,14 @@ class PowerOffAll:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class RoleRequest:
+    """``synodctl set-role NODE ROLE``."""
+
+    node: NodeName
+    role: RequestedRole
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class PropertyRequest:
     """``synodctl set-property NAME=VALUE``; an empty value resets it."""
 
@@ -315,5 +323,6 @@ Request = (
     | PauseAll
     | PowerOffAll
     | PropertyRequest
+    | RoleRequest
     | MoveLog
 )

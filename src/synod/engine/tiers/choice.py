@@ -14,10 +14,9 @@ from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_MSEC
 from synod.engine.cluster.suspicion import Suspicions
 from synod.engine.context.view import NodeView
+from synod.model.attributes import ZONE
 from synod.model.commands import NodeState, RequestedRole
 
-ZONE: Final = "zone"
-"""The node attribute whose value a child and its parent should share."""
 CHILDREN: Final = "children"
 """The gossip fact that holds the number of a parent's children."""
 JITTER_USEC: Final = 10 * USEC_PER_MSEC

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The commands that admit members. model/commands.py exports them, and has the rules for their fields."""
+"""The commands for joining and roles. model/commands.py exports them, and has the rules for fields."""
 
 from dataclasses import dataclass
 from enum import StrEnum
@@ -8,7 +8,7 @@ from synod.base.ids import NodeName
 
 
 class RequestedRole(StrEnum):
-    """The role that ``synodctl join --role`` requested."""
+    """The role that ``synodctl join --role`` or ``synodctl set-role`` requested."""
 
     AUTOMATIC = "automatic"
     VOTER = "voter"
@@ -79,3 +79,11 @@ class Join:
     """The feature level that the node's agent supports."""
     at_usec: int = 0
     """The time of the request in microseconds since 1970, on the clock of the member that admits it."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SetRole:
+    """Sets the role by which the leader decides whether a node votes. The node's rights do not change."""
+
+    node: NodeName
+    role: RequestedRole

@@ -51,6 +51,7 @@ COMMANDS: Final = Codec(
         55: commands.ConfirmPause,
         56: commands.SetMesh,
         60: commands.RotateKeys,
+        62: commands.SetRole,
         # Parts of the above.
         64: commands.SpecReport,
         65: UnitSpec,

@@ -16,9 +16,11 @@ from synod.model.commands import (
     NodeState,
     Proof,
     RemoveNode,
+    RequestedRole,
     RestoreDesired,
     SetAttribute,
     SetProperty,
+    SetRole,
     SetTicket,
     TicketVerb,
 )
@@ -85,12 +87,28 @@ def restoring(state: ClusterState, backup: ClusterState) -> list[Command]:
         commands += [SetAttribute(node=node, name=name, value=value) for name, value in changes]
         if old.is_drained != row.is_drained:
             commands.append(DrainNode(node=node, is_drained=old.is_drained))
+    commands += _role_changes(state, backup)
     known = [unit for unit, row in state.rows.items() if row.spec is not None and unit in backup.rows]
     if any(backup.rows[unit].desired not in (None, state.rows[unit].desired) for unit in known):
         started = tuple(unit for unit in known if backup.rows[unit].desired is Desired.STARTED)
         stopped = tuple(unit for unit in known if backup.rows[unit].desired is Desired.STOPPED)
         commands.append(RestoreDesired(started=started, stopped=stopped))
     return commands
+
+
+def _role_changes(state: ClusterState, backup: ClusterState) -> list[SetRole]:
+    """Return the commands that assign the roles of a backup, to the members that joined as they had then.
+
+    The satellites come last, so that the number of voters does not drop in between.
+    """
+    pairs = ((row, backup.nodes.get(name, row)) for name, row in state.nodes.items())
+    changes = [
+        SetRole(node=row.name, role=old.voting_role)
+        for row, old in pairs
+        if row.state is not NodeState.LEFT and old.role is row.role
+        and old.voting_role is not row.voting_role
+    ]  # fmt: skip
+    return sorted(changes, key=lambda change: change.role is RequestedRole.SATELLITE)
 
 
 def _file_changes(present: dict[str, bytes], wanted: dict[str, bytes]) -> list[SetFiles]:
@@ -126,6 +144,8 @@ def differences(state: ClusterState, backup: ClusterState) -> list[str]:
                 lines.append(f"set the property {command.name}={command.value}")
             case SetAttribute():
                 lines.append(f"set the attribute {command.name}={command.value} of {command.node}")
+            case SetRole():
+                lines.append(f"set the role of {command.node} to {command.role}")
             case SetFiles():
                 lines += [f"install {change.name}" for change in command.changes]
             case DrainNode():

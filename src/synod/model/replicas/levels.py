@@ -30,6 +30,7 @@ COMMAND_LEVELS: Final[dict[type, int]] = {
     commands.CloseLog: 1,
     commands.ConfirmPause: 1,
     commands.DrainNode: 1,
+    commands.SetRole: 1,
     commands.Fenced: 1,
     commands.ForgetFailures: 1,
     commands.GiveUpWaiting: 1,

@@ -1,0 +1,216 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Chooses the voters, replaces those that stay absent, and orders the changes (docs/safety.md, 7.4).
+
+A node is *absent* while the log does not list it as online: it is lost, fenced or shut down, or its agent
+is stopped. It is *overdue* once the leader has seen it absent for VoterReplaceSec=. The number of voters
+depends only on the members and their roles, so an overdue voter keeps its vote unless a node can replace it.
+
+If etcd keeps the log, no node votes, and the same choice yields the parents.
+"""
+
+from collections import Counter
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import Final, NamedTuple
+
+from synod.base.ids import NodeName
+from synod.base.messages import PRIORITY_NOTICE, MessageId
+from synod.base.usec import Usec
+from synod.engine.context.view import NodeView
+from synod.log.protocol.membership import Operation
+from synod.log.protocol.quorum import majority
+from synod.log.protocol.timing import VOTERS_MAX
+from synod.log.protocol.two_node import PAIR
+from synod.model.attributes import VOTER_REPLACE, ZONE, value_of, voter_replace_usec
+from synod.model.commands import NodeState, RequestedRole
+from synod.model.rows import NodeRow
+
+VOTERS_AUTOMATIC_MAX: Final = 5
+"""The most voters that are chosen automatically: two may be lost, and commits stay fast."""
+CATCH_UP_ENTRIES: Final = 64
+"""The number of entries by which a learner may lag when it is promoted (Raft dissertation, 4.2.1)."""
+
+
+class _Rank(NamedTuple):
+    """The reasons against a node as a voter, the strongest first."""
+
+    is_unavailable: bool
+    """The node is overdue, or is absent and no voter yet."""
+    is_new_and_absent: bool
+    is_spare: bool
+    """The node is a witness that is not needed for an odd number."""
+    is_optional: bool
+    """The node is no witness, and does not have the role ``voter``."""
+    is_new: bool
+    is_absent: bool
+    is_follower: bool
+
+
+def choose_voters(
+    nodes: Mapping[NodeName, NodeRow],
+    current: Collection[NodeName],
+    overdue: Collection[NodeName] = (),
+    leader: NodeName | None = None,
+) -> list[NodeName]:
+    """Choose an odd number of voters, at most VOTERS_MAX. The time is linear in the number of nodes.
+
+    A cluster of two nodes has a single voter, because with two voters the loss of either would end the
+    quorum. The exception is a pair that can fence each other (fencing/two_node.py). The voters are never
+    only witnesses. The result is empty if only witnesses and nodes that joined as satellites remain.
+    """
+
+    def rank(row: NodeRow, *, is_spare: bool = False) -> _Rank:
+        is_new, is_absent = row.name not in current, row.state is not NodeState.ONLINE
+        return _Rank(
+            is_absent and (is_new or row.name in overdue), is_new and is_absent, is_spare,
+            row.voting_role is RequestedRole.AUTOMATIC, is_new, is_absent, row.name != leader,
+        )  # fmt: skip
+
+    members = [row for row in nodes.values() if row.state is not NodeState.LEFT]
+    ranked = [(rank(row), row) for row in members if row.voting_role.may_administer]
+    if all(one.is_new_and_absent for one, _ in ranked):
+        # Some node must vote, even against set-role, when the others have left or after a recovery.
+        excluded = [(rank(row), row) for row in members if row.assigned_role is RequestedRole.SATELLITE]
+        ranked += [(rank(row), row) for row in _extend([], excluded, 1)]
+    witnesses = [row for row in members if row.role is RequestedRole.WITNESS]
+    if not ranked:
+        return []
+    if len(ranked) == PAIR and not witnesses:
+        first, second = _extend([], ranked, PAIR)
+        if first.name in second.fences and second.name in first.fences:
+            return [row.name for row in (first, second) if row.is_present] or [first.name]
+    requested = sum(row.voting_role is RequestedRole.VOTER for _, row in ranked)
+    workers = min(len(ranked), max(VOTERS_AUTOMATIC_MAX, requested + 1 - requested % 2))
+    count = min(workers + len(witnesses), VOTERS_MAX)
+    count -= 1 - count % 2
+    chosen = _extend([], ranked, 1)
+    witnesses.sort(key=lambda row: (rank(row), row.name))
+    ranked += [(rank(row, is_spare=place >= count), row) for place, row in enumerate(witnesses, workers)]
+    return [row.name for row in _extend(chosen, ranked, count)]
+
+
+def _extend(chosen: list[NodeRow], ranked: list[tuple[_Rank, NodeRow]], count: int) -> list[NodeRow]:
+    """Return ``chosen`` and the best other nodes, up to ``count``. The zone with fewer voters wins a tie."""
+    result = {row.name: row for row in chosen}
+    zones = Counter(row.attribute(ZONE) for row in chosen)
+    groups: dict[_Rank, dict[NodeName, NodeRow]] = {}
+    for rank, row in ranked:
+        if row.name not in result:
+            groups.setdefault(rank, {})[row.name] = row
+    for rank in sorted(groups):
+        group = groups[rank]
+        while group and len(result) < count:
+            best = min(group.values(), key=lambda row: (zones[row.attribute(ZONE)], row.name))
+            result[best.name] = group.pop(best.name)
+            zones[best.attribute(ZONE)] += 1
+    return list(result.values())
+
+
+class VoterChoice:
+    """The choice of one leader in one term. It measures for how long each node has been absent."""
+
+    def __init__(self, view: NodeView) -> None:
+        self._view = view
+        self._absent_since: dict[NodeName, Usec] = {}
+        self._pause_index = view.state.pause_index
+        self._chosen_at: dict[NodeName, int] = {}
+        """For each learner that is to be promoted, the last applied entry when it was chosen."""
+        self._reported: Sequence[NodeName] = ()
+        """The voters at the last report(), and the demoted voters whose replacements do not vote yet."""
+        self._cache: dict[tuple[tuple[NodeName, ...], ...], list[NodeName]] = {}
+        """The last choice, by its current and overdue nodes. It is valid until an entry changes a node."""
+        self.note(view.state.nodes)
+
+    def note(self, changed: Iterable[NodeName]) -> None:
+        """Start or end the absence of the nodes that an entry has changed. A pause restarts all times."""
+        view = self._view
+        if self._pause_index != view.state.pause_index:
+            self._pause_index = view.state.pause_index
+            self._absent_since = dict.fromkeys(self._absent_since, view.now)
+        for name in changed:
+            self._cache.clear()
+            row = view.state.nodes.get(name)
+            if row is None or row.state in (NodeState.ONLINE, NodeState.LEFT) or name == view.me:
+                self._absent_since.pop(name, None)
+            else:
+                self._absent_since.setdefault(name, view.now)
+
+    def _overdue_at(self) -> dict[NodeName, Usec]:
+        span = voter_replace_usec(self._view.state.properties)
+        if span is None or self._view.state.is_paused:
+            return {}
+        return {name: Usec(since + span) for name, since in self._absent_since.items()}
+
+    def _overdue(self) -> dict[NodeName, None]:
+        return {name: None for name, at in self._overdue_at().items() if at <= self._view.now}
+
+    def next_overdue_at(self) -> Usec | None:
+        """Return when the choice may next change without a new entry, or None."""
+        return min((at for at in self._overdue_at().values() if at > self._view.now), default=None)
+
+    def desired(self, current: Sequence[NodeName]) -> list[NodeName]:
+        """Choose the voters. Unless this node leads, only ``current`` and the replicated state count."""
+        view = self._view
+        if not view.is_leading:
+            return choose_voters(view.state.nodes, current)
+        overdue = self._overdue()
+        key = (tuple(current), tuple(overdue))
+        if key not in self._cache:
+            self._cache = {key: choose_voters(view.state.nodes, current, overdue, view.me)}
+        return list(self._cache[key])
+
+    def next_change(
+        self, voters: Sequence[NodeName], wanted: Sequence[NodeName], lags: Mapping[NodeName, int]
+    ) -> tuple[Operation, NodeName] | None:
+        """Return the next promotion or demotion, or None. ``lags`` has each learner's lag in entries.
+
+        A voter is replaced only when its replacement is ready. A working voter is demoted after the
+        promotion. A failed voter is demoted before it: otherwise the quorum would grow from two of three to
+        three of four, and a failure of the new voter would end it.
+        """
+        nodes, me = self._view.state.nodes, self._view.me
+        ready = self._ready({name: lags[name] for name in wanted if name in lags})
+        surplus = min(
+            (name for name in voters if name not in wanted),
+            key=lambda name: (self._works(name), nodes[name].state is not NodeState.LEFT, name == me, name),
+            default=None,
+        )
+        is_full = len(voters) >= VOTERS_MAX
+        if surplus is not None:
+            others = [name for name in voters if name != surplus]
+            is_first = len(voters) >= len(wanted) and (is_full or not self._works(surplus))
+            is_due = is_first if ready else len(voters) > len(wanted)
+            if is_due and sum(map(self._works, others)) >= majority(len(others)):
+                return Operation.DEMOTE, surplus
+        return (Operation.PROMOTE, ready[0]) if ready and not is_full else None
+
+    def _ready(self, lags: Mapping[NodeName, int]) -> list[NodeName]:
+        """List those of the chosen learners that may be promoted.
+
+        A learner must have acknowledged the entries from before it was chosen. A small lag is not enough,
+        because a node that has just failed has a small lag too.
+        """
+        state = self._view.state
+        self._chosen_at = {name: self._chosen_at.get(name, state.applied) for name in lags}
+        return [
+            name for name, lag in lags.items()
+            if lag <= min(CATCH_UP_ENTRIES, state.applied - self._chosen_at[name])
+            and state.nodes[name].state is NodeState.ONLINE and self._works(name)
+        ]  # fmt: skip
+
+    def _works(self, name: NodeName) -> bool:
+        """Whether a node can acknowledge entries. A node whose disk has failed is lost, but connected."""
+        view, row = self._view, self._view.state.nodes[name]
+        has_failed = row.state in (NodeState.LOST, NodeState.FENCED) and not row.is_present
+        return name == view.me or (name in view.connected and not has_failed)
+
+    def report(self, voters: Sequence[NodeName]) -> None:
+        """Write to the journal which overdue voters were replaced since the last call."""
+        added = ", ".join(f"'{name}'" for name in voters if name not in self._reported)
+        overdue = self._overdue()
+        demoted = [name for name in self._reported if name not in voters and name in overdue]
+        self._reported = voters if added else (*voters, *demoted)
+        if added and demoted:
+            dropped = ", ".join(f"'{name}'" for name in demoted)
+            span = value_of(self._view.state.properties, VOTER_REPLACE)
+            text = f"Replaced the voter {dropped} with {added} after an absence of {VOTER_REPLACE}={span}."
+            self._view.outbox.report(MessageId.VOTER_REPLACED, PRIORITY_NOTICE, text)
