@@ -11,7 +11,7 @@ these tasks that has pending work:
    and *plan*: propose the grants to make and to revoke.
 
 An event that only the log handles, such as a heartbeat, skips these rounds if the log does nothing but send
-messages and no timer of a component has expired.
+messages and no timer of a component has expired. So does gossip about a peer on a child.
 
 Invariants:
 
@@ -33,7 +33,7 @@ from synod.base.ids import Epoch, Index, NodeName, Term, UnitName
 from synod.base.messages import PRIORITY_ERROR, MessageId
 from synod.base.usec import Usec, sooner
 from synod.engine.cluster.log_adapter import GROWTH_BYTES_MIN, Compaction, LogAdapter
-from synod.engine.cluster.replica import Replica, read_entry, read_snapshot
+from synod.engine.cluster.replica import ApplyEntry, Replica, apply_entry, read_snapshot
 from synod.engine.cluster.suspicion import Suspicions
 from synod.engine.components import Components
 from synod.engine.context.view import NodeView
@@ -113,6 +113,7 @@ class Node:
         self.log_core: Final = RelayedLog(
             log_core, agent, lambda peer: peer == name or peer in self.view.connected
         )
+        self.apply_entry: ApplyEntry = apply_entry
         self.trouble = ""
         """The reason why this node can no longer use the log; empty while the log works."""
         self._log = LogAdapter(self.view, self.log_core)
@@ -229,7 +230,8 @@ class Node:
         self._components.proposals.set_time(now)
         is_early = self._components_deadline is None or now < self._components_deadline
         self._handle(event)
-        if is_early and events.is_for_the_log(event) and not self._log.drive(self):
+        is_minor = events.is_for_the_log(event) or (self.view.is_child and events.is_about_a_peer(event))
+        if is_early and is_minor and not self._log.drive(self):
             self._components_deadline = sooner(self._components_deadline, self.tiers.leases.deadline)
             return self.view.outbox.take()
         for _ in range(ROUNDS_MAX):
@@ -467,8 +469,8 @@ class Node:
             return
         self.view.set_has_log()
         was_replay = not self.view.is_registered
-        command = read_entry(entry)
-        change = self.state.apply(command, entry.index)
+        state, command, change = self.apply_entry(self.state, entry)
+        self.view.set_state(state, change.nodes)
         components.replica.state_changed()
         self._compaction.applied(command, change)
         components.reporter.applied(command, change)
@@ -489,7 +491,7 @@ class Node:
         if self.view.is_registered and was_replay:
             components.peers.replayed()
         elif change.nodes:
-            components.peers.reconcile()
+            components.peers.reconcile(change.nodes)
 
     def _carry_out(self, command: Command, change: Change, entry: Committed) -> None:
         """Perform the local action of a command that does more than change the replicated state."""

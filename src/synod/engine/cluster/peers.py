@@ -77,23 +77,26 @@ class Peers:
         self.reconcile()
         self._drop(name for name in past if name not in self._links)
 
-    def reconcile(self) -> None:
+    def reconcile(self, changed: Iterable[NodeName] | None = None) -> None:
         """Tell the host every member. A node that has left keeps its stream, to receive that commit.
 
         During a replay, streams are only added. An old entry may remove a member or name an old certificate.
         Acting on it could disconnect this node from the leader, and then the replay would never end.
+
+        With ``changed``, only those nodes are checked.
         """
-        view = self._view
+        view, nodes = self._view, self._view.state.nodes
+        names = dict.fromkeys([*nodes, *self._links] if changed is None else changed)
         members = {
             name: Connect(
                 peer=name, address=node.address, port=node.port, fingerprint=node.fingerprint,
                 role=node.role, address_serial=node.address_serial,
             )
-            for name, node in view.state.nodes.items()
+            for name, node in [(name, nodes[name]) for name in names if name in nodes]
             if name != view.me and (node.state is not NodeState.LEFT or view.is_in_contact(name))
         }
         is_replay = not view.is_registered
-        gone = [] if is_replay else [name for name in self._links if name not in members]
+        gone = [] if is_replay else [name for name in names if name in self._links and name not in members]
         for name in gone:
             del self._links[name]
         self._drop(gone)

@@ -31,7 +31,7 @@ from synod.log.protocol.effects import Committed, Install
 from synod.model.commands import Command, NodeState, RequestedRole
 from synod.model.replicas.encoding import decode_command
 from synod.model.snapshot import SnapshotEncoder, decode_state
-from synod.model.state import ClusterState
+from synod.model.state import Change, ClusterState
 
 IDLE_USEC: Final = Usec(1 * USEC_PER_SEC)
 """How long the log must be idle before a comparison; longer than the pauses within a start or a takeover."""
@@ -42,6 +42,9 @@ SLICE_USEC: Final = Usec(10 * USEC_PER_MSEC)
 REPORT_USEC: Final = Usec(60 * USEC_PER_SEC)
 """The least time between two journal records about a peer, which chooses how often its checksum changes."""
 
+ApplyEntry = Callable[[ClusterState, Committed], tuple[ClusterState, Command, Change]]
+"""The type of apply_entry(). The simulator replaces that function to let nodes share a replica."""
+
 _UPGRADE: Final = "this node applies no later entry; upgrade Synod on it"
 
 
@@ -51,6 +54,12 @@ def read_entry(entry: Committed) -> Command:
         return decode_command(entry.payload)
     except MalformedError as error:
         raise ReplicaError(f"entry {entry.index} of the log cannot be read ({error}); {_UPGRADE}") from None
+
+
+def apply_entry(state: ClusterState, entry: Committed) -> tuple[ClusterState, Command, Change]:
+    """Change the state in place; return it with the command and its result. May raise ReplicaError."""
+    command = read_entry(entry)
+    return state, command, state.apply(command, entry.index)
 
 
 def read_snapshot(snapshot: Install, old: ClusterState) -> ClusterState:

@@ -9,6 +9,7 @@ Components act through ``NodeView.outbox`` and ``NodeView.jobs``.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
+from functools import lru_cache
 from typing import Final
 
 from synod.base.ids import Epoch, NodeName, UnitName
@@ -31,6 +32,11 @@ EPOCH_NONE: Final = Epoch(0)
 """The epoch of a per-node unit (Instances=all), which needs no grant."""
 
 
+@lru_cache(maxsize=4096)  # each reconciliation asks for several helper units that were never loaded
+def _unobserved(unit: UnitName) -> LocalUnit:
+    return LocalUnit(unit=unit)
+
+
 class NodeView:
     """One node's knowledge of itself and of the cluster."""
 
@@ -51,6 +57,8 @@ class NodeView:
 
         self.now = Usec(0)
         self.state = ClusterState()
+        self._fencers: Final[dict[NodeName, None]] = {}
+        """The other online nodes that have a fence device for this node."""
         self.has_log = has_log
         """Whether this node belongs to a cluster, so that a log will deliver the state."""
         self.is_leading = False
@@ -97,9 +105,15 @@ class NodeView:
         """Set the monotonic time of the current step."""
         self.now = now
 
-    def set_state(self, state: ClusterState) -> None:
-        """Replace the replicated state with the state from a snapshot."""
+    def set_state(self, state: ClusterState, changed: Iterable[NodeName] | None = None) -> None:
+        """Set the replicated state after a snapshot, or after an entry that has changed these nodes."""
         self.state = state
+        for name in [*self._fencers, *state.nodes] if changed is None else changed:
+            row = state.nodes.get(name)
+            if row and self.me in row.fences and name != self.me and row.state is NodeState.ONLINE:
+                self._fencers[name] = None
+            else:
+                self._fencers.pop(name, None)
 
     def set_has_log(self) -> None:
         """Record that the log has delivered an entry or a snapshot."""
@@ -306,12 +320,7 @@ class NodeView:
         """
         if self.is_self_fencing:
             return False
-        if self.is_quorum_ending or self.state.is_paused:
-            return True
-        for name, row in self.state.nodes.items():
-            if row.fences and self.me in row.fences and name != self.me and row.state is NodeState.ONLINE:
-                return True
-        return False
+        return self.is_quorum_ending or self.state.is_paused or bool(self._fencers)
 
     @property
     def is_departure_committed(self) -> bool:
@@ -404,7 +413,7 @@ class NodeView:
 
     def observed(self, unit: UnitName) -> LocalUnit:
         """Return the unit as PID 1 last reported it."""
-        return self._observed.get(unit) or LocalUnit(unit=unit)
+        return self._observed.get(unit) or _unobserved(unit)
 
     def may_be_starting(self, unit: UnitName) -> bool:
         """Whether a unit that was observed to be down may be starting by now."""

@@ -14,7 +14,7 @@ In two tiers, the parents pass the exports on (tiers/routes.py). A child gets on
 to which it has *subscribed*. For any other unit it uses the states in the log, which arrive later.
 """
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -44,6 +44,8 @@ class Readiness:
     def __init__(self, view: NodeView, up_files: tuple[UnitName, ...], gates: dict[UnitName, Epoch]) -> None:
         self._view = view
         self._peers: dict[NodeName, _PeerExports] = {}
+        self._exporters: dict[UnitName, dict[NodeName, None]] = {}
+        """For each unit, the peers whose records have it."""
         self._inherited: Final = dict.fromkeys(up_files)
         """Units for which the previous agent left up files.
 
@@ -89,40 +91,39 @@ class Readiness:
         is_awaited = unit in self._needed and self._is_from_log(unit)
         return node == self._view.me or (node in self._routes and not is_awaited)
 
-    def _logged_peers(self, unit: UnitName, states: tuple[NodeState, ...]) -> list[NodeName]:
-        """List the other nodes on which the log records the unit as up."""
+    def _logged_peers(self, unit: UnitName, states: tuple[NodeState, ...]) -> Iterator[NodeName]:
+        """Yield the other nodes on which the log records the unit as up."""
         row, nodes = self._view.row(unit), self._view.state.nodes
-        hosts = row.observed if row.is_per_node else row.hosts()
-        return [
-            name for name in hosts
-            if name != self._view.me and row.observed.get(name) in UP_STATES and nodes[name].state in states
-        ]  # fmt: skip
+        for name in (row.observed if row.is_per_node else row.hosts()) if row.is_seen_up else ():
+            if name != self._view.me and row.observed.get(name) in UP_STATES and nodes[name].state in states:
+                yield name
 
     def holders(self, unit: UnitName) -> tuple[NodeName, ...]:
         """List the nodes on which the unit is up, sorted by name. Unconfirmed exports are included."""
         own = [self._view.me] if unit in self._exports else []
-        return tuple(sorted(own + self._exporting_peers(unit, _LIVE_STATES)))
+        return tuple(sorted([*own, *self._exporting_peers(unit, _LIVE_STATES)]))
 
     def is_presumed_up(self, unit: UnitName) -> bool:
         """Whether the cluster is paused, and the unit was up on a node that is lost (docs/safety.md, 3.9).
 
         Its running dependents then keep running. For all other purposes, that instance is not up.
         """
-        return self._view.state.is_paused and bool(self._exporting_peers(unit, (NodeState.LOST,)))
+        return self._view.state.is_paused and any(self._exporting_peers(unit, (NodeState.LOST,)))
 
-    def _exporting_peers(self, unit: UnitName, states: tuple[NodeState, ...]) -> list[NodeName]:
+    def _exporting_peers(self, unit: UnitName, states: tuple[NodeState, ...]) -> Iterator[NodeName]:
+        """Yield the peers on which the unit is up. Most callers need only the first of up to all nodes."""
         if self._is_from_log(unit):
-            return self._logged_peers(unit, states)
-        nodes, found = self._view.state.nodes, list[NodeName]()
-        for name, record in self._peers.items():
-            row = nodes.get(name)
-            if unit not in record.exports or row is None or row.state not in states:
+            yield from self._logged_peers(unit, states)
+            return
+        nodes = self._view.state.nodes
+        for name in self._exporters.get(unit, ()):
+            row, record = nodes.get(name), self._peers[name]
+            if row is None or row.state not in states:
                 continue
             if record.boot == row.boot and self._is_granted(unit, name, record.exports[unit]):
-                found.append(name)
+                yield name
         if unit in self._inherited:
-            found += self._unannounced_hosts(unit, states)
-        return found
+            yield from self._unannounced_hosts(unit, states)
 
     def job_targets(self, unit: UnitName) -> tuple[NodeName, ...]:
         """List the nodes that receive a remote job for the unit.
@@ -131,7 +132,7 @@ class Readiness:
         included if the log records the unit as active there.
         """
         view = self._view
-        announced = (*self._peers, *([view.me] if view.are_units_read else []))
+        announced = {*self._peers, *([view.me] if view.are_units_read else [])}
         presumed = [
             name
             for name, active in view.row(unit).observed.items()
@@ -146,7 +147,7 @@ class Readiness:
 
         The set contains None if the log has no state for such an instance.
         """
-        row, holders = self._view.row(unit), self.holders(unit)
+        row, holders = self._view.row(unit), set(self.holders(unit))
         nodes = [grant.node for grant in row.grants.values()]
         if row.is_per_node:
             online = (
@@ -174,7 +175,7 @@ class Readiness:
 
     def is_up(self, unit: UnitName) -> bool:
         """Whether at least one instance is up."""
-        return bool(self.holders(unit))
+        return unit in self._exports or any(self._exporting_peers(unit, _LIVE_STATES))
 
     def serves(self, provider: UnitName, spec: UnitSpec | None, *, is_sure: bool = False) -> bool:
         """Whether enough instances of a provider are up, on the right nodes, for the dependent ``spec``.
@@ -217,8 +218,8 @@ class Readiness:
         A fenced incarnation is left out, because it is proven to run nothing.
         """
         if self._is_from_log(unit):
-            return self._logged_peers(unit, _LIVE_STATES)
-        claims = [(name, record.boot) for name, record in self._peers.items() if unit in record.exports]
+            return list(self._logged_peers(unit, _LIVE_STATES))
+        claims = [(name, self._peers[name].boot) for name in self._exporters.get(unit, ())]
         return [name for name, boot in claims if not self._is_fenced(name, boot)]
 
     def _is_fenced(self, name: NodeName, boot: str) -> bool:
@@ -231,7 +232,8 @@ class Readiness:
         Running units do not stop for lack of confirmation, because the loss of a stream does not show that
         the provider is down.
         """
-        return any(self._confirms(name, unit) for name in self.holders(unit))
+        peers = self._exporting_peers(unit, _LIVE_STATES)
+        return unit in self._exports or any(self._confirms(name, unit) for name in peers)
 
     def has_route(self, peer: NodeName) -> bool:
         """Whether a peer has announced its exports over an intact route, and can reply to a barrier."""
@@ -325,7 +327,17 @@ class Readiness:
         if not 0 < message.sequence < known:
             sequence = max(known, message.sequence)
             self._peers[peer] = _PeerExports(message.boot, message.agent, sequence, exports)
-        self._view.outbox.enqueue([*old.exports, *exports])
+        for unit in (*old.exports, *exports):
+            self._export_changed(peer, unit)
+
+    def _export_changed(self, peer: NodeName, unit: UnitName) -> None:
+        if peer in self._peers and unit in self._peers[peer].exports:
+            self._exporters.setdefault(unit, {})[peer] = None
+        elif unit in self._exporters:
+            self._exporters[unit].pop(peer, None)
+            if not self._exporters[unit]:
+                del self._exporters[unit]
+        self._view.outbox.enqueue([unit])
 
     def receive_ready(self, peer: NodeName, message: Ready) -> bool:
         """Apply a change of a peer's export.
@@ -344,7 +356,7 @@ class Readiness:
             record.exports[message.unit] = message.epoch
         else:
             record.exports.pop(message.unit, None)
-        self._view.outbox.enqueue([message.unit])
+        self._export_changed(peer, message.unit)
         return True
 
     def retract(self, peer: NodeName, unit: UnitName) -> None:
@@ -352,7 +364,7 @@ class Readiness:
         record = self._peers.get(peer)
         if record is not None:
             record.exports.pop(unit, None)
-        self._view.outbox.enqueue([unit])
+        self._export_changed(peer, unit)
 
     def exports_of(self, peer: NodeName) -> tuple[UnitName, ...]:
         """List a peer's exports, whatever the peer's state in the log.

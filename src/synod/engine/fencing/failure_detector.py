@@ -96,6 +96,17 @@ class _Loss:
         return Usec(self.since + MISSED_USEC)
 
 
+@dataclass(frozen=True, slots=True)
+class _Scan:
+    """The result of checking all nodes. Until an entry or ``until``, only a lost stream can add to it."""
+
+    index: int
+    until: Usec | None
+    """The first expiry of a lease. A renewal can only postpone it."""
+    nodes: list[NodeName]
+    """The nodes that are not online, are not in contact, or have an expired lease."""
+
+
 class FailureDetector:
     """Every node reports its connections to its peers. Only the leader declares nodes lost."""
 
@@ -126,6 +137,7 @@ class FailureDetector:
         """The nodes to which each peer is connected. A peer that has not reported yet has no entry."""
         self._proposed: dict[NodeName, int] = {}
         """The nodes that are proposed as lost, each with the number of the proposal."""
+        self._scan: _Scan | None = None
         self._isolated_until = Usec(-RESET_USEC)
         """When this node last got a stream while it had none, or had none to a majority of the voters."""
 
@@ -134,17 +146,31 @@ class FailureDetector:
         """The next time at which a node may become lost or fenced; None unless this node is the leader."""
         if not self._view.is_leading:
             return None
-        leased = [*(self._view.state.mesh or self._view.state.nodes), *self._view.grant_holders]
-        deadlines = [self._lease.expires_at(name) for name in leased]
-        deadlines.extend(self._fencing.deadline)
+        deadlines, nodes = [self._current_scan().until, *self._fencing.deadline], self._view.state.nodes
         for name in self._losses:
-            deadlines += [*self.deadlines(name), self._reconnected_by(name)]
+            if name in nodes and nodes[name].state is NodeState.ONLINE:
+                deadlines += [*self.deadlines(name), self._reconnected_by(name)]
         deadlines += [Usec(since + TRANSFER_USEC) for since in self._offered.values()]
         first: Usec | None = None
         for moment in deadlines:
             if moment is not None and moment > self._view.now:
                 first = sooner(first, moment)
         return first
+
+    def _current_scan(self) -> _Scan:
+        view, scan = self._view, self._scan
+        if scan and scan.index == view.state.applied and (scan.until is None or view.now < scan.until):
+            return scan
+        until: Usec | None = None
+        names = []
+        for name, row in view.state.nodes.items():
+            end = self._lease.expires_at(name) if view.needs_lease(name) else None
+            has_expired = end is not None and end <= view.now
+            until = until if has_expired else sooner(until, end)
+            if has_expired or row.state is not NodeState.ONLINE or not view.is_in_contact(name):
+                names.append(name)
+        self._scan = _Scan(view.state.applied, until, names)
+        return self._scan
 
     def deadlines(self, name: NodeName) -> list[Usec]:
         """Return the times at which loss_reason() may change its result for a disconnected node."""
@@ -252,6 +278,7 @@ class FailureDetector:
 
     def step_down(self) -> None:
         """Withdraw the proposals that declare nodes lost: this former leader may have been isolated."""
+        self._scan = None
         for number in list(self._proposed.values()):
             self._proposals.withdraw(number)
 
@@ -259,8 +286,9 @@ class FailureDetector:
         """On the leader: declare nodes lost, and obtain proof for lost nodes that may run units."""
         if not self._view.is_leading:
             return
-        for name, row in self._view.state.nodes.items():
-            if name == self._view.me and row.newcomer is None:
+        for name in dict.fromkeys([*self._current_scan().nodes, *self._losses]):
+            row = self._view.state.nodes.get(name)
+            if row is None or (name == self._view.me and row.newcomer is None):
                 continue
             if row.state is NodeState.ONLINE:
                 self._check_online(name, row)
@@ -379,7 +407,7 @@ class FailureDetector:
 
     def _may_run_something(self, name: NodeName, node: NodeRow) -> bool:
         """Whether any unit waits for proof that a node runs nothing."""
-        if self._view.state.may_run_exclusive(name):
+        if name in self._view.grant_holders and self._view.state.may_run_exclusive(name):
             return True
         return not node.has_watchdog and self._blocks_a_start(name)
 

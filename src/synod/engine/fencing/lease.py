@@ -40,6 +40,7 @@ A child sends its requests to its parent (tiers/lease_batches.py), and only whil
 
 from collections.abc import Callable
 from dataclasses import dataclass, replace
+from functools import lru_cache
 from typing import Final
 
 from synod.base.ids import NodeName
@@ -105,7 +106,7 @@ class LeaseTiming:
         """Return the timing of a node, for which the log may record a longer lease."""
         if node is None or node.lease_usec <= self.lease:
             return self
-        return replace(self, lease=Usec(node.lease_usec))
+        return _with_lease(self, Usec(node.lease_usec))
 
     @property
     def stop_at(self) -> Usec:
@@ -146,6 +147,11 @@ class LeaseTiming:
     def takeover(self) -> Usec:
         """The age, by another node's clock, at which a node with a watchdog has certainly been reset."""
         return Usec(self.lease * (100 + self.drift_percent) // 100 + self.reset)
+
+
+@lru_cache(maxsize=64)  # needed in every step, and a cluster has few values of LeaseSec=
+def _with_lease(timing: LeaseTiming, lease: Usec) -> LeaseTiming:
+    return replace(timing, lease=lease)
 
 
 class Lease:

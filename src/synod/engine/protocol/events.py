@@ -309,3 +309,8 @@ def is_for_the_log(event: Event) -> bool:
     if isinstance(event, Received):
         return isinstance(event.message, _FOR_THE_LOG)
     return isinstance(event, Tick | Persisted)
+
+
+def is_about_a_peer(event: Event) -> bool:
+    """Whether an event is a result of gossip about a peer. Each change of any member causes one."""
+    return isinstance(event, PeerStatusChanged | PeerFacts | PeerAnsweredProbe)

@@ -108,6 +108,8 @@ class State:
         then needs the votes of the others, and its own vote does not count. A voter of a previous pair may
         also campaign while that pair must still agree (protocol/two_node.py).
         """
+        if self.views.changed_at <= self.commit:  # the usual case, and each step of a child asks for it
+            return self.name in self.views.current.voters
         is_known = self.is_voter or self.name in self.views.at(self.commit).voters
         return is_known or self.name in self.electors
 
