@@ -79,6 +79,8 @@ class World:
         self.say: Callable[[str], None] | None = None
         """If set, called with a line of text for each event."""
         self._trace = Trace(events.Event, effects.Effect, Request)
+        self.is_traced = True
+        """Whether ``trace`` and ``say`` get the events and effects of each step."""
         self.steps = 0
         self.log = LogChecker(self.machines)
         self.grants = GrantChecker(self.machines, self.log)
@@ -158,21 +160,28 @@ class World:
 
     def join(self, name: str, by: str, role: RequestedRole = RequestedRole.AUTOMATIC) -> Call:
         """Let a node join through the member ``by``, and return the finished Admit request."""
-        token, secret = f"token-{name}-{self.steps}", b"secret"
-        self.wait(self.synodctl(by, KeepToken(token=token, secret_hash=secret)))
-        machine = self[name]
-        admit = Admit(
-            token=token, secret_hash=secret, node=machine.name, address=name, port=PORT,
-            fingerprint=f"cert-{name}", role=role,
-        )  # fmt: skip
-        call = self.wait(self.synodctl(by, admit))
-        if call.status == 0:
-            self.network.roles[machine.name] = role
+        return self.join_all([name], by, role)[0]
+
+    def join_all(self, names: Iterable[str], by: str, role: RequestedRole) -> list[Call]:
+        """Let several nodes join at the same time, and return their finished Admit requests."""
+        tokens, secret = {NodeName(name): f"token-{name}-{self.steps}" for name in names}, b"secret"
+        for call in [self.synodctl(by, KeepToken(token=one, secret_hash=secret)) for one in tokens.values()]:
+            self.wait(call)
+        calls = {
+            name: self.synodctl(by, Admit(
+                token=token, secret_hash=secret, node=name, address=name, port=PORT,
+                fingerprint=f"cert-{name}", role=role,
+            ))
+            for name, token in tokens.items()
+        }  # fmt: skip
+        admitted = [self[name] for name, call in calls.items() if self.wait(call).status == 0]
+        self.network.roles |= {machine.name: role for machine in admitted}
+        for machine in admitted:
             machine.members = dict(self.network.roles)
             machine.is_member, machine.is_agent_wanted = True, True
             if machine.agent is None:
                 machine.start_agent()
-        return call
+        return list(calls.values())
 
     def is_settled(self, name: NodeName) -> bool:
         """Whether a node's agent is running and its view of the cluster is current."""
@@ -278,15 +287,26 @@ class World:
         """Pass an event to a node, trace the step, and run the checkers."""
         assert machine.agent is not None
         self.steps += 1
+        if self.is_traced:
+            self._trace_event(machine, event)
+        try:
+            asked = machine.agent.node.step(event, machine.clock.now)
+        except ReplicaError as error:
+            raise ViolationError(f"I5 replica: on {machine.name}: {error}") from None
+        if self.is_traced:
+            self._trace_effects(machine, asked)
+        for checker in self._checkers:
+            checker.stepped(machine, asked)
+        return asked
+
+    def _trace_event(self, machine: Machine, event: events.Event) -> None:
         # Most events are ticks, messages and log writes. The trace records only their type.
         if isinstance(event, events.Tick | events.Received | events.Persisted):
             self._trace.add(self.clock.now, machine.name, type(event))
         else:
             self._note("{} <- {}", machine.name, event)
-        try:
-            asked = machine.agent.node.step(event, machine.clock.now)
-        except ReplicaError as error:
-            raise ViolationError(f"I5 replica: on {machine.name}: {error}") from None
+
+    def _trace_effects(self, machine: Machine, asked: tuple[effects.Effect, ...]) -> None:
         for effect in asked:
             if isinstance(effect, effects.WriteSavedState):
                 # Omit the contents: only a new agent's use of the saved state is behaviour, not its format.
@@ -294,9 +314,6 @@ class World:
                 self._say("{} -> {}", machine.name, effect)
             elif not isinstance(effect, effects.Send | Persist):
                 self._note("{} -> {}", machine.name, effect)
-        for checker in self._checkers:
-            checker.stepped(machine, asked)
-        return asked
 
     def moved(self, machine: Machine, unit: UnitName, old: str, new: str) -> None:
         """Trace and check a change of a unit's ActiveState."""

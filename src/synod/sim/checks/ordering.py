@@ -6,6 +6,7 @@ synod-differences(7) lists under ORDER: the other job began early enough to be r
 connected all the time.
 """
 
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
@@ -32,8 +33,16 @@ class _StablePeriod:
 
     agent: Agent
     peers: frozenset[NodeName]
+    ends: object
+    """The _end() of each table of peers, so that most steps need not read all peers."""
     since: int
     until: int
+
+
+def _end(table: Mapping[NodeName, object]) -> tuple[int, NodeName | None]:
+    """Return the size and the last key of a dict. A removal or an addition changes at least one of them."""
+    assert isinstance(table, dict)
+    return len(table), next(reversed(table), None)
 
 
 class SequenceChecker(Checker):
@@ -57,13 +66,14 @@ class SequenceChecker(Checker):
             self._peace.pop(machine.name, None)
             return
         view = agent.node.view
-        peers = frozenset([*view.connected, *view.relayed])
-        is_same = peace is not None and peace.agent is agent and peace.peers == peers
+        ends = _end(view.connected), _end(view.relayed)
+        peers = peace.peers if peace and peace.ends == ends else frozenset([*view.connected, *view.relayed])
+        is_same = peace and peace.agent is agent and (peace.peers is peers or peace.peers == peers)
         is_active = view.is_current and not view.is_lease_expiring
         if peace and is_same and is_active and not has_stalled(machine, now - peace.until):
-            peace.until = now
+            peace.ends, peace.until = ends, now
         else:
-            self._peace[machine.name] = _StablePeriod(agent, peers, now, now)
+            self._peace[machine.name] = _StablePeriod(agent, peers, ends, now, now)
 
     def populated(self, machine: Machine, unit: UnitName, *, is_populated: bool) -> None:
         """Record when an instance ends, because other nodes may consider it up for a while."""
@@ -139,7 +149,9 @@ class SequenceChecker(Checker):
 
     def _is_known(self, machine: Machine, other: Machine, unit: UnitName, verb: str, at: int) -> bool:
         """Whether a machine must have known, from ``at`` until now, of a job running on another machine."""
-        seen, begun = other.services.show(unit), self._moved_at.get((other.name, unit), at)
+        if (other.name, unit) not in self._moved_at:
+            return False
+        seen, begun = other.services.show(unit), self._moved_at[other.name, unit]
         # PID 1 would wait only for a stop that a job has caused.
         is_stopping = seen.active == "deactivating" and seen.job in DOWN_JOBS
         is_at_work = seen.sub == "start" if verb == "start" else is_stopping

@@ -126,6 +126,8 @@ class Agent:
         self._members: dict[NodeName, None] = {}
         self._streams = effects.SetStreams(mesh=())
         self._connected: dict[NodeName, StreamKind] = {}
+        self._encoded: tuple[object, bytes] = None, b""
+        """The last message and its bytes, because a parent sends the same message to many children."""
         self._clients: dict[int, Replied] = {}
         self._waiters: dict[int, Waiter] = {}
         self._client = self._stop_client = 0
@@ -353,7 +355,9 @@ class Agent:
             case effects.Send() if self._withheld is not None and self._is_relayed(effect):
                 self._withheld.setdefault(effect.peer, []).append(encode_message(effect.message))
             case effects.Send(peer=peer, message=message):
-                self._network.send(machine.name, peer, encode_message(message))
+                if message != self._encoded[0]:
+                    self._encoded = message, encode_message(message)
+                self._network.send(machine.name, peer, self._encoded[1])
             case effects.Connect() | effects.Disconnect() | effects.SetStreams():
                 self._change_streams(effect)
             case effects.CloseStream(peer=peer):
@@ -405,6 +409,8 @@ class Agent:
                 self._streams = effect
                 self._gossip(tier_of(effect))
         streams = self._streams
+        if streams.mesh is not None and effect is not streams:
+            return  # in two tiers, the streams do not depend on the members
         saved = [] if self.node.view.is_registered else [name for name in self.machine.members if name != me]
         wanted = dict.fromkeys(
             [*self._members, *saved] if streams.mesh is None else streams.mesh, StreamKind.MESH

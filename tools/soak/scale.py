@@ -1,0 +1,78 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Runs a large cluster in the simulator (synod/sim/scale), and prints the time of each phase.
+
+The last line is a JSON object. Its times are in seconds: ``wall_sec`` and ``cpu_sec`` of this process, and
+``simulated_sec`` of the cluster. The exit status is 1 if an invariant was violated or a phase did not end.
+"""
+
+import argparse
+import gc
+import json
+import resource
+import sys
+import time
+from typing import Final
+
+from synod.base.usec import USEC_PER_SEC
+from synod.sim.core.cli import describe
+from synod.sim.scale.scenario import NODES_MIN, VOTERS, Scenario
+
+UNITS_MIN: Final = 2
+
+
+def measure(nodes: int, units: int, *, seed: int, is_shared: bool) -> dict[str, object]:
+    """Play the scenario, print a line after each phase, and return the results."""
+    scenario = Scenario(nodes, units, seed=seed, is_shared=is_shared)
+    world = scenario.world
+
+    def counters() -> dict[str, float]:
+        return {
+            "wall_sec": time.monotonic(), "cpu_sec": time.process_time(),
+            "simulated_sec": world.clock.now / USEC_PER_SEC, "steps": world.steps,
+            "entries": len(world.log.committed),
+        }  # fmt: skip
+
+    def since(begin: dict[str, float]) -> dict[str, float]:
+        return {key: round(value - begin[key], 1) for key, value in counters().items()}
+
+    first = last = counters()
+    phases: dict[str, dict[str, float]] = {}
+    _print_row("phase", *first)
+    for name in scenario.play():
+        phases[name], last = since(last), counters()
+        _print_row(name, *phases[name].values())
+    return {
+        "nodes": nodes, "units": units, "seed": seed, "shared_replica": is_shared, **since(first),
+        "rss_mib": resource.getrusage(resource.RUSAGE_SELF).ru_maxrss // 1024,
+        "reattach_sec": scenario.reattach_usec / USEC_PER_SEC, "phases": phases,
+    }  # fmt: skip
+
+
+def _print_row(name: str, *values: object) -> None:
+    sys.stdout.write(f"{name:<13}{''.join(f'{value!s:>15}' for value in values)}\n")
+    sys.stdout.flush()
+
+
+def main(arguments: list[str]) -> int:
+    """Parse the command line, run the scenario, and return the exit status."""
+    parser = argparse.ArgumentParser(prog="soak.scale", description=__doc__.partition("\n")[0])
+    parser.add_argument("nodes", type=int, help=f"the number of nodes; all but {VOTERS} are satellites")
+    parser.add_argument("units", type=int, help="the number of units")
+    parser.add_argument("--seed", type=int, default=0)
+    parser.add_argument("--shared", action="store_true", help="let the satellites share one replica")
+    options = parser.parse_args(arguments)
+    if options.nodes < NODES_MIN or options.units < UNITS_MIN:
+        parser.error(f"the scenario needs at least {NODES_MIN} nodes and {UNITS_MIN} units")
+    try:
+        results = measure(options.nodes, options.units, seed=options.seed, is_shared=options.shared)
+    except AssertionError as error:
+        sys.stderr.write(f"{describe(error)}\n")
+        return 1
+    sys.stdout.write(f"{json.dumps(results)}\n")
+    return 0
+
+
+if __name__ == "__main__":
+    # Nearly everything that survives a young collection lives until the end, so older ones find little.
+    gc.set_threshold(20_000, 1 << 30, 1 << 30)
+    sys.exit(main(sys.argv[1:]))
