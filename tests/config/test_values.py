@@ -7,9 +7,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from synod.base.links import parse_addresses
 from synod.config.values import (
     choice,
-    parse_address,
     parse_boolean,
     parse_path,
     parse_port,
@@ -42,11 +42,11 @@ def test_ports():
 
 
 def test_addresses_are_made_canonical():
-    assert parse_address("192.0.2.1") == "192.0.2.1"
-    assert parse_address("2001:DB8:0::1") == "2001:db8::1"
+    assert parse_addresses("192.0.2.1") == "192.0.2.1"
+    assert parse_addresses("2001:DB8:0::1") == "2001:db8::1"
     for text in ("", "example.org", "192.0.2.1/24", "1.2.3"):
         with pytest.raises(ValueError, match="not an IP address"):
-            parse_address(text)
+            parse_addresses(text)
 
 
 def test_choices_are_exact():
@@ -78,7 +78,7 @@ def test_paths_and_prefixes():
             parse_prefix(text)
 
 
-_PARSERS = [parse_timeout, parse_port, parse_address, parse_urls, parse_path, parse_prefix, choice("x")]
+_PARSERS = [parse_timeout, parse_port, parse_addresses, parse_urls, parse_path, parse_prefix, choice("x")]
 
 
 @given(st.text(max_size=40), st.sampled_from(_PARSERS))

@@ -121,8 +121,8 @@ class Wire:
         assert self._server is not None
         return PeerAddress(host=LOOPBACK, port=self._server.sockets[0].getsockname()[1])
 
-    async def start(self) -> None:
-        self._server = await asyncio.start_server(self._relay, LOOPBACK, 0)
+    async def start(self, host: str = LOOPBACK, port: int = 0) -> None:
+        self._server = await asyncio.start_server(self._relay, host, port)
 
     def cut(self) -> None:
         self._intact.clear()

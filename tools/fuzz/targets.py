@@ -15,6 +15,7 @@ from synod.agent.member.inquiry import REPORTS, Report
 from synod.base.codec import MalformedError
 from synod.base.errors import ConfigError, LostError, PeerError, RefusedError, UsageError
 from synod.base.ids import Index, Term
+from synod.base.links import parse_findings
 from synod.config import ini
 from synod.config.annotation import parse_annotation
 from synod.config.fence import parse_device
@@ -40,6 +41,8 @@ from synod.model.snapshot import decode_state, encode_state
 from synod.net import authority, join
 from synod.net.frames import FrameDecoder, encode_frame
 from synod.net.keychain import KeyStatus, decode_keys, encode_keys, new_ring
+from synod.net.links.hello import Hello, decode_hello, encode_hello
+from synod.net.links.probes import decode_probe
 from synod.net.sealed import SECRET_BYTES, GossipKey, Keyring, Opener, Sealer, new_session
 from synod.net.tokens import new_token, parse_token
 
@@ -156,6 +159,9 @@ TARGETS: Final = {
     "frames": Target(
         lambda data: FrameDecoder(1000).feed(data), (MalformedError,), lambda: [encode_frame(1, b"x") * 2]
     ),
+    "hello": Target(decode_hello, (MalformedError,), lambda: [encode_hello(Hello())]),
+    "link-probe": Target(decode_probe, (), lambda: [bytes(12)]),
+    "link-findings": Target(lambda data: parse_findings(data.decode("latin-1")), (), lambda: [b"a/1/down"]),
     "peer-messages": _codec(decode_message, encode_message, PeerMessage | Relay),
     "log-messages": _codec(decode_message, encode_message, Message),
     "gossip": _codec(decode_gossip, encode_gossip, tuple[gossip.Message, ...]),

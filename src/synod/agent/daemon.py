@@ -51,6 +51,7 @@ from synod.base.errors import (
     SynodError,
 )
 from synod.base.ids import UnitName
+from synod.base.links import split_addresses
 from synod.base.usec import USEC_PER_SEC
 from synod.config.schema import EMBEDDED
 from synod.engine.fencing.lease import PING_USEC
@@ -568,5 +569,6 @@ class Daemon:
 
 
 def _endpoint(membership: Membership) -> str:
-    host = f"[{membership.address}]" if ":" in membership.address else membership.address
+    address = split_addresses(membership.address)[0]
+    host = f"[{address}]" if ":" in address else address
     return host if membership.port == PORT_DEFAULT else f"{host}:{membership.port}"

@@ -9,12 +9,12 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Final
 
+from synod.base.links import parse_addresses
 from synod.base.usec import USEC_PER_SEC, Usec, format_span, parse_span
 from synod.config.keys import SCALAR_KEYS
 from synod.config.terms import parse_condition
 from synod.config.values import (
     choice,
-    parse_address,
     parse_boolean,
     parse_path,
     parse_port,
@@ -105,7 +105,7 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         section="Cluster",
         key="Address",
         field="address",
-        parse=parse_address,
+        parse=parse_addresses,
         default="",
     ),
     Setting(

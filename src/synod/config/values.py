@@ -4,7 +4,6 @@
 Each parser takes text and returns a value, or raises ValueError with a message for the user.
 """
 
-import ipaddress
 import re
 from collections.abc import Callable
 from typing import Final
@@ -45,14 +44,6 @@ def parse_port(text: str) -> int:
     if text.isascii() and text.isdecimal() and len(text) <= 5 and 1 <= int(text) <= 65535:
         return int(text)
     raise ValueError(f"'{text[:_SHOWN_MAX]}' is not a port number from 1 to 65535")
-
-
-def parse_address(text: str) -> str:
-    """Parse an IPv4 or IPv6 address, and return its canonical form."""
-    try:
-        return str(ipaddress.ip_address(text))
-    except ValueError:
-        raise ValueError(f"'{text[:_SHOWN_MAX]}' is not an IP address") from None
 
 
 def parse_urls(text: str) -> str:

@@ -10,6 +10,8 @@ from typing import Final
 
 from synod.base.exits import ExitStatus
 from synod.base.ids import UnitName
+from synod.base.links import split_addresses
+from synod.engine.cluster.link_status import LinkStatus
 from synod.engine.cluster.suspicion import KERNEL, KEY_GENERATION, OS, VERSION
 from synod.engine.fencing.takeover_time import bounds, is_survived, tolerance
 from synod.engine.node import Node
@@ -28,13 +30,15 @@ PAIR: Final = 2
 
 def list_nodes(node: Node) -> list[Json]:
     """Describe every node, sorted by name."""
-    return [_node(node, row) for _, row in sorted(node.state.nodes.items())]
+    links = LinkStatus(node.view, node.suspicions)
+    return [_node(node, row, links) for _, row in sorted(node.state.nodes.items())]
 
 
-def _node(node: Node, row: NodeRow) -> Json:
+def _node(node: Node, row: NodeRow, links: LinkStatus) -> Json:
     return {
         "name": row.name,
-        "address": row.address,
+        "address": split_addresses(row.address)[0],
+        "links": [{"address": address, "state": state.value} for address, state in links.links_of(row.name)],
         "port": row.port,
         "role": _role(node, row),
         "joined_as": row.role.value,
@@ -179,6 +183,7 @@ def why(node: Node, unit: UnitName) -> dict[str, Json] | None:
 def status(node: Node, *troubles: str) -> dict[str, Json]:
     """Describe the cluster as this node sees it. ``troubles`` are additional warnings from the host."""
     voters: list[Json] = list(node.log_core.voters)
+    troubles += tuple(LinkStatus(node.view, node.suspicions).warnings)
     troubles += _failed_teardowns(node)
     return {
         "cluster": node.state.cluster,

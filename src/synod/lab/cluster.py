@@ -70,12 +70,12 @@ class Lab:
         return state.load(self.name)
 
     def up(self, nodes: int = 3, release: str = "bookworm", packages: Sequence[str] = (),
-           deb: Path | None = None, on_reset: str = "stay") -> None:
+           deb: Path | None = None, on_reset: str = "stay", networks: int = 1) -> None:
         """Create ``node1`` to ``nodeN``, and wait until all have booted. On failure, the lab is removed.
 
         ``packages`` are additional Debian packages for the nodes, and ``deb`` is Synod's package file.
         ``on_reset`` is ``boot`` if a node that resets itself boots again, or ``stay`` if it stays off. An
-        orphaned lab of the same name is removed first.
+        orphaned lab of the same name is removed first. ``networks`` is 1 or 2.
         """
         if not 1 <= nodes <= state.NODES_MAX:
             raise UsageError(f"a lab has 1 to {state.NODES_MAX} nodes, not {nodes}")
@@ -87,7 +87,7 @@ class Lab:
         layers = rootfs.prepare(release, packages, deb)
         state.create(state.LabState(
             name=self.name, directory=str(self._directory), layers=layers, on_reset=on_reset,
-            nodes=tuple(f"node{number}" for number in range(1, nodes + 1)),
+            nodes=tuple(f"node{number}" for number in range(1, nodes + 1)), networks=networks,
             owner=self._owner or Identity.of(os.getpid())))
         self._is_ours = True
         try:
@@ -183,15 +183,20 @@ class Lab:
         if not self._is_powered(node):
             raise LabError(f"{node} powered off while booting; see {log}")
 
-    def cut(self, source: str, target: str, *, one_way: bool = False) -> None:
+    def cut(self, source: str, target: str, *, one_way: bool = False, only: int | None = None) -> None:
         """Drop all traffic from ``source`` to ``target``, and in reverse unless ``one_way`` is set.
 
-        Either may be a node or ``outside``.
+        Either may be a node or ``outside``. With ``only``, just that network is cut.
         """
         for name in (source, target):
             if name != OUTSIDE:
                 self._check(name)
-        pairs = ((source, target),) if one_way else ((source, target), (target, source))
+        numbers = [number for number in range(self.state.networks) if only in (None, number)]
+        if not numbers:
+            raise NoSuchObjectError(f"lab '{self.name}' has no network {only}; see --networks of 'lab up'")
+        port = network.bridge_port
+        pairs = tuple((port(source, one), port(target, one)) for one in numbers)
+        pairs += () if one_way else tuple((far, near) for near, far in pairs)
         with state.changed(self.name, lambda old: replace(old, cuts=old.cuts + pairs)) as new:
             network.apply_cuts(new)
 
@@ -207,7 +212,7 @@ class Lab:
     def _build(self) -> None:
         made = self.state
         limits.make_room(len(made.nodes))
-        network.make_lan(self.name)
+        network.make_lan(self.name, made.networks)
         network.plug(made, OUTSIDE)
         for number, node in enumerate(made.nodes):
             if number >= _BOOTING_MAX:

@@ -3,7 +3,8 @@
 
 The namespaces are named synod-lab-LAB-lan and synod-lab-LAB-NODE; ip-netns(8) lists them. The bridge's end
 of a veth pair has the node's name. A node gets a new namespace at each boot, so that no socket of the
-previous boot can reply. Its MAC address stays the same.
+previous boot can reply. Its MAC address stays the same. A second network has a bridge and veth pairs of its
+own.
 """
 
 from collections.abc import Iterator
@@ -13,53 +14,69 @@ from pyroute2 import IPRoute, netns
 from pyroute2.netlink.exceptions import NetlinkError
 
 from synod.lab.process import LabError, run
-from synod.lab.state import NAMESPACE_PREFIX, LabState, namespace, namespace_file
+from synod.lab.state import NAMESPACE_PREFIX, NETWORKS_MAX, LabState, namespace, namespace_file
 
-_BRIDGE = "br0"
 _PREFIX_LENGTH = 24
 _NFT_SEC = 10.0
 
 
-def make_lan(lab: str) -> None:
-    """Create the namespace with the bridge."""
+def bridge_port(node: str, network: int) -> str:
+    """Return the name of the bridge's end of a node's veth pair."""
+    return f"{node}-{network}" if network else node
+
+
+def make_lan(lab: str, networks: int = 1) -> None:
+    """Create the namespace with a bridge for each network."""
     name = namespace(lab, "lan")
     netns.create(name)
     with _inside(name) as links:
         links.link("set", index=_index(links, "lo"), state="up")
-        links.link("add", ifname=_BRIDGE, kind="bridge")
-        links.link("set", index=_index(links, _BRIDGE), state="up")
+        for network in range(networks):
+            links.link("add", ifname=f"br{network}", kind="bridge")
+            links.link("set", index=_index(links, f"br{network}"), state="up")
 
 
 def plug(state: LabState, port: str) -> None:
     """Create a namespace with an address for a node and connect it to the bridge, replacing any old one."""
-    name, address = namespace(state.name, port), state.address(port)
     unplug(state.name, port)
     try:
-        netns.create(name)
-        mac = "02:00:" + ":".join(f"{int(part):02x}" for part in address.split("."))
-        with _inside(namespace(state.name, "lan")) as links:
-            links.link("add", ifname=port, kind="veth",
-                       peer={"ifname": "eth0", "net_ns_fd": name, "address": mac})
-            links.link("set", index=_index(links, port), master=_index(links, _BRIDGE), state="up")
-        with _inside(name) as links:
-            links.link("set", index=_index(links, "lo"), state="up")
-            links.addr("add", index=_index(links, "eth0"), address=address, prefixlen=_PREFIX_LENGTH)
-            links.link("set", index=_index(links, "eth0"), state="up")
+        netns.create(namespace(state.name, port))
+        for network in range(state.networks):
+            _connect(state, port, network)
     except (NetlinkError, OSError) as error:
         raise LabError(f"cannot connect '{port}' to the bridge of lab '{state.name}': {error}") from error
+
+
+def _connect(state: LabState, node: str, network: int) -> None:
+    name, address = namespace(state.name, node), state.address(node, network)
+    port, interface = bridge_port(node, network), f"eth{network}"
+    mac = "02:00:" + ":".join(f"{int(part):02x}" for part in address.split("."))
+    with _inside(namespace(state.name, "lan")) as links:
+        links.link("add", ifname=port, kind="veth",
+                   peer={"ifname": interface, "net_ns_fd": name, "address": mac})
+        links.link("set", index=_index(links, port), master=_index(links, f"br{network}"), state="up")
+    with _inside(name) as links:
+        links.link("set", index=_index(links, "lo"), state="up")
+        links.addr("add", index=_index(links, interface), address=address, prefixlen=_PREFIX_LENGTH)
+        links.link("set", index=_index(links, interface), state="up")
+
+
+def _ports_of(links: IPRoute, node: str) -> list[int]:
+    names = [bridge_port(node, network) for network in range(NETWORKS_MAX)]
+    return [index for name in names for index in links.link_lookup(ifname=name)]
 
 
 def cut_power_of(lab: str, port: str) -> None:
     """Set the bridge's end of the node's link down, so that no further packet leaves the node."""
     with _inside(namespace(lab, "lan")) as links:
-        for index in links.link_lookup(ifname=port):
+        for index in _ports_of(links, port):
             links.link("set", index=index, state="down")
 
 
 def unplug(lab: str, port: str) -> None:
     """Remove the node's namespace and veth pair, if they exist."""
     with _inside(namespace(lab, "lan")) as links:
-        for index in links.link_lookup(ifname=port):
+        for index in _ports_of(links, port):
             links.link("del", index=index)
     if namespace(lab, port) in netns.listnetns():
         netns.remove(namespace(lab, port))

@@ -18,7 +18,8 @@ from synod.lab.process import Identity, LabError, wait_until
 
 RUN = Path("/run/synod-lab")
 NAMESPACE_PREFIX = "synod-lab-"
-SUBNET = "10.77.0"
+NETWORKS_MAX = 2
+"""Network N is 10.77.N.0/24, on the interface ethN of each node."""
 OUTSIDE = "outside"
 OUTSIDE_HOST = 254
 NODES_MAX = 250
@@ -45,12 +46,13 @@ class LabState:
     complete: bool = False
     """Set once all nodes have booted."""
     cuts: tuple[tuple[str, str], ...] = ()
-    """The pairs (source, target) for which the bridge drops all traffic."""
+    """The pairs of bridge ports (source, target) between which all traffic is dropped."""
+    networks: int = 1
 
-    def address(self, node: str) -> str:
+    def address(self, node: str, network: int = 0) -> str:
         """Return the IPv4 address of a node or of ``outside``."""
         host = OUTSIDE_HOST if node == OUTSIDE else self.nodes.index(node) + 1
-        return f"{SUBNET}.{host}"
+        return f"10.77.{network}.{host}"
 
 
 def namespace(lab: str, port: str) -> str:

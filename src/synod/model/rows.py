@@ -6,6 +6,7 @@ from dataclasses import dataclass, field, replace
 from typing import Final
 
 from synod.base.ids import Epoch, NodeName, UnitName
+from synod.base.links import LINKS_MAX, split_addresses
 from synod.base.node_map import NodeMap
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.model.attributes import (
@@ -39,12 +40,13 @@ DEFAULT_LEASE_USEC: Final = Usec(11 * USEC_PER_SEC)
 _ADDRESS: Final = re.compile(r"(\d{1,3}\.){3}\d{1,3}|[0-9a-f:]{2,39}(%[\w-]{1,15}(\.\d{1,4})?)?", re.ASCII)
 
 
-def is_address(text: str) -> bool:
-    """Whether a text has the form of an IP address.
+def is_address_list(text: str) -> bool:
+    """Whether a text has the form of an address list (base/links.py).
 
     All replicas must agree on the result, and the ipaddress module differs between Python versions.
     """
-    return _ADDRESS.fullmatch(text) is not None
+    addresses = split_addresses(text)
+    return len(addresses) <= LINKS_MAX and all(map(_ADDRESS.fullmatch, addresses))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -331,6 +333,7 @@ class NodeRow:
 
     name: NodeName
     address: str
+    """The address list: an IP address for each link (base/links.py)."""
     port: int
     fingerprint: str
     role: RequestedRole = RequestedRole.AUTOMATIC
@@ -412,7 +415,7 @@ class NodeRow:
 
     def set_address(self, address: str, serial: int) -> str:
         """Record a change of the address. Return the reason for a refusal, or ""."""
-        if serial <= self.address_serial or not is_address(address):
+        if serial <= self.address_serial or not is_address_list(address):
             return f"the address of '{self.name}' is invalid or out of date"
         self.address, self.address_serial = address, serial
         return ""

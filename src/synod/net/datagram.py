@@ -4,12 +4,17 @@
 This module does not interpret payloads, and never blocks or queues. A packet that the kernel does not accept
 immediately is dropped, as the network may drop any packet. Incoming packets wait in the socket's buffer
 until they are read.
+
+A packet is sent on every link to its receiver, whose replay protection drops all but the first copy. A probe
+(links/probes.py) is sent on a single link. It has a prefix and padding outside the sealed packet.
 """
 
 import asyncio
 import socket
+import struct
 from collections import Counter
 from collections.abc import Callable, Mapping
+from functools import lru_cache
 from ipaddress import ip_address
 from typing import Final
 
@@ -24,7 +29,10 @@ READS_MAX: Final = 64
 _DRAINS_MAX: Final = 4 * READS_MAX
 """The most packets read by drain(): more than a socket buffer of the usual size holds."""
 
-_SocketAddress = tuple[str, int]
+_PROBE_MARK: Final = b"\xffP"
+"""No sealed packet begins with this."""
+_PROBE_PREFIX: Final = struct.Struct(">2s B")
+"""The mark, and the length of the sealed packet."""
 
 
 class DatagramEndpoint:
@@ -39,6 +47,9 @@ class DatagramEndpoint:
         self._sealer = sealer
         self._opener = opener
         self._receive = receive
+        self.receive_probe: Callable[[NodeName, bytes], None] = lambda _peer, _payload: None
+        self.link_count = 1
+        """The number of this node's addresses."""
         self._addresses: dict[NodeName, PeerAddress] = {}
         self._socket: socket.socket | None = None
 
@@ -67,20 +78,29 @@ class DatagramEndpoint:
         self._opener.set_senders(peers)
 
     def send(self, peer: NodeName, payload: bytes) -> bool:
-        """Send a packet, and return whether the kernel accepted it. It may still be lost.
+        """Send a packet, and return whether the kernel accepted it on any link. It may still be lost.
 
         Never blocks. Raises TooLargeError for a payload larger than PAYLOAD_BYTES_MAX.
         """
         packet = self._sealer.seal(peer, payload)
-        address = self._resolve(peer)
+        results = [self._send_on(peer, link, packet) for link in range(self.link_count)]
+        self.dropped += not any(results)
+        return any(results)
+
+    def send_probe(self, peer: NodeName, link: int, payload: bytes, size: int) -> None:
+        """Send a payload of at most 100 bytes on one link, in a datagram padded to ``size`` bytes."""
+        packet = self._sealer.seal(peer, payload)
+        self._send_on(peer, link, (_PROBE_PREFIX.pack(_PROBE_MARK, len(packet)) + packet).ljust(size, b"\0"))
+
+    def _send_on(self, peer: NodeName, link: int, packet: bytes) -> bool:
+        address = self._addresses.get(peer)
+        if self._socket is None or address is None or link >= len(address.hosts):
+            return False
+        host = _socket_host(address.hosts[link], self._socket.family)
         try:
-            if self._socket is not None and address is not None:
-                self._socket.sendto(packet, address)
-                return True
+            return host is not None and bool(self._socket.sendto(packet, (host, address.port)))
         except OSError:
-            pass  # a full queue, no route, or an ICMP error for an earlier packet: all count as a drop
-        self.dropped += 1
-        return False
+            return False  # a full queue, no route, or an ICMP error for an earlier packet
 
     def drain(self) -> None:
         """Read the packets that have already arrived. Call this before acting on a timeout."""
@@ -96,21 +116,21 @@ class DatagramEndpoint:
                 return
             except OSError:
                 continue  # an ICMP error of an earlier packet, reported once
-            opened = self._opener.open(packet)
-            if isinstance(opened, Opened):
-                self._receive(opened.sender, opened.payload)
-            else:
-                self.rejected[opened] += 1
+            self._deliver(packet)
 
-    def _resolve(self, name: NodeName) -> _SocketAddress | None:
-        """Return a peer's address in the socket's family, or None if the socket cannot reach it."""
-        peer = self._addresses.get(name)
-        if peer is None or self._socket is None:
-            return None
-        host = _socket_host(peer.host, self._socket.family)
-        return None if host is None else (host, peer.port)
+    def _deliver(self, packet: bytes) -> None:
+        is_probe = packet.startswith(_PROBE_MARK) and len(packet) >= _PROBE_PREFIX.size
+        if is_probe:
+            packet = packet[_PROBE_PREFIX.size :][: _PROBE_PREFIX.unpack_from(packet)[1]]
+        # A copy of a member sends probes too. They must not make the member's own packets look old.
+        opened = self._opener.open(packet, is_tracked=not is_probe)
+        if isinstance(opened, Opened):
+            (self.receive_probe if is_probe else self._receive)(opened.sender, opened.payload)
+        elif opened is not Rejection.REPLAYED or self.link_count == 1:
+            self.rejected[opened] += 1
 
 
+@lru_cache
 def _socket_host(host: str, family: int) -> str | None:
     """Return the address for a socket of that family (IPv4 is mapped, RFC 4291, 2.5.5.2), or None."""
     try:

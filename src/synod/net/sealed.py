@@ -179,8 +179,11 @@ class Opener:
         if sender in self._senders:
             self._senders[sender] = None
 
-    def open(self, packet: bytes) -> Opened | Rejection:
-        """Return the sender and the payload of a packet, or the reason for its rejection."""
+    def open(self, packet: bytes, *, is_tracked: bool = True) -> Opened | Rejection:
+        """Return the sender and the payload of a packet, or the reason for its rejection.
+
+        Unless ``is_tracked``, a packet of a newer session does not end the sender's current session.
+        """
         parsed = _parse(packet)
         if parsed is None:
             return Rejection.MALFORMED
@@ -206,7 +209,8 @@ class Opener:
         # Update the state only now: an unauthenticated packet must not change it.
         session.ciphers[key_id] = cipher
         session.window.mark(sequence)
-        self._senders[name] = session
+        if is_tracked:
+            self._senders[name] = session
         return Opened(sender=name, payload=payload)
 
 

@@ -15,6 +15,9 @@ _BACKLOG: Final = 4096
 """Room for all children of a lost parent. This is also the default limit of Linux, net.core.somaxconn."""
 _INFORMATION: Final = struct.Struct("=24x I 28x I")
 """Two fields of struct tcp_info (linux/tcp.h): tcpi_unacked in segments, and tcpi_last_ack_recv in ms."""
+_MTU_OF_IPV4: Final = socket.AF_INET, socket.IPPROTO_IP, 14, 28
+_MTU_OF_IPV6: Final = socket.AF_INET6, socket.IPPROTO_IPV6, 24, 48
+"""The family, the level, IP_MTU of ip(7) or IPV6_MTU of ipv6(7), and the bytes of the IP and UDP headers."""
 
 
 def listen(address: str, port: int) -> socket.socket:
@@ -108,6 +111,17 @@ def is_answered(connection: socket.socket | None, seconds: float) -> bool:
     information = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _INFORMATION.size)
     unacknowledged, last_msec = _INFORMATION.unpack(information)
     return bool(unacknowledged == 0 or last_msec < seconds * 1000)
+
+
+def datagram_bytes_max(host: str) -> int:
+    """Return the largest UDP payload that the route to an IP address takes in one packet; 0 without one."""
+    family, level, option, headers = _MTU_OF_IPV6 if ":" in host else _MTU_OF_IPV4
+    try:
+        with socket.socket(family, socket.SOCK_DGRAM) as probe:
+            probe.connect((host, 1))  # sends nothing
+            return probe.getsockopt(level, option) - headers
+    except OSError:
+        return 0
 
 
 def explain(error: OSError) -> str:

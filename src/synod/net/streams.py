@@ -35,6 +35,7 @@ from typing import Final, Protocol
 
 from synod.base.errors import PeerError
 from synod.base.ids import NodeName
+from synod.base.links import split_addresses
 from synod.base.streams import StreamKind
 from synod.base.usec import USEC_PER_SEC
 from synod.net.authority import fingerprint
@@ -90,6 +91,12 @@ class PeerAddress:
     port: int
     more_hosts: tuple[str, ...] = ()
 
+    @classmethod
+    def of(cls, addresses: str, port: int) -> "PeerAddress":
+        """Return the place that an address list (base/links.py) and a port describe."""
+        host, *more = split_addresses(addresses)
+        return cls(host=host, port=port, more_hosts=tuple(more))
+
     @property
     def hosts(self) -> tuple[str, ...]:
         """The peer's address on each link."""
@@ -120,7 +127,7 @@ class StreamPool:
         self._context = client_context(identity)
         self._own_fingerprint = fingerprint(identity.certificate_pem)
         self.process = secrets.token_bytes(PROCESS_BYTES)
-        self._link_count = 1
+        self.link_count = 1
         self._peers: dict[NodeName, PeerAddress] = {}
         self._mesh: Collection[NodeName] | None = None
         self._parents: Collection[NodeName] = ()
@@ -198,11 +205,18 @@ class StreamPool:
                 connection.close("the node is no longer a peer")
             elif not self._is_allowed(peer, connection.certificate_fingerprint):
                 connection.close("the node is no longer a member")
+            elif address != old and self._is_on_wrong_link(connection):
+                connection.close_on_purpose("the peer's addresses have changed")
+
+    def _is_on_wrong_link(self, connection: Connection) -> bool:
+        """Return whether an old connection keeps one of several links from being used."""
+        hosts, link = self.hosts_of(connection.peer), connection.link
+        return connection.is_outgoing and len(hosts) > 1 and connection.address not in hosts[link : link + 1]
 
     def set_link_count(self, count: int) -> None:
         """Set the number of this node's addresses. Two nodes use the links on which both have one."""
-        if count != self._link_count:
-            self._link_count = count
+        if count != self.link_count:
+            self.link_count = count
             for peer in tuple(self._dialers):
                 self._restart_dialers(peer)
 
@@ -265,9 +279,19 @@ class StreamPool:
         stream = self._streams.get(peer)
         return None if stream is None else stream.kind
 
-    def links_of(self, peer: NodeName) -> list[int]:
-        """Return the links on which a peer's stream has a connection, in ascending order."""
-        return sorted(connection.link for connection in self._attached(peer))
+    def hosts_of(self, peer: NodeName) -> tuple[str, ...]:
+        """Return a peer's addresses on the links that it shares with this node."""
+        return self._peers[peer].hosts[: self.link_count] if peer in self._peers else ()
+
+    def connection(self, peer: NodeName, link: int) -> Connection | None:
+        """Return the connection of a peer's stream on a link, if there is one."""
+        stream = self._streams.get(peer)
+        return None if stream is None else stream.connections.get(link)
+
+    def is_unreachable(self, peer: NodeName, link: int) -> bool:
+        """Return whether the last attempt to connect to a wanted peer failed before the handshake ended."""
+        dialer = self._dialer(peer, link)
+        return dialer is not None and dialer.is_unreachable
 
     def heard(self, peer: NodeName) -> float | None:
         """Return the loop time at which data last arrived from a peer, or None if it is not connected."""
@@ -282,7 +306,7 @@ class StreamPool:
     def problem(self, peer: NodeName, link: int = 0) -> str | None:
         """Return why a link to a wanted peer has no connection, as a message; None if it has one."""
         dialer = self._dialer(peer, link)
-        return None if dialer is None or link in self.links_of(peer) else dialer.problem
+        return None if dialer is None or self.connection(peer, link) else dialer.problem
 
     def _attached(self, peer: NodeName) -> tuple[Connection, ...]:
         stream = self._streams.get(peer)
@@ -303,7 +327,7 @@ class StreamPool:
         address, purpose = self._peers.get(peer), self._purpose(peer)
         if address is None or purpose is Purpose.CALLBACK:
             return
-        for link in range(min(self._link_count, len(address.hosts))):
+        for link in range(len(self.hosts_of(peer))):
             dialer = Dialer(
                 partial(self._dial, peer, address, link, purpose), partial(self._is_connected, peer, link),
                 self.settings, knocks=purpose is Purpose.KNOCK,
@@ -343,7 +367,7 @@ class StreamPool:
         self, peer: NodeName, address: PeerAddress, link: int, purpose: Purpose, is_fast: bool = False
     ) -> str:
         # A stream must not begin on a link that drops large packets, if there is another link.
-        is_padded = purpose.is_stream and min(self._link_count, len(address.hosts)) > 1
+        is_padded = purpose.is_stream and len(self.hosts_of(peer)) > 1
         take = partial(self._take, peer, Hello(self.process, purpose, link, is_padded=is_padded))
         host = address.hosts[link]
         return await dial(host, address.port, self._context, take, self.settings, is_fast=is_fast)
@@ -478,8 +502,11 @@ class StreamPool:
         if connection.kind is StreamKind.PARENT:
             self._timer_of(connection).note_wakeup(connection.heard)
         is_new = connection.heard - connection.opened < self.settings.stall_usec / USEC_PER_SEC
-        if not is_new and self._streams[connection.peer].is_behind(connection):
-            connection.close("earlier frames were lost on another link")
+        stream = self._streams[connection.peer]
+        if not is_new and stream.is_behind(connection):
+            # Close them together. Otherwise they would reconnect in turns, and the stream would never end.
+            for other in [one for one in stream.connections.values() if stream.is_behind(one)]:
+                other.close("earlier frames were lost on another link")
 
     def _timer_of(self, connection: Connection) -> HeartbeatTimer:
         return self._idle_heartbeats if connection.is_idle and connection.is_peer_idle else self.heartbeats

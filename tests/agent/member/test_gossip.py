@@ -120,10 +120,10 @@ async def test_who_falls_silent_is_suspected_by_all_and_refutes_when_it_is_back(
     for node in (a, b):
         await node.hears(PeerFacts(peer=C, facts=(("version", __version__),)))
     port = c.gossip_service.port
-    c.gossip_service._endpoint.stop()
+    c.gossip_service.endpoint.stop()
     for node in (a, b):
         await node.until(lambda node=node: node.thinks(C) is Status.SUSPECT)  # type: ignore[misc]
-    c.gossip_service._endpoint.start(LOOPBACK, port)
+    c.gossip_service.endpoint.start(LOOPBACK, port)
     for node in (a, b):
         await node.until(lambda node=node: node.thinks(C) is Status.ALIVE)  # type: ignore[misc]
 
@@ -148,7 +148,7 @@ async def test_a_node_whose_stream_is_lost_answers_a_probe_at_once(make: Make) -
 
 async def test_a_stream_that_is_heard_keeps_its_peer_from_being_accused(make: Make) -> None:
     a, b = make(A, B)
-    b.gossip_service._endpoint.stop()
+    b.gossip_service.endpoint.stop()
 
     def beat() -> None:
         a.streams[B] = asyncio.get_running_loop().time()
@@ -163,7 +163,7 @@ async def test_a_stream_that_is_heard_keeps_its_peer_from_being_accused(make: Ma
 
 async def test_a_node_whose_own_link_is_down_accuses_nobody(make: Make) -> None:
     a, b, c = make(A, B, C)
-    b.gossip_service._endpoint.stop()
+    b.gossip_service.endpoint.stop()
     a.gossip_service.own_link_changed(is_up=False)
     await c.until(lambda: c.thinks(B) is Status.SUSPECT)
     assert OwnLinkChanged(is_up=False) in a.told
@@ -253,8 +253,8 @@ async def test_no_datagram_does_more_than_be_counted(make: Make) -> None:
         for number in range(2000):
             noise.sendto(makers[number % len(makers)](), (LOOPBACK, a.gossip_service.port))
             if number % 50 == 0:
-                a.gossip_service._endpoint.drain()
-    a.gossip_service._endpoint.drain()
+                a.gossip_service.endpoint.drain()
+    a.gossip_service.endpoint.drain()
     figures = a.gossip_service.figures["rejected"]
     assert isinstance(figures, dict)
     assert {"malformed", "unknown key", "forged", "replayed", "not understood"} <= figures.keys()

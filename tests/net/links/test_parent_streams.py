@@ -86,13 +86,13 @@ async def test_both_ends_follow_the_pace_of_the_child(cluster: Cluster) -> None:
 
 
 async def test_a_copy_of_a_child_is_refused_and_reported_by_another_parent(cluster: Cluster) -> None:
-    identity, (parent,) = new_identity("c"), members(cluster, "a")
-    original = Node(identity, QUICK, cluster.members)
+    identity, (parent,) = new_identity("c"), members(cluster, "a", StreamSettings())
+    original = Node(identity, StreamSettings(), cluster.members)
     cluster.members["c"] = fingerprint(identity.certificate_pem)
     cluster.nodes.append(original)
     original.pool.start("127.0.0.2", 0)
     parent.pool.set_peer(original.name, PeerAddress(host="127.0.0.2", port=original.pool.server.port))
-    copy = cluster.add("c", identity=identity)
+    copy = cluster.add("c", StreamSettings(), identity)
     copy.pool.set_wanted((), [parent.name])
     copy.knows(parent)
     await parent.log.has("copy of c at 127.0.0.1")

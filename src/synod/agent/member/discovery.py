@@ -24,18 +24,19 @@ from typing import Final, Protocol
 
 from synod.agent.local.clock import CoalescedTimer
 from synod.agent.member.inquiry import Hint, Inquiries, Party, Report
-from synod.agent.member.link_monitor import LinkMonitor
+from synod.agent.member.links.monitor import LinkMonitor
 from synod.agent.member.membership import Member, Membership
 from synod.agent.member.streams import Streams
 from synod.base.errors import CopyError, LostError, StorageError, SupersededError
 from synod.base.ids import NodeName
+from synod.base.links import split_addresses
 from synod.base.usec import USEC_PER_SEC
 from synod.engine.cluster.suspicion import ADDRESS
 from synod.engine.node import Node
 from synod.engine.protocol.requests import Commit, Request
 from synod.log.raft.machine import Raft
 from synod.model.commands import NodeState, RequestedRole, SetAddress
-from synod.model.rows import is_address
+from synod.model.rows import is_address_list
 from synod.net.authority import fingerprint
 from synod.net.keys import TlsIdentity
 from synod.tasks import spawn
@@ -153,7 +154,8 @@ class Discovery:
         if len(missing) < len(members):
             reports = {one.name: reports[one.name] for one in members if one.name in reports}
         seen = [report.seen_address for report in reports.values() if report.seen_address]
-        if not seen or own.address in seen or await self._process_at(own.address):
+        recorded = split_addresses(own.address)
+        if not seen or any(one in recorded for one in seen) or any(await self._processes_at(recorded)):
             return ""
         if self._link.is_up and all(map(self._streams.process_of, reports)):
             return ""  # they have connected meanwhile; behind NAT, a node may not reach its own address
@@ -220,18 +222,24 @@ class Discovery:
         return await self._find_missing()
 
     async def _obstacle(self, old: str, new: str) -> str:
+        former = split_addresses(old)
+        added = [one for one in split_addresses(new) if one not in former]
         at_old, at_new, reports = await asyncio.gather(
-            self._process_at(old), self._process_at(new), self.survey(self._possible_peers())
+            self._processes_at(former), self._processes_at(added), self.survey(self._possible_peers())
         )
         node, own, process = self._owner.node, self._owner.membership, self._streams.process
         row = node.state.nodes.get(own.node)
-        if at_old not in (b"", process):
+        if any(found not in (b"", process) for found in at_old):
             return f"another machine runs as '{own.node}' at {old}"
         if row is not None and row.boot and row.hardware != node.view.origin.hardware:
             return "it last ran on other hardware, so this may be a copy; let it leave and join again"
-        if at_new != process and all(report.seen_address != new for report in reports.values()):
-            return f"it does not answer at {new}; check Address= in synod.conf"
+        for address, found in zip(added, at_new, strict=True):
+            if found != process and all(report.seen_address != address for report in reports.values()):
+                return f"it does not answer at {address}; check Address= in synod.conf"
         return address_obstacle(own.node, process, self._voters, reports)
+
+    async def _processes_at(self, addresses: list[str]) -> list[bytes]:
+        return await asyncio.gather(*map(self._process_at, addresses))
 
     async def _process_at(self, address: str) -> bytes:
         """Return the id of the process that runs as this node at an address, or b""."""
@@ -262,13 +270,14 @@ class Discovery:
     def _addresses_of(self, member: Member) -> list[str]:
         name, own = member.name, self._owner.membership
         if self._streams.process_of(name):
-            return [member.address]
+            return split_addresses(member.address)
         may_all_differ = self._new_address or (own.address_serial and not self._owner.node.log_core.quorate)
         if may_all_differ and name not in self._resolving:
             self._resolving[name] = spawn(self._resolve(name))
         hint = self._hints.get(name, member.address)
-        gossiped = filter(is_address, [self._owner.node.suspicions.fact(name, ADDRESS)])
-        return list(dict.fromkeys([member.address, hint, *gossiped, *self._resolved.get(name, ())]))
+        gossiped = filter(is_address_list, [self._owner.node.suspicions.fact(name, ADDRESS)])
+        lists = [member.address, hint, *gossiped, *self._resolved.get(name, ())]
+        return list(dict.fromkeys(address for one in lists for address in split_addresses(one)))
 
     async def _resolve(self, name: NodeName) -> None:
         """Look a name up for the next round. A resolver may take much longer than a round."""
@@ -283,7 +292,8 @@ class Discovery:
         if answer is None:
             return None
         party, report = answer
-        is_believed = address == member.address and member.role is not RequestedRole.SATELLITE
+        is_recorded = address in split_addresses(member.address)
+        is_believed = is_recorded and member.role is not RequestedRole.SATELLITE
         if is_believed and report.generation > self._owner.membership.generation:
             self._excluded(SupersededError(
                 f"the cluster was recovered without this node at {format_time(report.generation)}, and "
@@ -294,13 +304,13 @@ class Discovery:
     def _heard(self, party: Party, report: Report) -> None:
         if not self._streams.is_allowed(party.node, party.fingerprint):
             return
-        if is_address(report.address):
+        if is_address_list(report.address):
             self._streams.set_address(party.node, report.address, report.address_serial)
         own = Hint(node=party.node, address=report.new_address or report.address)
-        if is_address(own.address) and (report.new_address or report.address_serial):
+        if is_address_list(own.address) and (report.new_address or report.address_serial):
             self._first_hand[party.node] = own
         for hint in (*report.hints, own):
-            if self._streams.member(hint.node) and is_address(hint.address):
+            if self._streams.member(hint.node) and is_address_list(hint.address):
                 self._hints[hint.node] = hint.address
 
     @property

@@ -6,7 +6,6 @@ join warn the administrator about the cluster's current limits.
 """
 
 import asyncio
-import contextlib
 import ipaddress
 import secrets
 import socket
@@ -19,6 +18,7 @@ from synod.agent.local.unit_monitor import host_name
 from synod.agent.member.membership import Member, Membership, MembershipFiles
 from synod.base.errors import RefusedError, SynodError, UsageError
 from synod.base.ids import NodeName, is_node_name
+from synod.base.links import parse_addresses, split_addresses
 from synod.base.usec import USEC_PER_SEC
 from synod.config.schema import EMBEDDED, ETCD
 from synod.engine.protocol.requests import Admit
@@ -42,8 +42,6 @@ from synod.net.keys import TlsIdentity, load_authority, load_identity, save_auth
 from synod.net.tokens import hash_secret, is_token_id, is_token_secret, parse_token
 
 CLUSTER_NAME_LENGTH_MAX: Final = 40
-ADDRESS_LENGTH_MAX: Final = 61
-"""The length of the longest IPv6 address with the name of an interface as its zone."""
 PENALTY_SEC: Final = 1.0
 """The delay before a request is refused.
 
@@ -82,7 +80,7 @@ def found(
     """Create and save the keys of a new cluster. The caller must save the returned membership."""
     if not is_node_name(cluster) or len(cluster) > CLUSTER_NAME_LENGTH_MAX:
         raise UsageError(f"'{cluster}' is not a cluster name; use letters, digits and hyphens")
-    address = _ip_address(address)
+    address = _address_list(address)
     authority = create_authority(cluster)
     key = create_keys(files, authority, node, address)
     who = cluster_of(authority.certificate_pem)
@@ -96,7 +94,7 @@ def found(
 def create_keys(files: MembershipFiles, authority: Authority, node: NodeName, address: str) -> str:
     """Save the keys of a cluster's only node, and return its fingerprint. Raises StorageError."""
     key = create_key()
-    certificate = issue(authority, node, create_request(node, key), (address,))
+    certificate = issue(authority, node, create_request(node, key), split_addresses(address))
     save_authority_key(files.keys, authority)
     identity = TlsIdentity(authority_pem=authority.certificate_pem, certificate_pem=certificate, key_pem=key)
     save_identity(files.keys, identity)
@@ -122,7 +120,7 @@ class Joiner:
         address: str, own_port: int, log: str,
     ) -> Membership:  # fmt: skip
         """Send a join request to a member, save the keys in its reply, and return the membership."""
-        token, address = parse_token(token_text), _ip_address(address)
+        token, address = parse_token(token_text), _address_list(address)
         if (node, token.id) not in self._pending:
             key = create_key()
             self._pending[node, token.id] = (key, create_request(node, key), [])
@@ -137,12 +135,12 @@ class Joiner:
         return _keep(self._files, node, reply, key, own_port, log)
 
 
-def _ip_address(text: str) -> str:
-    """Return a node's address in canonical form. Raises UsageError for a host name: gossip resolves none."""
-    with contextlib.suppress(ValueError):
-        if len(text) <= ADDRESS_LENGTH_MAX:
-            return str(ipaddress.ip_address(text))
-    raise UsageError(f"'{text:.80}' is not an IP address; give this node's IP address with --address")
+def _address_list(text: str) -> str:
+    """Return an address list in canonical form. Raises UsageError for a host name: gossip resolves none."""
+    try:
+        return parse_addresses(text)
+    except ValueError as error:
+        raise UsageError(f"{error}; give this node's IP address with --address") from None
 
 
 def _keep(
@@ -194,11 +192,12 @@ class Admitter(Protocol):
 def choose_issuers(
     members: Iterable[Member], connected: Collection[NodeName], online: Collection[NodeName]
 ) -> tuple[Issuer, ...]:
-    """Choose up to ISSUERS_MAX members that may administer: connected members first, then online members."""
+    """Choose up to ISSUERS_MAX addresses of members that may administer: connected first, then online."""
     able = [member for member in members if member.role.may_administer]
     secrets.SystemRandom().shuffle(able)  # spreads many joins over the issuers
     able.sort(key=lambda member: (member.name not in connected, member.name not in online))
-    return tuple(Issuer(address=member.address, port=member.port) for member in able[:ISSUERS_MAX])
+    places = [(host, member.port) for member in able for host in split_addresses(member.address)]
+    return tuple(Issuer(address=host, port=port) for host, port in places[:ISSUERS_MAX])
 
 
 class JoinAuthorizer:
@@ -244,7 +243,8 @@ class JoinAuthorizer:
                 f"the cluster '{self._membership.cluster}' has Log={self._membership.log}, "
                 f"and '{request.node}' has Log={request.log}: change its synod.conf and restart its agent"
             )
-        certificate = issue(self._authority(), request.node, request.request_pem, (admit.address,))
+        addresses = split_addresses(admit.address)
+        certificate = issue(self._authority(), request.node, request.request_pem, addresses)
         # Recorded first, because the entry may be committed after this call has failed or was cancelled.
         self._issued[request.token_id] = (_hashed(request), certificate)
         await self._admit.admit(replace(admit, fingerprint=fingerprint(certificate)))
@@ -292,7 +292,7 @@ def _checked(request: JoinRequest) -> Admit:
         raise UsageError(f"{request.level} is not a feature level")
     return Admit(
         token=request.token_id, secret_hash=hash_secret(request.secret), node=request.node,
-        address=_ip_address(request.address), port=request.port, fingerprint="",
+        address=_address_list(request.address), port=request.port, fingerprint="",
         role=_ROLES[request.role], level=request.level, at_usec=wall_clock_usec(),
     )  # fmt: skip
 
@@ -329,7 +329,7 @@ def own_name() -> NodeName:
 
 def choose_address(option: str | None, setting: str, towards: str | None) -> str:
     """Return a new member's address from --address, Address= or own_address(). Raises UsageError."""
-    if option and setting and _ip_address(option) != setting:
+    if option and setting and _address_list(option) != setting:
         # The agent would change to Address= at once.
         raise UsageError(f"--address {option} differs from Address={setting} in synod.conf; omit either")
     return option or setting or own_address(towards)

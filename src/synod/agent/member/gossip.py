@@ -98,7 +98,7 @@ class GossipService:
         self._feed = feed
         self._journal = journal
         self._gossip = Gossip(name=node, entropy=SystemEntropy(), incarnation=wall_clock())
-        self._endpoint = DatagramEndpoint(keys.sealer, keys.opener, self.receive)
+        self.endpoint = DatagramEndpoint(keys.sealer, keys.opener, self.receive)
         self._members: dict[NodeName, None] = {}
         self._events: deque[events.Event] = deque()
         self._is_stepping = False
@@ -110,7 +110,7 @@ class GossipService:
 
     def start(self, address: str, port: int, bound: socket.socket | None = None) -> None:
         """Start listening, as DatagramEndpoint.start() does."""
-        self._endpoint.start(address, port, bound)
+        self.endpoint.start(address, port, bound)
         self._is_running = True
         self._feed(PeerFacts(peer=self._node, facts=tuple(self._facts.items())))
         for name, value in self._facts.items():
@@ -124,21 +124,21 @@ class GossipService:
         self._is_running = False
         if self._timer is not None:
             self._timer.cancel()
-        self._endpoint.stop()
+        self.endpoint.stop()
 
     @property
     def port(self) -> int:
         """The port in use; meaningful once started."""
-        return self._endpoint.port
+        return self.endpoint.port
 
     @property
     def figures(self) -> dict[str, int | dict[str, int]]:
         """Diagnostics for administrators: the counts of dropped packets, and the local health score."""
-        rejected: Counter[str] = Counter({kind.value: n for kind, n in self._endpoint.rejected.items()})
+        rejected: Counter[str] = Counter({kind.value: n for kind, n in self.endpoint.rejected.items()})
         rejected["not understood"] = self.malformed
         return {
             "health": self._gossip.health_score,
-            "unsent": self._endpoint.dropped,
+            "unsent": self.endpoint.dropped,
             "rejected": {kind: count for kind, count in sorted(rejected.items()) if count},
         }
 
@@ -164,7 +164,7 @@ class GossipService:
     def members_are(self, peers: Mapping[NodeName, PeerAddress]) -> None:
         """Set the members to gossip with."""
         others = {name: peer for name, peer in peers.items() if name != self._node}
-        self._endpoint.set_peers(others)
+        self.endpoint.set_peers(others)
         for name in [name for name in self._members if name not in others]:
             del self._members[name]
             self._step(events.MemberRemoved(name=name))
@@ -225,7 +225,7 @@ class GossipService:
 
     def _tick(self) -> None:
         self._timer = None
-        self._endpoint.drain()
+        self.endpoint.drain()
         loop_now, present = asyncio.get_running_loop().time(), now()
         for peer in self._gossip.awaited:
             heard = self._heard(peer)
@@ -242,7 +242,7 @@ class GossipService:
             case effects.SendPacket(peer=peer, messages=messages, is_on_stream=True):
                 self._send_frame(peer, GOSSIP_KIND, encode_gossip(messages))
             case effects.SendPacket(peer=peer, messages=messages) if self._may_send():
-                self._endpoint.send(peer, encode_gossip(messages))
+                self.endpoint.send(peer, encode_gossip(messages))
             case effects.StatusChanged(peer=peer, status=status, accusers=accusers):
                 source = f" (reported by {', '.join(accusers)})" if accusers else ""
                 _logger.info("Gossip status of '%s' changed to '%s'%s.", peer, status.value, source)

@@ -7,6 +7,7 @@ import logging
 import socket
 from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
 from typing import Final
 
 from synod.agent.local.clock import CoalescedTimer, hardware_id, wall_clock
@@ -20,7 +21,8 @@ from synod.agent.member.enrollment import JoinAuthorizer, choose_issuers
 from synod.agent.member.executor import Clients, Executor
 from synod.agent.member.gossip import GOSSIP_KIND, GossipService, facts_of_host
 from synod.agent.member.keys.service import KeyService
-from synod.agent.member.link_monitor import LinkMonitor
+from synod.agent.member.links.monitor import LinkMonitor
+from synod.agent.member.links.prober import LinkProber
 from synod.agent.member.log_backend import Log
 from synod.agent.member.log_migration import Migration
 from synod.agent.member.membership import Member, Membership, MembershipFiles, is_save_due
@@ -36,8 +38,10 @@ from synod.base.errors import (
 )
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
+from synod.base.links import split_addresses
 from synod.base.refusals import Refusals
 from synod.base.usec import USEC_PER_SEC, Usec
+from synod.engine.cluster.link_status import is_alive
 from synod.engine.cluster.suspicion import ADDRESS
 from synod.engine.fencing.fence import fencers_of
 from synod.engine.node import Node
@@ -174,17 +178,25 @@ class RunningMember:
         """
         own_link = LinkMonitor(address or self.membership.address, self._gossip_service.own_link_changed)
         self.discovery = Discovery(self, self._identity, self._streams, own_link, address, excluded)
+        gossip, alive = self._gossip_service, partial(is_alive, self.node.view, self.node.suspicions)
+        self._prober = LinkProber(self._streams, gossip.endpoint, alive, gossip.publish)
+        self._count_links()
         self._gossip_service.start("", self.membership.port, datagrams)
         self._streams.start("", self.membership.port, streams)
         work = (self._keep_members(), self._keep_files(), self._migration.run(), own_link.run())
         self._tasks = [spawn(one) for one in (*work, self.certificate.run(), self.discovery.run())]
         self._tasks += [spawn(self._installer.run(self.node.view, self.ask)), spawn(self.unit_names.run())]
-        self._tasks.append(spawn(self.keys.run(self._gossip_service.publish)))
+        self._tasks += [spawn(self.keys.run(gossip.publish)), spawn(self._prober.run())]
+
+    def _count_links(self) -> None:
+        count = self._gossip_service.endpoint.link_count = len(split_addresses(self.membership.address))
+        self._streams.pool.set_link_count(count)
 
     def save_membership(self, membership: Membership) -> None:
         """Replace the membership, on disk first. Raises StorageError."""
         self._files.save(membership)
         self.membership = membership
+        self._count_links()
         self._gossip_service.publish(ADDRESS, membership.address)
 
     def record_shutdown(self) -> None:
@@ -213,6 +225,7 @@ class RunningMember:
         self._files_timer.note_wakeup()
         self._members_timer.note_wakeup()
         self.discovery.timer.note_wakeup()
+        self._prober.timer.note_wakeup()
         self._installer.notice(self.node.view)
         self.unit_names.notice()
         self.keys.notice()

@@ -84,6 +84,8 @@ class Streams:
         self._listeners: list[Callable[[NodeName], None]] = []
         self.was_accepted = False
         """Whether a peer has ever had a stream to this agent."""
+        self.on_failure: Callable[[NodeName], None] = lambda _: None
+        """Gets the peer of a stream that neither end has closed on purpose."""
         self._displaced: Callable[[], None] = lambda: None
         self._pool = StreamPool(
             identity, self, self.is_allowed, serve_join=join.serve if join is not None else None
@@ -91,6 +93,11 @@ class Streams:
         self._addresses: dict[NodeName, PeerAddress] = {}
         self._announcing: asyncio.Handle | None = None
         self.set_wanted(SetStreams(mesh=()))
+
+    @property
+    def pool(self) -> StreamPool:
+        """The pool, for queries about single links."""
+        return self._pool
 
     @property
     def members(self) -> tuple[Member, ...]:
@@ -116,7 +123,7 @@ class Streams:
     def check_own_address(self, address: str, port: int, displaced: Callable[[], None]) -> None:
         """Call ``displaced`` if another machine turns out to run as this node at this node's address."""
         self._displaced = displaced
-        self._pool.check_own_address(PeerAddress(host=address, port=port))
+        self._pool.check_own_address(PeerAddress.of(address, port))
 
     async def stop(self) -> None:
         """Close every stream."""
@@ -219,15 +226,11 @@ class Streams:
         """Return the loop time of the last activity on a peer's stream; None without a stream."""
         return self._pool.heard(peer)
 
-    def problem(self, peer: NodeName) -> str | None:
-        """Return the reason why there is no stream to a member."""
-        return self._pool.problem(peer)
-
     def _update(self, name: NodeName) -> None:
         if (member := self._members.get(name)) is None:
             self._addresses.pop(name, None)
         else:
-            self._addresses[name] = PeerAddress(host=member.address, port=member.port)
+            self._addresses[name] = PeerAddress.of(member.address, member.port)
         self._pool.set_peer(name, self._addresses.get(name))
         if self._announcing is None:  # a snapshot adds all members in one step
             self._announcing = asyncio.get_running_loop().call_soon(self._announce)
@@ -279,6 +282,7 @@ class Streams:
             _logger.log(logging.DEBUG if is_routine else logging.INFO, "Stream to '%s' %s.", peer, reason)
         else:
             _logger.info("Stream to '%s' lost: %s", peer, reason)
+            self.on_failure(peer)
         self._feed(PeerLost(peer=peer, is_silent=reason.startswith(SILENCE), is_hung=reason.endswith(HUNG)))
         if self.watch is not None:
             self.watch.stream_ended(peer)

@@ -24,6 +24,7 @@ from synod.agent.recovery.generation import commit_generation
 from synod.base.codec import MalformedError
 from synod.base.errors import NotQuorateError, RefusedError, TimedOutError
 from synod.base.ids import NodeName
+from synod.base.links import split_addresses
 from synod.config.schema import EMBEDDED, Settings
 from synod.engine.protocol.requests import Commit
 from synod.host.watchdog import WatchdogFiles
@@ -238,8 +239,10 @@ class Recovery:
                 "synod.service, and run 'synodctl log migrate' after the restore"
             )
         node, address = own_name(), settings.address or own_address(None, "Address= in synod.conf")
-        found = await asyncio.gather(*(cluster_at(row.address, row.port) for row in rows))
-        if alive := [row.name for row, one in zip(rows, found, strict=True) if one == state.cluster_id]:
+        places = [(row, host) for row in rows for host in split_addresses(row.address)]
+        found = await asyncio.gather(*(cluster_at(host, row.port) for row, host in places))
+        answers = zip(places, found, strict=True)
+        if alive := dict.fromkeys(row.name for (row, _), one in answers if one == state.cluster_id):
             raise RefusedError(
                 f"the cluster '{state.cluster}' still runs on {', '.join(alive)}; join or recover it, "
                 "or run 'synodctl leave --force' there"
@@ -247,7 +250,7 @@ class Recovery:
         index = _first_index(max(state.applied, backup.created_usec))
         steps = remaining_steps(state, node)
         if not is_confirmed:
-            replaced = [row.name for row in rows if row.address == address]
+            replaced = [row.name for row, host in places if host in split_addresses(address)]
             return {"lines": [heading, *_consequences(state, node, replaced), *steps]}
         if backup.authority_key_pem is None:
             authority = create_authority(state.cluster, cluster_id=state.cluster_id)

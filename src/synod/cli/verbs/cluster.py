@@ -22,8 +22,17 @@ TOKEN_LINE_BYTES_MAX = 256
 NODE_COLUMNS = ("NODE", "ADDRESS", "ROLE", "STATE", "LEADER")
 
 _address_option = click.option(
-    "--address", type=Address(), metavar="ADDR", default=None,
-    help="IP address at which other nodes reach this node. Detected by default.")
+    "--address", type=Address(), metavar="ADDR", multiple=True,
+    help="IP address at which other nodes reach this node; repeat it for each link. Detected by default.")
+Addresses = tuple[tuple[str, int | None], ...]
+
+
+def _address_list(addresses: Addresses) -> tuple[str | None, int | None]:
+    """Return the address list and the port that the --address options give. Raises UsageError."""
+    ports = {port for _, port in addresses if port is not None}
+    if len(ports) > 1:
+        raise UsageError("a node has the same port on all its addresses; give only one port with --address")
+    return " ".join(host for host, _ in addresses) or None, min(ports, default=None)
 
 
 @click.command()
@@ -32,9 +41,9 @@ _address_option = click.option(
 @json_option
 @request_options
 @pass_session
-def init(session: Session, cluster: str, address: tuple[str, int | None] | None) -> None:
+def init(session: Session, cluster: str, address: Addresses) -> None:
     """Create a cluster on this node, and print the command that adds another node."""
-    host, port = address or (None, None)
+    host, port = _address_list(address)
     data = an_object(session.change("init", {"cluster": cluster, "address": host, "port": port}).data)
     if session.output.is_json:
         session.output.data(data)
@@ -77,7 +86,7 @@ def token(session: Session, role: str | None, ttl: int | None) -> None:
 @request_options
 @pass_session
 def join(session: Session, member: tuple[str, int | None], join_token: str | None,
-         token_file: BinaryIO | None, role: str, address: tuple[str, int | None] | None) -> None:
+         token_file: BinaryIO | None, role: str, address: Addresses) -> None:
     """Join the cluster that has a member at ADDR."""
     if (join_token is None) == (token_file is None):
         raise UsageError("give either --token or --token-file; 'synodctl token' on a member prints a token")
@@ -86,7 +95,7 @@ def join(session: Session, member: tuple[str, int | None], join_token: str | Non
         if not join_token:
             raise UsageError(f"the first line of '{token_file.name}' is empty, and must be the token")
     host, port = member
-    own_address, own_port = address or (None, None)
+    own_address, own_port = _address_list(address)
     if own_port is not None:
         raise UsageError("a node that joins listens on the default port; give --address without a port")
     data = an_object(session.change(
@@ -251,6 +260,14 @@ def print_nodes(output: Output, data: object, noun: str = "node") -> None:
 
 
 def _endpoint(row: Mapping[str, object]) -> str:
-    address, port = str(row.get("address", "")), row.get("port")
+    """Return the node's addresses as one word, each with the state of its link if that needs attention."""
+    return ",".join(
+        _with_port(str(link.get("address", "")), row.get("port"))
+        + ("" if link.get("state") in (None, "up", "unknown") else f"({link['state']})")
+        for link in objects(row.get("links", [{"address": row.get("address", "")}]))
+    )
+
+
+def _with_port(address: str, port: object) -> str:
     host = f"[{address}]" if ":" in address else address
     return f"{host}:{port}" if port else address

@@ -31,6 +31,8 @@ def lab() -> None:
 @_name
 @click.option("--nodes", type=click.IntRange(1, state.NODES_MAX), default=3, show_default=True,
               help="Number of nodes to create.")
+@click.option("--networks", type=click.IntRange(1, state.NETWORKS_MAX), default=1, show_default=True,
+              help="Number of networks that connect the nodes.")
 @click.option("--release", type=click.Choice(sources.RELEASES), default="bookworm",
               show_default=True, help="Debian release of the nodes.")
 @click.option("--package", "packages", multiple=True, help="Debian package for the nodes; may be repeated.")
@@ -39,7 +41,7 @@ def lab() -> None:
 @click.option("--on-reset", type=click.Choice(("stay", "boot")), default="stay",
               show_default=True, help="Whether a node that resets itself stays down or boots again.")
 def up(name: str, nodes: int, release: str, packages: tuple[str, ...], deb: Path | None,
-       on_reset: str) -> None:
+       on_reset: str, networks: int) -> None:
     """Create the nodes and boot them.
 
     The first lab of each release takes a minute, because its root file system is built. That is cached
@@ -50,7 +52,7 @@ def up(name: str, nodes: int, release: str, packages: tuple[str, ...], deb: Path
         click.echo("no Synod package found, so the nodes run without Synod; see --deb", err=True)
     made = Lab(name)
     with Output().waiting("the nodes to be built and booted"):
-        made.up(nodes, release, packages, deb, on_reset)
+        made.up(nodes, release, packages, deb, on_reset, networks)
     for node in made.state.nodes:
         click.echo(f"{node}\t{made.state.address(node)}\t{made.status(node)}")
 
@@ -91,11 +93,12 @@ def boot(name: str, nodes: tuple[str, ...]) -> None:
 @lab.command()
 @_name
 @click.option("--one-way", is_flag=True, help="Drop only the packets from A to B.")
+@click.option("--network", type=int, default=None, help="Cut only this network; the first is 0.")
 @click.argument("a")
 @click.argument("b")
-def cut(name: str, a: str, b: str, one_way: bool) -> None:
+def cut(name: str, a: str, b: str, one_way: bool, network: int | None) -> None:
     """Drop all packets between the nodes A and B; either may be `outside`."""
-    Lab.attach(name).cut(a, b, one_way=one_way)
+    Lab.attach(name).cut(a, b, one_way=one_way, only=network)
 
 
 @lab.command()

@@ -71,6 +71,7 @@ class Dialer:
     ) -> None:  # fmt: skip
         """Start the task. ``attempt`` gets ``is_fast``, and returns the result of dial()."""
         self.problem = NOT_TRIED
+        self.is_unreachable = False
         self._attempt = attempt
         self._is_connected = is_connected
         self._settings = settings
@@ -111,7 +112,8 @@ class Dialer:
         while True:
             self._knocked.clear()
             if not self._is_connected():
-                self.problem = await self._attempt(self._is_fast) or WAITING
+                failure = await self._attempt(self._is_fast)
+                self.problem, self.is_unreachable = failure or WAITING, bool(failure)
             if self._is_connected():
                 self._closed.clear()
                 await self._closed.wait()

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 import pytest
 from pyroute2 import IPRoute, netns
 
-from synod.agent.member.link_monitor import LinkMonitor, is_running
+from synod.agent.member.links.monitor import LinkMonitor, is_running
 
 ADDRESS = "198.51.100.7"
 """For documentation (RFC 5737)."""
@@ -100,3 +100,14 @@ async def test_an_address_that_is_nowhere_here_says_nothing(kernel: IPRoute) -> 
 def test_a_link_without_a_carrier_is_down(kernel: IPRoute) -> None:
     switch(kernel, "near", "up")
     assert is_running(ADDRESS) is False
+
+
+async def test_a_node_is_cut_off_only_when_all_its_links_are_down(kernel: IPRoute) -> None:
+    switch(kernel, "lo", "up")
+    notes = Notes()
+    monitor = LinkMonitor(f"{ADDRESS} 127.0.0.1", notes.note)
+    await monitor._look()
+    assert notes.told == []
+    switch(kernel, "lo", "down")
+    await monitor._look()
+    assert notes.told == [False]

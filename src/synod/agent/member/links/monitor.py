@@ -1,10 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Monitors whether the network link over which peers reach this node is up (rtnetlink(7)).
+"""Monitors whether any network link over which peers reach this node is up (rtnetlink(7)).
 
 Any change of links or addresses only triggers a new query, so the next notification makes up for a lost
 notification. The query runs in a thread: pyroute2 blocks until the kernel answers, and newer versions run
-their own event loop. If no interface ever had the node's address, as behind NAT, the link is assumed to be
-up.
+their own event loop. If no interface ever had an address, as behind NAT, its link is assumed to be up.
 
 The thread also imports pyroute2, after a delay. That import is a fifth of the agent's load time, and an
 agent that has just started must renew its lease first.
@@ -15,6 +14,8 @@ import logging
 import socket
 from collections.abc import Callable
 from typing import Final
+
+from synod.base.links import split_addresses
 
 _GROUPS: Final = 0x1 | 0x10 | 0x100
 """RTMGRP_LINK, RTMGRP_IPV4_IFADDR, RTMGRP_IPV6_IFADDR of linux/rtnetlink.h."""
@@ -28,13 +29,14 @@ _logger = logging.getLogger(__name__)
 
 
 class LinkMonitor:
-    """Monitors the interface that has a given address, and calls ``changed`` when its state changes."""
+    """Monitors the interfaces of an address list. Calls ``changed`` when all are down, or one is back."""
 
     def __init__(self, address: str, changed: Callable[[bool], None]) -> None:
-        self._address = address
+        self._addresses = split_addresses(address)
         self._changed = changed
         self._wakeup = asyncio.Event()
-        self._was_seen = False
+        self._running: dict[str, bool] = {}
+        """The state of each address that an interface has ever had."""
         self.is_up = True
 
     async def run(self) -> None:
@@ -67,16 +69,19 @@ class LinkMonitor:
 
     async def _look(self) -> None:
         try:
-            found = await asyncio.to_thread(is_running, self._address)
+            found = {one: await asyncio.to_thread(is_running, one) for one in self._addresses}
         except OSError as error:
             _logger.warning("Cannot read the state of this node's network links, ignoring: %s", error)
             return
-        self._was_seen = self._was_seen or found is not None
-        is_up = bool(found) or not self._was_seen
+        before = self._running
+        self._running = {one: bool(up) for one, up in found.items() if up is not None or one in before}
+        is_up = any(self._running.get(one, True) for one in self._addresses)
+        down = "down" if is_up else "down; not suspecting any peer until it is up again"
+        for address, up in self._running.items():
+            if up is not before.get(address, True):
+                _logger.warning("The network link of %s is %s.", address, "up again" if up else down)
         if is_up is not self.is_up:
             self.is_up = is_up
-            state = "up again" if is_up else "down; not suspecting any peer until it is up again"
-            _logger.warning("The network link of %s is %s.", self._address, state)
             self._changed(is_up)
 
 
