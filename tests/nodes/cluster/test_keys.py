@@ -45,6 +45,10 @@ def six() -> Iterator[Cluster]:
         at_once(join, MEMBERS[3:])
         cluster.settle()
         cluster.wait(lambda: len(cluster.status("node1")["voters"]) == 3, "three nodes vote")
+        cluster.wait(
+            lambda: sum(bool(row["parent"]) for row in cluster.request("node1", "list-nodes")) == 3,
+            "the other nodes are children",
+        )
         yield cluster
 
 
@@ -97,4 +101,13 @@ def test_a_rotation_survives_the_death_of_the_leaders_agent(six: Cluster) -> Non
     six.wait(lambda: load_ring(six.path(leader, KEYS)).stage is not Stage.RETIRED, "the rotation has begun")
     six.kill_agent(leader)
     assert six.finish(command, 60)[0] == 0
+    wait_for_key(six, old + 1)
+
+
+def test_a_removal_replaces_the_key(six: Cluster) -> None:
+    six.settle()
+    old = generation(six)
+    six.ok("node6", "synodctl", "leave")
+    six.members = MEMBERS[:-1]
+    six.wait(lambda: six.ask("node1", "remove", node="node6")[0] == 0, "node6 is removed")
     wait_for_key(six, old + 1)
