@@ -13,7 +13,7 @@ from synod.base.ids import UnitName
 from synod.base.links import split_addresses
 from synod.engine.cluster.link_status import LinkStatus
 from synod.engine.cluster.suspicion import KERNEL, KEY_GENERATION, OS, VERSION
-from synod.engine.fencing.takeover_time import bounds, is_survived, tolerance
+from synod.engine.fencing.takeover_time import bounds, is_survived, tolerances
 from synod.engine.node import Node
 from synod.engine.unit_status import Json, describe_unit
 from synod.log.protocol.effects import Role
@@ -315,7 +315,7 @@ def list_bounds(node: Node) -> list[Json]:
     """Return how long each exclusive unit may be down, and which faults it outlasts, in microseconds."""
     log, lease = node.log_core, node.lease.usual
     found = bounds(node.state, log.timing, lease, log.voters, log.vacancy)
-    tolerances = {bound.unit: tolerance(node.state, bound.unit, lease, log.voters) for bound in found}
+    tolerated = tolerances(node.state, lease, log.voters)
     return [
         {
             "unit": bound.unit,
@@ -324,8 +324,8 @@ def list_bounds(node: Node) -> list[Json]:
             "lease_of_leader_usec": bound.worst_of_leader,
             "slowest": bound.slowest,
             "why_never": bound.why_never,
-            "pause_usec": tolerances[bound.unit].pause,
-            "outage_usec": tolerances[bound.unit].outage,
+            "pause_usec": tolerated[bound.unit].pause,
+            "outage_usec": tolerated[bound.unit].outage,
         }
         for bound in found
     ]

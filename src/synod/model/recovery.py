@@ -163,8 +163,9 @@ def eligible_nodes(row: Row, nodes: Mapping[NodeName, NodeRow], specs: SpecIndex
         return []
     return [
         name
-        for name, text in row.reports.items()
-        if specs.is_same(text, spec)
+        for name in sorted(set(spec.nodes)) or row.reports
+        if name in row.reports
+        and specs.is_same(row.reports[name], spec)
         and nodes[name].state is not NodeState.LEFT
         and nodes[name].role is not RequestedRole.WITNESS
         and not barred(spec, nodes[name])

@@ -11,6 +11,7 @@ from synod.engine.fencing.lease import LeaseTiming
 from synod.engine.fencing.takeover_time import (
     COMMIT_USEC,
     HEARTBEAT_TIMEOUT_USEC,
+    IDLE_HEARTBEAT_TIMEOUT_USEC,
     SHORT_HEARTBEAT_TIMEOUT_USEC,
     Bound,
     bounds,
@@ -57,6 +58,7 @@ def test_the_time_to_miss_a_stream_is_that_of_the_streams() -> None:
     assert CALM_HEARTBEAT_USEC + settings.stall_usec + settings.check_usec == HEARTBEAT_TIMEOUT_USEC
     short = settings.heartbeat_usec + settings.stall_usec + settings.check_usec
     assert short == SHORT_HEARTBEAT_TIMEOUT_USEC
+    assert short - settings.heartbeat_usec + settings.idle_heartbeat_usec == IDLE_HEARTBEAT_TIMEOUT_USEC
     assert CALM_HEARTBEAT_USEC + settings.check_usec == MISSED_USEC
 
 

@@ -8,6 +8,8 @@ The bound is computed from the configuration. It excludes the start of the unit 
 - The loss of the leader adds an election, during which the leases keep aging.
 - If the other voters have no quorum without the node, there is no takeover.
 - Of two voters with fence devices, the survivor may wait for the fencing delay before it uses its device.
+- A child is fenced by a device once gossip suspects it. Gossip has no deadline, so the bound allows for the
+  whole lease without a parent. The children of a lost parent attach elsewhere before they can take over.
 - An etcd that keeps the log is assumed to have its default timeouts and to keep its majority. Its members
   may run anywhere, so the loss of any node may also be the loss of etcd's leader. A pending write then
   appears after etcd's election, and leases are counted from that time.
@@ -16,9 +18,11 @@ The *tolerance* is the other side of the same timing: the longest fault that nei
 its node declared lost, reset or fenced. It assumes that machines run and reconnect promptly afterwards.
 """
 
+from collections import Counter
 from dataclasses import dataclass
 from typing import Final
 
+from synod.base.batching import PAUSE_USEC_MAX
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC, Usec
 from synod.engine.fencing.failure_detector import SILENT_USEC
@@ -28,17 +32,22 @@ from synod.engine.fencing.two_node import FENCING_DELAY_USEC
 from synod.log.protocol.quorum import majority
 from synod.log.protocol.timing import Timing
 from synod.log.protocol.two_node import PAIR
+from synod.log.relay.child import FAILOVER_USEC
 from synod.model.commands import RequestedRole
 from synod.model.recovery import eligible_nodes
-from synod.model.rows import Row
+from synod.model.rows import NodeRow, Row
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.model.tickets import lack
-from synod.planner.units.takeover import lost_providers, possible_hosts
+from synod.planner.units.takeover import Lacking, eligible_hosts, lost_providers, possible_hosts
 
 HEARTBEAT_TIMEOUT_USEC: Final = Usec(800 * USEC_PER_MSEC)
 SHORT_HEARTBEAT_TIMEOUT_USEC: Final = Usec(650 * USEC_PER_MSEC)
 """The heartbeat timeout of a stream, without and with fence devices. A test compares them with net/."""
+IDLE_HEARTBEAT_TIMEOUT_USEC: Final = Usec(1525 * USEC_PER_MSEC)
+"""That timeout between a parent and a child without a lease."""
+RELAY_USEC: Final = Usec(6 * PAUSE_USEC_MAX)
+"""What two tiers add: the parents' batches, and the first renewal on a child that had no lease."""
 COMMIT_USEC: Final = Usec(500 * USEC_PER_MSEC)
 """The time for the entries between the proof and the start; each is written to a majority of disks."""
 NONE: Final = Usec(0)
@@ -74,16 +83,19 @@ class Tolerance:
     """No node reaches any other. None means that the unit keeps running however long that lasts."""
 
 
-def tolerance(
-    state: ClusterState, unit: UnitName, lease: LeaseTiming, voters: tuple[NodeName, ...]
-) -> Tolerance:
-    """Compute the tolerance of an exclusive unit, from the node that tolerates least."""
-    row = state.rows[unit]
-    assert row.spec is not None
-    names = eligible_nodes(row, state.nodes, state.specs) or state.nodes
-    each = [_tolerance_on(state, name, row.spec, lease, voters) for name in names]
-    outages = [one.outage for one in each if one.outage is not None]
-    return Tolerance(pause=min(one.pause for one in each), outage=min(outages, default=None))
+def tolerances(
+    state: ClusterState, lease: LeaseTiming, voters: tuple[NodeName, ...]
+) -> dict[UnitName, Tolerance]:
+    """Compute the tolerance of each exclusive unit, from the node that tolerates least."""
+    kinds = {name: (node.lease_usec, node.has_watchdog) for name, node in state.nodes.items()}
+    found = {}
+    for unit, hosts in eligible_hosts(state).items():
+        if (spec := state.rows[unit].spec) is not None and spec.is_exclusive:
+            distinct = {kinds[name]: name for name in hosts or state.nodes}.values()
+            each = [_tolerance_on(state, name, spec, lease, voters) for name in distinct]
+            outages = [one.outage for one in each if one.outage is not None]
+            found[unit] = Tolerance(pause=min(one.pause for one in each), outage=min(outages, default=None))
+    return found
 
 
 def _tolerance_on(
@@ -114,24 +126,24 @@ def bounds(
     """
     leadership = _leadership(state, timing, voters)
     pair = voters if len(voters) == PAIR else ()
-    ties = {name: _tie(state, name, lease, pair) for name in state.nodes}
-    rest = vacancy + COMMIT_USEC
-    proofs = {name: Usec(_proof(state, name, lease) + ties[name] + rest) for name in state.nodes}
-    proofs_of_leader = {
-        name: Usec(_proof(state, name, lease, leadership=leadership) + ties[name] + rest)
-        for name in state.nodes
-    }
+    rest = vacancy + COMMIT_USEC + (RELAY_USEC if state.mesh else NONE)
+    rests = {name: rest + _tie(state, name, lease, pair) for name in state.nodes}
+    proofs, proofs_of_leader = (
+        {name: Usec(proof + rests[name]) for name, proof in _proofs(state, lease, election).items()}
+        for election in (NONE, leadership)
+    )
+    needed = [name for name in sorted(voters) if not is_survived(state, name, voters)]
     hosts = possible_hosts(state)
-    lacking = {name: lost_providers(state, hosts, name) for name in state.nodes}
+    lacking = lost_providers(state, hosts)
     found = []
     for unit, row in sorted(state.rows.items()):
         if row.spec is None or not row.spec.is_exclusive:
             continue
         eligible = hosts[unit]
-        if text := _why_never(state, row, eligible, lacking):
+        if text := _why_never(state, row, eligible, lacking[unit]):
             found.append(Bound(unit=unit, worst=None, worst_of_leader=None, slowest=None, why_never=text))
             continue
-        stuck = [name for name in eligible if not is_survived(state, name, voters)]
+        stuck = [name for name in needed if name in eligible]
         slowest = max(eligible, key=lambda name: proofs[name])
         worst = proofs[slowest]
         if stuck:
@@ -152,9 +164,7 @@ def bounds(
     return found
 
 
-def _why_never(
-    state: ClusterState, row: Row, hosts: list[NodeName], lacking: dict[NodeName, dict[UnitName, UnitName]]
-) -> str:
+def _why_never(state: ClusterState, row: Row, hosts: list[NodeName], lacking: Lacking) -> str:
     """Return why a unit stays down after the loss of one of its ``hosts``, despite a quorum; else ""."""
     if row.is_left_alone:
         cause = "while the cluster is paused" if row.is_paused else "with Manage=no"
@@ -166,8 +176,8 @@ def _why_never(
         partners = f" together with {', '.join(row.spec.colocate_with)}" if row.spec and has_others else ""
         return f"no other node may run it{partners}"
     for node in hosts:
-        if row.unit in lacking[node]:
-            return f"it needs {lacking[node][row.unit]}, which is not available if {node} fails"
+        if node in lacking:
+            return f"it needs {lacking[node]}, which is not available if {node} fails"
     return ""
 
 
@@ -179,19 +189,27 @@ def _tie(state: ClusterState, node: NodeName, lease: LeaseTiming, pair: tuple[No
     return Usec(FENCING_DELAY_USEC + max(graces.values()) - graces[node])
 
 
-def _proof(state: ClusterState, node: NodeName, lease: LeaseTiming, *, leadership: Usec = NONE) -> Usec:
-    """Return the longest time until a node is proved to be off. Each of its devices may time out.
+def _proofs(state: ClusterState, lease: LeaseTiming, leadership: Usec) -> dict[NodeName, int]:
+    """Return the longest time until each node is proved to be off. Each of its devices may time out.
 
     A node that can send but not receive keeps sending until its own heartbeat timeout, so its peers notice
     after two timeouts. Until then the leadership may move to a voter that has not noticed yet, and that
     voter counts the lease again. ``leadership`` is the duration of an election that has to come first.
     """
-    devices = [row for row in state.nodes.values() if node in row.fences + row.auxiliary_fences]
+    requests = Counter[NodeName]()
+    for row in state.nodes.values():
+        requests.update(dict.fromkeys(row.fences + row.auxiliary_fences, request_timeout(row)))
     missed = 2 * _heartbeat_timeout(state)
-    if devices and not state.nodes[node].has_watchdog:
-        grace = lease.of(state.nodes[node]).grace(has_watchdog=False)
-        return Usec(max(leadership, missed + grace) + SILENT_USEC + sum(map(request_timeout, devices)))
-    return max(leadership, Usec(missed + lease.of(state.nodes[node]).takeover))
+    earliest = max(leadership, IDLE_HEARTBEAT_TIMEOUT_USEC + FAILOVER_USEC if state.mesh else NONE)
+
+    def proof(node: NodeRow) -> int:
+        timing = lease.of(node)
+        if node.has_watchdog or node.name not in requests:
+            return max(earliest, missed + timing.takeover)
+        wait = timing.lease if state.is_child(node.name) else timing.grace(has_watchdog=False)
+        return max(earliest, missed + wait) + SILENT_USEC + requests[node.name]
+
+    return {name: proof(row) for name, row in state.nodes.items()}
 
 
 def _heartbeat_timeout(state: ClusterState) -> Usec:
