@@ -36,6 +36,7 @@ CHANGES = {
     ("set-role", "node2", "voter"): ("set-role", {"node": "node2", "role": "voter"}),
     ("undrain", "node2"): ("undrain", {"node": "node2"}),
     ("confirm-off", "node2", "--yes"): ("confirm-off", {"node": "node2"}),
+    ("set-parent", "--reset", "node2"): ("set-parent", {"nodes": ["node2"]}),
     ("remove", "node2"): ("remove", {"node": "node2"}),
     ("set-attribute", "node2", "rack", "r1"): (
         "set-attribute", {"node": "node2", "name": "rack", "value": "r1"}),

@@ -38,6 +38,7 @@ from synod.model.commands import (
     Pause,
     Plan,
     PowerOff,
+    PreferParent,
     Proof,
     Release,
     RemoveNode,
@@ -158,6 +159,7 @@ GOLDEN: list[tuple[Command, str]] = [
     (NoOp(), "911d"),
     (PowerOff(nodes=(A,)), "922091a161"),
     (SetMesh(nodes=(A,)), "923891a161"),
+    (PreferParent(nodes=(A,), parent="b", is_avoided=True), "943991a161a162c3"),
 ]  # fmt: skip
 
 OLDER: list[tuple[Command, str]] = [

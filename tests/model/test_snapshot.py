@@ -127,6 +127,7 @@ anything = st.one_of(
     builds(commands.SetTicket, ticket=st.sampled_from(["north", "south"]), verb=st.sampled_from(TicketVerb),
            at_usec=small),
     builds(commands.SetRole, node=nodes),
+    builds(commands.PreferParent, nodes=st.tuples(nodes), parent=nodes),
     builds(commands.ConfirmPause, node=nodes, index=small),
     builds(commands.Pause, is_paused=st.booleans()),
     builds(commands.SetProperty, name=st.sampled_from(["Strategy", "Later"]),

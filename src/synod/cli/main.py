@@ -67,6 +67,10 @@ LATER: Final[Mapping[str, tuple[str, str]]] = {
         "synod.cli.verbs.property:set_property",
         "Set a property of the whole cluster, such as Strategy=balanced.",
     ),
+    "set-parent": (
+        "synod.cli.verbs.parent:set_parent",
+        "Move children to a parent, or all children off a parent.",
+    ),
     "list-tickets": ("synod.cli.verbs.ticket:list_tickets", "List the tickets, and which units need them."),
     "list-tokens": (
         "synod.cli.verbs.tokens:list_tokens",
@@ -110,7 +114,7 @@ GROUPS: Final = (
     ("Units", ("start", "stop", "restart", "move", "adopt")),
     ("Nodes", ("drain", "undrain", "set-role", "set-attribute", "get-attribute", "confirm-off", "remove")),
     ("Membership", ("init", "token", "list-tokens", "revoke-token", "rotate-keys", "join", "leave")),
-    ("Cluster", ("ticket", "pause", "resume", "poweroff", "set-property", "log")),
+    ("Cluster", ("ticket", "pause", "resume", "poweroff", "set-property", "set-parent", "log")),
     ("Backup and recovery", ("backup", "restore", "recover")),
     (
         "Files and testing",

@@ -57,6 +57,7 @@ from synod.model.commands import (
     Command,
     NodeState,
     Origin,
+    PreferParent,
     RequestedRole,
     ResetFailed,
     SetNode,
@@ -498,6 +499,8 @@ class Node:
         if isinstance(command, ResetFailed):
             reset_local_units(self.view, change.units)
             self._components.health.reset(command.units)
+        elif isinstance(command, PreferParent):
+            self.tiers.attachment.reconsider()
         elif isinstance(command, CloseLog) and not change.refusal:
             self._close(entry.index, entry.term)
         elif isinstance(command, SetNode) and not change.refusal:
@@ -537,6 +540,10 @@ class Node:
         image = encode_state(replace(state, successor=""))
         closed = LogClosed(successor=state.successor, index=index, term=term, voters=voters, state=image)
         self.view.outbox.put(closed)
+
+    def child_stalled(self, child: NodeName) -> None:
+        """Disconnect a child that does not keep up with the log."""
+        self.tiers.stalls.disconnect(child)
 
     def log_failed(self, text: str) -> None:
         """Report the failure and stop renewing the lease, because this node can no longer follow the log."""

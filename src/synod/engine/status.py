@@ -15,6 +15,7 @@ from synod.engine.cluster.link_status import LinkStatus
 from synod.engine.cluster.suspicion import KERNEL, KEY_GENERATION, OS, VERSION
 from synod.engine.fencing.takeover_time import bounds, is_survived, tolerances
 from synod.engine.node import Node
+from synod.engine.tier_status import describe_tier, lease_state, tier_warnings
 from synod.engine.unit_status import Json, describe_unit
 from synod.log.protocol.effects import Role
 from synod.model import adoption
@@ -42,7 +43,7 @@ def _node(node: Node, row: NodeRow, links: LinkStatus) -> Json:
         "port": row.port,
         "role": _role(node, row),
         "joined_as": row.role.value,
-        "parent": _parent(node, row),
+        **describe_tier(node, row),
         "assigned_role": row.voting_role.value,
         "state": _node_state(node, row),
         "leader": node.log_core.quorate and node.log_core.leader == row.name,
@@ -59,13 +60,6 @@ def _role(node: Node, row: NodeRow) -> str:
     if row.name in node.log_core.voters:
         return "voter"
     return "satellite" if row.assigned_role is RequestedRole.SATELLITE else "learner"
-
-
-def _parent(node: Node, row: NodeRow) -> str:
-    if row.name == node.view.me:
-        return node.view.parent or ""
-    route = node.view.relayed.get(row.name)
-    return "" if route is None else route.parent
 
 
 def _node_state(node: Node, row: NodeRow) -> str:
@@ -184,7 +178,7 @@ def status(node: Node, *troubles: str) -> dict[str, Json]:
     """Describe the cluster as this node sees it. ``troubles`` are additional warnings from the host."""
     voters: list[Json] = list(node.log_core.voters)
     troubles += tuple(LinkStatus(node.view, node.suspicions).warnings)
-    troubles += _failed_teardowns(node)
+    troubles += (*_failed_teardowns(node), *tier_warnings(node))
     return {
         "cluster": node.state.cluster,
         "cluster_id": node.state.cluster_id,
@@ -197,6 +191,7 @@ def status(node: Node, *troubles: str) -> dict[str, Json]:
         "term": node.log_core.term,
         "quorate": node.log_core.quorate,
         "voters": voters,
+        "lease": lease_state(node),
         "nodes": list_nodes(node),
         "units": list_units(node),
         "alarms": _alarms(node),

@@ -17,6 +17,7 @@ from synod.model.files.store import ReportFiles, SetFiles
 from synod.model.members.commands import AddToken as AddToken
 from synod.model.members.commands import InitCluster as InitCluster
 from synod.model.members.commands import Join as Join
+from synod.model.members.commands import PreferParent as PreferParent
 from synod.model.members.commands import RequestedRole as RequestedRole
 from synod.model.members.commands import RevokeToken as RevokeToken
 from synod.model.members.commands import RotateKeys as RotateKeys
@@ -533,4 +534,5 @@ Command = (
     | NoOp
     | PowerOff
     | SetMesh
+    | PreferParent
 )

@@ -379,6 +379,10 @@ class NodeRow:
     """
     is_going_off: bool = False
     """Whether the node's own shutdown or ``confirm-off`` has set its state; see ``ClusterState.is_off``."""
+    preferred_parent: str = ""
+    """The parent that this node prefers while it is a child (``synodctl set-parent``)."""
+    is_avoided: bool = False
+    """Whether children use this node as their parent only if no other parent serves them."""
     assigned_role: RequestedRole | None = None
     """The role from ``synodctl set-role``, if it differs from ``role``. It gives and takes no rights."""
 

@@ -43,6 +43,7 @@ from synod.model.commands import (
     Pause,
     Plan,
     PowerOff,
+    PreferParent,
     Proof,
     Release,
     RemoveNode,
@@ -82,6 +83,7 @@ from synod.model.recovery import (
 from synod.model.rows import NodeRow, Row, barred
 from synod.model.spec_index import Edges, SpecIndex
 from synod.model.tickets import Ticket, apply_set_ticket, note_lacks
+from synod.model.tiers import parents
 from synod.model.transaction import Transaction, is_needed
 
 _MOVING = "the cluster's log is being migrated; try again in a moment"
@@ -236,8 +238,8 @@ class ClusterState:
                 return self._interrupt(command, index)
             case SetTicket() | Pause() | ConfirmPause() | SetProperty() | CloseLog() | NoOp() | RotateKeys():
                 return Change(units=self._apply_cluster_command(command, index))
-            case SetMesh():
-                return self._set_mesh(command, index)
+            case SetMesh() | PreferParent():
+                return self._change_tiers(command, index)
 
     # Cluster and nodes
 
@@ -338,7 +340,9 @@ class ClusterState:
             units |= dict.fromkeys(self._change_node(row, leaving, index).units)
         return Change(units=tuple(units), nodes=tuple(row.name for row in rows))
 
-    def _set_mesh(self, command: SetMesh, index: int) -> Change:
+    def _change_tiers(self, command: SetMesh | PreferParent, index: int) -> Change:
+        if isinstance(command, PreferParent):
+            return Change(refusal=parents.prefer(self.nodes, self.mesh, command))
         children = [name for name in self.nodes if self.is_child(name)]
         self.mesh, self.mesh_index = command.nodes, index
         return Change(nodes=tuple(name for name in children if not self.is_child(name)))

@@ -28,7 +28,7 @@ from synod.engine.protocol.events import ClientGone, RequestReceived
 from synod.host.journal import Journal
 from synod.host.watchdog import hardware_timeout
 from synod.model.attributes import check_property
-from synod.model.commands import RequestedRole, TicketVerb
+from synod.model.commands import PreferParent, RequestedRole, TicketVerb
 from synod.model.snapshot import encode_state
 from synod.model.state import ClusterState
 from synod.model.unit_state import hold_of, mirror_of
@@ -378,6 +378,8 @@ def _request(method: str, params: Params) -> requests.Request:  # noqa: C901 (a 
             return requests.RoleRequest(node=_node(params), role=_role(_text(params, "role")))
         case "pause" | "resume":
             return requests.PauseAll(is_paused=method == "pause")
+        case "set-parent":
+            return requests.Commit(command=_parent_preference(params))
         case "poweroff":
             return requests.PowerOffAll(is_forced=params.get("force") is True)
         case "set-property":
@@ -436,6 +438,14 @@ def _node(params: Params) -> NodeName:
     if not is_node_name(text):
         raise UsageError(f"'{text}' is not a node name")
     return NodeName(text)
+
+
+def _parent_preference(params: Params) -> PreferParent:
+    names = params.get("nodes")
+    if not isinstance(names, list):
+        raise UsageError("'nodes' is not a list of node names")
+    nodes, parent = tuple(_node({"node": name}) for name in names), _optional(params, "parent") or ""
+    return PreferParent(nodes=nodes, parent=parent, is_avoided=params.get("avoid") is True)
 
 
 def _property(name: str, value: str) -> requests.PropertyRequest:

@@ -19,7 +19,6 @@ from synod.cli.verbs.unit import an_object, objects
 ROLES = ("automatic", "voter", "satellite", "witness")
 TOKEN_LINE_BYTES_MAX = 256
 """Longer than any token, so that a wrong file is not read to its end."""
-NODE_COLUMNS = ("NODE", "ADDRESS", "ROLE", "STATE", "LEADER")
 
 _address_option = click.option(
     "--address", type=Address(), metavar="ADDR", multiple=True,
@@ -253,10 +252,18 @@ COMMANDS = (init, token, join, remove, confirm_off, list_nodes, drain, undrain, 
 
 def print_nodes(output: Output, data: object, noun: str = "node") -> None:
     """Print the rows of list-nodes; without their number if ``noun`` is empty."""
-    output.table(NODE_COLUMNS, [
-        (row.get("name"), _endpoint(row), row.get("role"), row.get("state"), row.get("leader"))
-        for row in objects(data)
-    ], noun)
+    rows = objects(data)
+    columns: dict[str, list[object]] = {
+        "NODE": [row.get("name") for row in rows],
+        "ADDRESS": [*map(_endpoint, rows)],
+        **{key.upper(): [row.get(key) for row in rows] for key in ("role", "state", "leader")},
+    }
+    if any(row.get("child") for row in rows):
+        columns["PARENT"] = [row.get("parent") for row in rows]
+        preferences = ["avoided" if row.get("avoided") else row.get("preferred_parent") for row in rows]
+        if any(preferences):
+            columns["PREFERENCE"] = preferences
+    output.table(list(columns), zip(*columns.values(), strict=True), noun)
 
 
 def _endpoint(row: Mapping[str, object]) -> str:

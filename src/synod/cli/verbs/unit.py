@@ -3,6 +3,7 @@
 
 import contextlib
 import os
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 
 import click
@@ -14,7 +15,7 @@ from synod.cli.common.names import Node, Unit
 from synod.cli.common.options import Session, data_options, pass_session, request_options
 from synod.cli.common.output import NOTHING, Output
 from synod.cli.common.output import error as print_error
-from synod.cli.common.reasons import without_subject
+from synod.cli.common.reasons import NAMES_MAX, first_names, without_subject
 from synod.host.paths import Paths
 
 unit_argument = click.argument("unit", type=Unit())
@@ -229,10 +230,12 @@ def objects(value: object) -> list[Mapping[str, object]]:
 def _unit_row(row: Mapping[str, object]) -> tuple[object, ...]:
     unit, instances = str(row.get("unit")), objects(row.get("instances") or [])
     states = {str(one.get("node")): str(one.get("state") or NOTHING) for one in instances}
-    distinct = set(states.values())
-    state = ",".join(distinct if len(distinct) == 1 else map(":".join, states.items()))
+    counts, placed = Counter(states.values()), row.get("placed_on")
+    labeled = [(f"{count}x", state) for state, count in counts.items()] if len(states) > NAMES_MAX else None
+    state = ",".join(counts if len(counts) == 1 else map(":".join, labeled or states.items()))
     reason = without_subject(unit, str(row.get("reason") or ""))
     if row.get("health") == UNKNOWN:
         return unit, UNKNOWN, UNKNOWN, state or UNKNOWN, reason
     state = "conflict" if row.get("conflict") is True else state
-    return unit, row.get("desired"), row.get("placed_on"), state, reason
+    placed = first_names(placed, " ") if isinstance(placed, list) else placed
+    return unit, row.get("desired"), placed, state, reason

@@ -16,7 +16,7 @@ from synod.base.ids import Index, NodeName
 from synod.base.messages import PRIORITY_NOTICE, PRIORITY_WARNING, MessageId
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.context.view import NodeView
-from synod.engine.protocol.effects import CloseStream, Send
+from synod.engine.protocol.effects import Send
 from synod.log.protocol import effects, events
 from synod.log.protocol.effects import Committed, Install
 from synod.log.protocol.entries import ReqId
@@ -48,6 +48,9 @@ class Consumer(Protocol):
 
     def denied(self, req: ReqId, reason: str) -> None:
         """Handle the leader's final refusal of a proposal."""
+
+    def child_stalled(self, child: NodeName) -> None:
+        """Handle a child to which the log is no longer relayed, because it has acknowledged nothing."""
 
     def log_failed(self, text: str) -> None:
         """Handle a permanent failure of the log on this node; ``text`` is the message for the journal."""
@@ -201,9 +204,9 @@ class LogAdapter:
             case effects.StorageFailed(reason=reason) if reason:
                 consumer.log_failed(f"This node can no longer use the log: {reason}")
             case _:
-                self._report(effect)
+                self._report(effect, consumer)
 
-    def _report(self, effect: effects.Effect) -> None:
+    def _report(self, effect: effects.Effect, consumer: Consumer) -> None:
         match effect:
             case effects.QuorumLost():
                 text = "This node has lost the quorum: it cannot reach a majority of the voters."
@@ -212,9 +215,7 @@ class LogAdapter:
                 text = "This node has a quorum: it can reach a majority of the voters."
                 self._view.outbox.report(MessageId.QUORUM_REGAINED, PRIORITY_NOTICE, text)
             case effects.ChildStalled(peer=peer):
-                text = f"Disconnecting the child '{peer}', because it does not keep up with the log."
-                self._view.outbox.report(MessageId.CHILD_STALLED, PRIORITY_WARNING, text)
-                self._view.outbox.put(CloseStream(peer=peer, reason="it does not keep up with the log"))
+                consumer.child_stalled(peer)
             case _:
                 pass  # proposals and membership changes are retried, whatever the result of an attempt
 

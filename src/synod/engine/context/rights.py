@@ -81,7 +81,7 @@ def required(command: Command, sender: NodeName) -> Right:  # noqa: C901 (a tabl
             | commands.AcknowledgeAlarms()
             | commands.ResetFailed()
             | commands.MoveUnit() | commands.SetTicket() | commands.Pause() | commands.PowerOff()
-            | commands.SetProperty() | commands.SetRole() | commands.CloseLog()
+            | commands.SetProperty() | commands.SetRole() | commands.PreferParent() | commands.CloseLog()
         ):  # fmt: skip
             return Right.ADMINISTRATOR
         case _:

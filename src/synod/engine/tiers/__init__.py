@@ -6,7 +6,8 @@ a single stream, to its *parent* in the mesh. Start reading at dispatcher.py.
 
 - A child: attachment.py keeps a parent, choice.py ranks the candidates, and subscription.py lists the units
   whose readiness the child needs.
-- A parent: children.py serves the children, and lease_batches.py renews their leases.
+- A parent: children.py serves the children, lease_batches.py renews their leases, and stalls.py disconnects
+  those that do not keep up.
 - Both: topology.py knows the mesh, and routes.py which nodes can be reached and what they export.
 
 synod/log/relay carries the log over the same streams.

@@ -181,6 +181,8 @@ class Attachment:
         """A member outside the mesh that is asked for a newer mesh, because no candidate answers."""
         self._dial_at: Usec | None = None
         self._review_at = Usec(0)
+        self._reconsider_at: Usec | None = None
+        """When the child looks for a better parent because of ``synodctl set-parent``."""
         self._avoided: dict[NodeName, Usec] = {}
         """The candidates that are tried last, each until when."""
         self.unresponsive: tuple[NodeName, ...] = ()
@@ -198,7 +200,8 @@ class Attachment:
         """When reconcile() must be called."""
         if self._monitor is None or self._state is AttachmentState.REPLACING:
             return self._dial_at
-        return sooner(self._dial_at, self._monitor.fails_at)
+        next_at = self._reconsider_at if self._state is AttachmentState.ATTACHED else self._dial_at
+        return sooner(next_at, self._monitor.fails_at)
 
     def receive(self, peer: NodeName, status: ParentStatus) -> None:
         """Record the status of the parent or of a candidate."""
@@ -226,6 +229,11 @@ class Attachment:
             self._dialed[self._informant], self._informant = None, None
         if self._dial_at is not None and not self._dialed:
             self._dial_at = self._view.now
+
+    def reconsider(self) -> None:
+        """Look for a better parent soon, also among those that this node could not reach."""
+        self._avoided = {name: until for name, until in self._avoided.items() if name in self.unresponsive}
+        self._reconsider_at = self._paced(PACE_USEC)
 
     def reconcile(self) -> None:
         """Begin, continue or end the search for a parent."""
@@ -255,12 +263,12 @@ class Attachment:
                 self._search(AttachmentInput.PARENT_FAILED)
         elif self._state is AttachmentState.REPLACING:
             self._end_search(AttachmentInput.PARENT_RECOVERED)
-        elif self._state is AttachmentState.ATTACHED and self._review_at <= now:
+        if self._state is AttachmentState.ATTACHED and (self._reconsider_at or self._review_at) <= now:
             self._review(parent)
 
     def _review(self, parent: NodeName) -> None:
         now = self._view.now
-        self._review_at = Usec(now + REVIEW_USEC)
+        self._review_at, self._reconsider_at = Usec(now + REVIEW_USEC), None
         self._avoided = {name: until for name, until in self._avoided.items() if until > now}
         self.unresponsive = tuple(name for name in self.unresponsive if name in self._avoided)
         others = [name for name in self._topology.mesh.nodes if name != parent and name not in self._avoided]
@@ -271,9 +279,13 @@ class Attachment:
     def _search(self, cause: AttachmentInput) -> None:
         view = self._view
         self._state = ATTACHMENT_TRANSITIONS.next(self._state, cause)
-        pace = LEASED_PACE_USEC if view.me in view.grant_holders else PACE_USEC
-        self._dial_at = Usec(view.now + int(fraction(view.me) * pace * len(view.state.nodes)))
+        self._dial_at = self._paced(LEASED_PACE_USEC if view.me in view.grant_holders else PACE_USEC)
         self._tried_at = {}
+
+    def _paced(self, pace: Usec) -> Usec:
+        """Return this node's turn, if all members act from now on at intervals of ``pace``."""
+        view = self._view
+        return Usec(view.now + int(fraction(view.me) * pace * len(view.state.nodes)))
 
     def _end_search(self, cause: AttachmentInput) -> None:
         self._state = ATTACHMENT_TRANSITIONS.next(self._state, cause)
@@ -287,6 +299,7 @@ class Attachment:
                 name: Usec(now + AVOID_USEC) for name, got in self._dialed.items() if got is None
             }
             self._end_search(AttachmentInput.TIMED_OUT)
+            self._check_parent()
             return
         others = [name for name in self._topology.mesh.nodes if name not in self.streams]
         ranked = self._choice.ranked(others)

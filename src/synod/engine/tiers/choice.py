@@ -76,6 +76,8 @@ class Choice:
             found[name] = [
                 row is None or row.state is not NodeState.ONLINE,
                 name != view.parent and bool(suspicions.accusers(name)),
+                row is not None and row.is_avoided,
+                own is not None and own.preferred_parent != name,
                 row is not None and row.role is RequestedRole.WITNESS,
                 row is not None and zone is not None and row.attribute(ZONE) != zone,
                 trips[name] > 2 * shortest + JITTER_USEC,

@@ -27,6 +27,7 @@ from synod.engine.tiers.children import Children
 from synod.engine.tiers.choice import Choice
 from synod.engine.tiers.lease_batches import LeaseBatches
 from synod.engine.tiers.routes import ReceiveExports, Routes
+from synod.engine.tiers.stalls import Stalls
 from synod.engine.tiers.subscription import Subscription
 from synod.engine.tiers.topology import Topology
 from synod.log.protocol.events import SetParent
@@ -51,6 +52,7 @@ class Tiers:
         self.routes: Final = Routes(view, readiness, receive_exports, self._route_changed)
         self.children: Final = Children(view, log.core, readiness, self.routes, lambda: lease.is_abandoned)
         self.leases: Final = LeaseBatches(view, lease)
+        self.stalls: Final = Stalls(view)
         self.subscription: Final = Subscription(view, readiness)
         choice = Choice(view, components.suspicions)
         self.attachment: Final = Attachment(
@@ -69,7 +71,8 @@ class Tiers:
     @property
     def deadline(self) -> Usec | None:
         """When reconcile() must be called."""
-        return sooner(self.attachment.deadline, sooner(self.children.deadline, self.leases.deadline))
+        as_parent = sooner(self.children.deadline, sooner(self.leases.deadline, self.stalls.deadline))
+        return sooner(self.attachment.deadline, as_parent)
 
     def reconcile(self) -> None:
         """Adapt the streams to the mesh, and send what is due. Called when a step has no other work."""
@@ -87,6 +90,7 @@ class Tiers:
         self._update_parent()
         self.children.reconcile(is_parent=topology.is_parent)
         self.leases.reconcile()
+        self.stalls.reconcile()
         streams = SetStreams(
             mesh=topology.mesh_peers, parents=self.attachment.streams,
             candidates=topology.mesh.nodes if view.is_child and topology.is_known else (),

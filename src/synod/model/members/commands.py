@@ -65,6 +65,17 @@ class RotateKeys:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class PreferParent:
+    """Replaces what ``synodctl set-parent`` has set for some nodes. The defaults remove that setting."""
+
+    nodes: tuple[NodeName, ...]
+    parent: str = ""
+    """The parent that these children prefer."""
+    is_avoided: bool = False
+    """Whether all children avoid these parents."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Join:
     """Adds a node to the cluster, and consumes its join token."""
 

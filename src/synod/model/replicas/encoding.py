@@ -50,6 +50,7 @@ COMMANDS: Final = Codec(
         52: commands.RestoreDesired,
         55: commands.ConfirmPause,
         56: commands.SetMesh,
+        57: commands.PreferParent,
         60: commands.RotateKeys,
         62: commands.SetRole,
         # Parts of the above.

@@ -42,6 +42,7 @@ COMMAND_LEVELS: Final[dict[type, int]] = {
     commands.Pause: 1,
     commands.Plan: 1,
     commands.PowerOff: 1,
+    commands.PreferParent: 1,
     commands.Release: 1,
     commands.RemoveNode: 1,
     commands.ReportDevices: 1,

@@ -16,7 +16,7 @@ from synod.base.errors import SynodError
 from synod.base.health import Health
 from synod.base.usec import USEC_PER_SEC
 from synod.cli.common.options import Session, json_option, pass_session, request_options
-from synod.cli.common.reasons import condensed
+from synod.cli.common.reasons import abridged, condensed
 from synod.cli.verbs.unit import UNKNOWN, an_object, objects
 
 NO_QUORUM: Final = "no quorum: nothing can be changed until a majority of voters is reachable"
@@ -42,7 +42,7 @@ class Problem:
     @property
     def line(self) -> str:
         """The text, prefixed with its severity."""
-        return f"{self.health.word.capitalize() if self.health else 'Acknowledged'}: {self.text}"
+        return f"{self.health.word.capitalize() if self.health else 'Acknowledged'}: {abridged(self.text)}"
 
 
 def find_problems(status: Data) -> list[Problem]:
@@ -135,7 +135,7 @@ def is_healthy(session: Session) -> int:
         output.data(as_data(problems))
     elif not is_quiet:
         more = f" (and {len(problems) - 1} more)" if len(problems) > 1 else ""
-        first = f"SYNOD {health.name}: {problems[0].text if problems else 'no problems'}{more}"
+        first = f"SYNOD {health.name}: {abridged(problems[0].text) if problems else 'no problems'}{more}"
         for line in (first, *(problem.line for problem in problems[1:])):
             output.line(line.replace("|", "/"))  # "|" would begin the performance data
     return health

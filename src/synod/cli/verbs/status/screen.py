@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """``synodctl status``: what is wrong, then the cluster, its nodes and its units; or a single unit."""
 
+from collections import Counter
 from collections.abc import Mapping
 from datetime import UTC, datetime
 from functools import partial
@@ -22,6 +23,7 @@ from synod.cli.verbs.status.problems import Data, Problem
 from synod.cli.verbs.status.watch import watch
 from synod.cli.verbs.unit import UNKNOWN, Rows, an_object, local_fallback, objects, print_units
 
+NODES_MAX: Final = 20
 UNITS_MAX: Final = 20
 """A longer table would scroll the problems off the screen."""
 
@@ -62,8 +64,7 @@ def _show_cluster(session: Session, *, is_brief: bool = False) -> Answer:
     else:
         _print_problems(output, found, has_alarms=_has_new_alarms(data))
         _print_summary(output, data, problems.worst(found).word, is_brief=is_brief)
-        output.line("")
-        print_nodes(output, data.get("nodes"), "")
+        _print_some_nodes(output, objects(data.get("nodes")), data.get("node"))
         _print_some_units(output, objects(data.get("units")))
     return answer
 
@@ -135,6 +136,7 @@ def _print_summary(output: Output, data: Data, health: str, *, is_brief: bool) -
         *brief,
         ("Quorate", data.get("quorate")),
         ("Voters", data.get("voters")),
+        *_tier_fields(data),
         *([("Watchdog", _watchdog(data))] if "watchdog" in data else []),
         *an_object(data.get("properties", {})).items(),
         ("Log", f"{data.get('log')}, term {data.get('term')}, applied up to {data.get('applied_index')}"),
@@ -142,6 +144,37 @@ def _print_summary(output: Output, data: Data, health: str, *, is_brief: bool) -
         *([("Refused", ", ".join(refused))] if refused else []),
         *_certificate_field(data.get("certificate_expires")),
     ))
+
+
+def _tier_fields(data: Data) -> list[tuple[str, object]]:
+    nodes = objects(data.get("nodes"))
+    children = {row.get("name"): row.get("parent") for row in nodes if row.get("child")}
+    if not children:
+        return []
+    counts = Counter(children.values())
+    loads = ", ".join(
+        f"{counts[row.get('name')]} on {row.get('name')}{' (avoided)' if row.get('avoided') else ''}"
+        for row in nodes if not row.get("child")
+    )  # fmt: skip
+    if data.get("node") not in children:
+        return [("Children", loads)]
+    lease = str(data.get("lease")).replace("-", " ")
+    reason = ": this node runs no exclusive unit" if data.get("lease") == "not-needed" else ""
+    return [("Children", loads), ("Parent", children[data.get("node")] or "none"), ("Lease", lease + reason)]
+
+
+def _print_some_nodes(output: Output, nodes: Rows, me: object) -> None:
+    """Print all nodes; of a large cluster the parents, this node, and then those that are not online."""
+    shown = nodes
+    if len(nodes) > NODES_MAX:
+        first = [row for row in nodes if not row.get("child") or row.get("name") == me]
+        ill = [row for row in nodes if row.get("state") not in ("online", "left") and row not in first]
+        shown = (first + ill)[:NODES_MAX]
+    output.line("")
+    print_nodes(output, shown, "")
+    if states := Counter(row.get("state") for row in nodes if row not in shown):
+        counts = ", ".join(f"{count} {state}" for state, count in states.most_common())
+        output.line(f"... and {states.total()} more ({counts}); see: synodctl list-nodes")
 
 
 def _print_some_units(output: Output, units: Rows) -> None:
