@@ -6,10 +6,10 @@ import os
 import pytest
 
 from harness.cluster import NODES, boot, join_all
-from tests.nodes.cluster.test_links import join, row
 from tests.nodes.cluster.test_recovery import wait_superseded
-from tests.nodes.cluster.test_renumbering import configure, replace_address, wait_warning
 from tests.nodes.conftest import LABS, RELEASES, deb
+from tests.nodes.network.test_links import join, row
+from tests.nodes.network.test_renumbering import configure, replace_address, wait_warning
 
 pytestmark = pytest.mark.system
 
