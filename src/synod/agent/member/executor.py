@@ -16,7 +16,7 @@ from synod.engine.protocol import effects
 from synod.host.journal import Journal, Priority
 from synod.host.runtime_files import GateFiles, Grant
 from synod.host.watchdog import WatchdogFiles
-from synod.log.protocol.effects import Ask, Persist
+from synod.log.protocol.effects import Ask, CancelRequests, Persist
 
 
 class Clients(Protocol):
@@ -73,7 +73,7 @@ class Executor:
     def perform(self, effect: effects.Effect) -> None:  # noqa: C901 (a table, one line per kind)
         """Execute an effect, or start executing it in the background."""
         match effect:
-            case Persist() | Ask():
+            case Persist() | Ask() | CancelRequests():
                 self._log.perform(effect)
             case effects.Send(peer=peer, message=message):
                 self._streams.send(peer, message)

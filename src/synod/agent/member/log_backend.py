@@ -19,7 +19,7 @@ from synod.config.schema import EMBEDDED, ETCD, Settings
 from synod.engine.fencing.lease import ETCD_STOP_AGE_USEC, LeaseTiming
 from synod.engine.protocol.events import Event, Persisted, PersistFailed, SnapshotPersisted
 from synod.log.etcd.machine import EtcdLog
-from synod.log.protocol.effects import Ask, Persist
+from synod.log.protocol.effects import Ask, CancelRequests, Persist
 from synod.log.protocol.events import Answered
 from synod.log.protocol.interface import Backend
 from synod.log.protocol.membership import Configuration
@@ -55,7 +55,7 @@ class Log(Protocol):
     def core(self) -> Backend:
         """The log's state machine, before its first step."""
 
-    def perform(self, effect: Persist | Ask) -> None:
+    def perform(self, effect: Persist | Ask | CancelRequests) -> None:
         """Execute an effect of the state machine. An event with the result follows."""
 
     async def close(self) -> None:
@@ -132,7 +132,7 @@ class LogOnDisk:
             initial=Configuration.of(voters=founders),
         )
 
-    def perform(self, effect: Persist | Ask) -> None:
+    def perform(self, effect: Persist | Ask | CancelRequests) -> None:
         """Queue a write to the write-ahead log."""
         assert isinstance(effect, Persist)
         self._writer.put(effect)
@@ -165,10 +165,12 @@ class LogInEtcd:
             durable=self._record.durable if self._record is not None else None,
         )
 
-    def perform(self, effect: Persist | Ask) -> None:
+    def perform(self, effect: Persist | Ask | CancelRequests) -> None:
         """Send a request to etcd, or queue a write to the cache."""
         if isinstance(effect, Ask):
             self._gateway.ask(effect)
+        elif isinstance(effect, CancelRequests):
+            self._gateway.cancel()
         elif self._record is not None:
             self._record.put(effect)
 

@@ -188,7 +188,7 @@ class LogAdapter:
                 self._view.outbox.replicate(peer, message, is_notice=effect.can_wait)
             case effects.Send(peer=peer, message=message):
                 self._view.outbox.put(Send(peer=peer, message=message))
-            case effects.Persist() | effects.Ask():
+            case effects.Persist() | effects.Ask() | effects.CancelRequests():
                 self._view.outbox.put(effect)
             case effects.Committed():
                 consumer.applied(effect)

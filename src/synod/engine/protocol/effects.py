@@ -13,7 +13,7 @@ from synod.base.ids import Epoch, Index, NodeName, Term, UnitName
 from synod.base.messages import MessageId
 from synod.base.usec import Usec
 from synod.engine.protocol.messages import PeerMessage, Relay
-from synod.log.protocol.effects import Ask, Persist
+from synod.log.protocol.effects import Ask, CancelRequests, Persist
 from synod.log.protocol.messages import Message
 from synod.model.commands import RequestedRole
 from synod.model.saved_state import SavedState
@@ -302,6 +302,7 @@ class LogClosed:
 Effect = (
     Persist
     | Ask
+    | CancelRequests
     | Send
     | Connect
     | Disconnect

@@ -1,133 +1,133 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Local caches of entries read from etcd: a copy on disk, and a replay buffer for snapshots.
+"""The local copy of the entries that this node has read from etcd or from its parent, in memory and on disk.
 
 An agent that starts while etcd is unreachable begins with the copy on disk. The copy is committed but may be
 stale, like the state of a partitioned node, so the engine does not act on it before etcd has accepted this
-agent's registration (engine/node.py, invariant 3). No request to etcd depends on the copy, and nothing waits
-for its writes. It has the format of the embedded log, so the same writer and tools serve both.
+agent's registration (engine/node.py, invariant 3). Nothing waits for the writes of the copy.
+It has the format of the embedded log, so the same writer and tools serve both.
 
-The replay buffer holds the entries delivered since the host last offered its state. A snapshot must contain
-the deduplication table as of its last entry, but the log has advanced since. So the requests in the buffer
-are replayed up to the entry that the host names. Every node does this, because any node may be the next
-leader. Only the leader writes the snapshot to etcd.
+The copy in memory serves the children of a parent (log/relay). It also yields the deduplication table for a
+snapshot, which must be the table as of the snapshot's last entry although the log has advanced since.
 """
-
-from collections import deque
-from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
 
 from synod.base.ids import Index, Term
 from synod.log.protocol.dedup import EffectiveRequests
 from synod.log.protocol.effects import Committed, Install, Persist
-from synod.log.protocol.entries import Durable, Entry, HardState, ReqId
-from synod.log.protocol.events import PersistFailed, SnapshotPersisted
-from synod.log.protocol.snapshot import Heard, Snapshot
+from synod.log.protocol.entries import Durable, Entry, HardState, Log, ReqId
+from synod.log.protocol.events import Compact, Learn, PersistFailed, SnapshotPersisted
+from synod.log.protocol.membership import Configuration
+from synod.log.protocol.snapshot import Snapshot
+from synod.log.protocol.timing import TAIL_BYTES
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class BatchEnd:
-    """The position of the end of a batch in the log."""
-
-    revision: int
-    batches: int
-    """The number of batches up to and including this batch."""
-
-    index: Index
-    """The index of the batch's last entry."""
-
-
-class ReplayBuffer:
-    """The entries delivered since the host last offered its state for a snapshot."""
-
-    def __init__(self) -> None:
-        self.restart(BatchEnd(revision=0, batches=0, index=Index(0)), Index(0), Term(0), ())
-
-    def restart(self, place: BatchEnd, index: Index, term: Term, heard: Iterable[Heard]) -> None:
-        """Restart after a snapshot that ends at ``index``. ``place`` is its last complete batch."""
-        self.place = place
-        """The last batch that has been replayed completely."""
-
-        self.index = index
-        self.term = term
-        self.requests = EffectiveRequests(heard)
-        self._ahead: deque[tuple[BatchEnd, Term, tuple[ReqId, ...]]] = deque()
-
-    def add(self, place: BatchEnd, term: Term, reqs: tuple[ReqId, ...]) -> None:
-        """Record a delivered batch."""
-        self._ahead.append((place, term, reqs))
-
-    def go_to(self, index: Index) -> bool:
-        """Replay up to ``index``. Return False if that entry was already replayed, or not delivered."""
-        if not self._ahead or not self.index < index <= self._ahead[-1][0].index:
-            return False
-        while self.index < index:
-            place, self.term, reqs = self._ahead[0]
-            begin = place.index - len(reqs)
-            for req in reqs[max(0, self.index - begin) : index - begin]:
-                self.requests.take(req)
-            self.index = min(index, place.index)
-            if self.index == place.index:
-                self.place = self._ahead.popleft()[0]
-        return True
-
-
-class DiskCache:
-    """The entries delivered to the host, to be written to the local disk."""
+class Cache:
+    """The newest snapshot, and the entries after it that were delivered to the host."""
 
     def __init__(self, durable: Durable | None) -> None:
-        """Start from the copy on disk. With None, this node keeps no copy."""
-        self._is_kept = durable is not None
+        """Start from the copy on disk. With None, this node keeps no copy on disk."""
         self._durable = durable if durable is not None else Durable()
-        snapshot = self._durable.snapshot
-        self.index = snapshot.index if snapshot is not None else Index(0)
-        """The host has the entries up to this index, once recall() has delivered the initial snapshot."""
+        self._log = Log()
+        self._snapshot: Snapshot | None = None
+        self._requests = EffectiveRequests()
+        self.disk = DiskCopy(is_kept=durable is not None)
 
-        self._recalled: Committed | None = None  # the last entry read from the disk
+    @property
+    def index(self) -> Index:
+        """The index of the last delivered entry."""
+        return self._log.last_index
+
+    @property
+    def term(self) -> Term:
+        """The term of the last delivered entry."""
+        return self._log.last_term
+
+    def recall(self) -> list[Install | Committed]:
+        """Deliver the copy on disk."""
+        durable, self._durable = self._durable, Durable()
+        installed = [self._restart(durable.snapshot)] if durable.snapshot is not None else []
+        return [*installed, *map(self._append, durable.entries)]
+
+    def after(self, index: Index) -> tuple[Entry, ...] | Snapshot:
+        """Return a batch of the entries after ``index``, or the snapshot if the next entry was compacted."""
+        if self._snapshot is not None and index < self._log.base_index:
+            return self._snapshot
+        return self._log.batch(Index(index + 1))
+
+    def contradicts(self, index: Index, req: ReqId, payload: bytes) -> bool:
+        """Whether the copy has a different entry at ``index``."""
+        return any((own.req, own.payload) != (req, payload) for own in self._log.between(index, index))
+
+    def add(self, term: Term, req: ReqId, payload: bytes) -> Committed:
+        """Deliver the next entry. Its term is raised to that of the previous entry if it is lower."""
+        entry = Entry(index=Index(self.index + 1), term=max(term, self.term), payload=payload, req=req)
+        self.disk.add(entry)
+        return self._append(entry)
+
+    def install(self, snapshot: Snapshot) -> Install:
+        """Deliver a snapshot that ends after the last entry."""
+        self.disk.begin_after(snapshot)
+        return self._restart(snapshot)
+
+    def learn(self, event: Learn) -> list[Install | Committed]:
+        """Deliver what is new in a part of a parent's log, unless that would leave a gap."""
+        if isinstance(event.content, Snapshot):
+            return [self.install(event.content)] if event.last_index > self.index else []
+        delivered: list[Install | Committed] = []
+        for entry in event.content:
+            if entry.index != self.index + 1 or entry.req is None:
+                continue
+            delivered.append(self.add(entry.term, entry.req, entry.payload))
+        return delivered
+
+    def compact(self, event: Compact) -> Snapshot | None:
+        """Take a snapshot of the host's state and return it; None if it would not be the newest."""
+        old, term = self._snapshot, self._log.term_at(event.index)
+        first = Index(old.index + 1 if old is not None else 1)
+        if event.index < first or not term:
+            return None
+        requests = EffectiveRequests(old.requests if old is not None else ())
+        for entry in self._log.between(first, event.index):
+            assert entry.req is not None
+            requests.take(entry.req)
+        self._snapshot = Snapshot(
+            index=event.index, term=term, configuration=Configuration(), requests=requests.heard(),
+            state=event.state,
+        )  # fmt: skip
+        self._log.forget(event.index, TAIL_BYTES)
+        self.disk.shorten(self._snapshot)
+        return self._snapshot
+
+    def _restart(self, snapshot: Snapshot) -> Install:
+        self._log = Log(base_index=snapshot.index, base_term=snapshot.term)
+        self._snapshot, self._requests = snapshot, EffectiveRequests(snapshot.requests)
+        return Install(index=snapshot.index, term=snapshot.term, state=snapshot.state)
+
+    def _append(self, entry: Entry) -> Committed:
+        assert entry.req is not None
+        self._log.append(entry)
+        is_new = self._requests.take(entry.req)
+        return Committed(
+            index=entry.index, term=entry.term, req=entry.req, payload=entry.payload, duplicate=not is_new
+        )
+
+
+class DiskCopy:
+    """The changes of the cache that are still to be written to the local disk."""
+
+    def __init__(self, *, is_kept: bool) -> None:
+        self._is_kept = is_kept
         self._entries: list[Entry] = []
         self._snapshot: Snapshot | None = None
         self._awaited: Index | None = None  # snapshot being written; later entries wait for it
         self._seq = 0
 
-    def recall(self, replay_buffer: ReplayBuffer) -> Iterator[Install | Committed]:
-        """Yield the entries that were delivered before this start, and add them to ``replay_buffer``."""
-        durable, self._durable = self._durable, Durable()
-        snapshot, requests = durable.snapshot, EffectiveRequests()
-        if snapshot is not None:
-            requests = EffectiveRequests(snapshot.requests)
-            place = BatchEnd(revision=0, batches=0, index=snapshot.index)
-            replay_buffer.restart(place, snapshot.index, snapshot.term, snapshot.requests)
-            yield Install(index=snapshot.index, term=snapshot.term, state=snapshot.state)
-        for entry in durable.entries:
-            assert entry.req is not None
-            replay_buffer.add(BatchEnd(revision=0, batches=0, index=entry.index), entry.term, (entry.req,))
-            self.index = entry.index
-            self._recalled = Committed(
-                index=entry.index,
-                term=entry.term,
-                req=entry.req,
-                payload=entry.payload,
-                duplicate=not requests.take(entry.req),
-            )
-            yield self._recalled
-
-    def contradicts(self, entry: Committed) -> bool:
-        """Whether ``entry`` from etcd differs from the last entry read from disk, at the same index."""
-        recalled = self._recalled
-        return recalled is not None and recalled.index == entry.index and recalled != entry
-
-    # New entries and snapshots
-
-    def add(self, entry: Committed) -> None:
+    def add(self, entry: Entry) -> None:
         """Record an entry that is delivered to the host."""
-        self.index = entry.index
         if self._is_kept:
-            self._entries.append(
-                Entry(index=entry.index, term=entry.term, payload=entry.payload, req=entry.req)
-            )
+            self._entries.append(entry)
 
     def begin_after(self, snapshot: Snapshot) -> None:
         """Restart the copy after a snapshot that replaces the host's state."""
-        self.index = snapshot.index
         self._entries.clear()
         if self._is_kept:
             self._snapshot, self._awaited = snapshot, snapshot.index

@@ -10,7 +10,6 @@ from collections.abc import Callable
 from synod.base.codec import MalformedError
 from synod.base.ids import Term
 from synod.base.usec import Usec
-from synod.log.etcd.cache import DiskCache
 from synod.log.etcd.election import Election
 from synod.log.etcd.keys import Anchor, decode_value, encode_value, end_of
 from synod.log.etcd.reader import Reader
@@ -30,44 +29,29 @@ from synod.log.etcd.requests import (
 from synod.log.etcd.responses import Response
 from synod.log.etcd.state import RequestFailure, State
 from synod.log.etcd.timing import HISTORY_USEC, PART_BYTES_MAX
-from synod.log.protocol.events import Compact
-from synod.log.protocol.membership import Configuration
 from synod.log.protocol.snapshot import Snapshot, encode_snapshot
 
 
 class Compaction:
     """The leader's housekeeping, which keeps etcd from filling up."""
 
-    def __init__(self, state: State, reader: Reader, election: Election, cache: DiskCache) -> None:
+    def __init__(self, state: State, reader: Reader, election: Election) -> None:
         self._state = state
         self._reader = reader
         self._election = election
-        self._cache = cache
         self._is_writing = False
         self._forget_at: Usec | None = None
         self._old_revision = 0  # the revision to compact at that time
 
     # Snapshots
 
-    def compact(self, event: Compact) -> None:
-        """Write a snapshot of the host's state to the local copy, and on the leader also to etcd."""
-        replay_buffer = self._reader.replay_buffer
-        if not replay_buffer.go_to(event.index) or not replay_buffer.term:
-            return
-        snapshot = Snapshot(
-            index=replay_buffer.index,
-            term=replay_buffer.term,
-            configuration=Configuration(),
-            requests=replay_buffer.requests.heard(),
-            state=event.state,
-        )
-        self._cache.shorten(snapshot)
-        if self._is_writing or not self._election.is_leading:
+    def compact(self, snapshot: Snapshot) -> None:
+        """Write a snapshot to etcd if this node leads."""
+        anchor = self._reader.anchor_for(snapshot.index)
+        if anchor is None or self._is_writing or not self._election.is_leading:
             return
         data = encode_snapshot(snapshot)
         parts = [data[begin : begin + PART_BYTES_MAX] for begin in range(0, len(data), PART_BYTES_MAX)]
-        place = replay_buffer.place
-        anchor = Anchor(revision=place.revision, batches=place.batches, index=place.index, base=Term(0))
         self._is_writing = True
         self._step((read(self._state.keys.anchor),), lambda response: self._begin(anchor, parts, response))
 

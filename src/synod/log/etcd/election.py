@@ -54,7 +54,6 @@ class Election:
         """The revision that created the newest leader key."""
 
         self.is_leading = False
-        self.avoids_leading = False
         self.confirmed_at = Usec(0)
         """No earlier leader was confirmed after this time."""
         self.taken_at = Usec(0)
@@ -134,10 +133,14 @@ class Election:
         self._act_at = state.now if successor == state.name else self._later(wait)
 
     def _later(self, wait: Usec) -> Usec:
-        """Return the time after ``wait`` plus a random delay. A reluctant node waits longer."""
-        timing = self._state.timing
-        wait = Usec(wait + self._state.entropy.below(timing.stream_loss_max))
-        return Usec(self._state.now + wait + (timing.election_min if self.avoids_leading else 0))
+        """Return the time after ``wait`` plus a random delay.
+
+        A reluctant node waits longer. So does a child: it has found no parent, and may be isolated.
+        """
+        state, timing = self._state, self._state.timing
+        wait = Usec(wait + state.entropy.below(timing.stream_loss_max))
+        is_last = state.avoids_leading or state.tier.is_child
+        return Usec(state.now + wait + (timing.election_min if is_last else 0))
 
     # Gaining and losing leadership
 
@@ -147,10 +150,12 @@ class Election:
             return
         # Repeat the attempt if it fails, or if its outcome is not seen.
         self._act_at = Usec(self._state.now + self._state.timing.election_min)
-        if self._holder is None:
-            self._state.ask(GRANT, grant(LEASE_SEC), self._campaign)
-        elif self._holder.node == self._state.name:
+        if self._holder is not None and self._holder.node == self._state.name:
             self._leave(self._try_again)
+        elif not self._state.tier.may_lead:
+            return
+        elif self._holder is None:
+            self._state.ask(GRANT, grant(LEASE_SEC), self._campaign)
         else:
             # Retry soon: etcd drops the request if it has lost its own leader and not noticed yet.
             self._act_at = Usec(self._state.now + RETRY_USEC)

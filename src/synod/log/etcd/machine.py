@@ -3,7 +3,8 @@
 
 Invariants:
 
-1. Entries are ordered by etcd's revisions. A node delivers only entries that it has read, and skips none.
+1. Entries are ordered by etcd's revisions. A node delivers only entries that it or its parent has read, and
+   skips none.
 2. A request takes effect once, however often it was written, because of the deduplication table.
 3. A node never relies on its own belief that it leads. Each confirmation needs a linearizable read of etcd.
 4. A request without a response may have been executed. Its outcome is reported as unknown, or the request is
@@ -22,20 +23,19 @@ The engine relies on these properties:
 
 No Synod node votes; etcd's members do, wherever they run. A node may write and lead if any endpoint connects
 it to a majority of those members.
+
+In two tiers, a child sends no request to etcd while it has a parent, and gets its entries through the event
+Learn. It reads etcd again when it enters the mesh, or has had no parent for DETACHED_USEC.
 """
 
 from synod.base.ids import Index, NodeName, Term
 from synod.base.machine import Entropy
 from synod.base.usec import Usec
-from synod.log.etcd.cache import DiskCache
-from synod.log.etcd.compaction import Compaction
-from synod.log.etcd.election import Election
+from synod.log.etcd.cache import Cache
+from synod.log.etcd.client import Client
 from synod.log.etcd.keys import Keys
-from synod.log.etcd.read_index import ReadIndex
-from synod.log.etcd.reader import Reader
 from synod.log.etcd.state import State
-from synod.log.etcd.timing import VACANCY_USEC
-from synod.log.etcd.writer import Writer
+from synod.log.etcd.timing import DETACHED_USEC, VACANCY_USEC
 from synod.log.protocol.effects import (
     ChangeRejected,
     Effect,
@@ -49,16 +49,17 @@ from synod.log.protocol.effects import (
 )
 from synod.log.protocol.entries import Durable, Entry
 from synod.log.protocol.events import (
-    Answered,
     ChangeMembership,
     Compact,
     Event,
+    Learn,
     PersistFailed,
     Propose,
     ReadIndexRequest,
+    SetParent,
+    SetTier,
     Several,
     SnapshotPersisted,
-    Tick,
     TransferLeadership,
 )
 from synod.log.protocol.snapshot import Snapshot
@@ -73,6 +74,7 @@ class EtcdLog:
     electors: tuple[NodeName, ...] = ()
     partner: NodeName | None = None
     is_founded = True
+    is_external = True
 
     def __init__(
         self,
@@ -93,12 +95,13 @@ class EtcdLog:
         self._state = State(
             name=name, keys=Keys(prefix), entropy=entropy, timing=timing if timing is not None else Timing()
         )
-        self._election = Election(self._state)
-        self._cache = DiskCache(durable)
-        self._reader = Reader(self._state, self._election, self._cache, may_be_empty=is_new)
-        self._looks = ReadIndex(self._state, self._reader, self._election)
-        self._writer = Writer(self._state, self._reader, self._election)
-        self._archive = Compaction(self._state, self._reader, self._election, self._cache)
+        self._cache = Cache(durable)
+        self._is_new = is_new
+        self._client: Client | None = None
+        self._connect_at: Usec | None = Usec(0)
+        """When this node begins to use etcd; None if it already does, or has a parent."""
+        self._term = Term(0)
+        """The newest term that a parent or an earlier client knew."""
         self._is_started = False
         self._was_quorate = False
         self._seen = self._outward
@@ -111,26 +114,26 @@ class EtcdLog:
     @property
     def avoids_leading(self) -> bool:
         """Whether this node lets the others campaign first."""
-        return self._election.avoids_leading
+        return self._state.avoids_leading
 
     @avoids_leading.setter
     def avoids_leading(self, value: bool) -> None:
-        self._election.avoids_leading = value
+        self._state.avoids_leading = value
 
     @property
     def role(self) -> Role:
         """The current role: leader or follower."""
-        return Role.LEADER if self._election.is_leading else Role.FOLLOWER
+        return Role.LEADER if self.leader == self._state.name else Role.FOLLOWER
 
     @property
     def term(self) -> Term:
         """The term of the newest leader."""
-        return self._election.term
+        return max(self._term, self._cache.term, self._client.election.term if self._client else Term(0))
 
     @property
     def leader(self) -> NodeName | None:
         """The leader, as far as this node has read."""
-        return self._election.leader
+        return self._client.election.leader if self._client is not None else None
 
     @property
     def vacancy(self) -> Usec:
@@ -150,25 +153,22 @@ class EtcdLog:
     @property
     def quorate(self) -> bool:
         """Whether etcd has responded within ``election_max``, which it does only with a majority."""
-        return self._looks.is_quorate and not self._state.damage
+        return self._client is not None and self._client.reads.is_quorate and not self._state.damage
 
     def match_index(self, peer: NodeName) -> Index | None:
         """Return the last index: any peer can read it from etcd, and must do so before it leads."""
         return self._cache.index
 
     def committed_after(self, index: Index) -> tuple[Entry, ...] | Snapshot:
-        """Fail, because a cluster with its log in etcd has a single tier."""
-        raise AssertionError("the log in etcd is not relayed")
+        """Return a batch of the entries after ``index``, or a snapshot if the next entry was compacted."""
+        return self._cache.after(index)
 
     @property
     def deadline(self) -> Usec | None:
         """The earliest time at which step() needs a Tick, or None if it needs none."""
-        if not self._is_started:
-            return Usec(0)
         if self._state.damage:
             return None
-        parts = (self._election, self._reader, self._looks, self._archive)
-        return min((part.deadline for part in parts if part.deadline is not None), default=None)
+        return self._client.deadline if self._client is not None else self._connect_at
 
     # Events
 
@@ -178,16 +178,18 @@ class EtcdLog:
         state.now = max(state.now, now)
         if not self._is_started:
             self._is_started = True
-            self._reader.begin()
+            state.effects += self._cache.recall()
+        if self._connect_at is not None and self._connect_at <= state.now:
+            self._client, self._connect_at = Client(state, self._cache, may_be_empty=self._is_new), None
         was_damaged = bool(state.damage)
         for one in event.events if isinstance(event, Several) else (event,):
             if state.damage:
-                self._refuse(one)
+                self._refuse(one, state.damage)
             else:
                 self._digest(one)
         if not was_damaged:
             self._settle()
-        unsaved = self._cache.take_unsaved()
+        unsaved = self._cache.disk.take_unsaved()
         if unsaved is not None:
             state.effects.append(unsaved)
         effects, state.effects = tuple(state.effects), []
@@ -195,32 +197,39 @@ class EtcdLog:
 
     def _digest(self, event: Event) -> None:
         match event:
-            case Tick():
-                for part in (self._election, self._reader, self._looks, self._archive):
-                    part.tick()
-            case Answered():
-                self._state.answered(event)
-            case Propose():
-                self._writer.propose(event, quorate=self.quorate)
-            case ReadIndexRequest(token=token):
-                self._looks.ask(token)
+            case SetParent(parent=parent):
+                self._set_parent(parent)
+            case SetTier():
+                self._state.tier = event
+                if self._client is None and not event.is_child:
+                    self._connect_at = self._state.now
+            case Learn() if self._client is None:
+                self._term = max(self._term, event.term)
+                self._state.effects += self._cache.learn(event)
             case Compact():
-                self._archive.compact(event)
-            case TransferLeadership(to=to):
-                self._election.transfer(to)
+                snapshot = self._cache.compact(event)
+                if snapshot is not None and self._client is not None:
+                    self._client.compaction.compact(snapshot)
             case ChangeMembership():
-                self._refuse(event)
+                self._refuse(event, "the log is kept in etcd, so the nodes do not vote")
             case SnapshotPersisted() | PersistFailed():
-                self._cache.hear(event)
+                self._cache.disk.hear(event)
+            case _ if self._client is not None:
+                self._client.handle(event)
             case _:
-                pass  # the remaining events concern only Raft
+                self._refuse(event, "this node has no parent")
 
-    def _refuse(self, event: Event) -> None:
+    def _set_parent(self, parent: NodeName | None) -> None:
+        if parent is not None:
+            if self._client is not None:
+                self._client.close()
+            self._term, self._client, self._connect_at = self.term, None, None
+        elif self._client is None and self._connect_at is None:
+            self._connect_at = Usec(self._state.now + DETACHED_USEC)
+
+    def _refuse(self, event: Event, reason: str) -> None:
         """Reject the event if it is a request that expects a result."""
-        effects, reason = (
-            self._state.effects,
-            self._state.damage or "the log is kept in etcd, so the nodes do not vote",
-        )
+        effects = self._state.effects
         match event:
             case Propose(req=req):
                 effects.append(ProposalRejected(req=req, reason=reason, definite=True))
@@ -241,10 +250,11 @@ class EtcdLog:
 
     def _settle(self) -> None:
         """Report changes of role and quorum, and complete the requests that are ready."""
-        state = self._state
-        if state.damage:
-            self._election.resign()
-        self._writer.settle()
+        state, client = self._state, self._client
+        if client is not None:
+            if state.damage or (client.election.is_leading and not state.tier.may_lead):
+                client.election.resign()
+            client.writer.settle()
         if self._outward != self._seen:
             self._seen = self._outward
             state.effects.append(
@@ -252,10 +262,11 @@ class EtcdLog:
                     role=self.role,
                     term=self.term,
                     leader=self.leader,
-                    confirmed_at=self._election.confirmed_at,
+                    confirmed_at=client.election.confirmed_at if client is not None else state.now,
                 )
             )
-        self._looks.settle()
+        if client is not None:
+            client.reads.settle()
         if self.quorate is not self._was_quorate:
             self._was_quorate = self.quorate
             state.effects.append(QuorumRegained() if self.quorate else QuorumLost())

@@ -93,6 +93,11 @@ class ReadIndex:
             del self._known[token], self._until[token]
             self._state.effects.append(ReadReady(token=token, index=self._reader.index))
 
+    def abandon(self) -> None:
+        """Fail all pending read barriers."""
+        for token in list(self._until):
+            self._fail(token)
+
     def _fail(self, token: int) -> None:
         if self._until.pop(token, None) is not None:
             self._known.pop(token, None)

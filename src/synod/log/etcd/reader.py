@@ -7,23 +7,22 @@ permanently. So the reader does not rely on the watch. Every write of a batch or
 increments the version of a counter key, and a gap in a counter triggers another full read.
 """
 
+from collections import deque
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import groupby
 from typing import Final
 
 from synod.base.codec import MalformedError
 from synod.base.ids import Index, Term
 from synod.base.usec import Usec
-from synod.log.etcd.cache import BatchEnd, DiskCache, ReplayBuffer
+from synod.log.etcd.cache import Cache
 from synod.log.etcd.election import Election
-from synod.log.etcd.keys import Anchor, Batch, after, decode_value, end_of
+from synod.log.etcd.keys import Anchor, Batch, Proposal, after, decode_value, end_of
 from synod.log.etcd.requests import TXN, WATCH, read, txn, watch
 from synod.log.etcd.responses import Pair, Response
 from synod.log.etcd.state import RequestFailure, State
 from synod.log.etcd.timing import PAGE_PAIRS_MAX, RETRY_USEC
-from synod.log.protocol.dedup import EffectiveRequests
-from synod.log.protocol.effects import Committed, Install
 from synod.log.protocol.snapshot import decode_snapshot
 
 _NOTHING: Final = Anchor(revision=0, batches=0, index=Index(0), base=Term(0))
@@ -48,7 +47,7 @@ class _FullRead:
 class Reader:
     """Delivers each entry once, in order."""
 
-    def __init__(self, state: State, election: Election, cache: DiskCache, *, may_be_empty: bool) -> None:
+    def __init__(self, state: State, election: Election, cache: Cache, *, may_be_empty: bool) -> None:
         self._may_be_empty = may_be_empty
         self._state = state
         self._election = election
@@ -63,12 +62,9 @@ class Reader:
         """The number of writes of the leader key."""
 
         self.index = Index(0)
-        self.term = Term(0)
-        """The term of the last delivered entry."""
+        """The index of the last entry in those batches."""
 
-        self.replay_buffer = ReplayBuffer()
-        self._requests = EffectiveRequests()
-        self._installed = Index(0)  # the last index of the latest installed snapshot
+        self._ends = deque([_NOTHING])  # the end of each batch since the last snapshot
         self.seen = 0
         """The revision of the latest watch event or full read."""
 
@@ -90,12 +86,16 @@ class Reader:
     def _retry(self, what: Callable[[], None]) -> None:
         self._again = (max(self._state.now, Usec(self._tried_at + RETRY_USEC)), what)
 
-    # Full read
+    def anchor_for(self, index: Index) -> Anchor | None:
+        """Return the end of the last batch that a snapshot up to ``index`` covers, and forget earlier ends.
 
-    def begin(self) -> None:
-        """Deliver the local copy of the log, and then read etcd."""
-        self._state.effects += self._cache.recall(self.replay_buffer)
-        self.load()
+        The result is None if etcd already has a newer snapshot.
+        """
+        while len(self._ends) > 1 and self._ends[1].index <= index:
+            self._ends.popleft()
+        return self._ends[0] if self._ends[0].index <= index else None
+
+    # Full read
 
     def load(self) -> None:
         """Begin a full read, which delivers any missing entries and then starts the watch."""
@@ -129,7 +129,7 @@ class Reader:
         def read_entries() -> None:
             self._read_all(full_read, keys.entries, full_read.entries, lambda: self._take(full_read))
 
-        if anchor.index > self.index:
+        if anchor.index > self._cache.index:
             return self._read_all(full_read, keys.parts(anchor.revision), full_read.parts, read_entries)
         return read_entries()
 
@@ -156,11 +156,11 @@ class Reader:
         self._state.fail(f"etcd has lost entries under '{entries}': {_LOSS}")
 
     def _take(self, full_read: _FullRead) -> None:
-        if not self.revision:
-            self.replay_buffer = ReplayBuffer()  # entries from the local copy have no etcd revisions
-        if full_read.anchor.index > self.index and not self._install(full_read):
+        if full_read.anchor.index > self._cache.index and not self._install(full_read):
             return
         anchor, by_age = full_read.anchor, sorted(full_read.entries, key=lambda pair: pair.modified)
+        if anchor.index > self.index:
+            self.index, self.batches, self._ends = anchor.index, anchor.batches, deque([anchor])
         entries = [pair for pair in by_age if pair.modified > anchor.revision]
         if anchor.batches + len(entries) != full_read.batches:
             count = f"found {len(entries)} of {full_read.batches - anchor.batches} batches"
@@ -182,16 +182,7 @@ class Reader:
         except MalformedError as error:
             self._state.fail(f"the snapshot in etcd is damaged: {error}")
             return False
-        anchor = full_read.anchor
-        place = BatchEnd(revision=anchor.revision, batches=anchor.batches, index=anchor.index)
-        self.replay_buffer.restart(place, snapshot.index, snapshot.term, snapshot.requests)
-        self._requests = EffectiveRequests(snapshot.requests)
-        self.index, self.term, self.batches = anchor.index, snapshot.term, anchor.batches
-        self._installed = snapshot.index
-        if snapshot.index > self._cache.index:
-            self._cache.begin_after(snapshot)
-            effect = Install(index=snapshot.index, term=snapshot.term, state=snapshot.state)
-            self._state.effects.append(effect)
+        self._state.effects.append(self._cache.install(snapshot))
         return True
 
     # Watch
@@ -248,33 +239,21 @@ class Reader:
             self._state.fail(f"'{pair.key}' in etcd {text}")
             return False
         self.batches += 1
-        self.term = max(self.term, batch.term)
         for entry in batch.entries:
             self.index = Index(self.index + 1)
-            if self.index > self._installed:
-                is_new = self._requests.take(entry.req)
-                effect = Committed(
-                    index=self.index,
-                    term=self.term,
-                    req=entry.req,
-                    payload=entry.payload,
-                    duplicate=not is_new,
-                )
-                if not self._tell(effect):
-                    return False
-        place = BatchEnd(revision=pair.modified, batches=self.batches, index=self.index)
-        self.replay_buffer.add(place, self.term, tuple(entry.req for entry in batch.entries))
+            if not self._tell(batch.term, entry):
+                return False
+        self._ends.append(replace(_NOTHING, revision=pair.modified, batches=self.batches, index=self.index))
         return True
 
-    def _tell(self, entry: Committed) -> bool:
+    def _tell(self, term: Term, entry: Proposal) -> bool:
         """Deliver an entry unless the local copy had it. Return False if it contradicts that copy."""
-        if self._cache.contradicts(entry):
+        if self._cache.contradicts(self.index, entry.req, entry.payload):
             entries = self._state.keys.entries
-            self._state.fail(f"entry {entry.index} under '{entries}' has changed in etcd: {_LOSS}")
+            self._state.fail(f"entry {self.index} under '{entries}' has changed in etcd: {_LOSS}")
             return False
-        if entry.index > self._cache.index:
-            self._cache.add(entry)
-            self._state.effects.append(entry)
+        if self.index > self._cache.index:
+            self._state.effects.append(self._cache.add(term, entry.req, entry.payload))
         return True
 
 

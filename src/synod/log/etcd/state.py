@@ -13,8 +13,8 @@ from synod.log.etcd.keys import Keys
 from synod.log.etcd.requests import WATCH, Json
 from synod.log.etcd.responses import Response, parse_response
 from synod.log.etcd.timing import TIMEOUT_USEC
-from synod.log.protocol.effects import Ask, Effect, StorageFailed
-from synod.log.protocol.events import Answered, Outcome
+from synod.log.protocol.effects import Ask, CancelRequests, Effect, StorageFailed
+from synod.log.protocol.events import Answered, Outcome, SetTier
 from synod.log.protocol.timing import Timing
 
 
@@ -40,6 +40,8 @@ class State:
         self.entropy: Final = entropy
         self.now = Usec(0)
         self.effects: list[Effect] = []
+        self.avoids_leading = False
+        self.tier = SetTier(is_child=False, may_lead=True)
         self.damage = ""
         """The reason why the log can no longer be read, or "". The failure is permanent."""
 
@@ -64,6 +66,11 @@ class State:
         if event.status is not Outcome.DONE or event.call != self._watch:
             del self._open[event.call]
         then(_read(event))
+
+    def cancel(self) -> None:
+        """Cancel the watch and all pending requests. Their callbacks are not called."""
+        self._open.clear()
+        self.effects.append(CancelRequests())
 
     def fail(self, reason: str) -> None:
         """Stop the log permanently, because the data in etcd is not the data that was written."""

@@ -27,6 +27,13 @@ VACANCY_USEC: Final = Usec(2 * USEC_PER_SEC)
 This is twice ``--election-timeout``, whose default is 1 s. No node can gain or lose leadership before that.
 """
 
+DETACHED_USEC: Final = Usec(2 * USEC_PER_SEC)
+"""How long a child looks for another parent before it reads etcd itself.
+
+An ordinary failover takes less. After the loss of the whole mesh, enough of the default lease remains to
+elect a child and to attach to it.
+"""
+
 RETRY_USEC: Final = Usec(100 * USEC_PER_MSEC)
 """The interval between retries of a failed request.
 

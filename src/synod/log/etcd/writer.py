@@ -103,10 +103,13 @@ class Writer:
                 case Committed(req=req):
                     self._open.pop(req, None)
                 case Install():
-                    waiting = [one.req for one in self._waiting]
-                    reason = "a snapshot was installed, which may or may not include the proposal"
-                    sent = [req for req in self._open if req not in waiting]
-                    self._give_up(sent, RequestFailure(reason=reason, is_definite=False))
+                    self.abandon("a snapshot was installed, which may or may not include the proposal")
+
+    def abandon(self, reason: str) -> None:
+        """Reject all pending proposals. The outcome of those that were sent is unknown."""
+        waiting = [one.req for one in self._waiting]
+        sent = [req for req in self._open if req not in waiting]
+        self._give_up(sent, RequestFailure(reason=reason, is_definite=False))
 
     def _reject(self, req: ReqId, reason: str, *, is_definite: bool) -> None:
         self._state.effects.append(ProposalRejected(req=req, reason=reason, definite=is_definite))

@@ -91,6 +91,11 @@ class Ask:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class CancelRequests:
+    """Disconnect from the external service. A pending Ask needs no Answered, and may still be executed."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Committed:
     """The next committed payload, in log order."""
 
@@ -216,6 +221,6 @@ class ChildStalled:
     peer: NodeName
 
 
-Effect = (Persist | Send | Ask | Committed | Install | ViewChange | RoleChanged | QuorumLost
+Effect = (Persist | Send | Ask | CancelRequests | Committed | Install | ViewChange | RoleChanged | QuorumLost
           | QuorumRegained | ReadReady | ReadFailed | ProposalRejected | ChangeRejected | TransferRejected
           | StorageFailed | ChildStalled)

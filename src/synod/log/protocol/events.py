@@ -151,6 +151,15 @@ class SetParent:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class SetTier:
+    """This node's place in the tiers has changed. Raft ignores it, because its configuration says as much."""
+
+    is_child: bool
+    may_lead: bool
+    """False on a satellite in a cluster with two tiers, where the leader is also a parent."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Learn:
     """Store and deliver a part of the log that a parent has committed.
 
@@ -182,4 +191,4 @@ class Several:
 
 Event = (Tick | Several | Receive | PeerLost | PeerDoubted | PeerOff | Persisted | SnapshotPersisted
          | PersistFailed | Answered | Propose | Compact | ChangeMembership | TransferLeadership
-         | ReadIndexRequest | MajorityReconnected | SetParent | Learn)
+         | ReadIndexRequest | MajorityReconnected | SetParent | Learn | SetTier)

@@ -31,6 +31,10 @@ class LogCore(Protocol):
         """Whether this node founded the log, or has received a part of it."""
 
     @property
+    def is_external(self) -> bool:
+        """Whether an external service keeps the log."""
+
+    @property
     def role(self) -> Role:
         """The current role."""
 

@@ -127,6 +127,11 @@ class Raft:
         return bool(self.last_index or self.voters)
 
     @property
+    def is_external(self) -> bool:
+        """Whether an external service keeps the log."""
+        return False
+
+    @property
     def role(self) -> Role:
         """The current role."""
         return self._state.role

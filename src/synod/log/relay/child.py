@@ -71,6 +71,9 @@ class Child:
         """Continue with another parent, or without one."""
         self.parent, self._chunks = parent, bytearray()
         self._unstored.clear()
+        if self.status is None and parent is not None and self._backend.is_external:
+            # The backend now disconnects from the service, which is no loss of the quorum.
+            self.status = LogStatus(leader=self._backend.leader, is_quorate=self._backend.quorate)
         if self.status is not None:
             self._status_until = sooner(self._status_until, Usec(now + FAILOVER_USEC))
         effects = self._abandon("the parent changed before the outcome was known") + self._readers.abandon()

@@ -94,7 +94,8 @@ class RelayedLog:
         parent = self._child.parent
         match event:
             case SetParent():
-                return self._child.set_parent(event.parent, now)
+                effects = self._child.set_parent(event.parent, now)
+                return [*self.backend.step(event, now), *effects]
             case Propose() | ReadIndexRequest() if parent is not None and self.role is not Role.LEADER:
                 return self._child.ask(parent, event, now)
             case Receive(peer=peer, message=message) if is_sensible(message):
@@ -143,6 +144,11 @@ class RelayedLog:
     def is_founded(self) -> bool:
         """Whether this node founded the log, or has received a part of it."""
         return self.backend.is_founded
+
+    @property
+    def is_external(self) -> bool:
+        """Whether an external service keeps the log."""
+        return self.backend.is_external
 
     @property
     def role(self) -> Role:

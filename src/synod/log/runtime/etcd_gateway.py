@@ -117,14 +117,18 @@ class Gateway:
         task.add_done_callback(self._tasks.discard)
         return task
 
-    async def stop(self) -> None:
-        """Close all connections. Pending requests get no Answered."""
-        tasks = list(self._tasks)
-        for task in tasks:
+    def cancel(self) -> None:
+        """Close all connections. Pending requests get no Answered, and a later request connects again."""
+        for task in self._tasks:
             task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
         for endpoint in self._endpoints:
             self._hang_up(endpoint)
+
+    async def stop(self) -> None:
+        """Like cancel(), but also wait until the pending requests have ended."""
+        self.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+        self.cancel()  # a request may have kept a connection that was opened just before
 
     def _say(self, effect: Ask, status: Outcome, body: Mapping[str, object]) -> None:
         self._answered(Answered(call=effect.call, status=status, body=body))

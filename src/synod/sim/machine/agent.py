@@ -26,7 +26,7 @@ from synod.engine.protocol.requests import (
     Unmanage,
 )
 from synod.gossip import events as gossip
-from synod.log.protocol.effects import Ask, Persist
+from synod.log.protocol.effects import Ask, CancelRequests, Persist
 from synod.model.commands import RequestedRole
 from synod.model.spec import UnitSpec
 from synod.model.unit_state import mirror_of
@@ -90,7 +90,7 @@ class Machine(Protocol):
     def shut_down(self, *, is_reboot: bool) -> None:
         """Power off or reboot in order."""
 
-    ask_service: Callable[[Ask], None]
+    ask_service: Callable[[Ask | CancelRequests], None]
     """Sends a request to the external service that keeps the log, if there is one."""
     log_closed: Callable[[effects.LogClosed], None]
     """Switches this node to the next log, after the current log was closed."""
@@ -350,7 +350,7 @@ class Agent:
         match effect:
             case Persist():
                 machine.disk.write(effect, self._persisted, self._saved)
-            case Ask():
+            case Ask() | CancelRequests():
                 machine.ask_service(effect)
             case effects.Send() if self._withheld is not None and self._is_relayed(effect):
                 self._withheld.setdefault(effect.peer, []).append(encode_message(effect.message))

@@ -12,7 +12,7 @@ from synod.engine.cluster.log_adapter import GROWTH_BYTES_MIN
 from synod.engine.fencing.lease import HANG_USEC_MAX, LeaseTiming
 from synod.engine.node import Node
 from synod.engine.protocol import effects, events
-from synod.log.protocol.effects import Ask
+from synod.log.protocol.effects import Ask, CancelRequests
 from synod.log.protocol.membership import Configuration
 from synod.log.protocol.stored import Stored
 from synod.log.raft.machine import Raft
@@ -117,7 +117,7 @@ class Machine:
         """The fence devices that this machine can use: each works, fails or hangs."""
         self.switch_off: Callable[[NodeName], None] = lambda _: None
         """Powers off the target of a working fence device."""
-        self.ask_service: Callable[[Ask], None] = lambda _: None
+        self.ask_service: Callable[[Ask | CancelRequests], None] = lambda _: None
         self.log_closed: Callable[[effects.LogClosed], None] = lambda _: None
         self.watchdog = self._new_watchdog()
         self.services = self._new_services()
