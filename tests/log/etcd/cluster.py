@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Simulated clusters with their log in etcd: the fuzz runs and checkers of synod.sim on that backend."""
 
+from collections import Counter
+from dataclasses import replace
 from itertools import count
 
 from synod.agent.member.log_backend import ETCD_LEASE
@@ -8,7 +10,7 @@ from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.engine.node import Node
 from synod.log.etcd.machine import EtcdLog
-from synod.log.protocol.effects import Ask, Committed, Effect
+from synod.log.protocol.effects import Ask, CancelRequests, Committed, Effect
 from synod.log.protocol.entries import Entry
 from synod.log.protocol.events import Answered, Event, Outcome
 from synod.sim.core.clock import Rng
@@ -19,6 +21,7 @@ from synod.sim.world import World
 from tests.log.etcd.model import Etcd, Json
 
 DELAY_USEC = 3 * USEC_PER_MSEC
+PREFIX = "/synod/sim"
 
 
 class Watched(EtcdLog):
@@ -50,8 +53,11 @@ class Service:
         """Whether its members run on the nodes of the cluster, so that it shares their fate."""
         self.cut: dict[NodeName, int] = {}
         """Who does not reach it, until when."""
+        self.requests = Counter[str]()
+        """How many requests each node has sent."""
         self.world: World
         self._watches: dict[int, tuple[Agent, Ask, int]] = {}
+        self._cancellations = Counter[Agent]()
         self._numbers = count(1)
 
     @property
@@ -68,13 +74,20 @@ class Service:
         """Make a node as the simulator does, with a log in etcd."""
         log = Watched(
             name=options["name"],
-            prefix="/synod/sim",
+            prefix=PREFIX,
             entropy=self.rng.fork(options["name"], options["boot"], options["agent"]),
             is_new=True,
             durable=self.world.machines[options["name"]].disk.stored.durable,
+            tail_bytes=options["growth_bytes_min"],
         )
         log.committed = self.committed
-        return Node(**(options | {"log_core": log, "lease": ETCD_LEASE}))
+        lease = replace(ETCD_LEASE, asked=options["lease"].asked)
+        return Node(**(options | {"log_core": log, "lease": lease}))
+
+    @property
+    def watchers(self) -> set[str]:
+        """Return the nodes whose agents have a watch."""
+        return {agent.machine.name for agent, _, _ in self._watches.values() if agent.is_alive}
 
     def serve(self, world: World) -> None:
         """Be there for the machines of a world."""
@@ -108,10 +121,15 @@ class Service:
         ]  # fmt: skip
         return machine.is_on and 2 * len(near) > len(machines)
 
-    def ask(self, machine: Machine, ask: Ask) -> None:
+    def ask(self, machine: Machine, ask: Ask | CancelRequests) -> None:
         agent = machine.agent
         assert agent is not None
-        is_answered = [False]
+        if isinstance(ask, CancelRequests):
+            self._cancellations[agent] += 1
+            self._end_watch(agent)
+            return
+        self.requests[machine.name] += 1
+        is_answered, cancellations = [False], self._cancellations[agent]
 
         def answer(status: Outcome, body: Json) -> None:
             if not is_answered[0]:
@@ -124,9 +142,9 @@ class Service:
                     self._answer(agent, ask, Outcome.UNKNOWN, {})
                 return
             if ask.path == "watch":
-                self._watches = {
-                    number: one for number, one in self._watches.items() if one[0] is not agent
-                }
+                if cancellations != self._cancellations[agent]:
+                    return
+                self._end_watch(agent)
                 request = ask.body["create_request"]
                 self._watches[next(self._numbers)] = (agent, ask, int(request["start_revision"]) - 1)  # type: ignore[index]
             else:
@@ -138,6 +156,9 @@ class Service:
         self._later(arrive)
         if ask.path != "watch":
             self.world.clock.after(ask.timeout_usec, lambda: answer(Outcome.UNKNOWN, {}))
+
+    def _end_watch(self, agent: Agent) -> None:
+        self._watches = {number: one for number, one in self._watches.items() if one[0] is not agent}
 
     def _later(self, action) -> None:  # type: ignore[no-untyped-def]
         self.world.clock.after(self.rng.between(DELAY_USEC // 10, DELAY_USEC), action)

@@ -9,17 +9,16 @@ from dataclasses import replace
 
 import pytest
 
-from synod.base.ids import Index
+from synod.base.ids import Index, Term
 from synod.log.etcd import election, reader
-from synod.log.etcd.cache import ReplayBuffer
 from synod.log.etcd.election import Election
+from synod.log.etcd.keys import Anchor, Proposal
 from synod.log.etcd.read_index import ReadIndex
 from synod.log.etcd.reader import Reader
 from synod.log.etcd.responses import Response
 from synod.log.etcd.state import RequestFailure
 from synod.log.etcd.writer import Writer
 from synod.log.protocol.dedup import EffectiveRequests
-from synod.log.protocol.effects import Committed
 from synod.log.protocol.entries import ReqId
 from tests.log.etcd.checks import ViolationError
 from tests.log.etcd.test_fuzz import play_seed
@@ -101,22 +100,19 @@ def lost_answer_is_taken_for_a_refusal(patch: pytest.MonkeyPatch) -> None:
 
 @caught_by("one order", "state machine safety", "order")
 def snapshot_is_said_to_cover_all_that_was_delivered(patch: pytest.MonkeyPatch) -> None:
-    go_to = ReplayBuffer.go_to
+    anchor_for = Reader.anchor_for
 
-    def careless(self: ReplayBuffer, index: Index) -> bool:
-        return (
-            go_to(self, index)
-            and go_to(self, self._ahead[-1][0].index if self._ahead else index) is not None
-        )
+    def careless(self: Reader, _: Index) -> Anchor | None:
+        return anchor_for(self, self.index)
 
-    patch.setattr(ReplayBuffer, "go_to", careless)
+    patch.setattr(Reader, "anchor_for", careless)
 
 
 @caught_by("order", "state machine safety")
 def host_is_told_again_what_its_disk_knew(patch: pytest.MonkeyPatch) -> None:
-    def careless(self: Reader, entry: Committed) -> bool:
-        self._cache.add(entry)
-        self._state.effects.append(entry)
+    def careless(self: Reader, term: Term, entry: Proposal) -> bool:
+        delivered = self._cache.add(term, entry.req, entry.payload)
+        self._state.effects.append(replace(delivered, index=self.index))
         return True
 
     patch.setattr(Reader, "_tell", careless)

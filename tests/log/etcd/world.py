@@ -15,10 +15,12 @@ from synod.log.protocol.events import (
     Answered,
     Compact,
     Event,
+    Learn,
     Outcome,
     PersistFailed,
     Propose,
     ReadIndexRequest,
+    SetParent,
     SnapshotPersisted,
     Tick,
     TransferLeadership,
@@ -123,6 +125,7 @@ class FuzzRun:
             entropy=Rng((self.seed, host.name, host.boot)),
             is_new=True,
             durable=host.disk.stored.durable,
+            tail_bytes=0,
         )
         self.checker.forget(host.name)
         self.step(host, Tick())
@@ -317,6 +320,24 @@ class FuzzRun:
             index = self.rng.choice(list(host.states)[-4:])
             self.step(host, Compact(index=index, state=host.states[index]))
 
+    def follow(self, host: Host) -> None:
+        """Attach to another node, get a part of its log, and lose that parent again."""
+        parent = self.rng.choice(self.up())
+        if parent is host or host.log.leader == host.name:
+            return
+        boot, log = host.boot, parent.log
+
+        def relay() -> None:
+            if not host.is_up or host.boot != boot:
+                return
+            if host.log.commit_index < log.commit_index:
+                content = log.committed_after(host.log.commit_index)
+                self.step(host, Learn(term=log.term, commit=log.commit_index, content=content))
+            self.step(host, SetParent(parent=None))
+
+        self.step(host, SetParent(parent=parent.name))
+        self.after(self.rng.randrange(3000 * MSEC), relay)
+
     def forget_history(self, _: Host) -> None:
         self.etcd.ask("kv/compaction", {"revision": str(self.rng.randrange(1, self.etcd.revision + 1))})
 
@@ -382,4 +403,5 @@ _TROUBLES: dict[float, Callable[[FuzzRun, Host], object]] = {  # by weight, all 
     40: FuzzRun.propose, 15: FuzzRun.read, 12: FuzzRun.retry, 8: FuzzRun.compact, 7.8: FuzzRun.heal,
     6: FuzzRun.forget_history, 5: FuzzRun.crash, 4.9: FuzzRun.end_watch, 4: FuzzRun.cut, 3.9: FuzzRun.pause,
     3.8: FuzzRun.transfer, 2: FuzzRun.stop_etcd, 1.9: FuzzRun.forget_watch, 1: FuzzRun.break_disk,
+    4.5: FuzzRun.follow,
 }  # fmt: skip

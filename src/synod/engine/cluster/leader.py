@@ -167,6 +167,8 @@ class LeaderTasks:
         count = sum(row.state is not NodeState.LEFT for row in state.nodes.values())
         if voters and count > SINGLE_TIER_NODES_MAX:
             mesh = sorted({self._view.me, *voters, *self.desired_voters(voters)} & state.nodes.keys())
+        elif count > SINGLE_TIER_NODES_MAX:
+            mesh = self._choice.parents()
         if tuple(mesh) != state.mesh and not self._is_setting_mesh:
             self._is_setting_mesh = True
             self._proposals.put(

@@ -155,9 +155,13 @@ class LogAdapter:
         """Offer the leadership to a disconnected peer; return False if the log cannot make an offer.
 
         Only an external log can make an offer. The peer receives the offer from that log, and becomes the
-        leader only if it is alive.
+        leader only if it is alive. There is no leader while an offer is open, so children, which may be
+        many, get offers only from a leader that reaches no node.
         """
-        if self._log_core.voters:
+        view = self._view
+        is_satellite = view.state.nodes[peer].role is RequestedRole.SATELLITE
+        is_skipped = view.state.is_child(peer) and (is_satellite or view.connected or view.relayed)
+        if not self._log_core.is_external or is_skipped:
             return False
         self.post(events.TransferLeadership(to=peer))
         return True
@@ -247,7 +251,8 @@ class Compaction:
     def reconcile(self, committed: Index) -> None:
         """Take a snapshot if the log has grown enough. ``committed`` is the last entry in the state."""
         has_grown = self._growth >= max(self._size, self._growth_bytes_min)
-        if has_grown and self._encoder.prepare(self._view.state, ROWS_MAX):
+        # All nodes must begin the next log at the closing entry, so no snapshot may end after that entry.
+        if has_grown and not self._view.state.successor and self._encoder.prepare(self._view.state, ROWS_MAX):
             state = self._encoder.encode(self._view.state)
             self._growth, self._size = 0, len(state)
             self._post(Compact(index=committed, state=state))

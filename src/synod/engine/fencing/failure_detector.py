@@ -206,6 +206,7 @@ class FailureDetector:
     def child_attached(self, name: NodeName) -> None:
         """Record that a child has a parent that this node reaches."""
         self._losses.pop(name, None)
+        self._offered.pop(name, None)
         self._fencing.forget(name)
 
     def child_detached(self, name: NodeName, report: RouteLost | None) -> None:
@@ -321,7 +322,7 @@ class FailureDetector:
         """Offer the leadership to an unreachable node; return whether any offer is still open."""
         if any(since + TRANSFER_USEC > self._view.now for since in self._offered.values()):
             return True
-        if name in self._view.connected or name in self._offered or not self._offer_to(name):
+        if self._view.is_in_contact(name) or name in self._offered or not self._offer_to(name):
             return False
         self._offered[name] = self._view.now
         return True

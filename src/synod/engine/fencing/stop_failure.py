@@ -171,4 +171,4 @@ class StopFailures:
         others = [name for name in voters if name != view.me and view.is_in_contact(name)]
         if len(voters) == PAIR and view.me in voters:
             return any(view.me in view.state.nodes[name].fences for name in others)
-        return not voters or len(others) >= majority(len(voters))
+        return len(others) >= majority(len(voters)) if voters else view.state.mesh != (view.me,)

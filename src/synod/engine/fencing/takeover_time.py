@@ -230,8 +230,10 @@ def is_survived(state: ClusterState, node: NodeName, voters: tuple[NodeName, ...
     """Whether the cluster keeps its quorum when it loses a node.
 
     That is the case if the other voters are a majority, or if the remaining voter of a pair can fence the
-    node. It is always true with an external log, where no node votes.
+    node. With an external log no node votes, but children need a parent.
     """
+    if not voters:
+        return state.mesh != (node,)
     left = [name for name in voters if name != node]
     breaks_tie = len(left) == 1 and len(voters) == PAIR and node in state.nodes[left[0]].fences
-    return not voters or len(left) >= majority(len(voters)) or breaks_tie
+    return len(left) >= majority(len(voters)) or breaks_tie

@@ -172,7 +172,7 @@ class ParentHealth(Enum):
     NO_LEADER = "no-leader"
     """It has no working leader, but an election may change that at any moment."""
     CUT_OFF = "cut-off"
-    """It reaches no majority of the voters, or cannot follow the log."""
+    """It reaches no majority of the voters or of etcd, or cannot follow the log."""
     LEAVING = "leaving"
     """It is shutting down, or leaving the cluster."""
 
@@ -183,6 +183,8 @@ class ParentStatus:
 
     health: ParentHealth
     commit: int
+    is_external: bool = False
+    """Whether the sender's log is in etcd. Nodes differ in this while the log is being migrated."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -153,7 +153,8 @@ class ParentMonitor:
             (None if view.relayed else begin, REPLY_USEC),
         ]
         if view.is_current:  # a lost node gets no renewal from any parent
-            waits.append((lease.waiting_since, max(lease.timing.stop_at // 3, LEASE_WAIT_USEC_MIN)))
+            span = max(lease.timing.stop_at // 3, LEASE_WAIT_USEC_MIN, self._log.vacancy)
+            waits.append((lease.waiting_since, span))
         return Usec(min(max(since, begin) + span for since, span in waits if since is not None))
 
 
@@ -205,6 +206,8 @@ class Attachment:
 
     def receive(self, peer: NodeName, status: ParentStatus) -> None:
         """Record the status of the parent or of a candidate."""
+        if status.is_external != self._log.is_external:
+            return  # only one of the two nodes has migrated its log, and entries of two logs must not mix
         if peer == self._view.parent and self._monitor is not None:
             self._monitor.receive(status)
         elif peer in self._dialed:
@@ -227,7 +230,9 @@ class Attachment:
         self._dialed = {name: status for name, status in self._dialed.items() if name in nodes}
         if self._informant is not None and self._informant in nodes:
             self._dialed[self._informant], self._informant = None, None
-        if self._dial_at is not None and not self._dialed:
+        is_detached = self._state is AttachmentState.DETACHED
+        has_untried = is_detached and self._tried_at and any(name not in self._tried_at for name in nodes)
+        if self._dial_at is not None and (has_untried or not self._dialed):
             self._dial_at = self._view.now
 
     def reconsider(self) -> None:

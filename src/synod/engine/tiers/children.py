@@ -93,9 +93,7 @@ class Children:
         """Offer this node as a parent on a new CHILD stream, if it accepts children."""
         self._streams[peer] = None
         if self._told_health is not None:
-            self._view.outbox.send(
-                peer, ParentStatus(health=self._told_health, commit=self._log.commit_index)
-            )
+            self._view.outbox.send(peer, self._status(self._told_health))
 
     def lost(self, peer: NodeName, *, is_silent: bool, is_hung: bool) -> None:
         """Report the end of a CHILD stream to the mesh."""
@@ -220,14 +218,17 @@ class Children:
         health, now = self._health, self._view.now
         if health is not self._told_health or self._status_at is None or self._status_at <= now:
             self._told_health, self._status_at = health, Usec(now + STATUS_USEC)
-            status = ParentStatus(health=health, commit=self._log.commit_index)
+            status = self._status(health)
             for peer in self._streams:
                 self._view.outbox.send(peer, status)
+
+    def _status(self, health: ParentHealth) -> ParentStatus:
+        return ParentStatus(health=health, commit=self._log.commit_index, is_external=self._log.is_external)
 
     @property
     def _health(self) -> ParentHealth:
         view, voters = self._view, self._log.voters
-        if self._has_failed():
+        if self._has_failed() or (self._log.is_external and not self._log.quorate):
             return ParentHealth.CUT_OFF
         if view.is_shutting_down or view.is_leaving:
             return ParentHealth.LEAVING

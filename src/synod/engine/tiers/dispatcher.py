@@ -30,7 +30,7 @@ from synod.engine.tiers.routes import ReceiveExports, Routes
 from synod.engine.tiers.stalls import Stalls
 from synod.engine.tiers.subscription import Subscription
 from synod.engine.tiers.topology import Topology
-from synod.log.protocol.events import SetParent
+from synod.log.protocol.events import SetParent, SetTier
 from synod.model.commands import NodeState, RequestedRole
 
 HOPS_MAX: Final = 4
@@ -61,6 +61,7 @@ class Tiers:
         self._mesh = self._topology.mesh
         """The mesh that the peers were told."""
         self._streams: SetStreams | None = None
+        self._tier = SetTier(is_child=False, may_lead=True)
         self._attach: Attach | None = None
         """What the present parent was last told."""
         self._announced_boot = ""
@@ -87,6 +88,10 @@ class Tiers:
             for peer in self._components.peers.kinds:
                 self._send_mesh(peer)
         self.attachment.reconcile()
+        tier = SetTier(is_child=view.is_child, may_lead=not (view.is_satellite and topology.mesh.nodes))
+        if tier != self._tier:
+            self._tier = tier
+            self._log.post(tier)
         self._update_parent()
         self.children.reconcile(is_parent=topology.is_parent)
         self.leases.reconcile()

@@ -17,15 +17,15 @@ from synod.log.protocol.entries import Durable, Entry, HardState, Log, ReqId
 from synod.log.protocol.events import Compact, Learn, PersistFailed, SnapshotPersisted
 from synod.log.protocol.membership import Configuration
 from synod.log.protocol.snapshot import Snapshot
-from synod.log.protocol.timing import TAIL_BYTES
 
 
 class Cache:
     """The newest snapshot, and the entries after it that were delivered to the host."""
 
-    def __init__(self, durable: Durable | None) -> None:
+    def __init__(self, durable: Durable | None, tail_bytes: int) -> None:
         """Start from the copy on disk. With None, this node keeps no copy on disk."""
         self._durable = durable if durable is not None else Durable()
+        self._tail_bytes = tail_bytes
         self._log = Log()
         self._snapshot: Snapshot | None = None
         self._requests = EffectiveRequests()
@@ -93,7 +93,7 @@ class Cache:
             index=event.index, term=term, configuration=Configuration(), requests=requests.heard(),
             state=event.state,
         )  # fmt: skip
-        self._log.forget(event.index, TAIL_BYTES)
+        self._log.forget(event.index, self._tail_bytes)
         self.disk.shorten(self._snapshot)
         return self._snapshot
 

@@ -63,7 +63,7 @@ from synod.log.protocol.events import (
     TransferLeadership,
 )
 from synod.log.protocol.snapshot import Snapshot
-from synod.log.protocol.timing import Timing
+from synod.log.protocol.timing import TAIL_BYTES, Timing
 
 
 class EtcdLog:
@@ -85,17 +85,19 @@ class EtcdLog:
         timing: Timing | None = None,
         is_new: bool = False,
         durable: Durable | None = None,
+        tail_bytes: int = TAIL_BYTES,
     ) -> None:
         """Start the node ``name``. All keys of the log begin with ``prefix``.
 
         The keys must exist unless this node is founding the log (``is_new``): an etcd without them is the
         wrong etcd, or has lost its data. ``durable`` is the local copy from an earlier run, which is empty
-        on the first run. With None, the node keeps no local copy.
+        on the first run. With None, the node keeps no copy on disk. ``tail_bytes`` of entries stay in memory
+        for children although a snapshot covers them.
         """
         self._state = State(
             name=name, keys=Keys(prefix), entropy=entropy, timing=timing if timing is not None else Timing()
         )
-        self._cache = Cache(durable)
+        self._cache = Cache(durable, tail_bytes)
         self._is_new = is_new
         self._client: Client | None = None
         self._connect_at: Usec | None = Usec(0)

@@ -1,0 +1,68 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Two tiers with Log=etcd on real nodes: who connects to etcd, migrations, and the loss of the mesh."""
+
+import os
+
+import pytest
+
+from harness.cluster import Cluster, at_once
+from synod.lab.cluster import Lab
+from tests.nodes.conftest import LABS, deb
+from tests.nodes.log.etcd_nodes import CONF, settings, start_etcd
+
+pytestmark = pytest.mark.system
+
+NODES = tuple(f"node{number}" for number in range(1, 8))
+MESH, CHILD, SATELLITE = NODES[:5], "node6", "node7"
+DB = f"[X-Synod]\nNodes={SATELLITE}\n[Service]\nExecStart=/bin/sleep infinity\n"
+LEASE = "[Cluster]\nLeaseSec=40\n"
+"""Seven agents restart together on a single machine during a migration, and renew no lease meanwhile."""
+
+
+def configure(cluster: Cluster, log: str) -> None:
+    for node in NODES:
+        cluster.lab.write(node, CONF, settings(cluster.lab, (SATELLITE,), log=log) + LEASE)
+        cluster.ok(node, "systemctl", "restart", "synod.service")
+
+
+def clients(cluster: Cluster) -> tuple[str, ...]:
+    """Return the nodes whose agents have a connection to etcd."""
+    argv = ("ss", "-Htnp", "state", "established", "dport", "=", ":2379")
+    return tuple(node for node in cluster.on() if f"pid={cluster.agent(node)}," in cluster.ok(node, *argv))
+
+
+def test_children_use_etcd_only_without_a_parent_and_follow_migrations() -> None:
+    with Lab(f"{LABS}t{os.getpid()}") as lab:
+        lab.up(nodes=len(NODES), release="trixie", packages=("etcd-server",), deb=deb())
+        cluster = Cluster(lab, NODES, wait_sec=40)
+        at_once(lambda node: cluster.ok(node, "systemctl", "stop", "etcd"), NODES)
+        start_etcd(lab, (SATELLITE,))
+        configure(cluster, "etcd")
+        cluster.ok("node1", "synodctl", "init", "--name", "test", "--address", lab.state.address("node1"))
+        for node in NODES[1:]:
+            token = cluster.ok("node1", "synodctl", "token")
+            role = ("--role", "satellite") if node == SATELLITE else ()
+            cluster.ok(node, "synodctl", "join", "node1", "--token", token, *role)
+        cluster.install((SATELLITE,), db_service=DB)
+        cluster.ok(SATELLITE, "systemctl", "start", "db.service")
+        invocation = cluster.invocation(SATELLITE, "db.service")
+        cluster.wait(lambda: clients(cluster) == MESH, "only the mesh uses etcd")
+
+        for log, voters, users in (("embedded", MESH, ()), ("etcd", (), MESH)):
+            configure(cluster, log)
+            cluster.settle()
+            cluster.ok(CHILD, "synodctl", "log", "migrate", timeout=90)
+            cluster.wait(lambda log=log: all(cluster.status(one).get("log") == log for one in NODES), log)
+            cluster.settle()
+            assert tuple(cluster.status(CHILD)["voters"]) == voters
+            cluster.wait(lambda users=users: clients(cluster) == users, "the children have left etcd")
+
+        for node in MESH:
+            assert "Traceback" not in cluster.journal(node, "-u", "synod.service")
+        at_once(lab.kill, MESH)
+        cluster.wait(lambda: cluster.status(SATELLITE).get("leader") == CHILD, "the full member leads")
+        cluster.wait(lambda: clients(cluster) == (CHILD,), "the satellite has a parent again")
+        assert cluster.invocation(SATELLITE, "db.service") == invocation
+        cluster.ok(SATELLITE, "synodctl", "stop", "--wait", "db.service")
+        for node in (CHILD, SATELLITE):
+            assert "Traceback" not in cluster.journal(node, "-u", "synod.service")
