@@ -35,6 +35,7 @@ from synod.base.usec import Usec, sooner
 from synod.engine.cluster.log_adapter import GROWTH_BYTES_MIN, Compaction, LogAdapter
 from synod.engine.cluster.replica import ApplyEntry, Replica, apply_entry, read_snapshot
 from synod.engine.cluster.suspicion import Suspicions
+from synod.engine.cluster.voters import first_voters
 from synod.engine.components import Components
 from synod.engine.context.view import NodeView
 from synod.engine.dependencies.readiness import Readiness
@@ -536,7 +537,7 @@ class Node:
     def _close(self, index: Index, term: Term) -> None:
         """Emit LogClosed, with the state and the voters for the next log (``synodctl log migrate``)."""
         self.leader_changed(None, is_leading=False, confirmed_at=Usec(0))
-        state, voters = self.state, tuple(self._components.leader_tasks.desired_voters(()))
+        state, voters = self.state, tuple(first_voters(self.state.nodes, self.state.mesh))
         image = encode_state(replace(state, successor=""))
         closed = LogClosed(successor=state.successor, index=index, term=term, voters=voters, state=image)
         self.view.outbox.put(closed)

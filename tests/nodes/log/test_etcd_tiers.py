@@ -13,7 +13,7 @@ from tests.nodes.log.etcd_nodes import CONF, settings, start_etcd
 pytestmark = pytest.mark.system
 
 NODES = tuple(f"node{number}" for number in range(1, 8))
-MESH, CHILD, SATELLITE = NODES[:5], "node6", "node7"
+SATELLITE = "node7"
 DB = f"[X-Synod]\nNodes={SATELLITE}\n[Service]\nExecStart=/bin/sleep infinity\n"
 LEASE = "[Cluster]\nLeaseSec=40\n"
 """Seven agents restart together on a single machine during a migration, and renew no lease meanwhile."""
@@ -31,6 +31,20 @@ def clients(cluster: Cluster) -> tuple[str, ...]:
     return tuple(node for node in cluster.on() if f"pid={cluster.agent(node)}," in cluster.ok(node, *argv))
 
 
+def wait_for_mesh(cluster: Cluster) -> tuple[str, ...]:
+    """Wait until only five nodes use etcd, and return them. The node that leads first is among them."""
+    cluster.wait(lambda: len(found := clients(cluster)) == 5 and SATELLITE not in found, "five use etcd")
+    return clients(cluster)
+
+
+def migrate(cluster: Cluster, log: str) -> None:
+    configure(cluster, log)
+    cluster.settle()
+    cluster.ok("node6", "synodctl", "log", "migrate", timeout=90)
+    cluster.wait(lambda: all(cluster.status(node).get("log") == log for node in NODES), "all have migrated")
+    cluster.settle()
+
+
 def test_children_use_etcd_only_without_a_parent_and_follow_migrations() -> None:
     with Lab(f"{LABS}t{os.getpid()}") as lab:
         lab.up(nodes=len(NODES), release="trixie", packages=("etcd-server",), deb=deb())
@@ -46,23 +60,20 @@ def test_children_use_etcd_only_without_a_parent_and_follow_migrations() -> None
         cluster.install((SATELLITE,), db_service=DB)
         cluster.ok(SATELLITE, "systemctl", "start", "db.service")
         invocation = cluster.invocation(SATELLITE, "db.service")
-        cluster.wait(lambda: clients(cluster) == MESH, "only the mesh uses etcd")
+        mesh = wait_for_mesh(cluster)
 
-        for log, voters, users in (("embedded", MESH, ()), ("etcd", (), MESH)):
-            configure(cluster, log)
-            cluster.settle()
-            cluster.ok(CHILD, "synodctl", "log", "migrate", timeout=90)
-            cluster.wait(lambda log=log: all(cluster.status(one).get("log") == log for one in NODES), log)
-            cluster.settle()
-            assert tuple(cluster.status(CHILD)["voters"]) == voters
-            cluster.wait(lambda users=users: clients(cluster) == users, "the children have left etcd")
+        migrate(cluster, "embedded")
+        assert (tuple(cluster.status()["voters"]), clients(cluster)) == (mesh, ())
+        migrate(cluster, "etcd")
+        mesh = wait_for_mesh(cluster)
 
-        for node in MESH:
+        (child,) = set(NODES) - {*mesh, SATELLITE}
+        for node in mesh:
             assert "Traceback" not in cluster.journal(node, "-u", "synod.service")
-        at_once(lab.kill, MESH)
-        cluster.wait(lambda: cluster.status(SATELLITE).get("leader") == CHILD, "the full member leads")
-        cluster.wait(lambda: clients(cluster) == (CHILD,), "the satellite has a parent again")
+        at_once(lab.kill, mesh)
+        cluster.wait(lambda: cluster.status(SATELLITE).get("leader") == child, "the full member leads")
+        cluster.wait(lambda: clients(cluster) == (child,), "the satellite has a parent again")
         assert cluster.invocation(SATELLITE, "db.service") == invocation
         cluster.ok(SATELLITE, "synodctl", "stop", "--wait", "db.service")
-        for node in (CHILD, SATELLITE):
+        for node in (child, SATELLITE):
             assert "Traceback" not in cluster.journal(node, "-u", "synod.service")

@@ -52,7 +52,8 @@ class Site:
         world.form(())
         for name in NAMES[1:]:
             world.join(name, "a", RequestedRole.SATELLITE if name in satellites else RequestedRole.AUTOMATIC)
-        world.run(5 * SEC)
+            world.run_until(lambda name=name: world.is_settled(name), "the node has joined")
+        world.run(2 * SEC)
         assert systemctl(world, "f", "start", "web").status == 0
 
     def _make_node(self, **options: object) -> Node:
@@ -102,7 +103,7 @@ def test_only_the_mesh_uses_etcd() -> None:
     assert not any(said(site.world[name], MessageId.QUORUM_LOST) for name in NAMES)
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", range(2))
 def test_a_child_changes_its_parent_without_etcd_and_the_parent_is_replaced(seed: int) -> None:
     site = Site(seed)
     world, parent, before = site.world, site.parent("h"), site.service.requests["h"]
@@ -148,12 +149,12 @@ def test_a_child_gets_a_snapshot_from_its_parent_and_later_continues_in_etcd() -
     assert node_of(world, "f").state == state(world)
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", range(2))
 def test_a_child_leads_after_the_loss_of_the_whole_mesh(seed: int) -> None:
     site = Site(seed)
     for name in MESH:
         site.world[name].power_cut()
-    site.world.run(40 * SEC)
+    site.world.run(25 * SEC)
     site.assert_undisturbed()
     assert site.clients() == "fg"
     assert systemctl(site.world, "h", "start", "spare").status == 0

@@ -251,8 +251,9 @@ class Compaction:
     def reconcile(self, committed: Index) -> None:
         """Take a snapshot if the log has grown enough. ``committed`` is the last entry in the state."""
         has_grown = self._growth >= max(self._size, self._growth_bytes_min)
-        # All nodes must begin the next log at the closing entry, so no snapshot may end after that entry.
-        if has_grown and not self._view.state.successor and self._encoder.prepare(self._view.state, ROWS_MAX):
+        # All nodes must begin the next log at the closing entry, so no snapshot may end later.
+        is_open = not self._view.state.successor
+        if has_grown and is_open and self._encoder.prepare(self._view.state, ROWS_MAX):
             state = self._encoder.encode(self._view.state)
             self._growth, self._size = 0, len(state)
             self._post(Compact(index=committed, state=state))

@@ -88,6 +88,12 @@ def choose_voters(
     return [row.name for row in _extend(chosen, ranked, count)]
 
 
+def first_voters(nodes: Mapping[NodeName, NodeRow], mesh: Collection[NodeName]) -> list[NodeName]:
+    """Choose the voters with which a migrated log begins. In two tiers, only the mesh has their streams."""
+    in_mesh = {name: row for name, row in nodes.items() if name in mesh}
+    return choose_voters(in_mesh, ()) or choose_voters(nodes, ())
+
+
 def _extend(chosen: list[NodeRow], ranked: list[tuple[_Rank, NodeRow]], count: int) -> list[NodeRow]:
     """Return ``chosen`` and the best other nodes, up to ``count``. The zone with fewer voters wins a tie."""
     result = {row.name: row for row in chosen}
@@ -157,6 +163,23 @@ class VoterChoice:
         if key not in self._cache:
             self._cache = {key: choose_voters(view.state.nodes, current, overdue, view.me)}
         return list(self._cache[key])
+
+    def parents(self) -> list[NodeName]:
+        """Choose the mesh of a cluster whose log is in etcd, sorted by name. Only for the leader.
+
+        Parents need no majority and no catching up. So their number may be even, and a lost parent is
+        replaced at once. A satellite that leads is left out, and then resigns.
+        """
+        view, nodes = self._view, self._view.state.nodes
+        leader = () if view.is_satellite else (view.me,)
+        lost = [name for name, row in nodes.items() if row.state in (NodeState.LOST, NodeState.FENCED)]
+        chosen = choose_voters(nodes, (*view.state.mesh, *leader), {*self._overdue(), *lost}, view.me)
+        if len(chosen) < VOTERS_AUTOMATIC_MAX:
+            chosen = [
+                name for name, row in nodes.items()
+                if row.voting_role is not RequestedRole.SATELLITE and row.state is not NodeState.LEFT
+            ]  # fmt: skip
+        return sorted({*chosen, *leader} & nodes.keys())
 
     def next_change(
         self, voters: Sequence[NodeName], wanted: Sequence[NodeName], lags: Mapping[NodeName, int]

@@ -24,12 +24,14 @@ class Cache:
 
     def __init__(self, durable: Durable | None, tail_bytes: int) -> None:
         """Start from the copy on disk. With None, this node keeps no copy on disk."""
-        self._durable = durable if durable is not None else Durable()
         self._tail_bytes = tail_bytes
         self._log = Log()
         self._snapshot: Snapshot | None = None
         self._requests = EffectiveRequests()
         self.disk = DiskCopy(is_kept=durable is not None)
+        durable = durable if durable is not None else Durable()
+        installed = [self._restart(durable.snapshot)] if durable.snapshot is not None else []
+        self._recalled: list[Install | Committed] = [*installed, *map(self._append, durable.entries)]
 
     @property
     def index(self) -> Index:
@@ -42,10 +44,9 @@ class Cache:
         return self._log.last_term
 
     def recall(self) -> list[Install | Committed]:
-        """Deliver the copy on disk."""
-        durable, self._durable = self._durable, Durable()
-        installed = [self._restart(durable.snapshot)] if durable.snapshot is not None else []
-        return [*installed, *map(self._append, durable.entries)]
+        """Return the effects that deliver the copy on disk. Later calls return none."""
+        recalled, self._recalled = self._recalled, []
+        return recalled
 
     def after(self, index: Index) -> tuple[Entry, ...] | Snapshot:
         """Return a batch of the entries after ``index``, or the snapshot if the next entry was compacted."""

@@ -104,7 +104,6 @@ class EtcdLog:
         """When this node begins to use etcd; None if it already does, or has a parent."""
         self._term = Term(0)
         """The newest term that a parent or an earlier client knew."""
-        self._is_started = False
         self._was_quorate = False
         self._seen = self._outward
 
@@ -178,9 +177,7 @@ class EtcdLog:
         """Handle an event at time ``now``, which must never decrease, and return the effects."""
         state = self._state
         state.now = max(state.now, now)
-        if not self._is_started:
-            self._is_started = True
-            state.effects += self._cache.recall()
+        state.effects += self._cache.recall()
         if self._connect_at is not None and self._connect_at <= state.now:
             self._client, self._connect_at = Client(state, self._cache, may_be_empty=self._is_new), None
         was_damaged = bool(state.damage)

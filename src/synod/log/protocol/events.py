@@ -152,7 +152,7 @@ class SetParent:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SetTier:
-    """This node's place in the tiers has changed. Raft ignores it, because its configuration says as much."""
+    """This node's place in the tiers has changed. Raft ignores this, and follows its configuration."""
 
     is_child: bool
     may_lead: bool
