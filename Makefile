@@ -135,6 +135,14 @@ bench-ordering: charts deb ## compare starts on three nodes with plain systemd, 
 	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.ordering --deb $(BUILD)/synod_*_all.deb --output $(BUILD)/bench \
 		$(if $(ROUNDS),--rounds $(ROUNDS))
 
+# make bench-scale NODES=12 KEYS=idle,busy boots fewer nodes, and measures only these two of idle, detection, busy and
+# reattach. The key simulation runs only if it is named.
+NODES := 48
+.PHONY: bench-scale
+bench-scale: charts deb ## measure the cost per node and failure detection on 48 nodes, against a full mesh and serf
+	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.scale --nodes $(NODES) --keys "$(KEYS)" --output $(BUILD)/bench \
+		$(if $(ROUNDS),--rounds $(ROUNDS))
+
 conformance: host deb ## check that each dependency behaves on three nodes as on one, except as documented (15 minutes)
 	@PYTHONPATH=src:tools $(PYTHON) -B -m conformance --deb $(BUILD)/synod_*_all.deb --output $(BUILD)/conformance
 

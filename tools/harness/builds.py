@@ -1,22 +1,26 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Other versions of Synod for a node, made by editing the installed files of the working tree.
+"""Other versions of Synod: the package of an earlier commit, or edits of the files on a node.
 
 In the two consecutive releases, the older lacks the command SetProperty, and the newer has added it at the
 next feature level, as HACKING.md prescribes.
 """
 
 import re
+import shutil
+import tempfile
 from collections.abc import Mapping
 from pathlib import Path
 
 import synod
 from harness.cluster import Cluster
 from synod.base.errors import SynodError
+from synod.lab import process
 from synod.model.replicas.levels import SUPPORTED_LEVEL
 
 PACKAGE = "/usr/lib/python3/dist-packages/synod"
 COMMANDS, LEVELS, STATE = "model/replicas/encoding.py", "model/replicas/levels.py", "model/state.py"
 NEXT = SUPPORTED_LEVEL + 1
+_BUILD_SEC = 300.0
 
 Build = Mapping[str, Mapping[str, str]]
 """For each edited file, the patterns of lines and their replacements."""
@@ -40,3 +44,22 @@ def use(cluster: Cluster, node: str, build: Build) -> None:
                 raise SynodError(f"{name}: {count} lines match '{pattern}'; adapt tools/harness/builds.py")
         cluster.lab.write(node, f"{PACKAGE}/{name}", text)
     cluster.ok(node, "systemctl", "restart", "synod.service")
+
+
+def package_of(commit: str, directory: Path) -> Path:
+    """Return the package of a commit, which is built once and kept in ``directory``.
+
+    Raises SynodError if the build fails or the repository lacks the commit, as a shallow clone does.
+    """
+    package = directory / f"synod-{commit}.deb"
+    if not package.exists():
+        # Outside the working tree, because build-deb leaves out the files that git ignores.
+        with tempfile.TemporaryDirectory(prefix="synod-build-") as tree:
+            for argv in (
+                ("git", "-C", str(Path(__file__).parents[2]), "archive", f"--output={tree}/all.tar", commit),
+                ("tar", "-C", tree, "-xf", f"{tree}/all.tar"),
+                (f"{tree}/packaging/build-deb", "build"),
+            ):
+                process.run(argv, what=f"build commit {commit} of Synod's repository", timeout=_BUILD_SEC)
+            shutil.move(next(Path(tree, "build").glob("synod_*.deb")), package)
+    return package

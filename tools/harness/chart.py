@@ -11,7 +11,8 @@ from matplotlib.figure import Figure
 
 from harness.results import OURS, Comparison
 
-_COLOURS: Final = {OURS: "#2563a8", "synod_fast": "#2563a8", "pacemaker": "#c2620c", "etcd": "#c2620c"}
+_COLOURS: Final = {OURS: "#2563a8", "synod_fast": "#2563a8", "pacemaker": "#c2620c", "etcd": "#c2620c",
+                   "serf": "#c2620c"}
 _OTHER_COLOUR: Final = "#6b7785"
 _WIDTH_INCHES: Final = 9.0
 
@@ -54,6 +55,23 @@ def curve(title: str, labels: tuple[str, str], points: Mapping[int, float]) -> F
     axes.plot(list(points), list(points.values()), marker="o", color=_COLOURS[OURS])
     axes.set(title=title, xlabel=labels[0], ylabel=labels[1], xlim=(0, None), ylim=(0, None))
     axes.grid(alpha=0.3)
+    return figure
+
+
+def curves(title: str, label: str, panels: Mapping[str, Mapping[str, Mapping[int, float]]]) -> Figure:
+    """Draw panels in two columns, given as title -> system -> x -> y; ``label`` names the x axis."""
+    rows = (len(panels) + 1) // 2
+    figure = Figure(figsize=(_WIDTH_INCHES, 0.5 + 2.6 * rows), layout="constrained")
+    figure.suptitle(title)
+    for number, (text, systems) in enumerate(panels.items(), start=1):
+        axes = figure.add_subplot(rows, 2, number)
+        for system, points in systems.items():
+            axes.plot(list(points), list(points.values()), marker="o", label=system, clip_on=False,
+                      color=_COLOURS.get(system, _OTHER_COLOUR))
+        axes.set_title(text, loc="left", fontsize="medium")
+        axes.set(xlabel=label, xlim=(0, None), ylim=(0, 1.1 * axes.get_ylim()[1]))
+        axes.grid(alpha=0.3)
+        axes.legend()
     return figure
 
 
