@@ -14,7 +14,7 @@ from dataclasses import replace
 from typing import Final, NoReturn
 
 from synod.agent.api.handlers import Handlers
-from synod.agent.local.clock import boot_id
+from synod.agent.local.clock import CoalescedTimer, boot_id
 from synod.agent.local.control_socket import Client, ControlServer, Json
 from synod.agent.local.installer import Installer
 from synod.agent.local.jobs import JobRunner
@@ -365,7 +365,7 @@ class Daemon:
             if node is not None and node.view.is_registered and node.lease.timing.restarts_hung_agent:
                 timeout = min(node.lease.timing.hang, longest)
             self._notifier.watchdog(timeout)
-            await asyncio.sleep(min(timeout / 3, PING_USEC) / USEC_PER_SEC)
+            await CoalescedTimer(min(timeout / 3, PING_USEC) / USEC_PER_SEC).take()
 
     # Joining and leaving a cluster
 

@@ -70,6 +70,8 @@ class GateFiles:
         Two are needed because a change right after the first listing may have the same time stamp.
         """
         self._unsampled: list[str] = []
+        self._runtime, self._lease_path = paths.runtime, str(paths.lease)
+        """Kept for repair(), because building a path costs more than checking the file."""
 
     def prepare(self) -> None:
         """Create the directories, and remove temporary files that an interrupted write left."""
@@ -187,7 +189,7 @@ class GateFiles:
         found by the next call. A file that was overwritten in place opens no gate, and is found when the
         rotating sample reaches it.
         """
-        with _refused("list", self._paths.runtime):
+        with _refused("list", self._runtime):
             marks = [_mark(folder.stat()) for folder in self._folders]
             is_quiet = list(self._folder_marks) == [marks, marks]
             found = sorted(self._sample() if is_quiet else self._present())
@@ -208,7 +210,7 @@ class GateFiles:
         self._unsampled = self._unsampled or list(self._known)
         some = self._unsampled[-SAMPLE_MAX:]
         del self._unsampled[-SAMPLE_MAX:]
-        for path in dict.fromkeys([*some, str(self._paths.lease)]):
+        for path in dict.fromkeys([*some, self._lease_path]):
             with contextlib.suppress(FileNotFoundError):
                 yield path, _mark(os.lstat(path))
 

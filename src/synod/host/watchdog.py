@@ -49,7 +49,11 @@ class WatchdogFiles:
 
 def _read(path: Path) -> Usec | None:
     try:
-        text = path.read_bytes()[:WIDTH].strip()
+        descriptor = os.open(path, os.O_RDONLY)  # a file object would cost more than the read
+        try:
+            text = os.read(descriptor, WIDTH).strip()
+        finally:
+            os.close(descriptor)
     except OSError:
         return None
     return (Usec(int(text)) or None) if text.isdigit() else None

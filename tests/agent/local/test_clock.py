@@ -1,11 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A coalesced timer expires early if the agent wakes up shortly before it is due, and on time otherwise."""
+"""Coalesced timers expire together, and never later than after their period."""
 
 import asyncio
 
 import pytest
 
-from synod.agent.local import clock
 from synod.agent.local.clock import CoalescedTimer
 
 
@@ -16,16 +15,9 @@ async def test_a_timer_ends_by_itself_again_and_again() -> None:
             await one.take()
 
 
-@pytest.mark.parametrize("is_nearly_over", [True, False])
-async def test_a_wakeup_ends_only_a_timer_that_is_nearly_over(
-    monkeypatch: pytest.MonkeyPatch, *, is_nearly_over: bool
-) -> None:
-    if is_nearly_over:
-        monkeypatch.setattr(clock, "EARLY", 0)
-    one = CoalescedTimer(3600)
-    one.note_wakeup()  # before the timer starts
-    taken = asyncio.ensure_future(one.take())
-    assert not (await asyncio.wait([taken], timeout=0.01))[0]
-    one.note_wakeup()
-    assert bool((await asyncio.wait([taken], timeout=0.01))[0]) is is_nearly_over
-    taken.cancel()
+@pytest.mark.parametrize("moment", [0.0, 17.3, 1e7 + 0.9])
+def test_a_slow_timer_expires_together_with_a_fast_timer(moment: float) -> None:
+    expiry = CoalescedTimer(2).expiry_after(moment)
+    assert moment < expiry <= moment + 2
+    for earlier in (0.01, 0.49):
+        assert CoalescedTimer(0.5).expiry_after(expiry - earlier) == pytest.approx(expiry, abs=1e-6)

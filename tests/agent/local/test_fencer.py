@@ -49,10 +49,13 @@ class Bench:
         """Start a new agent, with a new file or with more lines in the old file."""
         self._file.write_text((f"[Device]\n{device}\n" if device else self._file.read_text()) + added)
         self.told: list[Event] = []
+        self._members: dict[NodeName, bool] = {}
         self.fencer = Fencer(ME, self.told.append, Journal(self.root / "journal"), self.root, recheck_sec=0)
 
     async def look(self, members: dict[NodeName, bool]) -> None:
-        self.fencer.members_are(members)
+        if self.fencer.is_due or members != self._members:  # as the agent does
+            self._members = members
+            self.fencer.members_are(members)
         await self._settle()
 
     async def fence(self, node: NodeName) -> FenceReported:
@@ -83,6 +86,13 @@ async def test_a_device_counts_once_it_has_answered(bench: Bench) -> None:
     await bench.look({A: True, B: True})
     assert (bench.told, bench.logged) == ([DevicesLoaded(targets=(A, B))], [])
     assert (await bench.fence(A)).is_confirmed
+
+
+async def test_no_work_is_due_once_all_devices_have_passed(bench: Bench) -> None:
+    for is_online in (False, True):
+        for _ in range(2):
+            await bench.look({A: True, B: is_online})
+        assert bench.fencer.is_due is not is_online
 
 
 async def test_a_program_that_is_missing_is_no_device_until_it_is_installed(bench: Bench) -> None:

@@ -1,13 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The agent's clocks: wall time, PID 1's monotonic timestamps, the machine's ids, and a coalescing timer.
 
-The timer may expire a little early when the agent is awake anyway. An idle agent spends most of its CPU time
-on cold caches, so a wakeup of its own costs more than the periodic task that it runs.
+An idle agent spends most of its CPU time on cold caches, so a wakeup costs more than the periodic task that
+it runs. The timers of all periodic tasks therefore expire together.
 """
 
 import asyncio
 import hashlib
-import math
 import time
 from pathlib import Path
 from typing import Final
@@ -15,8 +14,8 @@ from typing import Final
 from synod.base.usec import Usec
 from synod.log.runtime.clock import now
 
-EARLY: Final = 0.8
-"""The fraction of its period after which a coalesced timer may expire."""
+_ORIGIN_SEC: Final = time.monotonic()
+"""The time from which periods are counted. It differs between agents that share a host's clock."""
 
 
 def wall_clock() -> Usec:
@@ -51,25 +50,20 @@ def hardware_id() -> str:
 
 
 class CoalescedTimer:
-    """The timer of a single periodic task. ``seconds`` is the longest period."""
+    """A periodic timer. It shares its wakeups with each timer whose period divides ``seconds``."""
 
     def __init__(self, seconds: float) -> None:
         self._seconds = seconds
-        self._loop = asyncio.get_running_loop()
-        self._over = asyncio.Event()
-        self._may_end_at = math.inf
+
+    def expiry_after(self, moment: float) -> float:
+        """Return the end of the period that contains ``moment``, in seconds of CLOCK_MONOTONIC."""
+        return moment + self._seconds - (moment - _ORIGIN_SEC) % self._seconds
 
     async def take(self) -> None:
-        """Sleep for one period, or until a wakeup near the end of the period."""
-        self._over.clear()
-        self._may_end_at = self._loop.time() + EARLY * self._seconds
-        timer = self._loop.call_later(self._seconds, self._over.set)
+        """Sleep until the end of the current period."""
+        over, loop = asyncio.Event(), asyncio.get_running_loop()
+        timer = loop.call_at(self.expiry_after(loop.time()), over.set)
         try:
-            await self._over.wait()
+            await over.wait()
         finally:
             timer.cancel()
-
-    def note_wakeup(self) -> None:
-        """End the sleep early if EARLY of the period has passed, since the agent is awake anyway."""
-        if self._loop.time() >= self._may_end_at:
-            self._over.set()

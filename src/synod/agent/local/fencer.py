@@ -12,6 +12,7 @@ after the engine has received the confirmation that it is off.
 
 import asyncio
 import json
+import math
 from collections.abc import Callable, Coroutine, Mapping
 from functools import partial
 from pathlib import Path
@@ -59,6 +60,7 @@ class Fencer:
         self._passed = self._load()
         """For each node whose device has passed its check, the digest of that device's file."""
         self._saved = dict(self._passed)
+        self._has_save_failed = False
         self._problems: dict[NodeName, str] = {}
         """The result of each node's last check by this agent; empty if the device passed."""
         self._members: Mapping[NodeName, bool] = {}
@@ -66,6 +68,8 @@ class Fencer:
         """The members for which the devices were last judged."""
         self._review_due = 0.0
         self._due: dict[NodeName, float] = {}
+        self._first_due = 0.0
+        """The earliest time in ``_due`` of a member with a device, as of the last _start_checks()."""
         self._logged: dict[Finding | str, None] = {}
         self._reported: DevicesLoaded | None = None
         self._checks: dict[str, asyncio.Task[None]] = {}
@@ -87,10 +91,16 @@ class Fencer:
             if problem and self._members.get(name)
         ]
 
+    @property
+    def is_due(self) -> bool:
+        """Whether members_are() has work although no member has changed. This visits no member."""
+        return self._first_due <= _now() or self._has_save_failed or self._registry.lacks_metadata
+
     def members_are(self, members: Mapping[NodeName, bool]) -> None:
         """Start the work that is due, and report changes in the members that can be fenced.
 
-        ``members`` maps each other member to whether it is online. Call this every few seconds.
+        ``members`` maps each other member to whether it is online. Call this after a change of the members,
+        and every few seconds while ``is_due``.
         """
         self._members = members
         self._passed = {name: digest for name, digest in self._passed.items() if name in members}
@@ -119,7 +129,9 @@ class Fencer:
 
     def _start_checks(self) -> None:
         """Check the devices of online members: an offline node cannot show that "on" is reported."""
-        for name, command in self._commands().items():
+        commands = self._commands()
+        self._first_due = min((self._due.get(name, 0) for name in commands), default=math.inf)
+        for name, command in commands.items():
             if self._members[name] and self._due.get(name, 0) <= _now():
                 _start(self._checks, name, partial(self._check, name, command))
 
@@ -189,6 +201,7 @@ class Fencer:
             return {}
 
     def _start_saving(self) -> None:
+        self._has_save_failed = False
         if self._saved != self._passed:
             _start(self._background, "save", self._save)
 
@@ -199,6 +212,7 @@ class Fencer:
                 await asyncio.to_thread(write_file, self._file, json.dumps(passed, indent=1).encode())
                 self._saved = passed
         except StorageError as error:
+            self._has_save_failed = True
             self._log_once(f"Cannot save the checks of the fence devices, retrying: {error}")
 
     def _log_once(self, text: Finding | str, priority: Priority = Priority.WARNING) -> None:

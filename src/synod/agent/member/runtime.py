@@ -95,7 +95,7 @@ class RunningMember:
         self._clients, self._unit_monitor, self._installer = clients, unit_monitor, installer
         self._count, self._rows_seen, self._refused_joins = 0, 0, Refusals()
         self._asked: dict[int, asyncio.Future[tuple[int, str]]] = {}
-        self._registered = asyncio.Event()
+        self._registered, self._members_saved_at = asyncio.Event(), now()
         self._files_timer, self._members_timer = CoalescedTimer(GUARD_SEC), CoalescedTimer(REFRESH_SEC)
         self._identity = identity = load_identity(files.keys)
         boot = gate_files.incarnation(boot)
@@ -222,10 +222,6 @@ class RunningMember:
         """Pass an event to the engine, and execute the resulting effects."""
         self.node.set_boot_time(wall_clock() - now())  # the time of day may be set at any moment
         self._host.feed(event)
-        self._files_timer.note_wakeup()
-        self._members_timer.note_wakeup()
-        self.discovery.timer.note_wakeup()
-        self._prober.timer.note_wakeup()
         self._installer.notice(self.node.view)
         self.unit_names.notice()
         self.keys.notice()
@@ -374,13 +370,28 @@ class RunningMember:
                     _logger.warning("Cannot check or repair the gate files, retrying: %s", error)
                 trouble = str(error)
 
+    def _update_members(self) -> bool:
+        """Adapt the streams and the saved member list to the log.
+
+        Returns False if saving is postponed. Raises StorageError.
+        """
+        self._streams.keep_pace(has_devices=any(row.fences for row in self.node.state.nodes.values()))
+        if (members := self.members()) != self.membership.members:
+            self._streams.keep_only([member.name for member in members])
+            age_sec = (now() - self._members_saved_at) / USEC_PER_SEC
+            if not is_save_due(self.membership.members, members, self.node.state.mesh, age_sec):
+                return False
+            self.save_membership(replace(self.membership, members=members))
+            self._members_saved_at = now()
+        return True
+
     async def _keep_members(self) -> None:
         """Periodically save the member list for the next start, and close the streams of removed members.
 
         Also keep watching the units that this node is responsible for, even if their annotations are gone,
         and block sleep while it holds a grant.
         """
-        seen, trouble, saved_at = (0, 0), "", now()
+        seen, updated, trouble = (0, 0), 0, ""
         while True:
             await self._members_timer.take()
             if seen != (news := (self.node.state.applied, self.node.readiness.sequence)):
@@ -390,18 +401,15 @@ class RunningMember:
                 self._unit_monitor.track(tracked)
                 rows, me = self.node.state.rows, self.node.view.me
                 self._sleep.set(is_wanted=any(rows[unit].grant_on(me) is not None for unit in tracked))
-            members = self.members()
             if not self.node.view.is_registered:
                 continue
-            self._fencer.members_are(self._others())
-            self._streams.keep_pace(has_devices=any(row.fences for row in self.node.state.nodes.values()))
+            applied = self.node.state.applied
+            is_changed = updated != applied  # an idle node must not visit every member
+            if is_changed or self._fencer.is_due:
+                self._fencer.members_are(self._others())
             try:
-                if members != self.membership.members:
-                    self._streams.keep_only([member.name for member in members])
-                    age_sec = (now() - saved_at) / USEC_PER_SEC
-                    if is_save_due(self.membership.members, members, self.node.state.mesh, age_sec):
-                        self.save_membership(replace(self.membership, members=members))
-                        saved_at = now()
+                if is_changed and self._update_members():
+                    updated = applied
             except StorageError as error:
                 if str(error) != trouble:
                     _logger.warning("Cannot save the members, retrying: %s", error)
