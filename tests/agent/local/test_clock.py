@@ -18,6 +18,8 @@ async def test_a_timer_ends_by_itself_again_and_again() -> None:
 @pytest.mark.parametrize("moment", [0.0, 17.3, 1e7 + 0.9])
 def test_a_slow_timer_expires_together_with_a_fast_timer(moment: float) -> None:
     expiry = CoalescedTimer(2).expiry_after(moment)
-    assert moment < expiry <= moment + 2
-    for earlier in (0.01, 0.49):
+    assert moment + 1 <= expiry <= moment + 2
+    expiry = CoalescedTimer(2).expiry_after(expiry + 1e-6)  # the first period may have been lengthened
+    assert CoalescedTimer(2).expiry_after(expiry - 0.1) == pytest.approx(expiry + 0.9, abs=1e-6)
+    for earlier in (0.26, 0.49):
         assert CoalescedTimer(0.5).expiry_after(expiry - earlier) == pytest.approx(expiry, abs=1e-6)

@@ -56,11 +56,14 @@ class CoalescedTimer:
         self._seconds = seconds
 
     def expiry_after(self, moment: float) -> float:
-        """Return the end of the period that contains ``moment``, in seconds of CLOCK_MONOTONIC."""
-        return moment + self._seconds - (moment - _ORIGIN_SEC) % self._seconds
+        """Return the end of the period that contains ``moment``, in seconds of CLOCK_MONOTONIC.
+
+        The result is at least half a period away, because a late task may have just sent a probe.
+        """
+        return moment + max(self._seconds - (moment - _ORIGIN_SEC) % self._seconds, self._seconds / 2)
 
     async def take(self) -> None:
-        """Sleep until the end of the current period."""
+        """Sleep for at least half a period, and at most a whole period."""
         over, loop = asyncio.Event(), asyncio.get_running_loop()
         timer = loop.call_at(self.expiry_after(loop.time()), over.set)
         try:
