@@ -11,6 +11,7 @@ from synod.engine.tiers.lease_batches import LeaseBatches
 from synod.model.commands import NodeState
 from synod.sim.core.violation import ViolationError
 from tests.scenarios.helpers import (
+    MSEC,
     SEC,
     becomes,
     cluster,
@@ -21,6 +22,7 @@ from tests.scenarios.helpers import (
     spec,
     state_of,
     systemctl,
+    u,
     where,
     with_devices,
 )
@@ -114,3 +116,9 @@ def test_a_child_runs_the_fence_device_for_another_child() -> None:
     world.network.isolate(lambda name: name == "f", tuple(world.machines))
     becomes(world, lambda: where(world, "db") == "g", "db is taken over")
     assert "a fence device confirmed it" in said(world["a"], MessageId.NODE_FENCED)[0]
+
+
+def test_a_per_node_unit_starts_without_the_agent_on_a_child_that_holds_no_lease() -> None:
+    world = tiered(spec("exporter", instances=None))
+    world["x"].freeze_agent(SEC)
+    assert world.wait(world.systemctl("x", "start", u("exporter")), 500 * MSEC).status == 0

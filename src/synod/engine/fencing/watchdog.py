@@ -102,7 +102,7 @@ class WatchdogControl:
         self.forced_stops.reconcile()
         is_fresh = self._lease.is_fresh
         may_run_any = self._units.may_run_any or self.forced_stops.is_reset_needed
-        if self._has_lease_file and not is_fresh and not self._lease.is_suspended:
+        if self._has_lease_file and not is_fresh and self._lease.age is not None:
             self._report_lease_lost()
         # Until this agent has read its units from PID 1, an exclusive unit may be running without the agent
         # knowing of it.
@@ -111,9 +111,11 @@ class WatchdogControl:
         if self._until is not None and self._lease.age is not None:
             self._set_deadline(max(self._until, self._lease.watchdog_deadline))
         # The lease file is a start condition of every exclusive unit, so its removal also blocks Restart=.
-        if is_fresh != self._has_lease_file:
-            self._has_lease_file = is_fresh
-            view.outbox.put(WriteLease() if is_fresh else RemoveLease())
+        # A child that needs no lease keeps the file, so that its per-node units skip their gates as usual.
+        needs_file = is_fresh or self._lease.is_suspended
+        if needs_file != self._has_lease_file:
+            self._has_lease_file = needs_file
+            view.outbox.put(WriteLease() if needs_file else RemoveLease())
         self.refresh()
         if view.is_self_fencing and self._is_announced and self._covers_lease:
             self._lease.abandon()  # invariant 3
