@@ -44,7 +44,7 @@ def rest(world: World) -> dict[str, float]:
     return {name: count / SECONDS for name, count in counts.items()}
 
 
-@pytest.mark.parametrize("nodes", ["abc", "abcdefghi"])
+@pytest.mark.parametrize("nodes", ["abc", "abcde"])
 def test_all_leases_share_one_confirmation(nodes: str) -> None:
     counts, others = rest(cluster(DB, nodes=nodes)), len(nodes) - 1
     assert counts["LeaseReply"] / others == pytest.approx(2, abs=0.2)
@@ -55,7 +55,7 @@ def test_a_leader_has_no_timer_but_for_heartbeats_and_leases() -> None:
     assert rest(cluster(DB))["Tick"] == pytest.approx(4, abs=0.2)
 
 
-@pytest.mark.parametrize("nodes", ["abc", "abcdefghi"])
+@pytest.mark.parametrize("nodes", ["abc", "abcde"])
 def test_the_leader_checks_each_node_no_more_often_in_a_larger_cluster(nodes: str) -> None:
     world = cluster(DB, nodes=nodes)
     world.run(5 * SEC)

@@ -160,6 +160,7 @@ class PeerRouter:
         if isinstance(message, Announce):
             components.readiness.receive_announce(node, message, by=by)
             components.barriers.resend_to(node)
+            components.remote_jobs.resend_to(node)
             components.barriers.advance_served()
             return
         is_new = components.readiness.receive_ready(node, message)

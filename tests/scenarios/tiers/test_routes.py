@@ -4,6 +4,7 @@
 
 import pytest
 
+from synod.engine.context.view import EPOCH_NONE
 from synod.engine.protocol import messages
 from synod.engine.protocol.codec import encode_message
 from synod.engine.protocol.requests import AttributeRequest, RestartUnits
@@ -122,3 +123,57 @@ def test_a_satellite_cannot_act_as_a_parent_or_speak_for_another_node() -> None:
     world.run(50 * MSEC)
     assert node_of(world, "c").refused_messages == 1
     assert (state(world).is_paused, places(world)) == (False, ("x", "y"))
+
+
+@pytest.mark.parametrize("parent", "ab")
+@pytest.mark.parametrize("is_reply_lost", [False, True])
+def test_a_restart_runs_once_although_a_parent_on_its_route_fails(parent: str, is_reply_lost: bool) -> None:
+    world = running_pair()
+    behave(world, "db", start_usec=300 * MSEC)
+    call = world.synodctl("z", RestartUnits(unit=u("db")))
+    world.run(200 * MSEC if is_reply_lost else 0)
+    world[parent].power_cut()
+    assert world.wait(call, 5 * SEC).status == 0
+    world.run(5 * SEC)
+    assert world["x"].services.runs(u("db")) == 2
+
+
+def test_a_child_forgets_the_exports_of_a_unit_that_it_no_longer_needs() -> None:
+    db, web = on("db", "x", instances=None), on("web", "y", requires="db", after="db")
+    world = tiered(db)
+    world["y"].reload({web.unit: web})
+    systemctl(world, "x", "start", "db")
+    world.run(SEC)
+    world["y"].reload({})
+    world.run(SEC)
+    systemctl(world, "x", "stop", "db")
+    world["y"].reload({web.unit: web})
+    world.run(SEC)
+    assert not node_of(world, "y").readiness.is_up(db.unit)
+
+
+def test_a_new_dependency_finds_a_provider_on_a_node_without_an_agent() -> None:
+    db, web = on("db", "x"), on("web", "y", binds_to="db", after="db")
+    world = tiered(db)
+    systemctl(world, "x", "start", "db")
+    world.run(SEC)
+    world["x"].stop_agent()
+    world.run(SEC)
+    world["y"].reload({web.unit: web})
+    world.run(SEC)
+    assert node_of(world, "y").readiness.holders(db.unit) == (X,)
+
+
+def test_large_exports_are_passed_on_in_parts_and_larger_ones_are_refused() -> None:
+    world = tiered()
+    attach(world, x="b", y="b")
+    units = [u(f"{number:0240}") for number in range(messages.EXPORTS_MAX + 1)]
+    exports = tuple(messages.Export(unit=unit, epoch=EPOCH_NONE) for unit in units)
+    for child, listed in ((X, exports), (X, exports[1:]), (Y, exports[1:])):
+        announce = messages.Announce(boot=world[child].boot, agent=1, exports=listed, sequence=100)
+        world.network.send(child, B, encode_message(announce))
+    world.run(SEC)
+    world["c"].kill_agent()
+    world.run(2 * SEC)
+    assert node_of(world, "b").refused_messages == 1
+    assert node_of(world, "c").readiness.holders(units[-1]) == (X, Y)

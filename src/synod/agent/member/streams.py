@@ -13,7 +13,7 @@ from dataclasses import replace
 from typing import Final, Protocol
 
 from synod.agent.member.membership import Member
-from synod.base.codec import MalformedError
+from synod.base.codec import MalformedError, TooLargeError
 from synod.base.ids import NodeName
 from synod.base.refusals import Refusals
 from synod.base.usec import USEC_PER_MSEC
@@ -130,9 +130,13 @@ class Streams:
         await self._pool.stop()
 
     def send(self, peer: NodeName, message: Message | PeerMessage | Relay) -> None:
-        """Send a message, or drop it if there is no stream."""
+        """Send a message, or drop it if there is no stream. A message that is too large ends the stream."""
         if message != self._encoded[0]:  # the same message usually goes to all peers in a row
-            self._encoded = message, encode_message(message)
+            try:
+                self._encoded = message, encode_message(message)
+            except TooLargeError as error:  # a reply repeats parts of the peer's request
+                self.close(peer, str(error))
+                return
         self._pool.send(peer, MESSAGE_KIND, self._encoded[1])
 
     def set_wanted(self, effect: SetStreams) -> None:

@@ -13,7 +13,7 @@ from dataclasses import replace
 from typing import Final, assert_never
 
 from synod.base.codec import MalformedError
-from synod.base.ids import NodeName, UnitName
+from synod.base.ids import UNIT_NAME_LENGTH_MAX, NodeName, UnitName
 from synod.base.messages import PRIORITY_WARNING, MessageId
 from synod.base.refusals import Refusals
 from synod.base.streams import StreamKind
@@ -24,6 +24,7 @@ from synod.engine.protocol import messages
 from synod.engine.protocol.effects import Send
 from synod.log.protocol import messages as raft
 from synod.log.protocol.interface import LogCore
+from synod.log.protocol.timing import BOOT_LENGTH_MAX
 from synod.model.commands import Desired, RequestedRole, SetDesired
 from synod.model.replicas.encoding import decode_command, encode_command
 
@@ -31,6 +32,18 @@ AnyMessage = raft.Message | messages.PeerMessage | messages.Relay
 
 REASON_LENGTH_MAX: Final = 200
 """The most characters of a decoder's error that are repeated, because it may quote the sender's input."""
+
+
+def _excess(message: AnyMessage) -> str:
+    """Return why a parent could not pass a message's exports on, or ""."""
+    inner = message.message if isinstance(message, messages.Relay) else message
+    if not isinstance(inner, messages.Announce | messages.Ready):
+        return ""
+    units = [inner.unit] if isinstance(inner, messages.Ready) else [export.unit for export in inner.exports]
+    if len(units) > messages.EXPORTS_MAX:
+        return f"it lists more than {messages.EXPORTS_MAX} units"
+    has_long_unit = any(len(unit.encode()) > UNIT_NAME_LENGTH_MAX for unit in units)
+    return "a name in it is too long" if has_long_unit or len(inner.boot.encode()) > BOOT_LENGTH_MAX else ""
 
 
 class Authorization:
@@ -50,7 +63,7 @@ class Authorization:
         """Return the message to handle, or None if it is dropped. A sender that waits gets a refusal."""
         if isinstance(message, raft.Forward):
             return self._check_proposal(peer, message, peer, self._peers.role(peer))
-        reason = self._denial(peer, message)
+        reason = self._denial(peer, message) or _excess(message)
         if not reason:
             return self._check_batch(peer, message) if isinstance(message, raft.ForwardBatch) else message
         if isinstance(message, messages.FenceOrder):

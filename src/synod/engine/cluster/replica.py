@@ -83,7 +83,7 @@ class Replica:
         """The last checksum of this node and of each peer."""
         self._agreed: StateChecksum | None = None
         """This node's last checksum that a majority of the mesh shares."""
-        self._parents: StateChecksum | None = None
+        self._from_parent: StateChecksum | None = None
         """The last checksum from a parent."""
         self._differing: dict[NodeName, int] = {}
         """The peers whose last comparable checksum differed, each with the index of the first difference."""
@@ -147,7 +147,7 @@ class Replica:
     def receive(self, peer: NodeName, message: StateChecksum) -> None:
         """Record the checksum of a peer. May raise DivergedError."""
         if peer == self._view.parent:
-            self._parents = message
+            self._from_parent = message
         else:
             self._checksums[peer] = message
         self._compare()
@@ -167,7 +167,11 @@ class Replica:
         own = self._checksums.get(self._view.me)
         if own is None:
             return
-        if self._parents is not None and self._parents.index == own.index and self._parents != own:
+        if (
+            self._from_parent is not None
+            and self._from_parent.index == own.index
+            and self._from_parent != own
+        ):
             raise DivergedError(
                 f"this node's cluster state at entry {own.index} differs from that of the voters"
             )

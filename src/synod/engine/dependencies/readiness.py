@@ -77,11 +77,23 @@ class Readiness:
         old, self._subscribed = self._subscribed, units
         if old == units:
             return
-        for record in self._peers.values():
+        for name, record in self._peers.items():
             record.sequence = 0  # even an older announcement has exports that the record lacks
+            for unit in list(filter(self._is_from_log, record.exports)):
+                self.retract(name, unit)  # it would become outdated
+        for unit in sorted(units - old) if old is not None and units is not None else []:
+            self._presume_exports(unit)
         self._view.outbox.enqueue(
             self._view.state.rows if old is None or units is None else sorted(old ^ units)
         )
+
+    def _presume_exports(self, unit: UnitName) -> None:
+        """Take a unit's exports from the log for the nodes that cannot announce them now."""
+        for name in self._logged_peers(unit, _LIVE_STATES):
+            if name in self._peers and name not in self._routes:
+                grant = self._view.row(unit).grant_on(name)
+                self._peers[name].exports[unit] = EPOCH_NONE if grant is None else grant.epoch
+                self._export_changed(name, unit)
 
     def _is_from_log(self, unit: UnitName) -> bool:
         return self._subscribed is not None and unit not in self._subscribed
@@ -317,7 +329,7 @@ class Readiness:
     def receive_announce(self, peer: NodeName, message: Announce, *, by: str) -> None:
         """Replace a peer's exports, unless a later message has arrived over another route."""
         old = self._peers.get(peer, _PeerExports())
-        if message.boot == old.boot and message.agent < old.agent:
+        if peer in self._peers and message.boot == old.boot and message.agent < old.agent:
             return
         self._routes.setdefault(peer, {})[by] = None
         if peer not in self._peers:

@@ -2,13 +2,15 @@
 """Remote jobs: restart or reload a unit on the nodes that run it, on a request from any node.
 
 A remote job changes no desired state, so it bypasses the log. If its reply is lost, the outcome is unknown.
+A job that goes through parents is sent again on each new route to the same agent, so that the failover of a
+parent loses neither the job nor its reply.
 
 A reload can propagate to other units. The node on which the reload began sends a job for every affected
 unit, including those that are affected indirectly. The receivers do not propagate the reload further, so
 cycles in the annotations are harmless.
 """
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Final
 
@@ -27,6 +29,8 @@ TIMEOUT_USEC: Final = Usec(120 * USEC_PER_SEC)
 RELOAD_WITH: Final = "reload-with"
 """The verb of a propagated reload. Its failure does not fail the original reload."""
 VERBS: Final = ("restart", "reload", RELOAD_WITH)
+RESULTS_MAX: Final = 256
+"""The number of finished jobs whose results are kept for a repeated request."""
 _GONE: Final = (NodeState.LOST, NodeState.FENCED, NodeState.LEFT)
 
 
@@ -53,6 +57,8 @@ class _PendingJob:
     Only that agent can reply, so the wait ends when another agent replaces it.
     """
     unanswered: list[NodeName] = field(default_factory=list)
+    sent: dict[NodeName, tuple[RemoteJob, tuple[str, int] | None]] = field(default_factory=dict)
+    """The message for each node, with the agent that was known there when it was first sent."""
 
 
 class RemoteJobs:
@@ -63,8 +69,9 @@ class RemoteJobs:
         self._readiness = readiness
         self._count = 0
         self._pending: dict[int, _PendingJob] = {}
-        self._running: set[tuple[NodeName, int]] = set()
-        """The sender and the number of each remote job that is running here."""
+        self._running: set[tuple[NodeName, RemoteJob]] = set()
+        """The remote jobs that are running here, each with its sender."""
+        self._results: dict[tuple[NodeName, RemoteJob], str] = {}
         self._propagated: dict[UnitName, None] = {}
         """Units with a propagated reload on this node, which must not be propagated again."""
 
@@ -110,29 +117,44 @@ class RemoteJobs:
             self._send(node, RemoteJob(order=self._count, unit=name, verb=RELOAD_WITH))
 
     def _send(self, node: NodeName, order: RemoteJob) -> None:
+        order = replace(order, agent=f"{self._view.boot}/{self._view.agent}")
         if node == self._view.me:
             self.execute(node, order)
         else:
+            self._pending[order.order].sent[node] = order, self._readiness.agent_of(node)
             self._view.outbox.send(node, order)
+
+    def resend_to(self, node: NodeName) -> None:
+        """Repeat the unanswered jobs of a node whose ``Announce`` has just arrived through a parent."""
+        for pending in self._pending.values():
+            if node in pending.missing and node in self._view.relayed:
+                order, agent = pending.sent[node]
+                if agent == self._readiness.agent_of(node):  # another agent would run the job again
+                    self._view.outbox.send(node, order)
 
     def execute(self, peer: NodeName, order: RemoteJob) -> None:
         """Execute a remote job. An unknown verb, or a duplicate of a running job, is ignored."""
-        if order.verb not in VERBS or (peer, order.order) in self._running:
+        if order.verb not in VERBS or (peer, order) in self._running:
             return
         is_unread = not self._view.are_units_read and self._view.me in self._view.row(order.unit).reports
-        if order.unit not in self._view.specs and not is_unread:
+        if (peer, order) in self._results:
+            self._answer(peer, order.order, self._results[peer, order])
+        elif order.unit not in self._view.specs and not is_unread:
             self._answer(peer, order.order, "the unit is not annotated on that node")
         else:
             if order.verb == RELOAD_WITH:
                 self._propagated[order.unit] = None
             verb = "reload" if order.verb == RELOAD_WITH else order.verb
-            on_done = partial(self._job_done, peer, order.order)
+            on_done = partial(self._job_done, peer, order)
             self._view.jobs.run(verb, order.unit, on_done, is_user_requested=verb == "restart")
-            self._running.add((peer, order.order))
+            self._running.add((peer, order))
 
-    def _job_done(self, peer: NodeName, order: int, done: JobDone) -> None:
+    def _job_done(self, peer: NodeName, order: RemoteJob, done: JobDone) -> None:
         self._running.remove((peer, order))
-        self._answer(peer, order, done.text or done.result)
+        self._results[peer, order] = done.text or done.result
+        if len(self._results) > RESULTS_MAX:
+            del self._results[next(iter(self._results))]
+        self._answer(peer, order.order, done.text or done.result)
 
     def _answer(self, peer: NodeName, order: int, result: str) -> None:
         if peer == self._view.me:

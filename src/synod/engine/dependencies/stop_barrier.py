@@ -54,6 +54,8 @@ EXTENSION_USEC: Final = Usec(10 * USEC_PER_SEC)
 """The timeout extension that a hold gets with each resend, while all awaited nodes are reachable."""
 CHILD_DELAY_USEC: Final = Usec(3500 * USEC_PER_MSEC)
 """How long a child may rely on a parent's quorum: the stream's timeout, and the time for a failover."""
+FEW_NODES: Final = 8
+"""While more nodes are awaited, their list is computed only for each resend, and not for each reply."""
 
 NOW: Final = Usec(0)
 NO_CLIENT: Final = -1
@@ -274,7 +276,9 @@ class StopBarriers:
     def resend_to(self, peer: NodeName) -> None:
         """Resend the unanswered barriers to a peer whose ``Announce`` has just arrived on a new route."""
         for raised in self._raised.values():
-            if not raised.is_answered and peer in self._missing(raised):
+            if raised.is_answered:
+                continue
+            if peer in (raised.missing if len(raised.missing) > FEW_NODES else self._missing(raised)):
                 self._view.outbox.send(peer, _message_of(raised))
 
     def receive_done(self, peer: NodeName, message: BarrierDone) -> None:
@@ -282,7 +286,10 @@ class StopBarriers:
         raised = self._raised.get(message.unit)
         if raised is not None and raised.barrier == message.barrier:
             raised.done[peer] = None
-            self._progress(raised)
+            if peer in raised.missing:
+                raised.missing.remove(peer)
+            if len(raised.missing) <= FEW_NODES:
+                self._progress(raised)
 
     def _progress(self, raised: _RaisedBarrier) -> None:
         # Each dependent's node decides whether other instances of the provider still serve the dependent. If

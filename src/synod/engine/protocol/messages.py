@@ -11,8 +11,12 @@ number that the sender of a request chooses, and that the reply repeats.
 
 from dataclasses import dataclass
 from enum import Enum
+from typing import Final
 
 from synod.base.ids import Epoch, NodeName, UnitName
+
+EXPORTS_MAX: Final = 8192
+"""The most exports of a node. With the longest names, they still fit into a message of its parent."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -78,6 +82,8 @@ class RemoteJob:
     order: int
     unit: UnitName
     verb: str
+    agent: str = ""
+    """Identifies the sender's process. The receiver runs a repeated job only once."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -239,7 +245,7 @@ class RouteUpdates:
     sequence: int
     changes: tuple[RouteChange, ...]
     is_complete: bool = False
-    """Whether the changes list the whole table."""
+    """Whether the changes replace the table. A large table continues in the next messages."""
     units: tuple[UnitName, ...] | None = None
     """In the reply to an Attach: the units whose exports the child gets from this message on."""
 

@@ -16,6 +16,7 @@ from synod.engine.context.view import NodeView
 from synod.engine.dependencies.readiness import Readiness
 from synod.engine.protocol.effects import CloseStream, PublishFact
 from synod.engine.protocol.messages import (
+    EXPORTS_MAX,
     Announce,
     Attach,
     NodeReady,
@@ -31,7 +32,6 @@ from synod.engine.tiers.choice import CHILDREN
 from synod.engine.tiers.routes import Routes
 from synod.log.protocol.interface import LogCore
 from synod.log.protocol.quorum import majority
-from synod.log.protocol.timing import VOTERS_MAX
 
 STATUS_USEC: Final = Usec(5 * USEC_PER_SEC)
 """The interval of a parent's status, which shows an idle child that the parent's engine still works."""
@@ -44,6 +44,8 @@ NO_PARENT: Final = NodeName("")
 class _Child:
     units: frozenset[UnitName]
     unresponsive: tuple[NodeName, ...]
+    offset: int
+    """How many of the queued changes the child already has."""
     has_announced: bool = False
 
 
@@ -104,20 +106,25 @@ class Children:
     def attach(self, peer: NodeName, message: Attach) -> None:
         """Accept a child or its new subscription, and send it the routes and exports that it lacks."""
         view, old = self._view, self._attached.get(peer)
-        child = _Child(
-            frozenset(message.units), message.unresponsive[:VOTERS_MAX], bool(old and old.has_announced)
-        )
-        names = dict.fromkeys([view.me, *view.connected, *view.detours, *view.relayed])
-        self.flush()
+        if self._told_health is None:
+            view.outbox.put(CloseStream(peer=peer, reason="this node is not a parent"))
+            return
+        unresponsive = tuple(name for name in view.state.mesh if name in message.unresponsive)
+        child = _Child(frozenset(message.units), unresponsive, len(self._for_children))
+        names = list(dict.fromkeys([view.me, *view.connected, *view.detours, *view.relayed]))
+        changes: list[RouteChange] = []
         if old is not None:
-            added = child.units - old.units
-            names = {
-                name: None for name in names
-                if name == view.me or not added.isdisjoint(self._readiness.exports_of(name))
-            }  # fmt: skip
+            child.has_announced, changes = (
+                old.has_announced,
+                _only(old.units, self._for_children[old.offset :]),
+            )
+            added, exports_of = child.units - old.units, self._readiness.exports_of
+            names = [name for name in names if name == view.me or not added.isdisjoint(exports_of(name))]
         self._attached[peer] = child
-        changes = _only(child.units, [self._describe(name) for name in names])
-        view.outbox.send(peer, replace(self._updates(changes), is_complete=old is None, units=message.units))
+        changes += [self._describe(name) for name in names]
+        messages = self._updates(_only(child.units, changes), is_complete=old is None)
+        for update in [*messages[:-1], replace(messages[-1], units=message.units)]:
+            view.outbox.send(peer, update)
         if old is None or old.unresponsive != child.unresponsive:
             self._set_route(peer, self._readiness.announcement(peer) if child.has_announced else None)
 
@@ -128,6 +135,8 @@ class Children:
         if isinstance(message, Announce):
             self._attached[peer].has_announced = True
             self._set_route(peer, message)
+        elif message.is_up and len(self._readiness.exports_of(peer)) >= EXPORTS_MAX:
+            self._view.outbox.put(CloseStream(peer=peer, reason=f"it runs more than {EXPORTS_MAX} units"))
         else:
             self._change(NodeReady(node=peer, ready=message))
 
@@ -181,38 +190,61 @@ class Children:
             self._told_health = self._status_at = self._publish_at = None
             for peer in list(self._streams):
                 view.outbox.put(CloseStream(peer=peer, reason="this node is no longer a parent"))
-        if self._timer.take(
-            view.now, len(self._attached), has_work=bool(self._for_mesh or self._for_children)
-        ):
+        has_work = bool(self._for_mesh or self._for_children)
+        if self._timer.take(view.now, len(self._attached), has_work=has_work):
             self.flush()
 
     def flush(self) -> None:
         """Send the queued changes now. A barrier or its reply must not overtake them."""
-        outbox = self._view.outbox
         if self._for_mesh:
-            message, self._for_mesh = self._updates(self._for_mesh), []
-            for relay, node in self._greeted:
-                outbox.send_via(relay, node, message)
-        if self._for_children:
-            changes, self._for_children = self._for_children, []
-            messages: dict[frozenset[UnitName], RouteUpdates] = {}
-            for name, child in self._attached.items():
-                if child.units not in messages:
-                    messages[child.units] = self._updates(_only(child.units, changes))
-                if messages[child.units].changes:
-                    outbox.send(name, messages[child.units])
+            changes, self._for_mesh = self._for_mesh, []
+            self._send_to_mesh(self._updates(changes))
+        if not self._for_children:
+            return
+        changes, self._for_children = self._for_children, []
+        shared: dict[tuple[frozenset[UnitName], int], list[RouteUpdates]] = {}
+        for name, child in self._attached.items():
+            key, child.offset = (child.units, child.offset), 0
+            if key not in shared:
+                wanted = _only(child.units, changes[key[1] :])
+                shared[key] = self._updates(wanted) if wanted else []
+            for message in shared[key]:
+                self._view.outbox.send(name, message)
 
     def _greet(self) -> None:
         for route in self._view.routes:
             if route not in self._greeted:
                 self.flush()
                 self._greeted[route] = None
-                table = replace(self._updates(self._routes.own_children()), is_complete=True)
-                self._view.outbox.send_via(route[0], route[1], table)
+                table = self._updates(self._routes.own_children(), is_complete=True)
+                self._view.outbox.send_via(route[0], route[1], table[0])
+                self._send_to_mesh(table[1:])  # on every route, or a later change could overtake these
 
-    def _updates(self, changes: list[RouteChange]) -> RouteUpdates:
-        self._sequence += 1
-        return RouteUpdates(agent=self._agent, sequence=self._sequence, changes=tuple(changes))
+    def _send_to_mesh(self, messages: list[RouteUpdates]) -> None:
+        for message in messages:
+            for relay, node in self._greeted:
+                self._view.outbox.send_via(relay, node, message)
+
+    def _updates(self, changes: list[RouteChange], *, is_complete: bool = False) -> list[RouteUpdates]:
+        """Return at least one message with the changes, each with at most about EXPORTS_MAX items."""
+        parts: list[list[RouteChange]] = [[]]
+        count = 0
+        for change in changes:
+            announced = change.exports if isinstance(change, NodeRoute) else None
+            size = 1 + (0 if announced is None else len(announced.exports))
+            if parts[-1] and count + size > EXPORTS_MAX:
+                parts.append([])
+                count = 0
+            parts[-1].append(change)
+            count += size
+        first, self._sequence = self._sequence + 1, self._sequence + len(parts)
+        return [
+            RouteUpdates(
+                agent=self._agent, sequence=first + place, changes=tuple(part),
+                is_complete=is_complete and not place,
+            )
+            for place, part in enumerate(parts)
+        ]  # fmt: skip
 
     def _send_status(self) -> None:
         health, now = self._health, self._view.now
