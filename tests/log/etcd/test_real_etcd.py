@@ -74,7 +74,8 @@ async def test_a_late_node_begins_with_the_snapshot_whoever_forgot_the_history(e
             "count"
         ]
         assert int(kept) < 80
-        assert "error" not in etcd.ask(COMPACTION, compaction(nodes[0].log._reader.revision))
+        revision = int(etcd.ask(TXN, txn(read(KEYS.anchor)))["header"]["revision"])
+        assert "error" not in etcd.ask(COMPACTION, compaction(revision))
         late = Member("node-late", etcd, nodes[0].checker)
         late.compact()
         await until(lambda: late.applied == nodes[0].applied, "the late node has caught up")
