@@ -132,7 +132,7 @@ def bounds(
         {name: Usec(proof + rests[name]) for name, proof in _proofs(state, lease, election).items()}
         for election in (NONE, leadership)
     )
-    needed = [name for name in sorted(voters) if not is_survived(state, name, voters)]
+    needed = [name for name in sorted(voters or state.mesh) if not is_survived(state, name, voters)]
     hosts = possible_hosts(state)
     lacking = lost_providers(state, hosts)
     found = []
