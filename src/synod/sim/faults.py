@@ -16,13 +16,14 @@ from synod.engine.protocol.requests import (
     PowerOffAll,
     PropertyRequest,
     RestartUnits,
+    RoleRequest,
     StartUnits,
     StopUnits,
     TicketRequest,
 )
 from synod.log.protocol.two_node import PAIR
-from synod.model.attributes import PROPERTIES, STRATEGY
-from synod.model.commands import TicketVerb
+from synod.model.attributes import PROPERTIES, STRATEGY, VOTER_REPLACE
+from synod.model.commands import RequestedRole, TicketVerb
 from synod.model.unit_state import AUTO_RESTART
 from synod.sim.checks.base import is_active
 from synod.sim.machine.machine import Machine
@@ -330,6 +331,19 @@ def _fail_parent(world: World, machine: Machine, fault: Fault) -> None:
                 world.network.cut(parent.name, peer)
 
 
+def _change_voters(world: World, machine: Machine, fault: Fault) -> None:
+    """Set the role of a node that may vote, or have absent voters replaced within seconds."""
+    by = world.leader() or machine
+    roles = (RequestedRole.VOTER, RequestedRole.SATELLITE, RequestedRole.AUTOMATIC)
+    names = [name for name, role in world.network.roles.items() if role.may_administer]
+    if fault.amount < 300:
+        world.synodctl(by.name, PropertyRequest(name=VOTER_REPLACE, value="2s"))
+    else:
+        world.synodctl(
+            by.name, RoleRequest(node=names[fault.amount // 3 % len(names)], role=roles[fault.amount % 3])
+        )
+
+
 _INJECTORS: Final[dict[str, _Injector]] = {
     "start": _systemctl("start"),
     "stop": _systemctl("stop"),
@@ -376,4 +390,5 @@ _INJECTORS: Final[dict[str, _Injector]] = {
     "pause": _pause,
     "strategy": _choose_strategy,
     "parent": _fail_parent,
+    "voters": _change_voters,
 }

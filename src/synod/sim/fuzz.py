@@ -393,17 +393,19 @@ def draw_world(rng: Rng, seed: int, make_node: MakeNode) -> World:
     names = tuple(NodeName(f"n{number}") for number in numbers)
     world = World(seed, names, draw_specs(rng, names), make_node=make_node)
     if has_tiers:
-        world.roles = dict.fromkeys(names[rng.pick((2, 3, 3, 3, 3, 4, 4, count)) :], RequestedRole.SATELLITE)
+        world.roles = dict.fromkeys(names[rng.pick((2, 3, 3, 4, 4, 4, 4, count)) :], RequestedRole.SATELLITE)
     return world
 
 
 def with_failing_parents(rng: Rng, faults: list[Fault]) -> list[Fault]:
-    """Return the faults of a run in two tiers, with failures of parents shortly after some of them."""
+    """Return the faults of a run in two tiers, with failures of parents and changes of the voters."""
     found: list[Fault] = []
     for fault in faults:
         found.append(fault)
         if rng.chance(0.2 if fault.name in _CAUSES else 0.03):
             found.append(replace(fault, name="parent", after_usec=_draw_span(rng, 20, 200, 1500)))
+        if rng.chance(0.06):
+            found.append(replace(fault, name="voters", amount=rng.below(1000)))
     return found
 
 

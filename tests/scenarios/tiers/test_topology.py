@@ -3,11 +3,12 @@
 
 from itertools import combinations
 
+from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.base.usec import Usec
 from synod.engine.protocol import messages
 from synod.engine.protocol.events import PeerRoundTrip
-from synod.engine.protocol.requests import Leave
+from synod.engine.protocol.requests import Leave, RoleRequest
 from synod.model.commands import RequestedRole
 from synod.sim.convergence import converge
 from synod.sim.world import World
@@ -119,3 +120,17 @@ def test_an_idle_child_gets_only_the_status_of_its_parent_and_sends_nothing() ->
     sent = record_messages(world)
     world.run(20 * SEC)
     assert [type(message) for *ends, message in sent if Z in ends] == [messages.ParentStatus] * 4
+
+
+def test_a_child_that_was_off_finds_the_new_voter_although_the_old_one_is_gone() -> None:
+    world = World(0, "abwxyz", [spec("db")])
+    world.roles = dict.fromkeys(map(NodeName, "wxyz"), RequestedRole.SATELLITE)
+    world.form()
+    world.run(3 * SEC)
+    assert state(world).mesh == (A,)
+    world["x"].power_cut()
+    assert synodctl(world, "a", RoleRequest(node=A, role=RequestedRole.SATELLITE)).status == 0
+    becomes(world, lambda: parent_of(world, "a") == B, "b is the only voter")
+    world["a"].power_cut()
+    world["x"].power_on()
+    world.run_until(lambda: world.is_settled(X), "x is back", 5 * SEC)
