@@ -4,6 +4,7 @@
 
 import pytest
 
+from synod.base.streams import StreamKind
 from synod.engine.context.view import EPOCH_NONE
 from synod.engine.protocol import messages
 from synod.engine.protocol.codec import encode_message
@@ -177,3 +178,12 @@ def test_large_exports_are_passed_on_in_parts_and_larger_ones_are_refused() -> N
     world.run(2 * SEC)
     assert node_of(world, "b").refused_messages == 1
     assert node_of(world, "c").readiness.holders(units[-1]) == (X, Y)
+
+
+def test_a_child_keeps_its_routes_when_a_voter_briefly_takes_it_for_a_node_of_the_mesh() -> None:
+    world = tiered()
+    attach(world, x="b")
+    for peers in ((A, B, X), (A, B)):
+        world.network.set_wanted(C, dict.fromkeys(peers, StreamKind.MESH), is_idle=False)
+        world.run(SEC)
+    assert all(node_of(world, "x").readiness.has_route(name) for name in (A, B, C, Y, Z))

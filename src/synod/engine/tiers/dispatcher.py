@@ -26,7 +26,7 @@ from synod.engine.tiers.attachment import Attachment
 from synod.engine.tiers.children import Children
 from synod.engine.tiers.choice import Choice
 from synod.engine.tiers.lease_batches import LeaseBatches
-from synod.engine.tiers.routes import ReceiveExports, Routes
+from synod.engine.tiers.routes import PARENT_TABLE, ReceiveExports, Routes
 from synod.engine.tiers.stalls import Stalls
 from synod.engine.tiers.subscription import Subscription
 from synod.engine.tiers.topology import Topology
@@ -133,7 +133,9 @@ class Tiers:
         """Handle the routes from the parent, or from a node of the mesh."""
         if by == self._view.parent and message.units is not None:
             self._components.readiness.set_subscribed(frozenset(message.units))
-        if by == self._view.parent or by in self._view.connected:
+        if by == self._view.parent:
+            self.routes.receive(PARENT_TABLE, message, by=by)
+        elif by in self._view.connected:
             self.routes.receive(sender, message, by=by)
 
     def _route(self, target: NodeName, message: Routable) -> bool:

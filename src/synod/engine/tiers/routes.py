@@ -24,6 +24,9 @@ from synod.engine.protocol.messages import (
     RouteUpdates,
 )
 
+PARENT_TABLE: Final = NodeName("the parent")
+"""The key of the parent's table. A former voter may also get that node's table of children, by a relay."""
+
 ReceiveExports = Callable[[NodeName, Announce | Ready, str], None]
 """Passes a node's message to the components, with the name of the route on which it has arrived."""
 RouteChanged = Callable[[NodeName, RouteLost | None], None]
