@@ -384,7 +384,7 @@ class NodeRow:
     is_avoided: bool = False
     """Whether children use this node as their parent only if no other parent serves them."""
     assigned_role: RequestedRole | None = None
-    """The role from ``synodctl set-role``, if it differs from ``role``. It gives and takes no rights."""
+    """The role from ``synodctl set-role``, if it differs from ``role``. It does not affect rights."""
 
     @property
     def voting_role(self) -> RequestedRole:

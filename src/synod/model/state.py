@@ -98,7 +98,7 @@ class Change:
     units: tuple[UnitName, ...] = ()
     nodes: tuple[NodeName, ...] = ()
     offered: tuple[UnitName, ...] = ()
-    """Further units, which have only gained a node that they do not need. That node and the leader care."""
+    """Further units that only gained a possible node. Only that node and the leader must check them."""
 
 
 @dataclass(slots=True, kw_only=True)

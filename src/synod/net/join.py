@@ -159,9 +159,9 @@ Authorize = Callable[[JoinRequest], Awaitable[JoinReply]]
 REACH_USEC: Final = Usec(5 * USEC_PER_SEC)
 """The timeout for connecting to a member and receiving its greeting."""
 BUSY_USEC: Final = Usec(20 * USEC_PER_SEC)
-"""For how long a node calls again while members are busy, as they are when many nodes join at once."""
+"""For how long a node retries while members are busy, as they are when many nodes join at once."""
 BUSY_DELAY_USEC_MAX: Final = Usec(1 * USEC_PER_SEC)
-"""The longest delay between those calls. Each delay is random, so that the nodes do not call together."""
+"""The longest delay between those attempts. It is random, so that the nodes do not retry together."""
 
 _HINT: Final = "; check the address, that the port is open, and that a member's agent runs there"
 _REASONS: Final[dict[int, type[SynodError]]] = {

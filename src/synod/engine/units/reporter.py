@@ -238,7 +238,7 @@ class Reporter:
         ))  # fmt: skip
 
     def _adopted_digest(self, unit: UnitName) -> str:
-        """Return the digest of a unit's annotation if a bit of ``ReportSpecs.adopted`` says all; else ""."""
+        """Return the digest of a unit's annotation if ``ReportSpecs.adopted`` can report it; else ""."""
         view, row = self._view, self._view.row(unit)
         is_plain = view.me not in row.reports and unit not in view.errors and not self._is_running(unit)
         return adopted_digest(row, view.state.specs) if is_plain and row.spec == view.specs.get(unit) else ""

@@ -15,7 +15,7 @@ from synod.log.protocol.events import Answered, Event, Propose, ReadIndexRequest
 
 
 class Client:
-    """A single period in which this node uses etcd. Like a new agent, it inherits only the cache."""
+    """Uses etcd until this node gets a parent. A later client keeps only the cache, like a new agent."""
 
     def __init__(self, state: State, cache: Cache, *, may_be_empty: bool) -> None:
         """Begin to read etcd. The log's keys must exist there unless ``may_be_empty``."""

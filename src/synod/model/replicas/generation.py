@@ -97,7 +97,7 @@ def restoring(state: ClusterState, backup: ClusterState) -> list[Command]:
 
 
 def _role_changes(state: ClusterState, backup: ClusterState) -> list[SetRole]:
-    """Return the commands that assign the roles of a backup, to the members that joined as they had then.
+    """Return the commands that assign the roles of a backup, to members that joined with the same role.
 
     The satellites come last, so that the number of voters does not drop in between.
     """
