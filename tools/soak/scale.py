@@ -17,7 +17,8 @@ from synod.base.usec import USEC_PER_SEC
 from synod.sim.core.cli import describe
 from synod.sim.scale.scenario import NODES_MIN, VOTERS, Scenario
 
-UNITS_MIN: Final = 2
+NODES_PER_UNIT_MAX: Final = 10
+"""The check for busy loops allows log writes in proportion to the units, and all nodes join at once."""
 
 
 def measure(nodes: int, units: int, *, seed: int, is_shared: bool) -> dict[str, object]:
@@ -61,8 +62,10 @@ def main(arguments: list[str]) -> int:
     parser.add_argument("--seed", type=int, default=0)
     parser.add_argument("--shared", action="store_true", help="let the satellites share one replica")
     options = parser.parse_args(arguments)
-    if options.nodes < NODES_MIN or options.units < UNITS_MIN:
-        parser.error(f"the scenario needs at least {NODES_MIN} nodes and {UNITS_MIN} units")
+    if options.nodes < NODES_MIN:
+        parser.error(f"the scenario needs at least {NODES_MIN} nodes")
+    if options.units < (units_min := options.nodes // NODES_PER_UNIT_MAX + 1):
+        parser.error(f"{options.nodes} nodes need at least {units_min} units")
     try:
         results = measure(options.nodes, options.units, seed=options.seed, is_shared=options.shared)
     except AssertionError as error:
