@@ -81,10 +81,11 @@ soak: setup ## fuzz runs with 100,000 seeds in the simulator (two hours); stops 
 		$(if $(findstring k,$(firstword -$(MAKEFLAGS))),--keep-going)
 
 # make soak-scale SIZE="1005 300 --shared" simulates 1,000 satellites that share one replica of the state.
+# With "--compiled build/soak" in SIZE, it runs the copy that mypyc compiles for make soak.
 SIZE := 100 300
 .PHONY: soak-scale
-soak-scale: host ## simulate 100 nodes with 300 units, and the loss of a parent, the leader and ten nodes (2 minutes)
-	@PYTHONPATH=src:tools $(PYTHON) -B -m soak.scale $(SIZE)
+soak-scale: setup ## simulate 100 nodes with 300 units, and the loss of a parent, the leader and ten nodes (2 minutes)
+	@PYTHONPATH=src:tools $(VENV)/bin/python -B -m soak.scale $(SIZE)
 
 # make soak-scenarios SALTS=1 FROM=17 repeats salt 17. To repeat it for a single test, set SYNOD_SALT=17.
 SALTS := 20

@@ -20,13 +20,17 @@ from pathlib import Path
 from typing import Final
 
 PACKAGE: Final = "synod"
-INTERPRETED: Final = ("synod.log.wal", "synod.sim.core.violation")
-"""mypyc mistakes a pattern with a star in the first, and compiles no subclass of AssertionError."""
+INTERPRETED: Final = ("synod.log.wal", "synod.sim.core.violation", "synod.base.node_map", "synod.sim.scale")
+"""mypyc mistakes a pattern with a star in the first, and compiles no subclass of AssertionError.
+
+The last two would gain little: NodeMap has an interpreted base class, and the other works by reflection.
+"""
 
 IMPLEMENTATIONS: Final = {
     "engine.components.Ticking": [
         "engine.cluster.departure.Departure",
         "engine.cluster.replica.Replica",
+        "engine.cluster.roles.RoleRequests",
         "engine.context.proposals.Proposals",
         "engine.dependencies.mirrors.Mirrors",
         "engine.dependencies.recheck.Rechecks",
@@ -43,7 +47,8 @@ IMPLEMENTATIONS: Final = {
         "engine.units.reporter.Reporter",
     ],
     "engine.fencing.watchdog.ExclusiveUnits": ["engine.units.exclusive.ExclusiveController"],
-    "log.protocol.interface.LogCore": ["log.raft.machine.Raft"],
+    "log.protocol.interface.Backend": ["log.raft.machine.Raft"],
+    "log.protocol.interface.LogCore": ["log.raft.machine.Raft", "log.relay.machine.RelayedLog"],
     "sim.core.clock.Timekeeper": ["sim.core.clock.Clock", "sim.core.clock.DriftingClock"],
     "sim.machine.agent.Machine": ["sim.machine.machine.Machine"],
     "sim.machine.machine.Watch": ["sim.world.World", "sim.checks.originals.Unchecked"],

@@ -8,11 +8,15 @@ The last line is a JSON object. Its times are in seconds: ``wall_sec`` and ``cpu
 import argparse
 import gc
 import json
+import os
 import resource
+import subprocess
 import sys
 import time
+from pathlib import Path
 from typing import Final
 
+from soak.soak import use_compiled
 from synod.base.usec import USEC_PER_SEC
 from synod.sim.core.cli import describe
 from synod.sim.scale.scenario import NODES_MIN, VOTERS, Scenario
@@ -61,11 +65,17 @@ def main(arguments: list[str]) -> int:
     parser.add_argument("units", type=int, help="the number of units")
     parser.add_argument("--seed", type=int, default=0)
     parser.add_argument("--shared", action="store_true", help="let the satellites share one replica")
+    parser.add_argument("--compiled", type=Path, metavar="FOLDER", help="run a copy that mypyc compiles")
     options = parser.parse_args(arguments)
     if options.nodes < NODES_MIN:
         parser.error(f"the scenario needs at least {NODES_MIN} nodes")
     if options.units < (units_min := options.nodes // NODES_PER_UNIT_MAX + 1):
         parser.error(f"{options.nodes} nodes need at least {units_min} units")
+    if options.compiled and use_compiled(options.compiled, sys.stdout):
+        command = [sys.executable, "-B", "-m", "soak.scale", str(options.nodes), str(options.units)]
+        command += [f"--seed={options.seed}", *(["--shared"] if options.shared else [])]
+        environment = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)}
+        return subprocess.run(command, env=environment, check=False).returncode
     try:
         results = measure(options.nodes, options.units, seed=options.seed, is_shared=options.shared)
     except AssertionError as error:

@@ -5,15 +5,13 @@ The replica keeps a read-only version of the state for each index. A node still 
 entry, and sees exactly the version of its own index. Everything else in its engine is its own.
 """
 
-from copy import deepcopy
-from dataclasses import dataclass, fields, replace
+from dataclasses import dataclass, fields
 from typing import Any
 
 from synod.base.node_map import NodeMap
 from synod.engine.cluster.replica import read_entry
 from synod.log.protocol.effects import Committed
 from synod.model.commands import Command
-from synod.model.rows import Row
 from synod.model.state import Change, ClusterState
 from synod.sim.core.violation import ViolationError
 
@@ -55,9 +53,11 @@ def _copy(new: Any, old: Any) -> Any:
     """Return a copy of ``new`` that shares no mutable part with it, and its equal parts with ``old``."""
     if new == old:
         return old
-    if isinstance(new, dict) and isinstance(old, dict):
-        return {key: _copy(value, old.get(key)) for key, value in new.items()}
-    if isinstance(new, ClusterState | Row) and old is not None:
-        names = [field.name for field in fields(new) if getattr(new, field.name) != getattr(old, field.name)]
-        return replace(old, **{name: _copy(getattr(new, name), getattr(old, name)) for name in names})
-    return new.copy() if isinstance(new, NodeMap | Row) else deepcopy(new)
+    if isinstance(new, dict):
+        return {key: _copy(value, old.get(key) if old else None) for key, value in new.items()}
+    if isinstance(new, list | NodeMap):
+        return new.copy()
+    if not hasattr(new, "__dataclass_params__") or new.__dataclass_params__.frozen:
+        return new
+    names = [field.name for field in fields(new)]
+    return type(new)(**{name: _copy(getattr(new, name), getattr(old, name, None)) for name in names})
