@@ -16,8 +16,8 @@ late period is how a node detects its own stall.
 
 With two tiers, some mesh node has a stream to each live member, and these rules apply instead:
 
-- Each lost stream gets one probe, immediately and beside all other probes. On a mesh node, local health does
-  not lengthen it, because the leader waits for the result.
+- Each lost stream gets one probe, immediately, even if other probes are in progress. Local health does not
+  lengthen it, because the leader waits for the result.
 - Members are probed in turn only once per calm interval. That finds a child that failed with its parent. A
   child sleeps in between, because it draws no conclusion from its streams.
 - Only a mesh node that has lost the stream suspects a member on its own. Every other prober needs a nack

@@ -63,7 +63,7 @@ class State:
         return effects
 
     def tell(self, peer: NodeName, *messages: Message) -> None:
-        """Send messages that are no part of a probe. With two tiers, prefer the peer's stream."""
+        """Send messages that are not part of a probe. With two tiers, prefer the peer's stream."""
         member = self.members.get(peer)
         if self.has_tiers and member is not None:
             self.effects.append(SendPacket(peer=peer, messages=messages, is_on_stream=member.is_connected))

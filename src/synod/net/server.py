@@ -8,7 +8,8 @@ beyond the handshake, and plain text is never interpreted.
 Unauthenticated connections are limited in time and number. Unknown addresses share one limit, which no
 single address can exhaust. Addresses of known nodes have their own limits, so a flood cannot keep members
 from connecting. Members outside the mesh take turns for their handshakes, so that an iteration of the loop
-stays short when all children of a lost parent connect at once.
+stays short when all children of a lost parent connect at once. A turn expires, so this does not hold if many
+clients are delayed and then continue together.
 """
 
 import asyncio

@@ -70,7 +70,7 @@ class StreamSettings:
     queue_bytes_max: int = 2 * FRAME_BYTES_MAX
     """The limit on the send queue of a peer. It must be large enough for the largest frame."""
     child_queue_bytes_max: int = 6 << 20
-    """No frame is added to a longer queue of a child. The window of the relayed log fits in."""
+    """A longer send queue closes a child's connection. It must exceed the window of the relayed log."""
     handshakes_max: int = 8
     """The most concurrent handshakes with members outside the mesh. Each takes a few ms of CPU time."""
     handshake_turn_usec: Usec = HANDSHAKE_TURN_USEC

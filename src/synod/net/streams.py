@@ -93,7 +93,7 @@ class PeerAddress:
 
     @classmethod
     def of(cls, addresses: str, port: int) -> "PeerAddress":
-        """Return the place that an address list (base/links.py) and a port describe."""
+        """Build the address from an address list (base/links.py) and a port."""
         host, *more = split_addresses(addresses)
         return cls(host=host, port=port, more_hosts=tuple(more))
 
@@ -209,7 +209,7 @@ class StreamPool:
                 connection.close_on_purpose("the peer's addresses have changed")
 
     def _is_on_wrong_link(self, connection: Connection) -> bool:
-        """Return whether an old connection keeps one of several links from being used."""
+        """Return whether this node has dialed an address that no longer belongs to the link."""
         hosts, link = self.hosts_of(connection.peer), connection.link
         return connection.is_outgoing and len(hosts) > 1 and connection.address not in hosts[link : link + 1]
 

@@ -49,6 +49,8 @@ ABSENT_MAX: Final = 4
 """The most members that a round queries although this node wants no stream to them."""
 INQUIRIES_MAX: Final = 64
 """The most concurrent inquiries, so that the handshakes of a survey do not delay heartbeats."""
+HINTS_MAX: Final = 32
+"""The most hints in a report. A parent sends a report to each child that fails to connect to it."""
 
 _logger = logging.getLogger(__name__)
 
@@ -261,7 +263,10 @@ class Discovery:
     # The other members
 
     async def survey(self, members: Collection[Member] | None = None) -> dict[NodeName, Report]:
-        """Return the reports of those members that answer within 2 s. The default is all other members."""
+        """Return the reports of the members that answer. The default is all other members.
+
+        Takes up to 2 s for every INQUIRIES_MAX addresses that do not answer.
+        """
         members = self._streams.members if members is None else members
         places = [(member, address) for member in members for address in self._addresses_of(member)]
         reports = await asyncio.gather(*(self._inquire(*place) for place in places))
@@ -308,7 +313,11 @@ class Discovery:
             self._streams.set_address(party.node, report.address, report.address_serial)
         own = Hint(node=party.node, address=report.new_address or report.address)
         if is_address_list(own.address) and (report.new_address or report.address_serial):
+            self._first_hand.pop(party.node, None)
             self._first_hand[party.node] = own
+            if len(self._first_hand) > HINTS_MAX:  # drop the oldest, but keep those of the mesh
+                wanted = self._streams.pool.wanted
+                del self._first_hand[min(self._first_hand, key=lambda name: name in wanted)]
         for hint in (*report.hints, own):
             if self._streams.member(hint.node) and is_address_list(hint.address):
                 self._hints[hint.node] = hint.address

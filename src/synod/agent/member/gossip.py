@@ -6,8 +6,8 @@ far more frequent than they are relevant, so streams are consulted only when the
 conclusion, and only those that it waits for. Datagrams that the kernel has already received are delivered
 before a tick, because one of them may be the awaited reply.
 
-Each node also gossips facts about its machine, which help people to spot a node that differs. Placement
-ignores them and uses only attributes set with synodctl set-attribute.
+Each node also gossips facts about itself, such as its versions, its addresses and the faults of its links.
+Placement ignores them and uses only attributes set with synodctl set-attribute.
 """
 
 import asyncio

@@ -44,7 +44,7 @@ HUNG: Final = "although its kernel answers"
 NEARLY: Final = 0.85
 """The fraction of its interval after which a heartbeat is sent early, if the loop is awake anyway."""
 _PARENT_LEAD: Final = 0.95
-"""A parent's share of the idle interval. The child then replies in the same wakeup, and saves TCP's ACK."""
+"""Shortens a parent's idle interval, so that the child's heartbeat is a reply and carries TCP's ACK."""
 
 
 UNANSWERED_MAX: Final = 9
@@ -230,7 +230,7 @@ class Connection(asyncio.Protocol):
             self._owner.closed(self, reason)
 
     def close_on_purpose(self, reason: str) -> None:
-        """Close the connection. Unless frames must be discarded, tell the peer that this is no fault."""
+        """Close the connection. Unless frames must be discarded, tell the peer that nothing has failed."""
         reason = f"{CLOSED}this node: {reason}"
         if self.is_closed or not self.ours.process or self._transport.get_write_buffer_size():
             self.close(reason)

@@ -39,7 +39,7 @@ def encode_probe(probe: Probe) -> bytes:
 
 
 def decode_probe(payload: bytes) -> Probe | None:
-    """Return the probe in a payload, or None if it is none."""
+    """Return the probe in a payload, or None if the payload has another length."""
     return Probe(*_FORMAT.unpack(payload)) if len(payload) == _FORMAT.size else None
 
 
