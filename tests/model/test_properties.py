@@ -18,7 +18,7 @@ def test_the_last_setting_counts_until_it_is_taken_back() -> None:
 
 
 @pytest.mark.parametrize(("name", "value", "reason"), [
-    ("strategy", "minimal", "'strategy' is not a cluster property; use one of: Strategy"),
+    ("strategy", "minimal", "'strategy' is not a cluster property; use one of: Strategy, VoterReplaceSec"),
     (STRATEGY, "Some", "'Some' is invalid for Strategy=; use one of: utilization, minimal, balanced, "
                        "default"),
 ])  # fmt: skip

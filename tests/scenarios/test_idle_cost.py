@@ -52,19 +52,22 @@ def test_all_leases_share_one_confirmation(nodes: str) -> None:
 
 
 def test_a_leader_has_no_timer_but_for_heartbeats_and_leases() -> None:
-    assert rest(cluster(DB))["Tick"] == pytest.approx(4, abs=0.2)
+    expiry_checks = 1 / 5  # the failure detector looks at the leases when the first could have expired
+    assert rest(cluster(DB))["Tick"] == pytest.approx(4 + expiry_checks, abs=0.2)
 
 
-@pytest.mark.parametrize("nodes", ["abc", "abcde"])
-def test_the_leader_checks_each_node_no_more_often_in_a_larger_cluster(nodes: str) -> None:
+@pytest.mark.parametrize("nodes", ["abc", "abcdefghi"])
+def test_the_leader_checks_a_node_only_when_it_is_missing(nodes: str) -> None:
+    def is_any_checked() -> bool:
+        with cProfile.Profile() as calls:
+            world.run(SECONDS * SEC)
+        return any(one.code is FailureDetector._check_online.__code__ for one in calls.getstats())
+
     world = cluster(DB, nodes=nodes)
     world.run(5 * SEC)
-    with cProfile.Profile() as calls:
-        world.run(SECONDS * SEC)
-    (count,) = [
-        one.callcount for one in calls.getstats() if one.code is FailureDetector._check_online.__code__
-    ]
-    assert count / (len(nodes) - 1) / SECONDS == pytest.approx(4, abs=0.5), "twice for each renewal"
+    assert not is_any_checked()
+    world[nodes[-1]].power_cut()
+    assert is_any_checked()
 
 
 @pytest.fixture
