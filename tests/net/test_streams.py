@@ -64,6 +64,16 @@ async def test_the_larger_name_is_called_back_when_it_knocks(cluster: Cluster) -
     assert a.pool.problem(B) is None
 
 
+async def test_the_larger_name_opens_the_stream_if_it_cannot_be_called_back(cluster: Cluster) -> None:
+    a, b = cluster.add("a"), cluster.add("b")
+    with socket.socket() as closed:
+        closed.bind((LOOPBACK, 0))
+        a.pool.set_peers({B: PeerAddress(host=LOOPBACK, port=closed.getsockname()[1])})
+        b.knows(a)
+        await a.log.has("connected b")
+        await b.log.has("connected a")
+
+
 async def until(condition: "object") -> None:
     """Let the loop run until the condition holds; the caller bounds it."""
     assert callable(condition)

@@ -7,8 +7,9 @@ Invariants:
 
 - A child opens the stream to its parent. In the mesh, the node with the smaller name opens the stream, so
   there are never two to choose from. When the other node lacks a connection, it *knocks*: it connects,
-  authenticates and disconnects, and is called back immediately. If the two ends want different kinds, they
-  get a PARENT stream.
+  authenticates and disconnects, and is called back immediately. If no call comes, it opens the stream
+  itself: a child that accepts no connections must not be cut off by its promotion. If the two ends want
+  different kinds, they get a PARENT stream.
 - ``on_connected`` and ``on_lost`` alternate for each peer, and ``on_message`` comes only between them. A
   loss is reported immediately and exactly once, and all queued frames are lost with it. After
   ``on_connected``, both sides start without any state from earlier streams.
@@ -53,6 +54,8 @@ from synod.net.tls import ALPN_PEER, client_context, peer_of
 from synod.tasks import spawn
 
 UNWANTED: Final = "it is no longer needed"
+KNOCKS_MAX: Final = 3
+"""The knocks after which a node opens a MESH stream itself. With their backoff they take up to 0.4 s."""
 
 IsAllowed = Callable[[NodeName, str], bool]
 """Whether the replicated state lists this node with a certificate of this fingerprint."""
@@ -137,6 +140,8 @@ class StreamPool:
         self._dialers: dict[NodeName, list[Dialer]] = {}
         """For each wanted peer with a known address, the dialer of each link."""
         self._single_dials: dict[tuple[NodeName, int, Purpose], asyncio.Task[str]] = {}
+        self._knocks: dict[tuple[NodeName, int], int] = {}
+        """For each peer and link, the knocks that the peer has received since the last connection."""
         self._copies = CopyDetector(events.on_copy)
         self._own_checks: list[asyncio.Task[None]] = []
 
@@ -366,6 +371,8 @@ class StreamPool:
     async def _dial(
         self, peer: NodeName, address: PeerAddress, link: int, purpose: Purpose, is_fast: bool = False
     ) -> str:
+        if purpose is Purpose.KNOCK and self._knocks.get((peer, link), 0) >= KNOCKS_MAX:
+            purpose, self._knocks[peer, link] = Purpose.MESH, 0
         # A stream must not begin on a link that drops large packets, if there is another link.
         is_padded = purpose.is_stream and len(self.hosts_of(peer)) > 1
         take = partial(self._take, peer, Hello(self.process, purpose, link, is_padded=is_padded))
@@ -380,13 +387,18 @@ class StreamPool:
         name, certificate = peer_of(tls, self._authority_pem)
         if name != peer:
             raise PeerError(f"the peer is '{name}', expected '{peer}'")
-        if hello.purpose not in (Purpose.IDENTIFY, self._purpose(peer)):
+        if not self._is_still_wanted(peer, hello):
             raise PeerError(UNWANTED)
         others = (*self._attached(peer), *self._pending_dials(peer))
         stream = others[0].ours.stream if others else secrets.token_bytes(STREAM_ID_BYTES)
         connection = self._open(peer, certificate, transport, is_outgoing=True)
         connection.send_hello(hello._replace(stream=stream))
         return connection
+
+    def _is_still_wanted(self, peer: NodeName, hello: Hello) -> bool:
+        if hello.purpose is Purpose.MESH:  # the other end may have connected during the handshake
+            return self._wanted_kind(peer) is StreamKind.MESH and self.connection(peer, hello.link) is None
+        return hello.purpose in (Purpose.IDENTIFY, self._purpose(peer))
 
     def _open(
         self, peer: NodeName, certificate: str, transport: asyncio.Transport, *, is_outgoing: bool
@@ -440,6 +452,7 @@ class StreamPool:
     def _attach(self, connection: Connection) -> None:
         peer, current = connection.peer, self._streams.get(connection.peer)
         self._forget_unconfirmed(connection)
+        self._knocks.pop((peer, connection.link), None)
         if not connection.is_outgoing:
             own_id = current.own_id if current else secrets.token_bytes(STREAM_ID_BYTES)
             connection.send_hello(connection.theirs._replace(process=self.process, stream=own_id))
@@ -455,7 +468,9 @@ class StreamPool:
         peer, wanted = incoming.peer, self._wanted_kind(incoming.peer)
         if self._copies.is_taken(incoming, self._streams.get(peer)) or not self._is_at_its_address(incoming):
             return f"the machine at {incoming.address} may be a copy of '{peer}'"
-        if wanted is StreamKind.PARENT and (incoming.kind is StreamKind.MESH or self.node < peer):
+        is_mesh, is_first = incoming.kind is StreamKind.MESH, self.node < peer
+        has_dialed = any(one.is_outgoing and one.purpose.is_stream for one in self._connections(peer))
+        if (wanted is StreamKind.PARENT and (is_mesh or is_first)) or (is_mesh and is_first and has_dialed):
             return f"this node opens the stream to '{peer}' itself"
         return UNWANTED if wanted is None and incoming.purpose is Purpose.CALLBACK else ""
 
@@ -473,6 +488,7 @@ class StreamPool:
         is_copy = peer == self.node and connection.theirs.process != self.process
         if connection.is_outgoing:
             self._copies.note_answer(connection)
+            self._knocks[peer, link] = self._knocks.get((peer, link), 0) + 1
         else:
             connection.send_hello(connection.theirs._replace(process=self.process))
         connection.close_when_sent(UNWANTED)

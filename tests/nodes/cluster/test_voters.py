@@ -12,6 +12,11 @@ from tests.nodes.conftest import LABS, RELEASES, deb
 
 pytestmark = pytest.mark.system
 
+BLOCK = (
+    "add table inet test; add chain inet test input { type filter hook input priority 0; }; "
+    "add rule inet test input iifname != lo tcp dport 8470 tcp flags == syn drop"
+)
+
 
 def test_votes_move_by_hand_and_after_a_loss() -> None:
     with boot(f"{LABS}v{os.getpid()}", nodes=6, release=RELEASES[-1], deb=deb()) as cluster:
@@ -30,8 +35,10 @@ def test_votes_move_by_hand_and_after_a_loss() -> None:
             cluster.ok(f"node{number}", "synodctl", "join", "node1", "--token", synodctl("token"))
         cluster.wait(lambda: voters() == "12345" and listed("node6")["state"] == "online", "five vote")
 
+        cluster.ok("node6", "nft", BLOCK)  # a child needs no incoming connections, so nothing has failed yet
         synodctl("set-role", "node6", "voter")
         assert "6" in voters()
+        cluster.ok("node6", "nft", "delete table inet test")
         result = cluster.run("node2", "synodctl", "set-role", "node2", "satellite")
         assert result.returncode == 0, result.stderr
         assert "keeps its keys" in result.stderr

@@ -245,6 +245,8 @@ class Attachment:
         view = self._view
         if not view.is_child:
             if self._state is not AttachmentState.NO_CHILD:
+                text = "Connecting to all voters, because this node is no longer a child."
+                view.outbox.report(MessageId.PARENT_CHANGED, PRIORITY_INFO, text)
                 self._set_parent(None, None)
                 self._end_search(AttachmentInput.ENTERED_MESH)
             return
