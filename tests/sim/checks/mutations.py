@@ -195,12 +195,12 @@ def counts_a_silent_node_as_stopped(patch: Patch) -> None:
 def answers_leases_unconfirmed(patch: Patch) -> None:
     def confirm(self: Lease) -> None:
         queued, self._queued = self._queued, []
-        for peer, nonce in queued:
+        for peer, request in queued:
             self._replied_at[peer] = self._view.now
             if peer == self._view.me:
-                self.receive_reply(LeaseReply(nonce=nonce))
+                self.receive_reply(LeaseReply(nonce=request.nonce))
             else:
-                self._view.outbox.send(peer, LeaseReply(nonce=nonce))
+                self._view.outbox.send(peer, LeaseReply(nonce=request.nonce))
 
     patch.setattr(Lease, "_start_round", confirm)
 
