@@ -8,6 +8,7 @@ and the missing ratios are null. docs/scale.md explains the method.
 
 import argparse
 import contextlib
+import os
 import sys
 import time
 from collections.abc import Iterator
@@ -30,12 +31,17 @@ _SIMULATION: Final = ("soak.scale", "1005", "300", "--shared")
 """Five voters, 1,000 satellites that share a replica, and 300 units."""
 _SIMULATION_SEC: Final = 3600.0
 """Three times the goal, so that a run that misses it still has a figure."""
+_SIZES: Final = (SMALL, 24, 36)
+"""The sizes at which the old build is measured on the way to the full size."""
+_LOAD_MAX: Final = 0.6
+"""The share of all processors that an idle cluster may need. Joining needs much more."""
 _PANELS: Final = {"cpu_percent": "% of a processor", "packets_per_s": "packets per second",
                   "rss_mb": "MB of memory"}
 _NOTES: Final = f"""\
 All systems have their default settings. {OLD} is Synod with a stream between every two nodes; its children
 are its nodes without a vote. A parent is a voter other than the leader, and a holder is a child that runs
-an exclusive unit. A cost is the median over the nodes of a kind. CPU includes the watchdog's process."""
+an exclusive unit. A cost is the median over the nodes of a kind. CPU includes the watchdog's process.
+If this machine cannot run {OLD} at the full size, the ratios use its largest size, and are too low."""
 
 
 def main() -> int:
@@ -64,6 +70,7 @@ def _measure(options: argparse.Namespace) -> int:
     if Key.idle in keys:
         with _part(OLD, errors), _boot(options, OLD) as testbed:
             _measure_costs(testbed, figures, OLD, options.seconds)
+        figures.more[f"{OLD}_nodes"] = figures.largest(OLD)
     if Key.simulation in keys:
         with _part("the simulation", errors):
             _simulate(figures)
@@ -95,11 +102,18 @@ def _boot(options: argparse.Namespace, system: str) -> Iterator[Testbed]:
 
 
 def _measure_costs(testbed: Testbed, figures: Figures, system: str, seconds: int) -> None:
-    for size in sorted({SMALL, figures.nodes}):
+    smaller = [size for size in (_SIZES if system == OLD else (SMALL,)) if size < figures.nodes]
+    for size in (*smaller, figures.nodes):
+        needed = figures.expected_processors(system, size)
+        if needed > _LOAD_MAX * len(os.sched_getaffinity(0)):
+            print(f"idle: {size} nodes would need {needed:.1f} processors, and are not measured", flush=True)
+            break
         testbed.grow(size)
-        print(f"idle: {size} nodes", flush=True)
         for kind, costs in idle.measure_kinds(testbed, seconds).items():
             figures.add_costs(kind, system, size, costs)
+            cost = figures.costs[kind, system, size]
+            text = f"{cost.cpu_percent:.2f} % CPU, {cost.packets_per_s:.1f} packets/s, {cost.rss_mb:.1f} MB"
+            print(f"idle: {size} nodes, {kind}: {text}", flush=True)
     if system == OURS:
         with testbed.holder() as node:
             cost = idle.measure(testbed.cluster, [node], seconds / 2)[node]

@@ -85,6 +85,18 @@ class Figures(Comparison):
                 found.setdefault(system, {})[size] = getattr(cost, field)
         return found
 
+    def largest(self, system: str) -> int:
+        """Return the largest size at which a system was measured, or 0."""
+        return max((size for _, its_system, size in self.costs if its_system == system), default=0)
+
+    def expected_processors(self, system: str, size: int) -> float:
+        """Extrapolate the load of a whole idle cluster from its last two sizes; 0 with fewer sizes."""
+        points = sorted(self.curves(Kind.CHILD, "cpu_percent").get(system, {}).items())[-2:]
+        if len(points) < 2:
+            return 0.0
+        line = statistics.linear_regression([one for one, _ in points], [cost for _, cost in points])
+        return size * (line.intercept + line.slope * size) / 100
+
     def targets(self) -> dict[str, float | None]:
         """Return the ratios. ``satellite_growth`` is the larger of the growths of CPU time and memory."""
         cpu, memory = self._growth("cpu_percent"), self._growth("rss_mb")
@@ -117,7 +129,8 @@ class Figures(Comparison):
         return last_line("scale", {**self.more, **growth, **times, **costs}, self.targets())
 
     def _saving(self, kind: Kind, field: str) -> float | None:
-        old, ours = (self.curves(kind, field).get(system, {}).get(self.nodes) for system in (OLD, OURS))
+        curves = self.curves(kind, field)
+        old, ours = curves.get(OLD, {}).get(self.largest(OLD)), curves.get(OURS, {}).get(self.nodes)
         return round(old / ours, 3) if old and ours else None
 
     def _growth(self, field: str) -> float | None:

@@ -42,3 +42,12 @@ def test_a_run_at_the_smallest_size_without_peers_claims_nothing() -> None:
     result = json.loads(figures.result())
     assert set(result["ratios"].values()) == {None}
     assert result["figures"]["false_accusations"] is None
+
+
+def test_an_old_build_that_does_not_fit_is_compared_at_its_largest_size() -> None:
+    figures = Figures(48)
+    for size, cpu in ((24, 2), (36, 3)):
+        figures.add_costs(Kind.CHILD, OLD, size, [cost(cpu)])
+    figures.add_costs(Kind.CHILD, OURS, 48, [cost(0.5)])
+    assert figures.expected_processors(OLD, 48) == pytest.approx(1.92)
+    assert figures.targets()["satellite_cpu"] == 6
