@@ -106,6 +106,7 @@ def test_a_reachable_dependent_stops_first(node: str, meanwhile: str) -> None:
 @pytest.mark.parametrize("stops", [False, True])
 def test_without_a_device_every_unit_with_a_grant_stops(stops: bool) -> None:
     world = cluster(spec("db", nodes="a", stops_without_quorum=stops))
+    world.run(3 * SEC)  # until there are three voters
     systemctl(world, "a", "start", "db")
     scatter(world)
     world.run(10 * SEC)
