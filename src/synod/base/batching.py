@@ -6,7 +6,7 @@ from typing import Final
 from synod.base.usec import USEC_PER_MSEC, Usec
 
 RECEIVER_USEC: Final = Usec(500)
-"""The pause for each receiver of a batch: about five times the time to encrypt and send a message."""
+"""The pause for each receiver of a batch, so that sending leaves time for other work."""
 PAUSE_USEC_MAX: Final = Usec(50 * USEC_PER_MSEC)
 """The longest pause, which each hop may add to the start of a dependent unit."""
 

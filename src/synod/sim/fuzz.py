@@ -42,7 +42,7 @@ _OUTAGES: Final = ("cut", "isolate", "cutoff", "cutoff", "oneway")
 MAINTENANCE_CHANCE: Final = 0.1
 """The fraction of fuzz runs that get each kind of paused outage. These outlast a lease, and so are slow."""
 TWO_TIERS_EVERY: Final = 8
-"""The last of each eight seeds has parents and children. Such a run takes about three times as long."""
+"""The last of each eight seeds has parents and children. Such runs have more nodes, and are slower."""
 DRIFT_PPM_MAX: Final = 4900
 """Two clocks differ by less than 1 % in speed."""
 

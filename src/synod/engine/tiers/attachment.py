@@ -25,13 +25,13 @@ from synod.log.relay.machine import RelayedLog
 DIALS_MAX: Final = 3
 """The most candidates that are tried at once. Any three of five voters include a member of the majority."""
 NEXT_USEC: Final = Usec(400 * USEC_PER_MSEC)
-"""The time that a candidate gets before the next is tried too."""
+"""The interval between connection attempts, until every candidate has been tried."""
 RETRY_USEC: Final = Usec(1 * USEC_PER_SEC)
-"""That time after all candidates were tried, for a child without a parent."""
+"""The interval between later attempts while the child has no parent."""
 REVIEW_USEC: Final = Usec(9 * USEC_PER_SEC)
-"""That time for a child that has a parent, and the least time between two looks for a better parent."""
+"""The interval between later attempts while the child has a parent, and between checks for a better one."""
 PACE_USEC: Final = Usec(1 * USEC_PER_MSEC)
-"""For each member, by how much the children's first attempts are spread: 1 s with 1,000 members."""
+"""The longest delay of a child's first attempt, per member of the cluster: 1 s with 1,000 members."""
 LEASED_PACE_USEC: Final = Usec(200)
 """The same for children with exclusive units, which go first because their leases are aging."""
 LEASE_WAIT_USEC_MIN: Final = Usec(1 * USEC_PER_SEC)

@@ -64,7 +64,7 @@ class Choice:
         return min(lighter, key=lambda name: fraction(me, now, name))
 
     def _drawbacks(self, candidates: Sequence[NodeName]) -> dict[NodeName, list[bool]]:
-        """Return what speaks against each candidate, the most important reason first."""
+        """Return the drawbacks of each candidate, the most important first."""
         view, suspicions = self._view, self._suspicions
         own = view.state.nodes.get(view.me)
         zone = own.attribute(ZONE) if own is not None else None

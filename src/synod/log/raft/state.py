@@ -200,7 +200,7 @@ class State:
             self.absent = None  # the proof has been used; continuing alone again needs a newer proof
 
     def commit_relayed(self, index: Index) -> None:
-        """Commit up to ``index`` on a parent's word. A parent may lag, so this node may not be current."""
+        """Commit a parent's entries up to ``index``. A parent may lag, so this node may not be current."""
         self._inherited = max(self._inherited, index)
         self.commit_to(index)
 
