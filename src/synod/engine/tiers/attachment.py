@@ -178,7 +178,7 @@ class Attachment:
         """The candidates that are being tried, oldest first, each with its status once it has answered."""
         self._tried_at: dict[NodeName, Usec] = {}
         """When each candidate was last tried in the current search."""
-        self._informant: NodeName | None = None
+        self._fallback: NodeName | None = None
         """A member outside the mesh that is asked for a newer mesh, because no candidate answers."""
         self._dial_at: Usec | None = None
         self._review_at = Usec(0)
@@ -193,7 +193,7 @@ class Attachment:
     def streams(self) -> tuple[NodeName, ...]:
         """The peers to which this node wants PARENT streams."""
         return tuple(
-            name for name in [self._view.parent, *self._dialed, self._informant] if name is not None
+            name for name in [self._view.parent, *self._dialed, self._fallback] if name is not None
         )
 
     @property
@@ -228,8 +228,8 @@ class Attachment:
         """Stop trying nodes that are no candidates any more, and try a new candidate at once."""
         nodes = self._topology.mesh.nodes
         self._dialed = {name: status for name, status in self._dialed.items() if name in nodes}
-        if self._informant is not None and self._informant in nodes:
-            self._dialed[self._informant], self._informant = None, None
+        if self._fallback is not None and self._fallback in nodes:
+            self._dialed[self._fallback], self._fallback = None, None
         is_detached = self._state is AttachmentState.DETACHED
         has_untried = is_detached and self._tried_at and any(name not in self._tried_at for name in nodes)
         if self._dial_at is not None and (has_untried or not self._dialed):
@@ -296,7 +296,7 @@ class Attachment:
 
     def _end_search(self, cause: AttachmentInput) -> None:
         self._state = ATTACHMENT_TRANSITIONS.next(self._state, cause)
-        self._dialed, self._informant, self._dial_at = {}, None, None
+        self._dialed, self._fallback, self._dial_at = {}, None, None
         self._review_at = Usec(self._view.now + REVIEW_USEC)
 
     def _dial_next(self) -> None:
@@ -317,8 +317,8 @@ class Attachment:
                 del self._dialed[next(iter(self._dialed))]
             self._dialed[ranked[0]], self._tried_at[ranked[0]] = None, now
         is_detached = self._state is AttachmentState.DETACHED
-        if is_detached and not is_first_try and (informants := self._topology.informants):
-            self._informant = informants[int(fraction(self._view.me, now // REPLY_USEC) * len(informants))]
+        if is_detached and not is_first_try and (fallbacks := self._topology.fallbacks):
+            self._fallback = fallbacks[int(fraction(self._view.me, now // REPLY_USEC) * len(fallbacks))]
         retry = RETRY_USEC if is_detached else REVIEW_USEC
         self._dial_at = Usec(now + (NEXT_USEC if is_first_try else retry))
 

@@ -52,7 +52,7 @@ class Topology:
         return tuple(name for name in names if name != self._view.me)
 
     @property
-    def informants(self) -> list[NodeName]:
+    def fallbacks(self) -> list[NodeName]:
         """The members outside the mesh that may know a newer mesh, and would be believed."""
         view = self._view
         listed = [name for name, row in view.state.nodes.items() if row.role.may_administer]
