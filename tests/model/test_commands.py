@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 
 from synod.base.codec import MalformedError, TooLargeError
 from synod.base.ids import Epoch, NodeName, UnitName
+from synod.model.applications.locks import ChangeLocks, LockRequest
 from synod.model.attributes import Condition, Operator, Preference
 from synod.model.commands import (
     COMMAND_BYTES_MAX,
@@ -160,6 +161,8 @@ GOLDEN: list[tuple[Command, str]] = [
     (PowerOff(nodes=(A,)), "922091a161"),
     (SetMesh(nodes=(A,)), "923891a161"),
     (PreferParent(nodes=(A,), parent="b", is_avoided=True), "943991a161a162c3"),
+    (ChangeLocks(node=A, boot="b", released=(1,), requested=(LockRequest(id=2, name="l"),)),
+     "955da161a1629101919802a16cc2c2c30000a0"),
 ]  # fmt: skip
 
 OLDER: list[tuple[Command, str]] = [

@@ -45,6 +45,7 @@ from synod.engine.peer_router import PeerRouter
 from synod.engine.protocol import events
 from synod.engine.protocol.effects import Effect, LogClosed
 from synod.engine.protocol.messages import LeaseReply
+from synod.engine.unit_router import UnitRouter
 from synod.engine.units.exclusive_state import RunState
 from synod.engine.units.reset import reset_local_units
 from synod.log.protocol import events as log_events
@@ -67,7 +68,6 @@ from synod.model.replicas.levels import SUPPORTED_LEVEL
 from synod.model.saved_state import SavedState
 from synod.model.snapshot import encode_state
 from synod.model.state import Change, ClusterState
-from synod.model.unit_state import LocalUnit, hold_of, subject_of
 
 ROUNDS_MAX: Final = 10_000
 """The limit on rounds in one step. The work that an event causes is finite, so reaching it is a defect."""
@@ -130,6 +130,7 @@ class Node:
             lease=lease or LeaseTiming(),
             watchdog_deadline=watchdog_deadline,
         )
+        self._unit_router = UnitRouter(self.view, self._components)
         self._peer_router = PeerRouter(self.view, self._components, self._log, members or {})
         self.tiers: Final = self._peer_router.tiers
         self._components_deadline: Usec | None = Usec(0)
@@ -257,7 +258,7 @@ class Node:
             case events.Persisted() | events.SnapshotPersisted() | events.PersistFailed() | Answered():
                 self._handle_storage(event)
             case events.UnitObserved() | events.UnitRefreshed() | events.JobDone() | events.SpecsLoaded():
-                self._handle_units(event)
+                self._unit_router.handle(event)
             case events.GateQueued(unit=unit):
                 self._components.prefetch.gate_queued(unit)
             case events.JobDropped(unit=unit, is_late=is_late):
@@ -290,38 +291,6 @@ class Node:
                 self._log.post(log_events.PersistFailed(seq=seq, reason=text))
             case Answered():
                 self._log.post(event)
-            case _:
-                assert_never(event)
-
-    def _handle_units(
-        self, event: events.UnitObserved | events.UnitRefreshed | events.JobDone | events.SpecsLoaded
-    ) -> None:
-        components = self._components
-        match event:
-            case events.UnitObserved(unit=unit):
-                self._observe(unit)
-            case events.UnitRefreshed(refresh_id=refresh_id, unit=unit, ended_binding=ended):
-                self._observe(unit)
-                if ended is not None:
-                    components.start_requests.restarts.binding_ended(unit.unit, ended)
-                self.view.jobs.refreshed(refresh_id)
-            case events.JobDone(job=job, result=result, unit=unit):
-                self._observe(unit)
-                # The job tracker must forget the job last, because the next two checks query it for the
-                # job's type.
-                components.stop_failures.job_done(job, result, unit)
-                if self.view.jobs.is_automatic_start(job):
-                    components.start_requests.stale_awaits.start_ended(unit.unit)
-                self.view.jobs.job_done(event)
-            case events.SpecsLoaded(specs=specs, units=units, errors=errors):
-                now = {spec.unit: spec for spec in specs}
-                gone = [unit for unit in self.view.specs if unit not in now]
-                self.view.set_specs(now, errors)
-                for seen in units:
-                    self._observe(seen)
-                self.view.set_units_read()
-                components.mirrors.reread()
-                self.view.outbox.enqueue([*gone, *now, *errors, *self.state.rows])
             case _:
                 assert_never(event)
 
@@ -374,23 +343,6 @@ class Node:
             self._components.leader_tasks.tick(self.log_core.voters, self.log_core.learners, self._log.lag)
         if self.view.is_witness:
             self._log.hand_over_from_witness()
-
-    def _observe(self, unit: LocalUnit) -> None:
-        was_stopping = self.view.observed(unit.unit).job == "stop"
-        if unit.failed_teardown and self.view.is_exclusive(unit.unit):
-            unit = replace(unit, is_populated=True)  # a role or a volume may remain, like a process
-        self.view.set_observed(unit)
-        is_over = self.view.jobs.unmark_if_stop_ended(unit) and was_stopping and unit.is_up
-        # If the unit's hold is still stopping, the unit's stop job was canceled before it could run. That is
-        # not a failed stop.
-        if is_over and self.view.observed(hold_of(unit.unit)).active != "deactivating":
-            # The unit has survived its stop job. An earlier agent requested that job, so this agent gets no
-            # JobDone event for it.
-            self._components.stop_failures.survived_stop(unit.unit)
-            self._components.per_node.reopen_request(unit.unit)
-        self._components.reporter.unit_seen(unit.unit)
-        self.view.outbox.enqueue([subject_of(unit.unit)])
-        self._components.barriers.advance_served()
 
     # One round
 

@@ -18,12 +18,23 @@ Source: docs/safety.md, 7.1 and 7.2.
 
 import hashlib
 from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
 from typing import Final
 
 from synod.base.ids import NodeName, UnitName
-from synod.model.commands import Desired, NodeState, RequestedRole, SpecReport
+from synod.base.node_map import from_bitmap
+from synod.model.commands import (
+    AdoptSpec,
+    Change,
+    Desired,
+    NodeState,
+    ReportSpecs,
+    RequestedRole,
+    SpecReport,
+)
 from synod.model.rows import NodeRow, Row
 from synod.model.spec_index import Edges, SpecIndex
+from synod.model.tickets import Ticket, note_lacks
 from synod.model.unit_state import DOWN_STATES
 
 Nodes = Mapping[NodeName, NodeRow]
@@ -255,3 +266,72 @@ def absence(unit: UnitName, row: Row | None, nodes: dict[NodeName, NodeRow]) -> 
         f"the annotations of '{unit}' differ between {names}; "
         f"make them equal, or choose one with: synodctl adopt {unit} --from NODE"
     )
+
+
+@dataclass(frozen=True, slots=True)
+class Annotations:
+    """Applies the commands that report and adopt annotations to these parts of the replicated state."""
+
+    rows: dict[UnitName, Row]
+    nodes: dict[NodeName, NodeRow]
+    specs: SpecIndex
+    edges: Edges
+    tickets: dict[str, Ticket]
+    is_paused: bool
+
+    def apply(self, command: ReportSpecs | AdoptSpec, index: int) -> Change:
+        """Apply or refuse the entry at ``index``."""
+        if isinstance(command, AdoptSpec):
+            return self._adopt(command, index)
+        return self._report(command, index)
+
+    def _report(self, command: ReportSpecs, index: int) -> Change:
+        """Record the annotations that a node reports."""
+        reports = {report.unit: report for report in command.reports}
+        marked = from_bitmap(self.rows.values(), command.adopted)
+        same = [row for row in marked if command.node not in row.reports and row.unit not in reports]
+        digests = [adopted_digest(row, self.specs) for row in same]
+        if "" in digests or checksum(digests) != command.checksum:
+            return Change(refusal=f"an annotation has changed since '{command.node}' compared its own")
+        if command.is_complete:
+            gone = (
+                unit
+                for unit, row in self.rows.items()
+                if command.node in row.reports and unit not in reports
+            )
+            reports |= {unit: SpecReport(unit=unit, spec=None) for unit in gone}
+        for unit, report in reports.items():
+            row = self.rows.setdefault(unit, Row(unit=unit, is_paused=self.is_paused))
+            take(row, command.node, report, self.specs, index)
+            self.readopt(row, index)
+        units, offered = list(reports), list[UnitName]()
+        for row, text in zip(same, digests, strict=True):
+            (offered if needs_no_node(row) else units).append(row.unit)
+            take_adopted(row, command.node, text)
+        return Change(units=tuple(units), offered=tuple(offered))
+
+    def readopt_all(self, node: NodeName, index: int) -> list[UnitName]:
+        """Repeat adoption after a node's state changed. Return units whose spec or limit may differ."""
+        rows = [row for row in self.rows.values() if node in row.reports]
+        rows = [row for row in rows if row.found or not is_unanimous(row, self.specs)]
+        changed = [row.unit for row in rows if self.readopt(row, index)]
+        unsettled = (row for row in rows if row.found or differing(row, self.nodes, self.specs))
+        return [*changed, *(row.unit for row in unsettled)]
+
+    def readopt(self, row: Row, index: int) -> bool:
+        """Adopt the annotation on which the online nodes agree. Return whether it is a new one."""
+        is_new = readopt(row, self.nodes, self.specs, self.edges, index)
+        note_lacks(row, self.tickets)
+        return is_new
+
+    def _adopt(self, command: AdoptSpec, index: int) -> Change:
+        """Adopt the annotation that an administrator has chosen."""
+        row = self.rows.get(command.unit)
+        text = row.reports.get(command.node) if row is not None else None
+        if row is None or text is None:
+            return Change(refusal=f"'{command.node}' has no annotated unit '{command.unit}'")
+        if not self.nodes[command.node].is_worker:
+            return Change(refusal=f"'{command.node}' is a witness or has left; name a node that runs units")
+        replace(row, text, self.nodes, self.specs, self.edges, index)
+        note_lacks(row, self.tickets)
+        return Change(units=(command.unit,))

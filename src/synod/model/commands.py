@@ -12,6 +12,7 @@ from typing import Final
 
 from synod.base.ids import Epoch, NodeName, UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
+from synod.model.applications.state import ApplicationCommand
 from synod.model.files.aliases import ReportNames
 from synod.model.files.store import ReportFiles, SetFiles
 from synod.model.members.commands import AddToken as AddToken
@@ -493,6 +494,18 @@ class NoOp:
     """Changes nothing. A node that applies it has applied every entry committed before it was proposed."""
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Change:
+    """The result of applying a command: the affected units and nodes, or a refusal."""
+
+    refusal: str = ""
+    """Why the command did not take effect; empty if it did."""
+    units: tuple[UnitName, ...] = ()
+    nodes: tuple[NodeName, ...] = ()
+    offered: tuple[UnitName, ...] = ()
+    """Further units that only gained a possible node. Only that node and the leader must check them."""
+
+
 Command = (
     InitCluster
     | AddToken
@@ -535,4 +548,5 @@ Command = (
     | PowerOff
     | SetMesh
     | PreferParent
+    | ApplicationCommand
 )

@@ -25,6 +25,7 @@ from synod.base.codec import MalformedError, require_complete, values_getter
 from synod.base.ids import NodeName, UnitName
 from synod.base.node_map import NodeMap, NodeSet, from_bitmap, to_bitmap
 from synod.model.adoption import adopted_digest
+from synod.model.applications.state import Applications, decode_applications
 from synod.model.attributes import Condition, Operator, Preference
 from synod.model.commands import (
     AddToken,
@@ -56,6 +57,7 @@ FORMAT: Final = 1
 _FACTS: Final = (
     "cluster", "cluster_id", "applied", "revision", "rotation", "tokens", "successor", "tickets",
     "is_paused", "properties", "level", "poweroff", "files", "pause_index", "mesh", "mesh_index",
+    "applications",
 )  # fmt: skip
 """The fields of the state other than its rows, nodes and alarms."""
 
@@ -85,9 +87,10 @@ _FIELDS: Final[dict[type, tuple[str, ...]]] = {
         Use,
     )
 }
-_VALUES: Final[dict[type, Callable[[object], tuple[object, ...]]]] = {
+_VALUES: Final[dict[type, Callable[[Any], Any]]] = {
     record: values_getter(record, names) for record, names in _FIELDS.items()
 }
+_VALUES[Applications] = Applications.encode
 _FACT_VALUES: Final = values_getter(ClusterState, _FACTS)
 _OBSERVED: Final = _FIELDS[Row].index("observed")
 _Record = TypeVar("_Record")
@@ -180,6 +183,8 @@ def _state(head: Any, rows: Any, known: Mapping[str, UnitSpec]) -> ClusterState:
     named["tokens"] = {name: _token_in(token) for name, token in named.get("tokens", {}).items()}
     named["files"] = _files_in(named.get("files", ()))
     named["mesh"] = tuple(named.get("mesh", ()))
+    if "applications" in named:
+        named["applications"] = decode_applications(named["applications"])
     state = ClusterState(**named)
     state.nodes = {node.name: node for node in map(_node_in, nodes)}
     state.alarms = [(index, _alarm_in(alarm)) for index, alarm in alarms]

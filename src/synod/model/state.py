@@ -17,8 +17,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 from synod.base.ids import NodeName, UnitName, is_unit_name
-from synod.base.node_map import from_bitmap
 from synod.model import adoption
+from synod.model.adoption import Annotations
+from synod.model.applications.node_events import NodeEvent
+from synod.model.applications.state import ApplicationCommand, Applications
 from synod.model.commands import (
     AcknowledgeAlarms,
     AddToken,
@@ -61,11 +63,11 @@ from synod.model.commands import (
     SetProperty,
     SetRole,
     SetTicket,
-    SpecReport,
     StartLock,
     StopReason,
     UnitExited,
 )
+from synod.model.commands import Change as Change
 from synod.model.files.aliases import ReportNames
 from synod.model.files.store import FilesCommand, FileStore, ReportFiles, SetFiles
 from synod.model.grants import carry_out, give, observe, record_move, release, take_or_end, void
@@ -82,23 +84,12 @@ from synod.model.recovery import (
 )
 from synod.model.rows import NodeRow, Row, barred
 from synod.model.spec_index import Edges, SpecIndex
-from synod.model.tickets import Ticket, apply_set_ticket, note_lacks
+from synod.model.tickets import Ticket, apply_set_ticket
 from synod.model.tiers import parents
 from synod.model.transaction import Transaction, is_needed
 
 _MOVING = "the cluster's log is being migrated; try again in a moment"
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Change:
-    """The result of applying a command: the affected units and nodes, or a refusal."""
-
-    refusal: str = ""
-    """Why the command did not take effect; empty if it did."""
-    units: tuple[UnitName, ...] = ()
-    nodes: tuple[NodeName, ...] = ()
-    offered: tuple[UnitName, ...] = ()
-    """Further units that only gained a possible node. Only that node and the leader must check them."""
+_NoInputOfPlans = Observe | Alarm | AddToken | RevokeToken | NoOp | ApplicationCommand
 
 
 @dataclass(slots=True, kw_only=True)
@@ -133,6 +124,7 @@ class ClusterState:
     mesh_index: int = 0
     alarms: list[tuple[int, Alarm]] = field(default_factory=list)
     files: FileStore = field(default_factory=FileStore)
+    applications: Applications = field(default_factory=Applications)
     specs: SpecIndex = field(default_factory=SpecIndex)
     edges: Edges = field(default_factory=Edges)
 
@@ -141,7 +133,7 @@ class ClusterState:
         refusal = _MOVING if self.successor else self._inconsistency(command)
         change = Change(refusal=refusal) if refusal else self._dispatch(command, index)
         self.applied = index
-        if not change.refusal and not isinstance(command, Observe | Alarm | AddToken | RevokeToken | NoOp):
+        if not change.refusal and not isinstance(command, _NoInputOfPlans):
             self.revision = index
         if self.alarms and not change.refusal:
             self.alarms = uncured(self.alarms, self.rows, self.nodes, self.specs)
@@ -192,12 +184,10 @@ class ClusterState:
                 return self._release(command, index)
             case Observe():
                 return Change(units=observe(self.rows, self.nodes, self._transaction(index), command))
-            case ReportSpecs():
-                return self._report(command, index)
+            case ReportSpecs() | AdoptSpec():
+                return self._annotations.apply(command, index)
             case SetFiles() | ReportFiles() | ReportNames():
                 return self._change_files(command, index)
-            case AdoptSpec():
-                return self._adopt(command, index)
             case MoveUnit():
                 return self._move(command, index)
             case SetNode():
@@ -240,6 +230,8 @@ class ClusterState:
                 return Change(units=self._apply_cluster_command(command, index))
             case SetMesh() | PreferParent():
                 return self._change_tiers(command, index)
+            case _:
+                return Change(refusal=self.applications.apply(command, self.nodes, index))
 
     # Cluster and nodes
 
@@ -315,19 +307,26 @@ class ClusterState:
         if command.boot and command.boot != row.boot:
             # A new incarnation ends the old grants. Only a reboot proves that per-node units ended too.
             units = self._void(row.name, index, lost_at=index if row.is_same_boot(command.boot) else None)
+            self.applications.node_changed(row.name, NodeEvent.NEW_INCARNATION, self.nodes, index)
         if command.boot:
             row.apply_set_node(command)
         if NodeState.ONLINE in (command.state, row.state) and command.state is not row.state:
             units += node_changed(self.rows.values(), row.name, is_back=command.state is NodeState.ONLINE)
-        row.state, row.since, row.is_going_off = command.state, index, command.is_shutdown
+        self._set_state(row, command.state, index)
+        row.is_going_off = command.is_shutdown
         if row.state is NodeState.LEFT:
             joining.end_tokens_of(self.tokens, row.name)
             units += give_up_waiting(self.rows.values(), row.name)
             for unit_row in self.rows.values():
                 unit_row.found.pop(command.node, None)  # it is an ordinary unit there again
                 unit_row.forget_node(command.node)
-        touched = dict.fromkeys([*units, *self._readopt_all(command.node, index)])
+        touched = dict.fromkeys([*units, *self._annotations.readopt_all(command.node, index)])
         return Change(units=tuple(touched), nodes=(command.node,))
+
+    def _set_state(self, row: NodeRow, state: NodeState, index: int) -> None:
+        before, row.state, row.since = row.state, state, index
+        if state is not before:
+            self.applications.node_changed(row.name, NodeEvent(state.value), self.nodes, index)
 
     def _power_off(self, command: PowerOff, index: int) -> Change:
         """Let all the nodes leave at once, so that none of them takes over the units of another."""
@@ -376,13 +375,14 @@ class ClusterState:
         if row.state not in (NodeState.LEFT, NodeState.FENCED) and not self.is_off(row):
             return Change(refusal=f"'{row.name}' is {row.state} and may still run units; {row.removal_hint}")
         del self.nodes[command.node]
+        self.applications.node_changed(command.node, NodeEvent.REMOVED, self.nodes, index)
         self.rotation = index
         joining.end_tokens_of(self.tokens, command.node)
         units = void(self.rows, command.node, self.specs)
         units += give_up_waiting(self.rows.values(), command.node)
         for unit, unit_row in self.rows.items():
             if adoption.withdraw(unit_row, command.node, self.specs):
-                self._readopt(unit_row, index)
+                self._annotations.readopt(unit_row, index)
                 units.append(unit)
             unit_row.forget_node(command.node)
             unit_row.homes = {n: home for n, home in unit_row.homes.items() if home != command.node}
@@ -402,10 +402,10 @@ class ClusterState:
         if command.proof is Proof.OPERATOR and (not is_out_of_sight or row.since != command.since):
             return Change(refusal=f"'{command.node}' is {row.state} and was reachable in the meantime")
         lost_at = row.since if command.proof is Proof.LEASE else None
-        row.state, row.since, row.newcomer = NodeState.FENCED, index, None
-        row.is_going_off = command.proof is Proof.OPERATOR
+        self._set_state(row, NodeState.FENCED, index)
+        row.newcomer, row.is_going_off = None, command.proof is Proof.OPERATOR
         units = self._void(command.node, index, lost_at=lost_at)
-        touched = dict.fromkeys([*units, *self._readopt_all(command.node, index)])
+        touched = dict.fromkeys([*units, *self._annotations.readopt_all(command.node, index)])
         return Change(units=tuple(touched), nodes=(command.node,))
 
     def _void(self, node: NodeName, index: int, *, lost_at: int | None = None) -> list[UnitName]:
@@ -426,53 +426,9 @@ class ClusterState:
         nodes = (command.node,) if isinstance(command, ReportFiles) and not refusal else ()
         return Change(refusal=refusal, nodes=nodes)
 
-    def _report(self, command: ReportSpecs, index: int) -> Change:
-        reports = {report.unit: report for report in command.reports}
-        marked = from_bitmap(self.rows.values(), command.adopted)
-        same = [row for row in marked if command.node not in row.reports and row.unit not in reports]
-        digests = [adoption.adopted_digest(row, self.specs) for row in same]
-        if "" in digests or adoption.checksum(digests) != command.checksum:
-            return Change(refusal=f"an annotation has changed since '{command.node}' compared its own")
-        if command.is_complete:
-            gone = (
-                unit
-                for unit, row in self.rows.items()
-                if command.node in row.reports and unit not in reports
-            )
-            reports |= {unit: SpecReport(unit=unit, spec=None) for unit in gone}
-        for unit, report in reports.items():
-            row = self.rows.setdefault(unit, Row(unit=unit, is_paused=self.is_paused))
-            adoption.take(row, command.node, report, self.specs, index)
-            self._readopt(row, index)
-        units, offered = list(reports), list[UnitName]()
-        for row, text in zip(same, digests, strict=True):
-            (offered if adoption.needs_no_node(row) else units).append(row.unit)
-            adoption.take_adopted(row, command.node, text)
-        return Change(units=tuple(units), offered=tuple(offered))
-
-    def _readopt_all(self, node: NodeName, index: int) -> list[UnitName]:
-        """Repeat adoption after a node's state changed. Return units whose spec or limit may differ."""
-        rows = [row for row in self.rows.values() if node in row.reports]
-        rows = [row for row in rows if row.found or not adoption.is_unanimous(row, self.specs)]
-        changed = [row.unit for row in rows if self._readopt(row, index)]
-        unsettled = (row for row in rows if row.found or adoption.differing(row, self.nodes, self.specs))
-        return [*changed, *(row.unit for row in unsettled)]
-
-    def _readopt(self, row: Row, index: int) -> bool:
-        is_new = adoption.readopt(row, self.nodes, self.specs, self.edges, index)
-        note_lacks(row, self.tickets)
-        return is_new
-
-    def _adopt(self, command: AdoptSpec, index: int) -> Change:
-        row = self.rows.get(command.unit)
-        text = row.reports.get(command.node) if row is not None else None
-        if row is None or text is None:
-            return Change(refusal=f"'{command.node}' has no annotated unit '{command.unit}'")
-        if not self.nodes[command.node].is_worker:
-            return Change(refusal=f"'{command.node}' is a witness or has left; name a node that runs units")
-        adoption.replace(row, text, self.nodes, self.specs, self.edges, index)
-        note_lacks(row, self.tickets)
-        return Change(units=(command.unit,))
+    @property
+    def _annotations(self) -> Annotations:
+        return Annotations(self.rows, self.nodes, self.specs, self.edges, self.tickets, self.is_paused)
 
     # Desired states, plans and proofs
 
@@ -542,7 +498,7 @@ class ClusterState:
         transaction.ended(row, command.ending, has_run=has_run, is_unclean=command.is_unclean)
         transaction.settle()
         again = self._ask_again(row, index, is_moved=grant.is_revoked)
-        self._readopt(row, index)  # the grant of a departing node may have delayed the adoption
+        self._annotations.readopt(row, index)  # a departing node's grant may have delayed the adoption
         return Change(units=tuple(dict.fromkeys((command.unit, *again, *transaction.touched))))
 
     def _interrupt(self, command: UnitExited, index: int) -> Change:

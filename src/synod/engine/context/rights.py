@@ -11,6 +11,7 @@ from typing import assert_never
 
 from synod.base.ids import NodeName
 from synod.model import commands
+from synod.model.applications.state import ApplicationCommand
 from synod.model.commands import Command, NodeState, Proof, RequestedRole
 from synod.model.files.aliases import ReportNames
 from synod.model.files.store import ReportFiles, SetFiles
@@ -33,6 +34,8 @@ class Right(Enum):
 
 def required(command: Command, sender: NodeName) -> Right:  # noqa: C901 (a table, one case per kind)
     """Return the right that ``sender`` needs to propose a command. mypy checks that none is missing."""
+    if isinstance(command, ApplicationCommand):
+        return Right.MEMBER if command.node == sender else Right.NOBODY
     # The grants in a SetDesired need no right, because the leader replaces them with its own.
     match command:
         case commands.NoOp():

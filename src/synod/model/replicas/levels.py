@@ -14,6 +14,7 @@ from typing import Final
 
 from synod.base.codec import LEVEL
 from synod.model import commands
+from synod.model.applications import locks
 from synod.model.commands import NodeState
 from synod.model.files import aliases, store
 from synod.model.state import ClusterState
@@ -26,6 +27,7 @@ COMMAND_LEVELS: Final[dict[type, int]] = {
     commands.AddToken: 1,
     commands.AdoptSpec: 1,
     commands.Alarm: 1,
+    locks.ChangeLocks: 1,
     commands.ClearAlarm: 1,
     commands.CloseLog: 1,
     commands.ConfirmPause: 1,

@@ -1,0 +1,68 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Passes what the host reports about local units, their jobs and their annotations to the components."""
+
+from dataclasses import replace
+from typing import assert_never
+
+from synod.engine.components import Components
+from synod.engine.context.view import NodeView
+from synod.engine.protocol import events
+from synod.model.unit_state import LocalUnit, hold_of, subject_of
+
+
+class UnitRouter:
+    """Routes the events about local units."""
+
+    def __init__(self, view: NodeView, components: Components) -> None:
+        self._view = view
+        self._components = components
+
+    def handle(
+        self, event: events.UnitObserved | events.UnitRefreshed | events.JobDone | events.SpecsLoaded
+    ) -> None:
+        """Record the states of units that an event reports, and queue those units."""
+        components = self._components
+        match event:
+            case events.UnitObserved(unit=unit):
+                self._observe(unit)
+            case events.UnitRefreshed(refresh_id=refresh_id, unit=unit, ended_binding=ended):
+                self._observe(unit)
+                if ended is not None:
+                    components.start_requests.restarts.binding_ended(unit.unit, ended)
+                self._view.jobs.refreshed(refresh_id)
+            case events.JobDone(job=job, result=result, unit=unit):
+                self._observe(unit)
+                # The job tracker must forget the job last, because the next two checks query it for the
+                # job's type.
+                components.stop_failures.job_done(job, result, unit)
+                if self._view.jobs.is_automatic_start(job):
+                    components.start_requests.stale_awaits.start_ended(unit.unit)
+                self._view.jobs.job_done(event)
+            case events.SpecsLoaded(specs=specs, units=units, errors=errors):
+                now = {spec.unit: spec for spec in specs}
+                gone = [unit for unit in self._view.specs if unit not in now]
+                self._view.set_specs(now, errors)
+                for seen in units:
+                    self._observe(seen)
+                self._view.set_units_read()
+                components.mirrors.reread()
+                self._view.outbox.enqueue([*gone, *now, *errors, *self._view.state.rows])
+            case _:
+                assert_never(event)
+
+    def _observe(self, unit: LocalUnit) -> None:
+        was_stopping = self._view.observed(unit.unit).job == "stop"
+        if unit.failed_teardown and self._view.is_exclusive(unit.unit):
+            unit = replace(unit, is_populated=True)  # a role or a volume may remain, like a process
+        self._view.set_observed(unit)
+        is_over = self._view.jobs.unmark_if_stop_ended(unit) and was_stopping and unit.is_up
+        # If the unit's hold is still stopping, the unit's stop job was canceled before it could run. That is
+        # not a failed stop.
+        if is_over and self._view.observed(hold_of(unit.unit)).active != "deactivating":
+            # The unit has survived its stop job. An earlier agent requested that job, so this agent gets no
+            # JobDone event for it.
+            self._components.stop_failures.survived_stop(unit.unit)
+            self._components.per_node.reopen_request(unit.unit)
+        self._components.reporter.unit_seen(unit.unit)
+        self._view.outbox.enqueue([subject_of(unit.unit)])
+        self._components.barriers.advance_served()

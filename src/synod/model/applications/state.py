@@ -1,0 +1,53 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The state of all kinds of applications: dispatches their commands and the changes of nodes."""
+
+from dataclasses import dataclass, field
+from typing import Final, TypeAlias
+
+from synod.base.codec import Codec
+from synod.base.ids import NodeName
+from synod.model.applications.locks import ChangeLocks, Claim, LockTable
+from synod.model.applications.node_events import NodeEvent, Nodes
+
+ApplicationCommand: TypeAlias = ChangeLocks
+"""Each has a field ``node``, and only that node may propose it. None of them invalidates a plan."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Image:
+    """The state in a snapshot. New fields go last, and have a default."""
+
+    claims: tuple[Claim, ...] = ()
+
+
+_IMAGES: Final = Codec({1: _Image}, is_strict=True)
+
+
+@dataclass(slots=True, kw_only=True)
+class Applications:
+    """The part of ``ClusterState`` that belongs to applications."""
+
+    locks: LockTable = field(default_factory=LockTable)
+
+    def apply(self, command: ApplicationCommand, nodes: Nodes, index: int) -> str:
+        """Apply the entry at ``index``, or return why it is refused."""
+        if command.node not in nodes:
+            return f"'{command.node}' is not a node of this cluster"
+        match command:
+            case ChangeLocks():
+                return self.locks.apply(command, nodes, index)
+
+    def node_changed(self, node: NodeName, event: NodeEvent, nodes: Nodes, index: int) -> None:
+        """Follow a change of a node. A single entry may report NEW_INCARNATION and then a state."""
+        self.locks.node_changed(node, event, nodes, index)
+
+    def encode(self) -> bytes:
+        """Encode the state for a snapshot."""
+        return _IMAGES.encode(_Image(claims=self.locks.claims))
+
+
+def decode_applications(data: bytes) -> Applications:
+    """Decode the result of ``Applications.encode()``. Raises MalformedError."""
+    image = _IMAGES.decode(data)
+    assert isinstance(image, _Image)
+    return Applications(locks=LockTable.of(image.claims))
