@@ -14,6 +14,7 @@ from dataclasses import replace
 from typing import Final, NoReturn
 
 from synod.agent.api.handlers import Handlers
+from synod.agent.applications.recovery import RecoveryService
 from synod.agent.local.clock import CoalescedTimer, boot_id
 from synod.agent.local.control_socket import Client, ControlServer, Json
 from synod.agent.local.installer import Installer
@@ -116,6 +117,7 @@ class Daemon:
         self._installer = Installer(paths, self._unit_monitor, is_refusing=settings.accept_files == "no")
         self.member: RunningMember | None = None
         self.degraded_mode: DegradedMode | None = None
+        self.events = RecoveryService(paths)
         self._answers = Handlers(self)
         self.control = ControlServer(
             paths.agent_socket, self._answers.ask_waiter, self._answers.ask_method, self._answers.gone
@@ -328,6 +330,7 @@ class Daemon:
                 migration=Migration(settings, files, membership, self._moved.put_nowait),
             )
             undo.pop_all()
+        self.events.attach(self.member)
         self.member.start(sockets[0], sockets[1], settings.address, self._exclusions.put_nowait)
         self._reserves.keep_for(has_log=membership.log == EMBEDDED)
         self._notifier.status(f"node '{membership.node}' of cluster '{membership.cluster}'")

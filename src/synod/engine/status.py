@@ -92,8 +92,7 @@ def list_tickets(node: Node) -> list[Json]:
 
 
 def _ticket(name: str, ticket: Ticket, units: list[Json]) -> Json:
-    state = ("standby" if ticket.is_standby else "granted") if ticket.is_granted else "revoked"
-    return {"ticket": name, "state": state, "since": ticket.since_usec or None, "units": units}
+    return {"ticket": name, "state": ticket.state, "since": ticket.since_usec or None, "units": units}
 
 
 def list_tokens(node: Node, now_usec: int) -> list[Json]:

@@ -27,6 +27,11 @@ class Ticket:
     """The time of the last change, in microseconds since 1970."""
 
     @property
+    def state(self) -> str:
+        """The word that users see: granted, standby or revoked."""
+        return ("standby" if self.is_standby else "granted") if self.is_granted else "revoked"
+
+    @property
     def wanting(self) -> tuple[TicketVerb, ...]:
         """The operations that are still required before units that need the ticket may run."""
         return (

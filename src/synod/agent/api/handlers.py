@@ -11,6 +11,7 @@ from synod import __version__
 from synod.agent.api import files
 from synod.agent.api.gate_first import GateFirst
 from synod.agent.api.long_waits import LongWaits
+from synod.agent.applications.recovery import RECOVERY_METHODS, RecoveryService
 from synod.agent.local.control_socket import Client, Json
 from synod.agent.local.health import check_settings
 from synod.agent.local.jobs import JobRunner
@@ -64,6 +65,10 @@ class Agent(Protocol):
     @property
     def recovery(self) -> Recovery:
         """Serves backup, restore and recover."""
+
+    @property
+    def events(self) -> RecoveryService:
+        """Serves events and recovery inhibitors."""
 
     async def begun(self) -> None:
         """Wait until it is known whether this machine is a member."""
@@ -202,6 +207,10 @@ class Handlers:
         try:
             if self._agent.degraded_mode is not None:
                 await self._ask_degraded_mode(self._agent.degraded_mode, client, method, params)
+            elif method in RECOVERY_METHODS:
+                self._agent.require_member()
+                await self._agent.events.serve(client, method, params)
+                return
             else:
                 if self._agent.member is not None and method not in ("state", "times"):
                     named = [_unit(params)] if params.get("unit") else _units(params)

@@ -91,6 +91,24 @@ class Client:
         else:
             self._write(json.dumps({"status": text}) + "\n")
 
+    def send(self, message: Mapping[str, Json]) -> None:
+        """Send a line of a streaming method. The caller bounds the unsent data with drain()."""
+        self._write(json.dumps(message) + "\n")
+
+    async def drain(self, seconds: float) -> bool:
+        """Wait until the client has read most of its lines; return False if it is gone or takes too long."""
+        try:
+            async with asyncio.timeout(seconds):
+                await self._writer.drain()
+        except OSError:  # includes TimeoutError
+            return False
+        return True
+
+    async def wait_closed(self) -> None:
+        """Wait until the client has disconnected, or its final reply was sent."""
+        with contextlib.suppress(OSError):
+            await self._writer.wait_closed()
+
     def extend(self, span: Usec) -> None:
         """Extend the timeout of the waiter's unit."""
         if self.is_waiter:

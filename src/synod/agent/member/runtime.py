@@ -128,7 +128,7 @@ class RunningMember:
         )
         self._host = Host[Event, Effect](node, executor.perform, Tick())
         self._sleep, self.unit_names = SleepInhibitor(), UnitNames(node.view, unit_monitor, self.ask)
-        self._tasks: list[asyncio.Task[None]] = []
+        self._tasks, self._observers = list[asyncio.Task[None]](), list[Callable[[], None]]()
 
     def _make_gossip(self, journal: Journal) -> GossipService:
         service = GossipService(
@@ -218,6 +218,10 @@ class RunningMember:
         await self._log.close()
         await self._streams.stop()
 
+    def observe(self, observer: Callable[[], None]) -> None:
+        """Call a function after each event that the engine has handled."""
+        self._observers.append(observer)
+
     def feed(self, event: Event) -> None:
         """Pass an event to the engine, and execute the resulting effects."""
         self.node.set_boot_time(wall_clock() - now())  # the time of day may be set at any moment
@@ -225,6 +229,8 @@ class RunningMember:
         self._installer.notice(self.node.view)
         self.unit_names.notice()
         self.keys.notice()
+        for observer in self._observers:
+            observer()
         if self.node.view.is_registered:
             self._registered.set()
         rows = self.node.state.rows

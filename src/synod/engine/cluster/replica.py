@@ -43,7 +43,7 @@ REPORT_USEC: Final = Usec(60 * USEC_PER_SEC)
 """The least time between two journal records about a peer, which chooses how often its checksum changes."""
 
 ApplyEntry = Callable[[ClusterState, Committed], tuple[ClusterState, Command, Change]]
-"""The type of apply_entry(). The simulator replaces that function to let nodes share a replica."""
+"""The type of apply_entry(). Hosts replace that function to record events, or to share a replica."""
 
 _UPGRADE: Final = "this node applies no later entry; upgrade Synod on it"
 

@@ -11,12 +11,15 @@ from collections.abc import Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from synod.base.errors import NoSuchObjectError
 from synod.base.ids import Index
 from synod.log.protocol.effects import Persist
 from synod.log.wal.files import beside
+
+_GROUP_ENTRIES_MAX: Final = 100_000
+"""A line with a longer range is damaged."""
 
 
 class Line(NamedTuple):
@@ -74,6 +77,12 @@ def moment_of(log: Path, entry: int) -> float | None:
     """Return when an entry was written, in seconds since 1970, or None if that is unknown."""
     return next((line.moment for line in reversed(_read(times_of(log))) if line.first <= entry <= line.last),
                 None)  # fmt: skip
+
+
+def moments(log: Path) -> dict[int, float]:
+    """Return moment_of() for every entry whose time is known."""
+    lines = [line for line in _read(times_of(log)) if line.last - line.first < _GROUP_ENTRIES_MAX]
+    return {entry: line.moment for line in lines for entry in range(line.first, line.last + 1)}
 
 
 def show(moment: float) -> str:
