@@ -33,6 +33,7 @@ def test_the_set_is_complete():
         "synod-address@.service",
         "synod-await@.service",
         "synod-bound@.target",
+        "synod-bus.service",
         "synod-drain.service",
         "synod-gate@.service",
         "synod-health@.service",

@@ -26,6 +26,7 @@ def test_these_names_are_what_units_and_the_generator_use():
         "watchdog_heartbeat": "/run/synod/watchdog-heartbeat",
         "last_generated": "/run/synod/generated",
         "agent_socket": "/run/synod/agent.sock",
+        "api_socket": "/run/synod-api/agent.sock",
         "state": "/var/lib/synod",
         "log": "/var/lib/synod/log",
         "fence_checks": "/var/lib/synod/fence-checks.json",

@@ -14,6 +14,7 @@ from dataclasses import replace
 from typing import Final, NoReturn
 
 from synod.agent.api.handlers import Handlers
+from synod.agent.api.restricted import Restricted
 from synod.agent.applications.recovery import RecoveryService
 from synod.agent.local.clock import CoalescedTimer, boot_id
 from synod.agent.local.control_socket import Client, ControlServer, Json
@@ -122,6 +123,7 @@ class Daemon:
         self.control = ControlServer(
             paths.agent_socket, self._answers.ask_waiter, self._answers.ask_method, self._answers.gone
         )
+        self._api_socket = paths.api_socket
         self._joiner = Joiner(self.files)
         self._enrolling = asyncio.Lock()
         self._has_left = asyncio.Event()
@@ -195,6 +197,7 @@ class Daemon:
         if not self.control.is_started:
             self._gate_files.prepare()
             await self.control.start()
+            await self.control.start_restricted(self._api_socket, Restricted(self._answers.ask_method).ask)
         if not self._startup.check():
             await self._stop()
             self._reexecute()

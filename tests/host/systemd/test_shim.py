@@ -89,6 +89,6 @@ async def test_one_iteration_of_the_loop_reads_a_limited_amount():
     with ours, theirs:
         theirs.sendall(data * count)
         ours.setblocking(False)
-        frames = _Frames(ours)
+        frames = _Frames(ours, lambda _: None)
         first, second = (len(list(frames.read())) for _ in range(2))
     assert first <= TURN_BYTES // len(data) + 1 < first + second == count

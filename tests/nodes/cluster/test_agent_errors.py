@@ -236,7 +236,8 @@ asyncio.run(main())
 @pytest.mark.parametrize("node", ["node1", "node2"])
 def test_the_bus_delivers_no_signal_of_another_user(cluster: Cluster, node: str) -> None:
     """On Debian 13, node2 has dbus-broker."""
-    assert f"PID={cluster.agent(node)}" in cluster.ok(node, "busctl", "status", "org.synod1").splitlines()
+    owner = cluster.ok(node, "busctl", "status", "org.synod1.Agent")
+    assert f"PID={cluster.agent(node)}" in owner.splitlines()
     assert cluster.ok(node, "python3", "-c", LISTENER) == "root"
 
 

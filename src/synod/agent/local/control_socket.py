@@ -6,6 +6,8 @@ A waiter sends one line ``VERB UNIT``, and reads the lines ``status TEXT``, ``ex
 JSON: ``{"status": ...}``, and finally ``{"exit": ..., "text": ..., "data": ...}``. Only root may connect.
 
 The agent creates the socket, unless a socket unit passes it: see synodd(8) and sd_listen_fds(3).
+
+The restricted socket has the same JSON protocol, and also admits its group: see agent/api/restricted.py.
 """
 
 import asyncio
@@ -16,12 +18,13 @@ import os
 import socket
 import stat
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Final
 
 from pystemd.daemon import LISTEN_FDS_START, listen_fds
 
-from synod.base.errors import ConfigError
+from synod.base.errors import ConfigError, StorageError
 from synod.base.exits import ExitStatus
 from synod.base.usec import Usec
 from synod.log.wal.files import reporting
@@ -32,7 +35,9 @@ LINE_BYTES_MAX: Final = 1 << 20
 FIRST_LINE_SEC: Final = 10.0
 """How long a client may take to send its request."""
 CLIENTS_MAX: Final = 4096
-"""The maximum number of connections. It is ample for the gates and holds of a thousand units."""
+"""The maximum number of connections to each socket: ample for the gates and holds of a thousand units."""
+RESTRICTED_LINE_BYTES_MAX: Final = 64 << 10
+"""The maximum length of a request on the restricted socket, which carries no files."""
 BACKLOG: Final = 1024
 """Connections that the kernel queues before they are accepted."""
 DEFER_STATUS_SEC: Final = 1.0
@@ -52,6 +57,7 @@ class Client:
     def __init__(self, number: int, writer: asyncio.StreamWriter) -> None:
         self.number = number
         self.is_waiter = True
+        self.is_restricted = False
         self.is_answered = False
         self.last_status = ""
         self._writer = writer
@@ -187,6 +193,9 @@ class ControlServer:
         self._count = 0
         self.clients: dict[int, Client] = {}
         self._server: asyncio.Server | None = None
+        self._restricted_server: asyncio.Server | None = None
+        self._open = {False: 0, True: 0}
+        """The number of connections, by whether they are restricted."""
 
     @property
     def is_started(self) -> bool:
@@ -205,60 +214,77 @@ class ControlServer:
                 self._serve, sock=passed, limit=LINE_BYTES_MAX, backlog=BACKLOG
             )
             return
-        new = self._path.with_suffix(".new")
-        with reporting(f"creating '{self._path}'"):
-            self._path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
+        self._server = await self._listen(self._path, 0o600, LINE_BYTES_MAX, None)
+
+    async def start_restricted(self, path: Path, method: AskMethod) -> None:
+        """Also listen on the restricted socket. A failure is only logged, because no unit depends on it."""
+        try:
+            self._restricted_server = await self._listen(path, 0o660, RESTRICTED_LINE_BYTES_MAX, method)
+        except StorageError as error:
+            _logger.warning("org.synod1 will not work until the agent is restarted: %s", error)
+
+    async def _listen(
+        self, path: Path, mode: int, limit: int, restricted: AskMethod | None
+    ) -> asyncio.Server:
+        new, serve = path.with_suffix(".new"), partial(self._serve, restricted=restricted)
+        with reporting(f"creating '{path}'"):
+            path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
             new.unlink(missing_ok=True)
-            server = await asyncio.start_unix_server(self._serve, new, limit=LINE_BYTES_MAX, backlog=BACKLOG)
-            new.chmod(0o600)
-            new.replace(self._path)
-        self._server = server
+            server = await asyncio.start_unix_server(serve, new, limit=limit, backlog=BACKLOG)
+            new.chmod(mode)
+            new.replace(path)
+        return server
 
     async def stop(self) -> None:
         """Stop listening. Waiters that have no reply yet will repeat their requests to the next agent."""
-        if self._server is not None:
-            self._server.close()
+        for server in filter(None, (self._server, self._restricted_server)):
+            server.close()
 
-    async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        if len(self.clients) >= CLIENTS_MAX:
+    async def _serve(
+        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, restricted: AskMethod | None = None
+    ) -> None:
+        if self._open[restricted is not None] >= CLIENTS_MAX:
             writer.close()
             return
         self._count += 1
         client = Client(self._count, writer)
+        client.is_restricted = restricted is not None
         self.clients[client.number] = client
+        self._open[client.is_restricted] += 1
         try:
             with reported():
-                await self._converse(client, reader)
+                await self._converse(client, reader, restricted or self._method)
         finally:
+            self._open[client.is_restricted] -= 1
             del self.clients[client.number]
             if not client.is_answered:
                 self._gone(client.number)
             with contextlib.suppress(ConnectionError):
                 writer.close()
 
-    async def _converse(self, client: Client, reader: asyncio.StreamReader) -> None:
+    async def _converse(self, client: Client, reader: asyncio.StreamReader, ask: AskMethod) -> None:
         try:
             async with asyncio.timeout(FIRST_LINE_SEC):
                 text = (await reader.readuntil(b"\n")).decode("utf-8", "strict").strip()
             request = json.loads(text) if text.startswith("{") else None
         except (OSError, ValueError, RecursionError, EOFError, asyncio.LimitOverrunError):
             return  # a client that disconnects or sends a malformed line gets no reply
-        if request is not None:
+        if request is not None or client.is_restricted:
             client.is_waiter = False
-            await self._ask_method(client, request)
+            await self._ask_method(client, request or {}, ask)
         else:
             verb, _, unit = text.partition(" ")
             await self._waiter(client, verb, unit.strip())
         with contextlib.suppress(OSError):
             await reader.read()  # returns when the client disconnects, or after the final reply
 
-    async def _ask_method(self, client: Client, request: Mapping[str, Json]) -> None:
+    async def _ask_method(self, client: Client, request: Mapping[str, Json], ask: AskMethod) -> None:
         method, params = request.get("method"), request.get("params", {})
         if not isinstance(method, str) or not isinstance(params, dict):
             client.answer(ExitStatus.USAGE, "malformed request")
             return
         try:
-            await self._method(client, method, params)
+            await ask(client, method, params)
         except Exception:  # an error of the engine has already ended the agent
             _logger.exception("The request '%s' failed with an internal error.", method)
             text = "internal error in the agent, the outcome is unknown; see: journalctl -u synod.service"

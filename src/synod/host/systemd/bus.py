@@ -5,10 +5,8 @@ Every call ends with a reply, a definite error (the call had no effect) or an In
 unknown). A call that fails before it was written to the socket has a definite error. This module does not
 interpret the calls.
 
-Calls are queued because dbus-daemon refuses the 129th pending reply of a connection, and both D-Bus
-libraries destroy the connection when a write would block. CALLS_IN_FLIGHT_MAX small calls fit easily into
-the socket's buffer. The libraries serve only as a transport, because they never complete calls that are
-pending at a disconnect or are made after it.
+Calls are queued because dbus-daemon refuses the 129th pending reply of a connection. The libraries serve
+only as a transport, because they never complete calls that are pending at a disconnect or are made after it.
 
 Source: D-Bus Specification, "Message Protocol"; dbus-daemon(1), "limit".
 """
@@ -45,7 +43,7 @@ CONNECT_TIMEOUT_USEC: Final = Usec(10 * USEC_PER_SEC)
 RETRY_USEC_MIN: Final = Usec(100 * USEC_PER_MSEC)
 RETRY_USEC_MAX: Final = Usec(5 * USEC_PER_SEC)
 
-OWN_NAME: Final = "org.synod1"
+OWN_NAME: Final = "org.synod1.Agent"
 """The bus policy of the package lets only root send to a connection that owns this name, or waits for it."""
 
 DAEMON_NAME: Final = "org.freedesktop.DBus"
@@ -325,7 +323,7 @@ class Bus:
 
     async def _exchange(self, call: _Call) -> Message:
         try:
-            # Send one message at a time, because dbus-fast sends buffered messages last in, first out.
+            # Send one message at a time, so that a call that times out in the queue was never sent.
             async with self._sending:
                 if self._connection is not call.connection:
                     raise NotConnectedError(

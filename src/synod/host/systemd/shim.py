@@ -12,7 +12,8 @@ import io
 import os
 import socket
 import struct
-from collections.abc import Iterator
+from collections import deque
+from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:
@@ -69,13 +70,15 @@ class _Frames:
     those that this connection has requested. Source: D-Bus Specification, "Message Format".
     """
 
-    def __init__(self, connection: socket.socket) -> None:
+    def __init__(self, connection: socket.socket, oversized: Callable[[Message], None]) -> None:
         self._connection = connection
+        self._oversized = oversized
         self._begin()
 
     def _begin(self) -> None:
-        self._parts: list[bytes] | None = []
-        """The message so far; None if it is being discarded."""
+        self._data = bytearray()
+        self._kept: int | None = None
+        """How many bytes of an oversized message are kept: the header of a call, or none."""
         self._fds: list[int] = []
         self._missing, self._is_in_header = _HEADER_BYTES, True
 
@@ -92,25 +95,30 @@ class _Frames:
                 raise EOFError
             budget, self._missing = budget - len(data), self._missing - len(data)
             self._fds += fds
-            if self._parts is not None:
-                self._parts.append(data)
+            self._data += data
+            if self._kept is not None:
+                del self._data[self._kept :]
             if not self._missing and self._is_in_header:
                 self._measure()
             if not self._missing and (message := self._finish()) is not None:
                 yield message
 
     def _measure(self) -> None:
-        header = b"".join(self._parts or ())
+        header = self._data
         kind, body, fields = struct.unpack("<xBxxI4xI" if header[:1] == b"l" else ">xBxxI4xI", header)
         self._missing, self._is_in_header = fields + -fields % 8 + body, False
         if kind not in _REPLY_TYPES and self._missing > UNREQUESTED_BYTES_MAX:
-            self._parts = None
+            needs_reply = kind == MessageType.METHOD_CALL.value and fields <= UNREQUESTED_BYTES_MAX
+            self._kept = _HEADER_BYTES + self._missing - body if needs_reply else 0
+            header[4:8] = bytes(4)  # the length of the body
 
     def _finish(self) -> Message | None:
-        parts, fds = self._parts, self._fds
+        data, fds, is_oversized = self._data, self._fds, self._kept is not None
         self._begin()
-        stream: Any = io.BytesIO(b"".join(parts or ()))
-        message: Message | None = Unmarshaller(stream).unmarshall() if parts is not None else None
+        message = _decode(data) if data else None
+        if message is not None and is_oversized:
+            self._oversized(message)
+            message = None
         if message is not None and message.message_type is MessageType.METHOD_RETURN:
             message.unix_fds = fds
         else:
@@ -119,22 +127,16 @@ class _Frames:
         return message
 
 
-class _SendingSocket:
-    """A socket for the library's writer, which waits after a short write but disconnects at EAGAIN.
-
-    Seen in dbus-fast 1.84 and dbus-next 0.2.3 (findings/dbus-fast-full-socket-disconnects.sh).
-    """
-
-    def __init__(self, connection: socket.socket) -> None:
-        self._connection = connection
-        self.sendmsg = connection.sendmsg
-
-    def send(self, data: memoryview) -> int:
-        """Return the number of bytes written, which is 0 if the send buffer is full."""
-        try:
-            return self._connection.send(data)
-        except BlockingIOError:
-            return 0
+def _decode(data: bytearray) -> Message | None:
+    """Decode a message. Drop a call or a signal that the library rejects: any user may have sent it."""
+    stream: Any = io.BytesIO(data)
+    try:
+        message: Message | None = Unmarshaller(stream).unmarshall()
+    except Exception:
+        if data[1] in _REPLY_TYPES:
+            raise
+        return None
+    return message
 
 
 class Connection(MessageBus):
@@ -159,6 +161,10 @@ class Connection(MessageBus):
         self.ended: asyncio.Future[None] = self._disconnect_future
         """Done when the connection has ended, also by close()."""
         self.ended.add_done_callback(_observe)
+        self.ended.add_done_callback(self._fail_unsent)
+        self.on_oversized: Callable[[Message], None] = lambda _: None
+        """Receives each call above UNREQUESTED_BYTES_MAX, without its arguments."""
+        self._unsent: deque[tuple[memoryview, list[int], asyncio.Future[None]]] = deque()
 
     def send(self, msg: Message) -> Any:
         """Send a message; return a future that completes when the write has succeeded or failed."""
@@ -168,23 +174,48 @@ class Connection(MessageBus):
         if self.ended.done():
             written.set_exception(ConnectionResetError("the connection to the bus has ended"))
             return written
-        # Not the library's send(): when a write fails, dbus-fast 5 sets the error on the future, closes the
-        # socket, and then raises OSError for the closed descriptor instead of returning the future.
-        with contextlib.suppress(OSError):
-            self._writer.schedule_write(msg, written)
+        # Not the library's writer. In dbus-fast 1.84 it sends queued messages last in, first out, and
+        # disconnects at EAGAIN (findings/dbus-fast-full-socket-disconnects.sh).
+        self._unsent.append((memoryview(msg._marshall(bool(msg.unix_fds))), msg.unix_fds, written))
+        if len(self._unsent) == 1:
+            self._write()
         return written
+
+    def _write(self, is_polling: bool = False) -> None:
+        try:
+            while self._unsent:
+                data, fds, written = self._unsent[0]
+                count = socket.send_fds(self._sock, [data], fds) if fds else self._sock.send(data)
+                if count < len(data):
+                    self._unsent[0] = data[count:], [], written
+                    continue
+                self._unsent.popleft()
+                if not written.done():
+                    written.set_result(None)
+        except BlockingIOError:
+            self._loop.add_writer(self._fd, self._write, True)
+        except OSError as error:
+            self._fail_unsent()
+            self._finalize(error)
+        else:
+            if is_polling:
+                self._loop.remove_writer(self._fd)
+
+    def _fail_unsent(self, _: object = None) -> None:
+        while self._unsent:
+            if not (written := self._unsent.popleft()[2]).done():
+                written.set_exception(ConnectionResetError("the connection to the bus has ended"))
 
     async def _authenticate(self) -> None:
         library: Any = super()
         await library._authenticate()
-        writer: Any = self._writer
-        writer.sock = _SendingSocket(self._sock)
         # The library adds its reader next. Replace that reader before the loop polls the socket.
         self._loop.call_soon(self._replace_reader)
 
     def _replace_reader(self) -> None:
         if not self.ended.done():
-            self._loop.add_reader(self._fd, self._read, _Frames(self._sock))
+            frames = _Frames(self._sock, lambda call: self.on_oversized(call))
+            self._loop.add_reader(self._fd, self._read, frames)
 
     def _read(self, frames: _Frames) -> None:
         try:

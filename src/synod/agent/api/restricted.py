@@ -1,0 +1,71 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The restricted socket, on which the services of the user synod-api call the agent for other users.
+
+Those services decide which user may do what. The agent limits what a flood of requests or a compromised
+service can do: it serves only some methods, and only for a share of its time (docs/safety.md, 4.13).
+"""
+
+import asyncio
+import time
+import types
+from collections.abc import Awaitable, Generator, Mapping
+from typing import Any, Final
+
+from synod.agent.local.control_socket import AskMethod, Client, Json
+from synod.base.exits import ExitStatus
+
+API_METHODS: Final = frozenset({
+    "status", "list-nodes", "list-units", "list-tickets", "bounds",
+    "start", "stop", "restart", "move", "reset-failed", "acknowledge",
+    "drain", "undrain", "set-attribute", "pause", "resume", "ticket",
+})  # fmt: skip
+"""No method here may return a secret, run code of the caller's choice, or declare a node to be off."""
+
+TIME_SHARE: Final = 0.2
+"""The share of the agent's time that these requests may take in the long run."""
+BURST_SEC: Final = 0.05
+"""The time that they may take without a delay. It is a tenth of the timeout of a heartbeat."""
+OVERHEAD_SEC: Final = 0.001
+"""Charged to each request for the work outside its handler: its connection, and its entry in the log."""
+
+
+class Restricted:
+    """Passes on the permitted requests, in their order of arrival and at the rate of a token bucket."""
+
+    def __init__(self, ask: AskMethod) -> None:
+        self._ask = ask
+        self._turn = asyncio.Lock()
+        self._full_at = 0.0
+        """The time of CLOCK_MONOTONIC at which the bucket is full again."""
+
+    async def ask(self, client: Client, method: str, params: Mapping[str, Json]) -> None:
+        """Handle a request, or refuse it with NO_PRIVILEGE."""
+        async with self._turn:
+            await asyncio.sleep(max(0.0, self._full_at - BURST_SEC / TIME_SHARE - time.monotonic()))
+        self._charge(OVERHEAD_SEC)
+        if method in API_METHODS:
+            await self._metered(self._ask(client, method, params))
+        else:
+            client.answer(ExitStatus.NO_PRIVILEGE, f"only root may call '{method:.80}'")
+
+    def _charge(self, seconds: float) -> None:
+        self._full_at = max(self._full_at, time.monotonic() - seconds) + seconds / TIME_SHARE
+
+    @types.coroutine
+    def _metered(self, work: Awaitable[None]) -> Generator[Any, None, None]:
+        """Await ``work``, and charge the CPU time of its steps, but not that of other tasks in between."""
+        steps = work.__await__()
+        thrown: BaseException | None = None
+        while True:
+            began = time.thread_time()
+            try:
+                awaited = steps.send(None) if thrown is None else steps.throw(thrown)
+            except StopIteration:
+                return
+            finally:
+                self._charge(time.thread_time() - began)
+            try:
+                thrown = None
+                yield awaited
+            except BaseException as error:  # noqa: BLE001 (passed on to the work, as "await" does)
+                thrown = error

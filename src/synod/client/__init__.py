@@ -1,0 +1,12 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The library for applications; see synod(3). It uses only org.synod1(5), and needs no privilege."""
+
+from synod.client import errors
+from synod.client.asynchronous import Client
+from synod.client.blocking import BlockingClient
+
+__all__ = [
+    "BlockingClient",
+    "Client",
+    "errors",
+]

@@ -1,0 +1,41 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The client for asyncio. Each subject has a module of its own, and a short method here."""
+
+from typing import Any, Self
+
+from synod.base.errors import UsageError
+from synod.client.connection import CALL_SEC, ROOT, BusConnection
+
+
+class Client:
+    """A connection to org.synod1 on this node, for use in ``async with``."""
+
+    def __init__(self, *, address: str | None = None, is_interactive: bool = False) -> None:
+        """``address`` replaces the system bus. With ``is_interactive``, polkit may ask for a password."""
+        self._address = address
+        self._is_interactive = is_interactive
+        self._connection: BusConnection | None = None
+
+    async def __aenter__(self) -> Self:
+        self._connection = await BusConnection.open(self._address)
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        self.connection.close()
+
+    @property
+    def connection(self) -> BusConnection:
+        """The connection to the bus. Raises UsageError before ``async with``."""
+        if self._connection is None:
+            raise UsageError("the client is not connected; use it in 'async with'")
+        return self._connection
+
+    async def call(
+        self, interface: str, member: str, signature: str = "", *body: Any, path: str = ROOT,
+        timeout_sec: float | None = CALL_SEC,
+    ) -> list[Any]:  # fmt: skip
+        """Call any method of org.synod1(5); see BusConnection.call() for the results and errors."""
+        return await self.connection.call(
+            interface, member, signature, body, path=path, is_interactive=self._is_interactive,
+            timeout_sec=timeout_sec,
+        )  # fmt: skip

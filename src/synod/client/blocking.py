@@ -1,0 +1,68 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The client for programs without an event loop. It runs the asynchronous client in a thread."""
+
+import asyncio
+import threading
+from collections.abc import Coroutine
+from typing import Any, Self, TypeVar
+
+from synod.base.errors import UsageError
+from synod.client.asynchronous import Client
+from synod.client.connection import CALL_SEC, ROOT
+
+_ResultT = TypeVar("_ResultT")
+
+
+class BlockingClient:
+    """A connection to org.synod1 on this node, for use in ``with``. Any thread may call its methods."""
+
+    def __init__(self, *, address: str | None = None, is_interactive: bool = False) -> None:
+        self.client = Client(address=address, is_interactive=is_interactive)
+        self._loop: asyncio.AbstractEventLoop | None = None
+
+    def __enter__(self) -> Self:
+        self._loop = asyncio.new_event_loop()
+        self._thread = threading.Thread(target=_serve, args=(self._loop,), name="synod", daemon=True)
+        self._thread.start()
+        try:
+            self.run(self.client.__aenter__())
+        except BaseException:
+            self._stop()
+            raise
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        try:
+            self.run(self.client.__aexit__())
+        finally:
+            self._stop()
+
+    def _stop(self) -> None:
+        loop, self._loop = self._loop, None
+        assert loop is not None
+        loop.call_soon_threadsafe(loop.stop)
+        self._thread.join()
+
+    def run(self, work: Coroutine[Any, Any, _ResultT]) -> _ResultT:
+        """Run a coroutine of ``client``, and return its result. KeyboardInterrupt cancels it."""
+        if self._loop is None:
+            work.close()
+            raise UsageError("the client is not connected; use it in 'with'")
+        future = asyncio.run_coroutine_threadsafe(work, self._loop)
+        try:
+            return future.result()
+        finally:
+            future.cancel()
+
+    def call(
+        self, interface: str, member: str, signature: str = "", *body: Any, path: str = ROOT,
+        timeout_sec: float | None = CALL_SEC,
+    ) -> list[Any]:  # fmt: skip
+        """See Client.call()."""
+        work = self.client.call(interface, member, signature, *body, path=path, timeout_sec=timeout_sec)
+        return self.run(work)
+
+
+def _serve(loop: asyncio.AbstractEventLoop) -> None:
+    with asyncio.Runner(loop_factory=lambda: loop):  # it cancels the remaining tasks and closes the loop
+        loop.run_forever()
