@@ -132,6 +132,11 @@ bench-failover: charts deb ## measure failovers and planned moves, compared with
 bench-log: charts ## compare the built-in log with etcd: throughput, latency, and downtime after a leader crash (3 minutes)
 	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.log --output $(BUILD)/bench
 
+.PHONY: bench-groups
+bench-groups: charts deb ## compare process groups with corosync: throughput, latency, and a power loss (5 minutes)
+	@tools/host-setup libcpg-dev
+	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.groups --output $(BUILD)/bench $(if $(ROUNDS),--rounds $(ROUNDS))
+
 bench-ordering: charts deb ## compare starts on three nodes with plain systemd, and measure the cost of 1,000 units (3 minutes)
 	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.ordering --deb $(BUILD)/synod_*_all.deb --output $(BUILD)/bench \
 		$(if $(ROUNDS),--rounds $(ROUNDS))

@@ -66,6 +66,7 @@ def test_all_pages_are_there() -> None:
     assert [page.name for page in PAGES] == [
         "fence_synod_lab.8.rst", "org.synod1.5.rst", "synod-address@.service.8.rst",
         "synod-dependency.7.rst", "synod-differences.7.rst", "synod-generator.8.rst",
+        "synod-groups.7.rst",
         "synod-operations.7.rst", "synod-scale.7.rst", "synod-security.7.rst", "synod-unit.5.rst",
         "synod.3.rst", "synod.7.rst",
         "synod.conf.5.rst", "synod.fence.5.rst", "synodctl.1.rst", "synodd.8.rst",

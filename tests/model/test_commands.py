@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 
 from synod.base.codec import MalformedError, TooLargeError
 from synod.base.ids import Epoch, NodeName, UnitName
+from synod.model.applications import groups
 from synod.model.applications.locks import ChangeLocks, LockRequest
 from synod.model.attributes import Condition, Operator, Preference
 from synod.model.commands import (
@@ -163,6 +164,10 @@ GOLDEN: list[tuple[Command, str]] = [
     (PreferParent(nodes=(A,), parent="b", is_avoided=True), "943991a161a162c3"),
     (ChangeLocks(node=A, boot="b", released=(1,), requested=(LockRequest(id=2, name="l"),)),
      "955da161a1629101919802a16cc2c2c30000a0"),
+    (groups.AddGroupDaemon(node=A, certificate=b"c"), "9355a161c40163"),
+    (groups.RemoveGroupDaemon(node=A, daemon=1), "9356a16101"),
+    (groups.ReportGroupView(node=A, daemon=1, view=2, received=3, suspects=(4,)), "9657a1610102039104"),
+    (groups.EndGroupView(node=A, daemon=1, view=2), "9458a1610102"),
 ]  # fmt: skip
 
 OLDER: list[tuple[Command, str]] = [

@@ -25,6 +25,7 @@ from synod.engine.protocol.codec import decode_message, encode_message
 from synod.engine.protocol.messages import PeerMessage, Relay
 from synod.gossip import messages as gossip
 from synod.gossip.codec import decode_gossip, encode_gossip
+from synod.groups.core import messages as groups
 from synod.log.etcd import keys as etcd
 from synod.log.etcd.responses import parse_response
 from synod.log.protocol.effects import Persist
@@ -40,6 +41,7 @@ from synod.model.saved_state import SavedState, format_saved_state, parse_saved_
 from synod.model.snapshot import decode_state, encode_state
 from synod.net import authority, join
 from synod.net.frames import FrameDecoder, encode_frame
+from synod.net.group_frames import encode_block, merge_blocks
 from synod.net.keychain import KeyStatus, decode_keys, encode_keys, new_ring
 from synod.net.links.hello import Hello, decode_hello, encode_hello
 from synod.net.links.probes import decode_probe
@@ -172,6 +174,10 @@ TARGETS: Final = {
     ),
     "datagrams": Target(
         _open_datagram, (), lambda: [Sealer(_KEYRING, NODES[1], new_session()).seal(NODES[0], b"x")]
+    ),
+    "group-messages": _codec(groups.MESSAGES.decode, groups.MESSAGES.encode, groups.Message),
+    "group-block": Target(
+        lambda data: merge_blocks([data, data]), (MalformedError,), lambda: [encode_block([b"", b"x"])]
     ),
     "inquiry": _codec(REPORTS.decode, REPORTS.encode, Report),
     "join-request": _codec(join.NODE_CODEC.decode, join.NODE_CODEC.encode, join.JoinRequest),

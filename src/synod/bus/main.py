@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from synod.base.errors import SynodError
 from synod.base.exits import ExitStatus
+from synod.bus.interfaces.groups import Groups
 from synod.bus.interfaces.manager import Manager
 from synod.bus.interfaces.standard import STANDARD_INTERFACES
 from synod.bus.service import Interface, Service
@@ -17,6 +18,7 @@ from synod.host.paths import Paths
 
 INTERFACES: Final[tuple[type[Interface], ...]] = (
     Manager,
+    Groups,
 )
 """The interfaces of org.synod1(5)."""
 
@@ -33,14 +35,14 @@ def main() -> None:
 
 
 async def _run() -> None:
-    asyncio.get_running_loop().set_exception_handler(_handle_error)
+    asyncio.get_running_loop().set_exception_handler(handle_error)
     connection = await BusConnection.open()
     await Service(connection, Paths.from_environment(), (*STANDARD_INTERFACES, *INTERFACES)).start()
     await asyncio.wait([connection.transport.ended])
     _logger.info("The message bus closed the connection, exiting.")
 
 
-def _handle_error(_: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+def handle_error(_: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
     """Exit after the failure of a background task, without which the service would serve stale data."""
     error = context.get("exception")
     if error is not None and not ("future" in context and isinstance(error, OSError | SynodError)):

@@ -81,6 +81,10 @@ LATER: Final[Mapping[str, tuple[str, str]]] = {
         "synod.cli.verbs.tokens:rotate_keys",
         "Replace the key that encrypts gossip, without downtime.",
     ),
+    "group": (
+        "synod.cli.verbs.applications.group:group",
+        "Send lines to a process group, or print its messages.",
+    ),
     "backup": ("synod.cli.verbs.recovery:backup", "Write the cluster's state to a file."),
     "restore": (
         "synod.cli.verbs.recovery:restore",
@@ -115,6 +119,7 @@ GROUPS: Final = (
     ("Nodes", ("drain", "undrain", "set-role", "set-attribute", "get-attribute", "confirm-off", "remove")),
     ("Membership", ("init", "token", "list-tokens", "revoke-token", "rotate-keys", "join", "leave")),
     ("Cluster", ("ticket", "pause", "resume", "poweroff", "set-property", "set-parent", "log")),
+    ("Applications", ("group",)),
     ("Backup and recovery", ("backup", "restore", "recover")),
     (
         "Files and testing",

@@ -4,9 +4,17 @@
 from synod.client import errors
 from synod.client.asynchronous import Client
 from synod.client.blocking import BlockingClient
+from synod.client.groups import BlockingGroup, Group, Message
+from synod.net.group_frames import Change, Member, Reason
 
 __all__ = [
     "BlockingClient",
     "Client",
     "errors",
+    "BlockingGroup",
+    "Change",
+    "Group",
+    "Member",
+    "Message",
+    "Reason",
 ]

@@ -1,9 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The client for asyncio. Each subject has a module of its own, and a short method here."""
 
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from typing import Any, Self
 
 from synod.base.errors import UsageError
+from synod.client import groups
 from synod.client.connection import CALL_SEC, ROOT, BusConnection
 
 
@@ -29,6 +32,18 @@ class Client:
         if self._connection is None:
             raise UsageError("the client is not connected; use it in 'async with'")
         return self._connection
+
+    @asynccontextmanager
+    async def join_group(self, name: str) -> AsyncIterator[groups.Group]:
+        """Be a member of a process group for the time of a block. After an error there is no membership."""
+        async with groups.Group(name, await self.open_group_socket(name)) as group:
+            yield group
+
+    async def open_group_socket(self, name: str) -> int:
+        """Join a process group, and return the descriptor of THE SOCKET in synod-groups(7)."""
+        timeout_sec = None if self._is_interactive else CALL_SEC
+        (descriptor,) = await self.call(groups.INTERFACE, "Join", "s", name, timeout_sec=timeout_sec)
+        return int(descriptor)
 
     async def call(
         self, interface: str, member: str, signature: str = "", *body: Any, path: str = ROOT,

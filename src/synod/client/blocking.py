@@ -3,12 +3,14 @@
 
 import asyncio
 import threading
-from collections.abc import Coroutine
+from collections.abc import Coroutine, Iterator
+from contextlib import contextmanager
 from typing import Any, Self, TypeVar
 
 from synod.base.errors import UsageError
 from synod.client.asynchronous import Client
 from synod.client.connection import CALL_SEC, ROOT
+from synod.client.groups import BlockingGroup
 
 _ResultT = TypeVar("_ResultT")
 
@@ -53,6 +55,12 @@ class BlockingClient:
             return future.result()
         finally:
             future.cancel()
+
+    @contextmanager
+    def join_group(self, name: str) -> Iterator[BlockingGroup]:
+        """See Client.join_group(). The group uses its socket directly, without the client's thread."""
+        with BlockingGroup(name, self.run(self.client.open_group_socket(name))) as group:
+            yield group
 
     def call(
         self, interface: str, member: str, signature: str = "", *body: Any, path: str = ROOT,

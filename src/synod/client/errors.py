@@ -20,7 +20,7 @@ from synod.base.errors import (
 __all__ = [
     "SynodError", "UsageError", "NoSuchObjectError", "NotConfiguredError", "NoAgentError", "RefusedError",
     "NotPermittedError", "AuthenticationRequiredError", "NotQuorateError", "UnsatisfiableError",
-    "LimitExceededError", "IndefiniteError", "TimedOutError",
+    "LimitExceededError", "IndefiniteError", "TimedOutError", "MembershipEndedError",
 ]  # fmt: skip
 
 STANDARD: Final = "org.freedesktop.DBus.Error."
@@ -33,6 +33,15 @@ class AuthenticationRequiredError(NotPermittedError):
 
 class LimitExceededError(RefusedError):
     """Definite: the request is too large, or its user has too many objects of some kind."""
+
+
+class MembershipEndedError(IndefiniteError):
+    """A membership of a group has ended. The outcome of messages that have not come back is unknown."""
+
+    def __init__(self, text: str, reason: str | None = None) -> None:
+        super().__init__(text)
+        self.reason = reason
+        """A Reason; None if a send has failed before the reason was received."""
 
 
 ERRORS: Final[dict[str, type[SynodError]]] = {

@@ -99,6 +99,11 @@ class Paths:
         return self.runtime / "agent.sock"
 
     @property
+    def groups_socket(self) -> Path:
+        """The socket of synod-groups.socket."""
+        return self.root / "run/synod-api/groups.sock"
+
+    @property
     def api_socket(self) -> Path:
         """The agent's restricted socket. It inherits the group synod-api from its directory."""
         return self.root / "run/synod-api/agent.sock"

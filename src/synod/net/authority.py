@@ -99,6 +99,13 @@ def create_authority(
     return Authority(key_pem=key_pem, certificate_pem=_pem(builder.sign(key, hashes.SHA256())))
 
 
+def create_self_signed(key_pem: bytes) -> bytes:
+    """Return a self-signed certificate in DER. Its name is random, because OpenSSL looks it up by name."""
+    key, name = _private_key(key_pem), _name(secrets.token_hex(8))
+    builder = _builder(name, name, key.public_key(), NODE_DAYS, None)
+    return builder.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.DER)
+
+
 def create_request(node: NodeName, key_pem: bytes) -> bytes:
     """Return a certificate signing request, PEM, that proves possession of the key."""
     builder = x509.CertificateSigningRequestBuilder().subject_name(_name(node))

@@ -9,8 +9,10 @@ presented. ``peer_of`` then refuses a member's stream without a certificate befo
 caller checks membership.
 """
 
+import contextlib
 import os
 import ssl
+from collections.abc import Iterable
 from typing import Final
 
 from synod.base.errors import PeerError
@@ -58,6 +60,20 @@ def joining_context() -> ssl.SSLContext:
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
     context.set_alpn_protocols([ALPN_JOIN])
+    return context
+
+
+def pinned_context(protocol: int, key_pem: bytes, own: bytes, trusted: Iterable[bytes]) -> ssl.SSLContext:
+    """Return a context of a group daemon, for ssl.PROTOCOL_TLS_SERVER or ssl.PROTOCOL_TLS_CLIENT.
+
+    The certificates are self-signed, in DER. An invalid one among ``trusted`` is ignored. The caller must
+    identify a peer by the bytes of its certificate.
+    """
+    pem = single_pem(own)
+    context = _context(protocol, TlsIdentity(authority_pem=pem, certificate_pem=pem, key_pem=key_pem))
+    for certificate in trusted:
+        with contextlib.suppress(ssl.SSLError, ValueError):
+            context.load_verify_locations(cadata=certificate)
     return context
 
 

@@ -11,6 +11,7 @@ from synod import __version__
 from synod.agent.api import files
 from synod.agent.api.gate_first import GateFirst
 from synod.agent.api.long_waits import LongWaits
+from synod.agent.applications.groups import GROUP_METHODS, GroupService
 from synod.agent.applications.recovery import RECOVERY_METHODS, RecoveryService
 from synod.agent.local.control_socket import Client, Json
 from synod.agent.local.health import check_settings
@@ -105,6 +106,7 @@ class Handlers:
         self._agent = agent
         self._leaving: dict[int, None] = {}
         """The clients of ``leave``. Their success is reported only after the membership was deleted."""
+        self._groups = GroupService(lambda: agent.member)
         self._precedence = GateFirst(agent.jobs.gated)
         self._long_waits = LongWaits(
             lambda: agent.journal,
@@ -207,6 +209,9 @@ class Handlers:
         try:
             if self._agent.degraded_mode is not None:
                 await self._ask_degraded_mode(self._agent.degraded_mode, client, method, params)
+            elif method in GROUP_METHODS:
+                self._groups.serve(self._agent.require_member(), client, method, params)
+                return
             elif method in RECOVERY_METHODS:
                 self._agent.require_member()
                 await self._agent.events.serve(client, method, params)

@@ -11,6 +11,7 @@ import types
 from collections.abc import Awaitable, Generator, Mapping
 from typing import Any, Final
 
+from synod.agent.applications.groups import GROUP_METHODS
 from synod.agent.local.control_socket import AskMethod, Client, Json
 from synod.base.exits import ExitStatus
 
@@ -18,6 +19,7 @@ API_METHODS: Final = frozenset({
     "status", "list-nodes", "list-units", "list-tickets", "bounds",
     "start", "stop", "restart", "move", "reset-failed", "acknowledge",
     "drain", "undrain", "set-attribute", "pause", "resume", "ticket",
+    *GROUP_METHODS,
 })  # fmt: skip
 """No method here may return a secret, run code of the caller's choice, or declare a node to be off."""
 
@@ -35,12 +37,14 @@ class Restricted:
     def __init__(self, ask: AskMethod) -> None:
         self._ask = ask
         self._turn = asyncio.Lock()
+        self._turn_of_groups = asyncio.Lock()
+        """A second queue, because a group daemon whose report waits behind a flood would be excluded."""
         self._full_at = 0.0
         """The time of CLOCK_MONOTONIC at which the bucket is full again."""
 
     async def ask(self, client: Client, method: str, params: Mapping[str, Json]) -> None:
         """Handle a request, or refuse it with NO_PRIVILEGE."""
-        async with self._turn:
+        async with self._turn_of_groups if method in GROUP_METHODS else self._turn:
             await asyncio.sleep(max(0.0, self._full_at - BURST_SEC / TIME_SHARE - time.monotonic()))
         self._charge(OVERHEAD_SEC)
         if method in API_METHODS:

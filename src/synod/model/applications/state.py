@@ -6,10 +6,11 @@ from typing import Final, TypeAlias
 
 from synod.base.codec import Codec
 from synod.base.ids import NodeName
+from synod.model.applications.groups import GroupCommand, Groups, GroupView
 from synod.model.applications.locks import ChangeLocks, Claim, LockTable
 from synod.model.applications.node_events import NodeEvent, Nodes
 
-ApplicationCommand: TypeAlias = ChangeLocks
+ApplicationCommand: TypeAlias = ChangeLocks | GroupCommand
 """Each has a field ``node``, and only that node may propose it. None of them invalidates a plan."""
 
 
@@ -18,6 +19,7 @@ class _Image:
     """The state in a snapshot. New fields go last, and have a default."""
 
     claims: tuple[Claim, ...] = ()
+    view: GroupView = GroupView()  # noqa: RUF009 (immutable)
 
 
 _IMAGES: Final = Codec({1: _Image}, is_strict=True)
@@ -28,6 +30,7 @@ class Applications:
     """The part of ``ClusterState`` that belongs to applications."""
 
     locks: LockTable = field(default_factory=LockTable)
+    groups: Groups = field(default_factory=Groups)
 
     def apply(self, command: ApplicationCommand, nodes: Nodes, index: int) -> str:
         """Apply the entry at ``index``, or return why it is refused."""
@@ -36,18 +39,21 @@ class Applications:
         match command:
             case ChangeLocks():
                 return self.locks.apply(command, nodes, index)
+            case _:
+                return self.groups.apply(command, nodes)
 
     def node_changed(self, node: NodeName, event: NodeEvent, nodes: Nodes, index: int) -> None:
         """Follow a change of a node. A single entry may report NEW_INCARNATION and then a state."""
         self.locks.node_changed(node, event, nodes, index)
+        self.groups.node_changed(node, event)
 
     def encode(self) -> bytes:
         """Encode the state for a snapshot."""
-        return _IMAGES.encode(_Image(claims=self.locks.claims))
+        return _IMAGES.encode(_Image(claims=self.locks.claims, view=self.groups.view))
 
 
 def decode_applications(data: bytes) -> Applications:
     """Decode the result of ``Applications.encode()``. Raises MalformedError."""
     image = _IMAGES.decode(data)
     assert isinstance(image, _Image)
-    return Applications(locks=LockTable.of(image.claims))
+    return Applications(locks=LockTable.of(image.claims), groups=Groups(image.view))

@@ -5,6 +5,7 @@ from typing import Final
 
 from synod.base.codec import Codec, MalformedError
 from synod.model import commands
+from synod.model.applications import groups
 from synod.model.applications.locks import ChangeLocks
 from synod.model.commands import COMMAND_BYTES_MAX, Command
 from synod.model.files.aliases import ReportNames
@@ -54,6 +55,10 @@ COMMANDS: Final = Codec(
         57: commands.PreferParent,
         60: commands.RotateKeys,
         62: commands.SetRole,
+        85: groups.AddGroupDaemon,
+        86: groups.RemoveGroupDaemon,
+        87: groups.ReportGroupView,
+        88: groups.EndGroupView,
         93: ChangeLocks,
         # Parts of the above.
         64: commands.SpecReport,

@@ -14,7 +14,7 @@ from typing import Final
 
 from synod.base.codec import LEVEL
 from synod.model import commands
-from synod.model.applications import locks
+from synod.model.applications import groups, locks
 from synod.model.commands import NodeState
 from synod.model.files import aliases, store
 from synod.model.state import ClusterState
@@ -24,6 +24,7 @@ SUPPORTED_LEVEL: Final = 1
 
 COMMAND_LEVELS: Final[dict[type, int]] = {
     commands.AcknowledgeAlarms: 1,
+    groups.AddGroupDaemon: 1,
     commands.AddToken: 1,
     commands.AdoptSpec: 1,
     commands.Alarm: 1,
@@ -33,6 +34,7 @@ COMMAND_LEVELS: Final[dict[type, int]] = {
     commands.ConfirmPause: 1,
     commands.DrainNode: 1,
     commands.SetRole: 1,
+    groups.EndGroupView: 1,
     commands.Fenced: 1,
     commands.ForgetFailures: 1,
     commands.GiveUpWaiting: 1,
@@ -46,9 +48,11 @@ COMMAND_LEVELS: Final[dict[type, int]] = {
     commands.PowerOff: 1,
     commands.PreferParent: 1,
     commands.Release: 1,
+    groups.RemoveGroupDaemon: 1,
     commands.RemoveNode: 1,
     commands.ReportDevices: 1,
     store.ReportFiles: 1,
+    groups.ReportGroupView: 1,
     aliases.ReportNames: 1,
     commands.ReportSpecs: 1,
     commands.ResetFailed: 1,
