@@ -156,7 +156,7 @@ def test_every_query_that_breaks_off_is_exit_7(
     (("set-property", "Strategy"), "Invalid value for 'NAME=VALUE': write Strategy=VALUE; Strategy= resets "
                                    "it; try: synodctl set-property --help"),
     (("set-property", "Speed=9"), "Invalid value for 'NAME=VALUE': 'Speed' is not a cluster property; "
-                                  "use one of: Strategy, VoterReplaceSec; "
+                                  "use one of: Strategy, VoterReplaceSec, InhibitMaxSec; "
                                   "try: synodctl set-property --help"),
     (("set-property", "VoterReplaceSec=0"), "Invalid value for 'NAME=VALUE': '0' is invalid for "
                                             "VoterReplaceSec=; use a time span from 1s to 4 weeks, or "

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from synod.base.codec import MalformedError, TooLargeError
 from synod.base.ids import Epoch, NodeName, UnitName
-from synod.model.applications import groups
+from synod.model.applications import groups, inhibitors
 from synod.model.applications.locks import ChangeLocks, LockRequest
 from synod.model.attributes import Condition, Operator, Preference
 from synod.model.commands import (
@@ -162,6 +162,11 @@ GOLDEN: list[tuple[Command, str]] = [
     (PowerOff(nodes=(A,)), "922091a161"),
     (SetMesh(nodes=(A,)), "923891a161"),
     (PreferParent(nodes=(A,), parent="b", is_avoided=True), "943991a161a162c3"),
+    (inhibitors.AddInhibitor(node=A, boot="b", id="i", uid=1, who="w", why="y", delay_usec=2),
+     "9850a161a162a16901a177a17902"),
+    (inhibitors.RemoveInhibitor(node=A, id="i"), "9351a161a169"),
+    (inhibitors.AcknowledgeFencing(node=A, id="i", index=3), "9452a161a16903"),
+    (inhibitors.ExpireDelay(ids=("i",), index=3), "935391a16903"),
     (ChangeLocks(node=A, boot="b", released=(1,), requested=(LockRequest(id=2, name="l"),)),
      "955da161a1629101919802a16cc2c2c30000a0"),
     (groups.AddGroupDaemon(node=A, certificate=b"c"), "9355a161c40163"),

@@ -28,6 +28,7 @@ The last two would gain little: NodeMap has an interpreted base class, and the o
 
 IMPLEMENTATIONS: Final = {
     "engine.components.Ticking": [
+        "engine.applications.inhibitors.DelayExpiry",
         "engine.cluster.departure.Departure",
         "engine.cluster.replica.Replica",
         "engine.cluster.roles.RoleRequests",

@@ -11,6 +11,7 @@ from typing import Final, Protocol
 from synod.base.ids import Epoch, UnitName
 from synod.base.usec import Usec, sooner
 from synod.engine.alarms import LocalAlarms
+from synod.engine.applications.inhibitors import DelayExpiry
 from synod.engine.cluster.authorization import Authorization
 from synod.engine.cluster.departure import Departure
 from synod.engine.cluster.leader import LeaderTasks
@@ -124,6 +125,7 @@ class Components:
         self.fencing: Final = Fencing(view, self.proposals, self.authorization)
         self.failure_detector: Final = self._failure_detector(view, log_core, log)
         self.tiebreak: Final = TieBreak(view, log_core, self.failure_detector, self.fencing, log.peer_off)
+        self.delays: Final = DelayExpiry(view, self.proposals)
         self.leader_tasks: Final = LeaderTasks(view, self.proposals, log.change_members)
         self.request_router: Final = self._request_router(view, log_core, log)
         self.ticking: Final = self._ticking()
@@ -133,7 +135,7 @@ class Components:
             self.proposals, self.barriers, self.mirrors, self.rechecks, self.start_requests, self.moves,
             self.stop_requests, self.remote_jobs, self.departure, self.reporter, self.stop_failures,
             self.lease, self.pending_starts, self.replica, self.watchdog.forced_stops, self.pause,
-            self.request_router.roles,
+            self.request_router.roles, self.delays,
         )  # fmt: skip
 
     def _controllers(

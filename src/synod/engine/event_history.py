@@ -44,6 +44,7 @@ class EventHistory:
     def __init__(self, node: Node, cluster_id: str, time_of_day: Callable[[], int]) -> None:
         """``time_of_day`` returns microseconds since 1970, which are only displayed."""
         self._node = node
+        self.name: Final = node.view.me
         self._origin = cluster_id[:ORIGIN_LENGTH]
         self._time_of_day = time_of_day
         self._events: list[tuple[Position, Event]] = []
@@ -101,7 +102,7 @@ class EventHistory:
         if cursor.origin not in (AGENT, OLDEST):
             if cursor.origin != self._origin or cursor.position < self._floor:
                 cursor = Cursor(self._origin, self._floor, cursor.leader)
-                events.append(self._local(_GAP, cursor))
+                events.append(self._local(replace(_GAP, index=self._floor[0]), cursor))
             first = bisect_right(self._events, cursor.position, key=lambda item: item[0])
             for position, event in self._events[first : first + BATCH_EVENTS_MAX]:
                 cursor = Cursor(self._origin, position, cursor.leader)
@@ -111,7 +112,7 @@ class EventHistory:
             cursor = replace(cursor, position=max(cursor.position, (self._applied, 0)))
         if cursor.leader and not self._leader:
             cursor = replace(cursor, leader="")
-            text = f"{self._node.view.me} cannot reach a majority of the voters"
+            text = f"{self.name} cannot reach a majority of the voters"
             events.append(self._local(Event(kind=EventKind.QUORUM_LOST, text=text), cursor))
         return events, cursor
 

@@ -369,6 +369,7 @@ class Node:
         components.failure_detector.reconcile()
         components.tiebreak.reconcile()
         components.request_router.reconcile()
+        components.delays.reconcile()
         components.leader_tasks.plan()
         self._peer_router.greet()
         self.tiers.reconcile()

@@ -13,13 +13,13 @@ from synod.base.ids import UnitName
 from synod.base.links import split_addresses
 from synod.engine.cluster.link_status import LinkStatus
 from synod.engine.cluster.suspicion import KERNEL, KEY_GENERATION, OS, VERSION
-from synod.engine.fencing.takeover_time import bounds, is_survived, tolerances
+from synod.engine.fencing.takeover_time import bounds, inhibited, is_survived, tolerances
 from synod.engine.node import Node
 from synod.engine.tier_status import describe_tier, lease_state, tier_warnings
 from synod.engine.unit_status import Json, describe_unit
 from synod.log.protocol.effects import Role
 from synod.model import adoption
-from synod.model.attributes import PROPERTIES, value_of
+from synod.model.attributes import PROPERTIES, inhibit_max_usec, value_of
 from synod.model.commands import NodeState, RequestedRole
 from synod.model.rows import NodeRow, Row
 from synod.model.tickets import Ticket
@@ -194,6 +194,7 @@ def status(node: Node, *troubles: str) -> dict[str, Json]:
         "nodes": list_nodes(node),
         "units": list_units(node),
         "alarms": _alarms(node),
+        "inhibitors": _inhibitors(node),
         "warnings": [*filter(None, troubles), *_newcomers(node), *_warnings(node), *_version_warnings(node)],
         "feature_level": node.state.level,
         "applied_index": node.state.applied,
@@ -213,6 +214,21 @@ def _alarms(node: Node, unit: UnitName | None = None) -> list[Json]:
         }
         for index, alarm in node.state.alarms
         if unit in (None, alarm.unit)
+    ]
+
+
+def _inhibitors(node: Node) -> list[Json]:
+    table, limit = node.state.applications.inhibitors, inhibit_max_usec(node.state.properties)
+    return [
+        {
+            "node": one.node,
+            "uid": one.uid,
+            "who": one.who,
+            "why": one.why,
+            "delay_usec": min(one.delay_usec, limit),
+            "delaying": [delay.node for delay in table.delays if one.id in delay.awaited],
+        }
+        for one in table.by_id.values()
     ]
 
 
@@ -309,7 +325,7 @@ def list_bounds(node: Node) -> list[Json]:
     """Return how long each exclusive unit may be down, and which faults it outlasts, in microseconds."""
     log, lease = node.log_core, node.lease.usual
     found = bounds(node.state, log.timing, lease, log.voters, log.vacancy)
-    tolerated = tolerances(node.state, lease, log.voters)
+    tolerated, delay = tolerances(node.state, lease, log.voters), inhibited(node.state)
     return [
         {
             "unit": bound.unit,
@@ -320,6 +336,7 @@ def list_bounds(node: Node) -> list[Json]:
             "why_never": bound.why_never,
             "pause_usec": tolerated[bound.unit].pause,
             "outage_usec": tolerated[bound.unit].outage,
+            "inhibit_usec": delay,
         }
         for bound in found
     ]

@@ -131,7 +131,9 @@ def _missing_instances(node: Node, row: Row) -> str:
         return ""
     if spec.instances is not None:
         count, wanted = len(row.counted), min(row.kept or spec.instances, spec.instances)
-        return f"only {count} of {wanted} instances are placed" if 0 < count < wanted else ""
+        inhibition = node.start_check.eligibility.inhibition(row.unit)
+        cause = f": the takeover {inhibition}" if inhibition else ""
+        return f"only {count} of {wanted} instances are placed{cause}" if 0 < count < wanted else ""
     down = [
         name for name, state in sorted(row.observed.items())
         if state == "inactive" and name in row.reports and not row.is_done_on(name)
@@ -167,4 +169,5 @@ def _availability(node: Node, row: Row, result: CheckResult, states: States) -> 
     has_no_node = row.awaited is not None or (row.is_per_node and not node.start_check.may_come_up(row.unit))
     is_blocked = result.outlook is Outlook.UNSATISFIABLE or result.stalled or has_no_node
     is_interrupted = any(state in (UNKNOWN, AUTO_RESTART) for state in states.values())
-    return Health.CRITICAL if is_blocked or is_interrupted else Health.OK
+    is_inhibited = node.state.applications.inhibitors.delay_of(row.unit) is not None
+    return Health.CRITICAL if is_blocked or is_interrupted or is_inhibited else Health.OK

@@ -40,13 +40,16 @@ STRATEGY: Final = "Strategy"
 """The property that selects how units are distributed over equally suitable nodes, as in Pacemaker."""
 VOTER_REPLACE: Final = "VoterReplaceSec"
 """The property that sets how long a voter may be absent before another node replaces it."""
+INHIBIT_MAX: Final = "InhibitMaxSec"
+"""The property that sets how long a recovery inhibitor may delay a takeover."""
 _SPAN_USEC_MAX: Final = parse_span("4w")
 
 PROPERTIES: Final[Mapping[str, tuple[str, ...]]] = {
     STRATEGY: ("utilization", "minimal", "balanced", "default"),
     VOTER_REPLACE: ("5min", "infinity"),
+    INHIBIT_MAX: ("30s", "0"),
 }
-"""The values of each cluster property, the default first. VOTER_REPLACE also takes other time spans."""
+"""The values of each cluster property, the default first. Time spans may also have other values."""
 
 
 class Operator(StrEnum):
@@ -213,6 +216,11 @@ def voter_replace_usec(said: Mapping[str, str]) -> Usec | None:
     return _span(value_of(said, VOTER_REPLACE))
 
 
+def inhibit_max_usec(said: Mapping[str, str]) -> Usec:
+    """Return the value of InhibitMaxSec=."""
+    return parse_span(value_of(said, INHIBIT_MAX))
+
+
 def _span(value: str) -> Usec | None:
     try:
         span = parse_span(value)
@@ -222,7 +230,7 @@ def _span(value: str) -> Usec | None:
 
 
 def _is_allowed(name: str, value: str) -> bool:
-    return value in PROPERTIES[name] or (name == VOTER_REPLACE and _span(value) is not None)
+    return value in PROPERTIES[name] or (name != STRATEGY and _span(value) is not None)
 
 
 def check_property(name: str, value: str) -> None:
@@ -231,5 +239,5 @@ def check_property(name: str, value: str) -> None:
         raise ValueError(f"'{name[:80]}' is not a cluster property; use one of: {', '.join(PROPERTIES)}")
     if value and not _is_allowed(name, value):
         words = f"one of: {', '.join(PROPERTIES[name])}"
-        hint = "a time span from 1s to 4 weeks, or infinity" if name == VOTER_REPLACE else words
+        hint = words if name == STRATEGY else f"a time span from 1s to 4 weeks, or {PROPERTIES[name][1]}"
         raise ValueError(f"'{value[:80]}' is invalid for {name}=; use {hint}")

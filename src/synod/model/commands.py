@@ -12,6 +12,7 @@ from typing import Final
 
 from synod.base.ids import Epoch, NodeName, UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
+from synod.model.applications.inhibitors import InhibitorCommand
 from synod.model.applications.state import ApplicationCommand
 from synod.model.files.aliases import ReportNames
 from synod.model.files.store import ReportFiles, SetFiles
@@ -548,5 +549,6 @@ Command = (
     | PowerOff
     | SetMesh
     | PreferParent
+    | InhibitorCommand
     | ApplicationCommand
 )

@@ -19,6 +19,7 @@ from dataclasses import dataclass, field
 from synod.base.ids import NodeName, UnitName, is_unit_name
 from synod.model import adoption
 from synod.model.adoption import Annotations
+from synod.model.applications.inhibitors import InhibitorCommand
 from synod.model.applications.node_events import NodeEvent
 from synod.model.applications.state import ApplicationCommand, Applications
 from synod.model.commands import (
@@ -89,7 +90,7 @@ from synod.model.tiers import parents
 from synod.model.transaction import Transaction, is_needed
 
 _MOVING = "the cluster's log is being migrated; try again in a moment"
-_NoInputOfPlans = Observe | Alarm | AddToken | RevokeToken | NoOp | ApplicationCommand
+_NoInputOfPlans = Observe | Alarm | AddToken | RevokeToken | NoOp | ApplicationCommand | InhibitorCommand
 
 
 @dataclass(slots=True, kw_only=True)
@@ -231,7 +232,14 @@ class ClusterState:
             case SetMesh() | PreferParent():
                 return self._change_tiers(command, index)
             case _:
-                return Change(refusal=self.applications.apply(command, self.nodes, index))
+                return self._change_applications(command, index)
+
+    def _change_applications(self, command: ApplicationCommand | InhibitorCommand, index: int) -> Change:
+        if not isinstance(command, InhibitorCommand):
+            return Change(refusal=self.applications.apply(command, self.nodes, index))
+        table = self.applications.inhibitors
+        refusal = table.refusal(command, self.nodes)
+        return Change(refusal=refusal, units=() if refusal else table.apply(command, index))
 
     # Cluster and nodes
 
@@ -404,6 +412,8 @@ class ClusterState:
         lost_at = row.since if command.proof is Proof.LEASE else None
         self._set_state(row, NodeState.FENCED, index)
         row.newcomer, row.is_going_off = None, command.proof is Proof.OPERATOR
+        granted = [unit for unit, unit_row in self.rows.items() if unit_row.grant_on(row.name) is not None]
+        self.applications.inhibitors.begin_delay(row.name, granted, self.nodes, index)
         units = self._void(command.node, index, lost_at=lost_at)
         touched = dict.fromkeys([*units, *self._annotations.readopt_all(command.node, index)])
         return Change(units=tuple(touched), nodes=(command.node,))

@@ -163,11 +163,15 @@ def list_bounds(session: Session) -> None:
             span(row["lease_of_leader_usec"]),
             span(row["pause_usec"]),
             "any" if row["outage_usec"] is None else span(row["outage_usec"]),
-            str(row.get("why_never") or NOTHING),
+            str(row.get("why_never") or _inhibition(row.get("inhibit_usec"))),
         )
         for row in map(an_object, data if isinstance(data, list) else [])
     ]
     session.output.table(BOUND_COLUMNS, rows, "unit")
+
+
+def _inhibition(usec: object) -> str:
+    return f"includes {span(usec)} for recovery inhibitors" if usec else NOTHING
 
 
 def span(value: object) -> str:

@@ -11,6 +11,7 @@ from typing import assert_never
 
 from synod.base.ids import NodeName
 from synod.model import commands
+from synod.model.applications.inhibitors import ExpireDelay, InhibitorCommand
 from synod.model.applications.state import ApplicationCommand
 from synod.model.commands import Command, NodeState, Proof, RequestedRole
 from synod.model.files.aliases import ReportNames
@@ -34,7 +35,9 @@ class Right(Enum):
 
 def required(command: Command, sender: NodeName) -> Right:  # noqa: C901 (a table, one case per kind)
     """Return the right that ``sender`` needs to propose a command. mypy checks that none is missing."""
-    if isinstance(command, ApplicationCommand):
+    if isinstance(command, ExpireDelay):
+        return Right.LEADER
+    if isinstance(command, ApplicationCommand | InhibitorCommand):
         return Right.MEMBER if command.node == sender else Right.NOBODY
     # The grants in a SetDesired need no right, because the leader replaces them with its own.
     match command:
@@ -48,9 +51,7 @@ def required(command: Command, sender: NodeName) -> Right:  # noqa: C901 (a tabl
             right = Right.ADMINISTRATOR if command.proof is Proof.OPERATOR else Right.LEADER
             return right if command.by == sender else Right.NOBODY
         case (
-            commands.SetNode()
-            | commands.SetAddress()
-            | commands.SetDesired()
+            commands.SetNode() | commands.SetAddress() | commands.SetDesired()
             | commands.ReportSpecs()
             | ReportFiles()
             | ReportNames()
@@ -60,7 +61,7 @@ def required(command: Command, sender: NodeName) -> Right:  # noqa: C901 (a tabl
             | commands.StartLock()
             | commands.ConfirmPause()
             | commands.UnitExited()
-        ):
+        ):  # fmt: skip
             return Right.MEMBER if command.node == sender else Right.NOBODY
         case commands.ReportDevices():
             # The node that has a device is believed when it confirms that the target is off.

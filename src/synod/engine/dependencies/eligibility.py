@@ -9,7 +9,9 @@ from collections.abc import Iterable
 from typing import Final
 
 from synod.base.ids import NodeName, UnitName
+from synod.base.usec import Usec, format_span
 from synod.engine.context.view import NodeView
+from synod.model.attributes import inhibit_max_usec
 from synod.model.commands import NodeState
 from synod.model.rows import Row, barred
 from synod.model.spec import UnitSpec
@@ -60,6 +62,14 @@ class Eligibility:
         partners = map(self._view.row, required_partners(state, row.spec))
         is_leaving = any(grant.is_revoked for other in partners for grant in other.grants.values())
         return is_leaving or plan(state, [row.unit]) is not None
+
+    def inhibition(self, unit: UnitName) -> str:
+        """Return a clause that begins with "waits" if inhibitors delay a unit's takeover, or ""."""
+        state, table = self._view.state, self._view.state.applications.inhibitors
+        if (delay := table.delay_of(unit)) is None:
+            return ""
+        span = format_span(Usec(table.longest(delay.awaited, inhibit_max_usec(state.properties))))
+        return f"waits for {table.describe(delay.awaited)}, up to {span} after the fencing of {delay.node}"
 
     def scores(self, unit: UnitName) -> Table:
         """Return the unit's score on each node, computed as if the unit had no grants."""

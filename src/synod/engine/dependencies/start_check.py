@@ -521,7 +521,8 @@ class StartCheck:
         if all(refusals.values()) and not self.eligibility.awaits_group(row):
             reasons = "; ".join(f"{node}: {text}" for node, text in refusals.items())
             return CheckResult(Outlook.UNSATISFIABLE, f"no node may run {unit} ({reasons})")
-        return CheckResult(Outlook.WAITING, f"{unit} is being placed")
+        progress = self.eligibility.inhibition(unit) or "is being placed"
+        return CheckResult(Outlook.WAITING, f"{unit} {progress}")
 
     def _unrequested(self, row: Row) -> CheckResult:
         """Return the result for a unit without a desired state. An instance may have run earlier."""

@@ -5,6 +5,7 @@ The bound is computed from the configuration. It excludes the start of the unit 
 
 - There is no takeover if a unit that this unit needs or follows may be lost with the node for good.
 - A slow stop adds nothing: a partitioned node is reset by its watchdog, regardless of TimeoutStopSec=.
+- The present recovery inhibitors add their longest delay.
 - The loss of the leader adds an election, during which the leases keep aging.
 - If the other voters have no quorum without the node, there is no takeover.
 - Of two voters with fence devices, the survivor may wait for the fencing delay before it uses its device.
@@ -33,6 +34,7 @@ from synod.log.protocol.quorum import majority
 from synod.log.protocol.timing import Timing
 from synod.log.protocol.two_node import PAIR
 from synod.log.relay.child import FAILOVER_USEC
+from synod.model.attributes import inhibit_max_usec
 from synod.model.commands import RequestedRole
 from synod.model.recovery import eligible_nodes
 from synod.model.rows import NodeRow, Row
@@ -126,7 +128,7 @@ def bounds(
     """
     leadership = _leadership(state, timing, voters)
     pair = voters if len(voters) == PAIR else ()
-    rest = vacancy + COMMIT_USEC + (RELAY_USEC if state.mesh else NONE)
+    rest = vacancy + COMMIT_USEC + (RELAY_USEC if state.mesh else NONE) + inhibited(state)
     rests = {name: rest + _tie(state, name, lease, pair) for name in state.nodes}
     proofs, proofs_of_leader = (
         {name: Usec(proof + rests[name]) for name, proof in _proofs(state, lease, election).items()}
@@ -162,6 +164,12 @@ def bounds(
             worst_of_leader = max(proofs_of_leader[name] for name in eligible)
             found.append(Bound(unit=unit, worst=worst, worst_of_leader=worst_of_leader, slowest=slowest))
     return found
+
+
+def inhibited(state: ClusterState) -> int:
+    """Return the longest time for which the present inhibitors can delay a takeover, in microseconds."""
+    table = state.applications.inhibitors
+    return table.longest(table.by_id, inhibit_max_usec(state.properties))
 
 
 def _why_never(state: ClusterState, row: Row, hosts: list[NodeName], lacking: Lacking) -> str:

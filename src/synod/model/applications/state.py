@@ -7,6 +7,7 @@ from typing import Final, TypeAlias
 from synod.base.codec import Codec
 from synod.base.ids import NodeName
 from synod.model.applications.groups import GroupCommand, Groups, GroupView
+from synod.model.applications.inhibitors import AddInhibitor, Delay, InhibitorTable
 from synod.model.applications.locks import ChangeLocks, Claim, LockTable
 from synod.model.applications.node_events import NodeEvent, Nodes
 
@@ -20,6 +21,8 @@ class _Image:
 
     claims: tuple[Claim, ...] = ()
     view: GroupView = GroupView()  # noqa: RUF009 (immutable)
+    inhibitors: tuple[AddInhibitor, ...] = ()
+    delays: tuple[Delay, ...] = ()
 
 
 _IMAGES: Final = Codec({1: _Image}, is_strict=True)
@@ -31,6 +34,8 @@ class Applications:
 
     locks: LockTable = field(default_factory=LockTable)
     groups: Groups = field(default_factory=Groups)
+    inhibitors: InhibitorTable = field(default_factory=InhibitorTable)
+    """``ClusterState`` applies their commands itself, because they affect units."""
 
     def apply(self, command: ApplicationCommand, nodes: Nodes, index: int) -> str:
         """Apply the entry at ``index``, or return why it is refused."""
@@ -46,14 +51,24 @@ class Applications:
         """Follow a change of a node. A single entry may report NEW_INCARNATION and then a state."""
         self.locks.node_changed(node, event, nodes, index)
         self.groups.node_changed(node, event)
+        self.inhibitors.node_changed(node, event, index)
 
     def encode(self) -> bytes:
         """Encode the state for a snapshot."""
-        return _IMAGES.encode(_Image(claims=self.locks.claims, view=self.groups.view))
+        return _IMAGES.encode(_Image(
+            claims=self.locks.claims,
+            view=self.groups.view,
+            inhibitors=tuple(self.inhibitors.by_id.values()),
+            delays=self.inhibitors.delays,
+        ))
 
 
 def decode_applications(data: bytes) -> Applications:
     """Decode the result of ``Applications.encode()``. Raises MalformedError."""
     image = _IMAGES.decode(data)
     assert isinstance(image, _Image)
-    return Applications(locks=LockTable.of(image.claims), groups=Groups(image.view))
+    return Applications(
+        locks=LockTable.of(image.claims),
+        groups=Groups(image.view),
+        inhibitors=InhibitorTable({one.id: one for one in image.inhibitors}, image.delays),
+    )

@@ -5,7 +5,7 @@ from typing import Final
 
 from synod.base.codec import Codec, MalformedError
 from synod.model import commands
-from synod.model.applications import groups
+from synod.model.applications import groups, inhibitors
 from synod.model.applications.locks import ChangeLocks
 from synod.model.commands import COMMAND_BYTES_MAX, Command
 from synod.model.files.aliases import ReportNames
@@ -55,6 +55,10 @@ COMMANDS: Final = Codec(
         57: commands.PreferParent,
         60: commands.RotateKeys,
         62: commands.SetRole,
+        80: inhibitors.AddInhibitor,
+        81: inhibitors.RemoveInhibitor,
+        82: inhibitors.AcknowledgeFencing,
+        83: inhibitors.ExpireDelay,
         85: groups.AddGroupDaemon,
         86: groups.RemoveGroupDaemon,
         87: groups.ReportGroupView,

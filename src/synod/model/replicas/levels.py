@@ -14,7 +14,7 @@ from typing import Final
 
 from synod.base.codec import LEVEL
 from synod.model import commands
-from synod.model.applications import groups, locks
+from synod.model.applications import groups, inhibitors, locks
 from synod.model.commands import NodeState
 from synod.model.files import aliases, store
 from synod.model.state import ClusterState
@@ -24,7 +24,9 @@ SUPPORTED_LEVEL: Final = 1
 
 COMMAND_LEVELS: Final[dict[type, int]] = {
     commands.AcknowledgeAlarms: 1,
+    inhibitors.AcknowledgeFencing: 1,
     groups.AddGroupDaemon: 1,
+    inhibitors.AddInhibitor: 1,
     commands.AddToken: 1,
     commands.AdoptSpec: 1,
     commands.Alarm: 1,
@@ -35,6 +37,7 @@ COMMAND_LEVELS: Final[dict[type, int]] = {
     commands.DrainNode: 1,
     commands.SetRole: 1,
     groups.EndGroupView: 1,
+    inhibitors.ExpireDelay: 1,
     commands.Fenced: 1,
     commands.ForgetFailures: 1,
     commands.GiveUpWaiting: 1,
@@ -49,6 +52,7 @@ COMMAND_LEVELS: Final[dict[type, int]] = {
     commands.PreferParent: 1,
     commands.Release: 1,
     groups.RemoveGroupDaemon: 1,
+    inhibitors.RemoveInhibitor: 1,
     commands.RemoveNode: 1,
     commands.ReportDevices: 1,
     store.ReportFiles: 1,

@@ -328,6 +328,8 @@ class _Draft:
         """Place the missing instances of a unit. Pre-existing instances count as running."""
         if row.found and adoption.conflict(row, self._state.nodes, self._state.specs):
             return  # during a conflict a node releases any new grant, and the next plan would grant it again
+        if self._state.applications.inhibitors.delay_of(row.unit) is not None:
+            return
         most = adoption.limit(row, self._state.nodes, self._state.specs) or 0
         if row.kept is not None:
             most = min(most, row.kept + claimed)

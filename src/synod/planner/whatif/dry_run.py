@@ -2,7 +2,7 @@
 """Applies commands to a copy of the state, followed by all plans that the leader would make.
 
 The dry run uses the real state machine and the real planner. It does not model time or failures: every stop
-succeeds immediately.
+succeeds immediately, and no inhibitor delays a takeover.
 """
 
 from collections.abc import Iterator
@@ -46,7 +46,7 @@ def settle(state: ClusterState, taken: list[Decision] | None = None) -> bool:
 
     The planner's decisions are appended to ``taken``.
     """
-    units = list(state.rows)
+    units, state.applications.inhibitors.delays = list(state.rows), ()
     for _ in range(ROUNDS_MAX):
         decisions = decide(state, units)
         if taken is not None:

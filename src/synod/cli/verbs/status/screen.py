@@ -21,7 +21,7 @@ from synod.cli.verbs.cluster import print_nodes
 from synod.cli.verbs.status import problems
 from synod.cli.verbs.status.problems import Data, Problem
 from synod.cli.verbs.status.watch import watch
-from synod.cli.verbs.unit import UNKNOWN, Rows, an_object, local_fallback, objects, print_units
+from synod.cli.verbs.unit import UNKNOWN, Rows, an_object, local_fallback, objects, print_units, span
 
 NODES_MAX: Final = 20
 UNITS_MAX: Final = 20
@@ -66,6 +66,7 @@ def _show_cluster(session: Session, *, is_brief: bool = False) -> Answer:
         _print_summary(output, data, problems.worst(found).word, is_brief=is_brief)
         _print_some_nodes(output, objects(data.get("nodes")), data.get("node"))
         _print_some_units(output, objects(data.get("units")))
+        _print_some_inhibitors(output, objects(data.get("inhibitors", [])))
     return answer
 
 
@@ -186,6 +187,19 @@ def _print_some_units(output: Output, units: Rows) -> None:
     print_units(output, rows, "")
     if len(units) > UNITS_MAX:
         output.line(f"... and {len(units) - UNITS_MAX} more; see: synodctl list-units")
+
+
+def _print_some_inhibitors(output: Output, inhibitors: Rows) -> None:
+    if not inhibitors:
+        return
+    output.line("")
+    output.table(("INHIBITOR", "NODE", "UID", "MAX-DELAY", "DELAYING", "WHY"), [
+        (*map(row.get, ("who", "node", "uid")), span(row.get("delay_usec")), row.get("delaying"),
+         row.get("why"))
+        for row in sorted(inhibitors, key=lambda row: not row.get("delaying"))[:NODES_MAX]
+    ], "")
+    if len(inhibitors) > NODES_MAX:
+        output.line(f"... and {len(inhibitors) - NODES_MAX} more; see: synodctl status --json")
 
 
 def _certificate_field(expiry_usec: object) -> list[tuple[str, str]]:
