@@ -19,11 +19,13 @@ from synod.base.exits import ExitStatus
 from synod.base.messages import MessageId
 from synod.cli.common.output import JSON_MODES
 from synod.cli.main import INTERRUPTED, synodctl
+from synod.cli.verbs.status.hooks import environment
 from synod.config.finding import CODES
 from synod.config.keys import KEYS, SYSTEMD_KEYS
 from synod.config.schema import SETTINGS
 from synod.config.verify.linter import verify
 from synod.model import commands as log_commands
+from synod.model.events.records import Event, EventKind
 from tests.paths import GOLDEN, ROOT
 
 PAGES = sorted((ROOT / "man").glob("*.rst"))
@@ -65,7 +67,8 @@ def every_page() -> pytest.MarkDecorator:
 def test_all_pages_are_there() -> None:
     assert [page.name for page in PAGES] == [
         "fence_synod_lab.8.rst", "org.synod1.5.rst", "synod-address@.service.8.rst",
-        "synod-dependency.7.rst", "synod-differences.7.rst", "synod-generator.8.rst",
+        "synod-dependency.7.rst", "synod-differences.7.rst",
+        "synod-event@.service.8.rst", "synod-events.7.rst", "synod-generator.8.rst",
         "synod-groups.7.rst",
         "synod-operations.7.rst", "synod-scale.7.rst", "synod-security.7.rst", "synod-unit.5.rst",
         "synod.3.rst", "synod.7.rst",
@@ -283,6 +286,16 @@ def test_the_message_ids_and_log_entries_that_it_names_exist() -> None:
     entries = set(re.findall(r"\*(\w+)\*\s+entry", text))
     assert entries
     assert entries <= set(vars(log_commands))
+
+
+# The pages synod-events(7) and synod-event@.service(8)
+
+
+def test_the_kinds_of_events_and_the_variables_of_hooks_agree() -> None:
+    assert bold(" ".join(terms(section("synod-events.7", "KINDS")))) == list(EventKind)
+    variables = re.findall(r"^\w+", environment(Event(kind="gap", text=""), "a"), re.M)
+    described = bold(" ".join(terms(section("synod-event@.service.8", "ENVIRONMENT"))))
+    assert sorted(described) == sorted(variables)
 
 
 # The page synod.conf(5)

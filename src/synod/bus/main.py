@@ -11,6 +11,7 @@ from synod.base.errors import SynodError
 from synod.base.exits import ExitStatus
 from synod.bus.interfaces.groups import Groups
 from synod.bus.interfaces.manager import Manager
+from synod.bus.interfaces.recovery import Recovery
 from synod.bus.interfaces.standard import STANDARD_INTERFACES
 from synod.bus.service import Interface, Service
 from synod.client.connection import BusConnection
@@ -19,6 +20,7 @@ from synod.host.paths import Paths
 INTERFACES: Final[tuple[type[Interface], ...]] = (
     Manager,
     Groups,
+    Recovery,
 )
 """The interfaces of org.synod1(5)."""
 

@@ -32,6 +32,10 @@ LATER: Final[Mapping[str, tuple[str, str]]] = {
         "synod.cli.verbs.status.screen:status",
         "Show what is wrong, the nodes and the units; or the state of one unit.",
     ),
+    "monitor": (
+        "synod.cli.verbs.status.monitor:monitor",
+        "Print the events of the cluster as they happen, until interrupted.",
+    ),
     "is-healthy": (
         "synod.cli.verbs.status.problems:is_healthy",
         "Check the cluster as a monitoring plugin: exit with 0, 1 or 2.",
@@ -114,7 +118,7 @@ LATER: Final[Mapping[str, tuple[str, str]]] = {
 
 GROUPS: Final = (
     ("Inspection", ("status", "list-nodes", "list-units", "list-tickets", "show", "why", "bounds")),
-    ("Problems", ("is-healthy", "acknowledge", "reset-failed")),
+    ("Problems", ("monitor", "is-healthy", "acknowledge", "reset-failed")),
     ("Units", ("start", "stop", "restart", "move", "adopt")),
     ("Nodes", ("drain", "undrain", "set-role", "set-attribute", "get-attribute", "confirm-off", "remove")),
     ("Membership", ("init", "token", "list-tokens", "revoke-token", "rotate-keys", "join", "leave")),

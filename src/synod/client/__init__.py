@@ -5,11 +5,17 @@ from synod.client import errors
 from synod.client.asynchronous import Client
 from synod.client.blocking import BlockingClient
 from synod.client.groups import BlockingGroup, Group, Message
+from synod.client.recovery import BlockingInhibitor, Inhibitor
+from synod.model.events.records import Event, EventKind
 from synod.net.group_frames import Change, Member, Reason
 
 __all__ = [
     "BlockingClient",
+    "BlockingInhibitor",
     "Client",
+    "Event",
+    "EventKind",
+    "Inhibitor",
     "errors",
     "BlockingGroup",
     "Change",

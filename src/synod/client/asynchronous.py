@@ -2,12 +2,13 @@
 """The client for asyncio. Each subject has a module of its own, and a short method here."""
 
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, closing
 from typing import Any, Self
 
 from synod.base.errors import UsageError
-from synod.client import groups
+from synod.client import groups, recovery
 from synod.client.connection import CALL_SEC, ROOT, BusConnection
+from synod.model.events.records import NOW, Event
 
 
 class Client:
@@ -44,6 +45,24 @@ class Client:
         timeout_sec = None if self._is_interactive else CALL_SEC
         (descriptor,) = await self.call(groups.INTERFACE, "Join", "s", name, timeout_sec=timeout_sec)
         return int(descriptor)
+
+    async def read_events(self, cursor: str = NOW, timeout_sec: float = 0) -> tuple[list[Event], str]:
+        """Return the next events, or none after the timeout, and the cursor after them."""
+        return await recovery.read_events(self.connection, cursor, timeout_sec)
+
+    async def events(self, cursor: str = NOW) -> AsyncIterator[Event]:
+        """Yield each event after a cursor once, also across restarts of the agent and of the service."""
+        while True:
+            events, cursor = await recovery.next_events(self.connection, cursor)
+            for event in events:
+                yield event
+
+    @asynccontextmanager
+    async def inhibit(self, who: str, why: str, delay_sec: float) -> AsyncIterator[recovery.Inhibitor]:
+        """Hold a recovery inhibitor for the time of a block. After an error, none remains."""
+        held = await self.call(recovery.INTERFACE, "Inhibit", "sst", who, why, recovery.to_usec(delay_sec))
+        with closing(recovery.Inhibitor(self.connection, *held)) as inhibitor:
+            yield inhibitor
 
     async def call(
         self, interface: str, member: str, signature: str = "", *body: Any, path: str = ROOT,

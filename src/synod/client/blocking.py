@@ -4,13 +4,15 @@
 import asyncio
 import threading
 from collections.abc import Coroutine, Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from typing import Any, Self, TypeVar
 
 from synod.base.errors import UsageError
+from synod.client import recovery
 from synod.client.asynchronous import Client
 from synod.client.connection import CALL_SEC, ROOT
 from synod.client.groups import BlockingGroup
+from synod.model.events.records import NOW, Event
 
 _ResultT = TypeVar("_ResultT")
 
@@ -61,6 +63,23 @@ class BlockingClient:
         """See Client.join_group(). The group uses its socket directly, without the client's thread."""
         with BlockingGroup(name, self.run(self.client.open_group_socket(name))) as group:
             yield group
+
+    def read_events(self, cursor: str = NOW, timeout_sec: float = 0) -> tuple[list[Event], str]:
+        """See Client.read_events()."""
+        return self.run(self.client.read_events(cursor, timeout_sec))
+
+    def events(self, cursor: str = NOW) -> Iterator[Event]:
+        """See Client.events()."""
+        while True:
+            events, cursor = self.run(recovery.next_events(self.client.connection, cursor))
+            yield from events
+
+    @contextmanager
+    def inhibit(self, who: str, why: str, delay_sec: float) -> Iterator[recovery.BlockingInhibitor]:
+        """See Client.inhibit()."""
+        held = self.call(recovery.INTERFACE, "Inhibit", "sst", who, why, recovery.to_usec(delay_sec))
+        with closing(recovery.Inhibitor(self.client.connection, *held)) as inhibitor:
+            yield recovery.BlockingInhibitor(inhibitor, self.run)
 
     def call(
         self, interface: str, member: str, signature: str = "", *body: Any, path: str = ROOT,

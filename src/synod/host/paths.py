@@ -89,6 +89,11 @@ class Paths:
         return self.runtime / "starts"
 
     @property
+    def inhibitors(self) -> Path:
+        """A FIFO for each recovery inhibitor of this node. synod-bus.service owns the directory."""
+        return self.root / "run/synod-inhibitors"
+
+    @property
     def last_generated(self) -> Path:
         """The last good drop-ins of the generator, outside the unit search path."""
         return self.runtime / "generated"

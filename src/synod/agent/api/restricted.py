@@ -20,6 +20,7 @@ API_METHODS: Final = frozenset({
     "start", "stop", "restart", "move", "reset-failed", "acknowledge",
     "drain", "undrain", "set-attribute", "pause", "resume", "ticket",
     *GROUP_METHODS,
+    "events", "inhibit", "acknowledge-fencing",
 })  # fmt: skip
 """No method here may return a secret, run code of the caller's choice, or declare a node to be off."""
 

@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The method ``events`` of the agent's sockets, which streams the events after a cursor (synod-events(7)).
 
-The agent sends the line ``{"events": [...], "cursor": CURSOR}`` at once, and again whenever the cursor has
-advanced. So a line without events means that the replicated state has changed in another way. The stream has
-a final reply only if the reader is cut off, or the node is no longer a working member.
+The agent sends the line ``{"events": [...], "cursor": CURSOR, "node": ITS_NODE}`` at once, and again
+whenever the cursor has advanced. So a line without events means that the replicated state has changed in
+another way. The stream has a final reply only if the reader is cut off, or the node leaves its cluster.
 """
 
 import asyncio
@@ -77,7 +77,8 @@ class EventStreams:
                 sent = cursor
                 await self._read_moments(events)
                 async with self._paced():
-                    client.send({"events": list(map(self._data, events)), "cursor": str(cursor)})
+                    data = list(map(self._data, events))
+                    client.send({"events": data, "cursor": str(cursor), "node": self._history.name})
             if not await client.drain(self._stall_sec):
                 text = f"the agent has cut this reader off, because it read nothing for {self._stall_sec:g}s"
                 client.answer(ExitStatus.TIMEOUT, text)

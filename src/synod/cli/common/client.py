@@ -93,6 +93,31 @@ def ask(question: Question, progress: Callable[[str], None]) -> Answer:
     raise _broken_off(question)
 
 
+def stream(question: Question) -> Iterator[Mapping[str, object]]:
+    """Yield the lines of a streaming query. The timeout applies only to the first line.
+
+    A stream ends only with an error: one of those of ask(), or AgentError for the agent's final reply.
+    """
+    request = json.dumps({"method": question.method, "params": question.params}).encode() + b"\n"
+    with _connect(question.timeout_usec) as connection, connection.makefile("rb") as lines:
+        connection.settimeout(question.timeout_usec / USEC_PER_SEC)
+        try:
+            connection.sendall(request, socket.MSG_NOSIGNAL)
+            while (line := lines.readline(ANSWER_BYTES_MAX)).endswith(b"\n"):
+                connection.settimeout(None)
+                if (message := _parse(line, question.method)) is None:
+                    raise _bad_reply(question)
+                if "exit" in message:
+                    _answer(question, message)
+                    break
+                yield message
+        except TimeoutError:
+            raise TimedOutError("no answer from the agent; see: systemctl status synod.service") from None
+        except ConnectionError:
+            pass
+    raise NoAgentError("the agent has closed the connection; see: systemctl status synod.service")
+
+
 def _connect(timeout_usec: Usec) -> socket.socket:
     path = Paths.from_environment().agent_socket
     connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_CLOEXEC)
@@ -155,13 +180,13 @@ def _lines(connection: socket.socket, deadline: float) -> Iterator[bytes | None]
     yield None
 
 
-def _parse(line: bytes) -> Mapping[str, object] | None:
-    """Parse a line of a reply; return None if it is malformed."""
+def _parse(line: bytes, interim: str = "status") -> Mapping[str, object] | None:
+    """Parse a line of a reply; return None if it is malformed. All lines but the last have ``interim``."""
     try:
         message = json.loads(line)
     except (ValueError, RecursionError):
         return None
-    if not isinstance(message, dict) or not ("exit" in message or "status" in message):
+    if not isinstance(message, dict) or not ("exit" in message or interim in message):
         return None
     status = message.get("exit", 0)
     is_status = isinstance(status, int) and not isinstance(status, bool) and 0 <= status <= _EXIT_MAX

@@ -1,0 +1,117 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""org.synod1.Recovery: events and recovery inhibitors (synod-events(7)).
+
+This service keeps nothing between two calls, so its restart affects no client. A reader has its cursor, and
+the agent watches the FIFO of an inhibitor.
+"""
+
+import asyncio
+import os
+import secrets
+from contextlib import aclosing, suppress
+from pathlib import Path
+from typing import Any, Final
+
+from synod.base.errors import NoAgentError, RefusedError, StorageError
+from synod.base.usec import USEC_PER_SEC
+from synod.bus.agent_socket import REQUEST_SEC
+from synod.bus.callers import Call
+from synod.bus.declarations import method
+from synod.bus.limits import UserLimit
+from synod.bus.service import Interface, Service, printable
+from synod.client.errors import LimitExceededError, from_status
+from synod.host.systemd.shim import Variant
+from synod.model.applications.inhibitors import TOO_MANY, USER_INHIBITORS_MAX
+from synod.model.events.records import parse_cursor
+from synod.tasks import spawn
+
+READS_MAX: Final = 16
+"""The calls of ReadEvents that a user may have waiting. Each has a connection to the agent."""
+
+_Batch = tuple[list[dict[str, Variant]], str]
+
+
+class Recovery(Interface):
+    """Events and recovery inhibitors."""
+
+    NAME = "org.synod1.Recovery"
+
+    def __init__(self, service: Service) -> None:
+        super().__init__(service)
+        self._reads = UserLimit("waiting calls of ReadEvents", READS_MAX)
+        self._changes = UserLimit("unanswered calls about inhibitors", USER_INHIBITORS_MAX)
+
+    @method("s cursor, t timeout_usec", "aa{sv} events, s next")
+    async def read_events(self, call: Call, cursor: str, timeout_usec: int) -> _Batch:
+        """Return the next events, or none after the timeout."""
+        loop, origin = asyncio.get_running_loop(), parse_cursor(cursor).origin
+        line: dict[str, Any] = {}
+        until = loop.time() + min(timeout_usec / USEC_PER_SEC, REQUEST_SEC)
+        stream = self.service.agent.stream("events", {"cursor": cursor})
+        with self._reads.held(call.uid), suppress(TimeoutError):
+            async with aclosing(stream), asyncio.timeout(REQUEST_SEC) as limit:
+                watch = spawn(_expire_when_gone(call, limit))
+                try:
+                    async for line in stream:
+                        if "exit" in line:
+                            raise from_status(line["exit"], line["text"])
+                        # A new reader gets its cursor at once: repeating "now" after an error skips events.
+                        is_new = parse_cursor(line["cursor"]).origin != origin
+                        if line["events"] or is_new or call.gone.done():
+                            break
+                        limit.reschedule(until)
+                finally:
+                    watch.cancel()
+        if not line:
+            raise NoAgentError("the agent of this node does not answer; see: systemctl status synod.service")
+        return list(map(_with_types, line["events"])), line["cursor"]
+
+    @method("s who, s why, t delay_usec", "h fd, s id, s cursor")
+    async def inhibit(self, call: Call, who: str, why: str, delay_usec: int) -> tuple[int, str, str]:
+        """Add an inhibitor, which lasts until the descriptor is closed."""
+        with self._changes.held(call.uid):
+            await self.service.polkit.require(call, "org.synod1.inhibit-recovery", {})
+            name = secrets.token_hex(8)
+            fifo = _create_fifo(self.service.paths.inhibitors / name)
+            params = {"id": name, "uid": call.uid, "who": who, "why": why, "delay_usec": delay_usec}
+            try:
+                cursor = await self.service.agent.ask("inhibit", params)
+                return os.dup(fifo), name, cursor
+            except RefusedError as error:
+                raise (LimitExceededError(error) if str(error).startswith(TOO_MANY) else error) from None
+            finally:
+                os.close(fifo)
+
+    @method("s id, t index")
+    async def acknowledge_fencing(self, call: Call, name: str, index: int) -> None:
+        """Let the takeovers up to an event continue."""
+        params = {"id": name, "uid": call.uid, "index": index}
+        with self._changes.held(call.uid):
+            await self.service.agent.ask("acknowledge-fencing", params)
+
+
+async def _expire_when_gone(call: Call, limit: asyncio.Timeout) -> None:
+    """End the call of a program that has exited, so that it does not count against its successor."""
+    await asyncio.wait([call.gone])
+    if not limit.expired():
+        limit.reschedule(0)
+
+
+def _with_types(event: dict[str, Any]) -> dict[str, Variant]:
+    return {
+        name: Variant("s", printable(value)) if isinstance(value, str) else Variant("t", value)
+        for name, value in event.items()
+    }
+
+
+def _create_fifo(path: Path) -> int:
+    """Return a writer of a new FIFO, after removing the FIFOs without a writer. Raises StorageError."""
+    try:
+        for old in path.parent.iterdir():
+            with os.fdopen(os.open(old, os.O_RDONLY | os.O_NONBLOCK), "rb", buffering=0) as reader:
+                if reader.read(1) is not None:
+                    old.unlink()
+        os.mkfifo(path, 0o600)
+        return os.open(path, os.O_RDWR)  # unlike O_WRONLY, this needs no reader; see fifo(7)
+    except OSError as error:
+        raise StorageError(f"cannot create '{path}': {error.strerror}") from None
