@@ -70,6 +70,7 @@ def test_all_pages_are_there() -> None:
         "synod-dependency.7.rst", "synod-differences.7.rst",
         "synod-event@.service.8.rst", "synod-events.7.rst", "synod-generator.8.rst",
         "synod-groups.7.rst",
+        "synod-lock.7.rst",
         "synod-operations.7.rst", "synod-scale.7.rst", "synod-security.7.rst", "synod-unit.5.rst",
         "synod.3.rst", "synod.7.rst",
         "synod.conf.5.rst", "synod.fence.5.rst", "synodctl.1.rst", "synodd.8.rst",
@@ -145,6 +146,14 @@ def options(command: click.Command) -> set[str]:
     }
 
 
+def own_options(term: str) -> set[str]:
+    """The options that the entry of a verb describes itself, because they do not fit into its first line."""
+    if "[*options*]" not in term:
+        return set()
+    entry = re.split(r"\n(?=\S)", source("synodctl.1").partition(term)[2])[0]
+    return {word for line in terms(dedent(entry)) for word in bold(line)}
+
+
 def test_every_verb_has_an_entry_and_every_entry_is_a_verb() -> None:
     entries = [bold(term)[0] for term in terms(section("synodctl.1", "VERBS"))]
     assert entries == [name for name, _ in commands()]
@@ -155,7 +164,8 @@ def test_entries_name_the_arguments_and_options_of_their_verb() -> None:
     for term, (name, command) in zip(terms(section("synodctl.1", "VERBS")), commands(), strict=True):
         if isinstance(command, click.Group):
             continue
-        assert {word for word in bold(term) if word.startswith("-")} == options(command) - common, name
+        named = {word for word in bold(term) if word.startswith("-")} | own_options(term)
+        assert named == options(command) - common, name
         arguments = [parameter.metavar or str(parameter.name).upper()
                      for parameter in command.params if isinstance(parameter, click.Argument)]
         behind_options = re.sub(r"\[?\*\*--\S+ (?:\*\w+\*\]?)?", "", term)
@@ -173,6 +183,7 @@ def test_every_option_is_described_and_every_described_one_exists() -> None:
     text = source("synodctl.1")
     assert {word for word in bold(text) if word.startswith("-")} == known
     described = {word for term in terms(section("synodctl.1", "OPTIONS")) for word in bold(term)}
+    described = described.union(*map(own_options, terms(section("synodctl.1", "VERBS"))))
     lab = dict(commands())["lab"]
     assert isinstance(lab, click.Group)
     only_lab = {option for below in lab.commands.values() for option in options(below)} - described

@@ -74,6 +74,7 @@ QUERIES = {
     ("list-units",): ("list-units", {}, []),
     ("list-nodes",): ("list-nodes", {}, []),
     ("list-tokens",): ("list-tokens", {}, []),
+    ("list-locks",): ("list-locks", {}, []),
     ("list-tickets",): ("list-tickets", {}, []),
     ("status",): ("status", {}, {"member": True, "quorate": True, "nodes": [], "units": [], "alarms": []}),
     ("status", "db"): ("show", {"unit": "db.service"}, {"instances": [{"node": "n", "state": "active"}]}),

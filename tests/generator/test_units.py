@@ -38,6 +38,7 @@ def test_the_set_is_complete():
         "synod-gate@.service",
         "synod-health@.service",
         "synod-hold@.service",
+        "synod-lock-holders.service",
         "synod-mirror@.target",
         "synod-mount-users@.service",
         "synod-pending@.target",

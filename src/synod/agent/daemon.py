@@ -15,6 +15,7 @@ from typing import Final, NoReturn
 
 from synod.agent.api.handlers import Handlers
 from synod.agent.api.restricted import Restricted
+from synod.agent.applications.locks import LockService
 from synod.agent.applications.recovery import RecoveryService
 from synod.agent.local.clock import CoalescedTimer, boot_id
 from synod.agent.local.control_socket import Client, ControlServer, Json
@@ -105,6 +106,7 @@ class Daemon:
         self._generated = Generated(paths)
         self.files = MembershipFiles(paths)
         self._gate_files = GateFiles(paths)
+        self.locks = LockService(self._gate_files.locks)
         self._watchdog = WatchdogFiles(paths)
         self._bus = Bus()
         self._unit_monitor = UnitMonitor(

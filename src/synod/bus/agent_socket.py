@@ -6,6 +6,7 @@ Each request has a connection of its own. The agent sees a cancelled request as 
 
 import asyncio
 import json
+import socket
 from collections.abc import AsyncGenerator, Callable, Mapping
 from contextlib import aclosing
 from dataclasses import dataclass
@@ -17,6 +18,8 @@ from synod.client.errors import from_status
 
 LINE_BYTES_MAX: Final = 64 << 20
 """Far more than the rows of ten thousand units need."""
+SHORT_REPLY_BYTES: Final = 16 << 10
+"""The longest reply without data. The kernel delivers so little in one piece."""
 REQUEST_SEC: Final = 20.0
 """Longer than the agent waits for a commit, and shorter than the timeout of most bus clients."""
 
@@ -40,11 +43,8 @@ class AgentSocket:
         """Yield each line of the reply, until the connection ends. Use it with contextlib.aclosing()."""
         try:
             reader, writer = await asyncio.open_unix_connection(self._path, limit=LINE_BYTES_MAX)
-        except (FileNotFoundError, ConnectionRefusedError):
-            text = "the agent of this node is not running; start it with: systemctl start synod.service"
-            raise NoAgentError(text) from None
         except OSError as error:
-            raise NoAgentError(f"the agent of this node cannot be reached: {error.strerror}") from None
+            raise _unreachable(error) from None
         try:
             writer.write(json.dumps({"method": method, "params": params}).encode() + b"\n")
             while (line := await reader.readline()).endswith(b"\n"):
@@ -81,3 +81,33 @@ class AgentSocket:
         if reply.status:
             raise from_status(reply.status, reply.text)
         return reply.data
+
+    async def descriptor(self, method: str, params: Mapping[str, Any]) -> int:
+        """Return the descriptor that the agent passes with its reply, or raise as ask() does.
+
+        Such a request ends with its descriptor, so every error is definite.
+        """
+        loop, is_ready = asyncio.get_running_loop(), asyncio.Event()
+        with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK) as connection:
+            try:
+                connection.connect(str(self._path))
+                connection.sendall(json.dumps({"method": method, "params": params}).encode() + b"\n")
+                loop.add_reader(connection, is_ready.set)
+                await asyncio.wait_for(is_ready.wait(), REQUEST_SEC)
+                line, descriptors, _, _ = socket.recv_fds(connection, SHORT_REPLY_BYTES, 1)
+            except OSError as error:
+                raise _unreachable(error) from None
+            finally:
+                loop.remove_reader(connection)
+        if descriptors:
+            return descriptors[0]
+        if line.endswith(b"\n") and (reply := json.loads(line))["exit"]:
+            raise from_status(reply["exit"], reply["text"])
+        raise NoAgentError("the agent of this node has not passed a descriptor; try again")
+
+
+def _unreachable(error: OSError) -> NoAgentError:
+    if isinstance(error, FileNotFoundError | ConnectionRefusedError):
+        text = "the agent of this node is not running; start it with: systemctl start synod.service"
+        return NoAgentError(text)
+    return NoAgentError(f"the agent of this node cannot be reached: {error.strerror or 'no answer'}")

@@ -10,6 +10,7 @@ from typing import Any, Final
 from synod.base.errors import SynodError
 from synod.base.exits import ExitStatus
 from synod.bus.interfaces.groups import Groups
+from synod.bus.interfaces.locks import Locks
 from synod.bus.interfaces.manager import Manager
 from synod.bus.interfaces.recovery import Recovery
 from synod.bus.interfaces.standard import STANDARD_INTERFACES
@@ -21,6 +22,7 @@ INTERFACES: Final[tuple[type[Interface], ...]] = (
     Manager,
     Groups,
     Recovery,
+    Locks,
 )
 """The interfaces of org.synod1(5)."""
 

@@ -76,6 +76,14 @@ LATER: Final[Mapping[str, tuple[str, str]]] = {
         "Move children to a parent, or all children off a parent.",
     ),
     "list-tickets": ("synod.cli.verbs.ticket:list_tickets", "List the tickets, and which units need them."),
+    "lock": (
+        "synod.cli.verbs.applications.lock:lock",
+        "Run a command while holding a lock of the whole cluster.",
+    ),
+    "list-locks": (
+        "synod.cli.verbs.applications.lock:list_locks",
+        "List the holders of locks, and the requests that wait.",
+    ),
     "list-tokens": (
         "synod.cli.verbs.tokens:list_tokens",
         "List the tokens with which a node can still join.",
@@ -123,7 +131,7 @@ GROUPS: Final = (
     ("Nodes", ("drain", "undrain", "set-role", "set-attribute", "get-attribute", "confirm-off", "remove")),
     ("Membership", ("init", "token", "list-tokens", "revoke-token", "rotate-keys", "join", "leave")),
     ("Cluster", ("ticket", "pause", "resume", "poweroff", "set-property", "set-parent", "log")),
-    ("Applications", ("group",)),
+    ("Applications", ("group", "lock", "list-locks")),
     ("Backup and recovery", ("backup", "restore", "recover")),
     (
         "Files and testing",

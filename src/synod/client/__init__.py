@@ -5,6 +5,7 @@ from synod.client import errors
 from synod.client.asynchronous import Client
 from synod.client.blocking import BlockingClient
 from synod.client.groups import BlockingGroup, Group, Message
+from synod.client.locks import Leader, Lock
 from synod.client.recovery import BlockingInhibitor, Inhibitor
 from synod.model.events.records import Event, EventKind
 from synod.net.group_frames import Change, Member, Reason
@@ -16,6 +17,8 @@ __all__ = [
     "Event",
     "EventKind",
     "Inhibitor",
+    "Leader",
+    "Lock",
     "errors",
     "BlockingGroup",
     "Change",

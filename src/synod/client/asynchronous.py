@@ -1,12 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The client for asyncio. Each subject has a module of its own, and a short method here."""
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import asynccontextmanager, closing
 from typing import Any, Self
 
 from synod.base.errors import UsageError
-from synod.client import groups, recovery
+from synod.client import groups, locks, recovery
 from synod.client.connection import CALL_SEC, ROOT, BusConnection
 from synod.model.events.records import NOW, Event
 
@@ -63,6 +63,32 @@ class Client:
         held = await self.call(recovery.INTERFACE, "Inhibit", "sst", who, why, recovery.to_usec(delay_sec))
         with closing(recovery.Inhibitor(self.connection, *held)) as inhibitor:
             yield inhibitor
+
+    async def lock(
+        self, name: str, *, is_shared: bool = False, is_advisory: bool = False,
+        timeout_sec: float | None = None, value: str = "",
+    ) -> locks.Lock:  # fmt: skip
+        """Wait for a lock; see synod-lock(7). Cancelling the call withdraws the request.
+
+        Raises LockBusyError after ``timeout_sec``. With 0 it does not queue, and may raise NotQuorateError.
+        All errors are definite.
+        """
+        return await locks.acquire(
+            self.call, name, is_shared=is_shared, is_advisory=is_advisory, timeout_sec=timeout_sec,
+            value=value,
+        )  # fmt: skip
+
+    async def campaign(self, name: str, value: str, *, is_advisory: bool = False) -> locks.Lock:
+        """Wait until this process leads an election. Observers get ``value``. Release the lock to resign."""
+        return await self.lock(name, is_advisory=is_advisory, value=value)
+
+    async def leader(self, name: str) -> locks.Leader | None:
+        """Return the leader of an election as this node knows it. Raises NotQuorateError."""
+        return await locks.leader(self.connection, name)
+
+    def observe(self, name: str) -> AsyncGenerator[locks.Leader | None, None]:
+        """Yield the leader now and after changes. It waits while the agent or the quorum is missing."""
+        return locks.observe(self.connection, name)
 
     async def call(
         self, interface: str, member: str, signature: str = "", *body: Any, path: str = ROOT,

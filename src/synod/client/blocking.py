@@ -8,7 +8,7 @@ from contextlib import closing, contextmanager
 from typing import Any, Self, TypeVar
 
 from synod.base.errors import UsageError
-from synod.client import recovery
+from synod.client import locks, recovery
 from synod.client.asynchronous import Client
 from synod.client.connection import CALL_SEC, ROOT
 from synod.client.groups import BlockingGroup
@@ -80,6 +80,33 @@ class BlockingClient:
         held = self.call(recovery.INTERFACE, "Inhibit", "sst", who, why, recovery.to_usec(delay_sec))
         with closing(recovery.Inhibitor(self.client.connection, *held)) as inhibitor:
             yield recovery.BlockingInhibitor(inhibitor, self.run)
+
+    def lock(
+        self, name: str, *, is_shared: bool = False, is_advisory: bool = False,
+        timeout_sec: float | None = None, value: str = "",
+    ) -> locks.Lock:  # fmt: skip
+        """See Client.lock()."""
+        return self.run(self.client.lock(
+            name, is_shared=is_shared, is_advisory=is_advisory, timeout_sec=timeout_sec, value=value
+        ))  # fmt: skip
+
+    def campaign(self, name: str, value: str, *, is_advisory: bool = False) -> locks.Lock:
+        """See Client.campaign()."""
+        return self.run(self.client.campaign(name, value, is_advisory=is_advisory))
+
+    def leader(self, name: str) -> locks.Leader | None:
+        """See Client.leader()."""
+        return self.run(self.client.leader(name))
+
+    def observe(self, name: str) -> Iterator[locks.Leader | None]:
+        """See Client.observe()."""
+        leaders = self.client.observe(name)
+
+        async def following() -> locks.Leader | None:
+            return await anext(leaders)
+
+        while True:
+            yield self.run(following())
 
     def call(
         self, interface: str, member: str, signature: str = "", *body: Any, path: str = ROOT,

@@ -19,6 +19,7 @@ from synod.base.errors import (
 
 __all__ = [
     "SynodError", "UsageError", "NoSuchObjectError", "NotConfiguredError", "NoAgentError", "RefusedError",
+    "LockBusyError",
     "NotPermittedError", "AuthenticationRequiredError", "NotQuorateError", "UnsatisfiableError",
     "LimitExceededError", "IndefiniteError", "TimedOutError", "MembershipEndedError",
 ]  # fmt: skip
@@ -29,6 +30,10 @@ OWN: Final = "org.synod1.Error."
 
 class AuthenticationRequiredError(NotPermittedError):
     """Definite: polkit would permit the call after a password, but could not ask for one."""
+
+
+class LockBusyError(RefusedError):
+    """Definite: a lock was not granted in time, and the request is withdrawn."""
 
 
 class LimitExceededError(RefusedError):

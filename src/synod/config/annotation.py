@@ -43,7 +43,7 @@ SECTION: Final = "X-Synod"
 OWN_UNITS: Final = (
     "synod.service", "synod.target", "synod-mirror@", "synod-bound@", "synod-await@", "synod-gate@",
     "synod-hold@", "synod-pending@", "synod-drain.", "synod-watchdog.", "synod-pre.target", "synod-health@",
-    "synod-mount-users@",
+    "synod-mount-users@", "synod-lock-holders.",
 )  # fmt: skip
 """The name prefixes of Synod's own units. synod-address@ is not listed: it is placed like any other unit."""
 

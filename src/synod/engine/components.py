@@ -6,12 +6,14 @@ their dependencies. Components call each other directly. node.py passes events t
 reconcile() methods, which compare the current state with the desired state and act on the difference.
 """
 
+from collections.abc import Callable
 from typing import Final, Protocol
 
 from synod.base.ids import Epoch, UnitName
 from synod.base.usec import Usec, sooner
 from synod.engine.alarms import LocalAlarms
 from synod.engine.applications.inhibitors import DelayExpiry
+from synod.engine.applications.locks import Locks
 from synod.engine.cluster.authorization import Authorization
 from synod.engine.cluster.departure import Departure
 from synod.engine.cluster.leader import LeaderTasks
@@ -121,6 +123,7 @@ class Components:
         self.pause: Final = PauseControl(view, self.proposals, lambda: self.watchdog.may_fire)
         self.stop_failures: Final = StopFailures(view, self.lease, self.proposals, lambda: log_core.voters)
         self.departure: Final = self._departure(view, log_core, log)
+        self.locks: Final = self._locks(view, lambda: log_core.quorate)
         self.alarms: Final = LocalAlarms(view, self.proposals, self.stop_failures, self.drift)
         self.fencing: Final = Fencing(view, self.proposals, self.authorization)
         self.failure_detector: Final = self._failure_detector(view, log_core, log)
@@ -168,6 +171,10 @@ class Components:
             stop_problem=self.stop_failures.problem,
         )
 
+    def _locks(self, view: NodeView, is_quorate: Callable[[], bool]) -> Locks:
+        forced_stops = self.watchdog.forced_stops
+        return Locks(view, self.proposals, self.lease, forced_stops, self.departure, is_quorate)
+
     def _request_router(self, view: NodeView, log_core: LogCore, log: LogAdapter) -> RequestRouter:
         return RequestRouter(
             view, self.proposals, self.moves, self.start_requests, self.stop_requests,
@@ -179,7 +186,7 @@ class Components:
     @property
     def deadline(self) -> Usec | None:
         """The earliest deadline of any component."""
-        first = self.leader_tasks.deadline
+        first = sooner(self.leader_tasks.deadline, self.locks.deadline)
         for component in self.ticking:
             if (deadline := component.deadline) is not None:
                 first = sooner(first, deadline)

@@ -54,6 +54,7 @@ from synod.log.protocol.entries import ReqId
 from synod.log.protocol.events import Answered
 from synod.log.protocol.interface import Backend
 from synod.log.relay.machine import RelayedLog
+from synod.model.applications.local_locks import LocalLock
 from synod.model.commands import (
     CloseLog,
     Command,
@@ -219,6 +220,11 @@ class Node:
         """The time at which the host must call step() with a Tick; None if no timer is running."""
         return sooner(self.log_core.deadline, self._components_deadline)
 
+    def resume_locks(self, locks: tuple[LocalLock, ...]) -> None:
+        """Take over the descriptors of an earlier agent. The host must call this before the first step."""
+        for lock in locks:
+            self._components.locks.handle(events.LockOpened(lock=lock))
+
     def set_boot_time(self, usec: int) -> None:
         """Set when CLOCK_BOOTTIME was 0, in microseconds since 1970. Only the times of alarms use it."""
         self._components.proposals.set_boot_time(usec)
@@ -245,7 +251,7 @@ class Node:
 
     # Events
 
-    def _handle(self, event: events.Event) -> None:
+    def _handle(self, event: events.Event) -> None:  # noqa: C901 (a table, one case per kind)
         match event:
             case events.Tick():
                 self._tick()
@@ -259,6 +265,8 @@ class Node:
                 self._handle_storage(event)
             case events.UnitObserved() | events.UnitRefreshed() | events.JobDone() | events.SpecsLoaded():
                 self._unit_router.handle(event)
+            case events.LockOpened() | events.LockClosed():
+                self._components.locks.handle(event)
             case events.GateQueued(unit=unit):
                 self._components.prefetch.gate_queued(unit)
             case events.JobDropped(unit=unit, is_late=is_late):
@@ -360,6 +368,7 @@ class Node:
         components.stop_requests.reconcile()
         components.departure.reconcile()
         components.watchdog.reconcile()
+        components.locks.reconcile()
         if components.watchdog.recover_from_fencing():
             components.reporter.register_again()
             self._peer_router.greet_again()
@@ -427,6 +436,7 @@ class Node:
         state, command, change = self.apply_entry(self.state, entry)
         self.view.set_state(state, change.nodes)
         components.replica.state_changed()
+        components.lease_need.note_locks()
         self._compaction.applied(command, change)
         components.reporter.applied(command, change)
         self.view.outbox.enqueue(change.units)
@@ -479,6 +489,7 @@ class Node:
             components.reporter.register_again()
         self.log_core.avoids_leading = view.is_witness
         components.replica.state_changed()
+        components.lease_need.note_locks()
         self._compaction.installed(snapshot)
         components.reporter.compare_again()
         for unit in view.state.rows:

@@ -54,6 +54,11 @@ class Paths:
         return self.runtime / "state"
 
     @property
+    def locks(self) -> Path:
+        """A FIFO and a record for each lock that a local program holds or waits for."""
+        return self.runtime / "locks"
+
+    @property
     def lease(self) -> Path:
         """Exists while this node holds its lease. It is the second start condition of exclusive units."""
         return self.runtime / "lease"

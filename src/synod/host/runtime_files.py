@@ -20,6 +20,7 @@ from typing import Final
 
 from synod.base.errors import StorageError
 from synod.base.ids import Epoch, UnitName, is_unit_name
+from synod.host.lock_files import LockFiles
 from synod.host.paths import Paths
 from synod.log.wal import reserve
 from synod.model.saved_state import SavedState, format_saved_state, parse_saved_state
@@ -61,6 +62,7 @@ class GateFiles:
 
     def __init__(self, paths: Paths) -> None:
         self._paths = paths
+        self.locks: Final = LockFiles(paths.locks)
         self._known: dict[str, _Written] = {}
         """The files that this agent wrote, or took over from the previous agent, by path."""
         self._folders = (paths.grants, paths.environments, paths.up, paths.stops, paths.saved_states)

@@ -532,7 +532,9 @@ class ClusterState:
         return bool(self.mesh) and node not in self.mesh
 
     def may_run_exclusive(self, node: NodeName) -> bool:
-        """Whether a node has a grant or a pre-existing instance."""
+        """Whether a node has a grant, a pre-existing instance or an enforced lock."""
+        if node in self.applications.locks.enforced:
+            return True
         return any(row.grant_on(node) is not None or node in row.found for row in self.rows.values())
 
     def is_off(self, node: NodeRow) -> bool:

@@ -131,6 +131,8 @@ def divergence(world: World) -> list[str]:
             return [f"the agent of {machine.name} is frozen"]
         if machine.agent.node.state.applied != node.state.applied or machine.services.is_busy():
             return [f"{machine.name} is busy"]
+        if machine.locks.open or node.state.applications.locks.claims_of(machine.name):
+            return [f"{machine.name} holds a lock or waits for one"]
         if machine.watchdog.is_armed and not _needs_watchdog(machine.agent.node):
             return [f"the watchdog of {machine.name} is armed needlessly"]
         if problem := _route_problem(machine.agent.node):

@@ -22,10 +22,12 @@ from synod.engine.protocol.requests import (
     TicketRequest,
 )
 from synod.log.protocol.two_node import PAIR
+from synod.model.applications.locks import LockRequest
 from synod.model.attributes import PROPERTIES, STRATEGY, VOTER_REPLACE
 from synod.model.commands import RequestedRole, TicketVerb
 from synod.model.unit_state import AUTO_RESTART
 from synod.sim.checks.base import is_active
+from synod.sim.core.clock import Rng
 from synod.sim.machine.machine import Machine
 from synod.sim.world import World
 
@@ -292,6 +294,20 @@ def _confirm_off(world: World, machine: Machine, fault: Fault) -> None:
             world.synodctl(machine.name, ConfirmOff(node=other.name))
 
 
+def _ask_for_lock(world: World, machine: Machine, fault: Fault) -> None:
+    """Start a program that takes a lock. Some ignore its loss, and some cannot even be killed."""
+    rng = Rng("lock", fault.amount)
+    request = LockRequest(
+        id=0, name=rng.pick(("x", "x", "y", "z")), is_shared=rng.chance(0.3), is_advisory=rng.chance(0.2),
+        may_wait=rng.chance(0.8),
+    )  # fmt: skip
+    if machine.agent is not None:
+        machine.locks.ask(
+            request, hold_usec=rng.pick((1, 100, 1000, 3000, 15_000)) * USEC_PER_MSEC,
+            reaction_usec=rng.pick((0, 500 * USEC_PER_MSEC, None)), is_killable=rng.chance(0.7),
+        )  # fmt: skip
+
+
 def _set_ticket(world: World, machine: Machine, fault: Fault) -> None:
     verb = tuple(TicketVerb)[fault.amount % len(TicketVerb)]
     world.synodctl(machine.name, TicketRequest(ticket=TICKET, verb=verb))
@@ -386,6 +402,7 @@ _INJECTORS: Final[dict[str, _Injector]] = {
     "drift": _drift,
     "forget": _forget,
     "confirm": _confirm_off,
+    "lock": _ask_for_lock,
     "ticket": _set_ticket,
     "pause": _pause,
     "strategy": _choose_strategy,

@@ -123,6 +123,16 @@ def with_paused_outage(rng: Rng, faults: list[Fault]) -> list[Fault]:
     return [*faults[:place], *steps, *faults[place:]]
 
 
+def with_locks(rng: Rng, faults: list[Fault]) -> list[Fault]:
+    """Return the faults of a fuzz run, in some runs with programs that ask for locks."""
+    found = list(faults)
+    for _ in range(len(faults) // 2 if rng.chance(RARELY) else 0):
+        delay = _draw_span(rng, 5, 300)
+        fault = replace(rng.pick(faults), name="lock", after_usec=delay, amount=rng.below(1000))
+        found.insert(rng.below(len(found)), fault)
+    return found
+
+
 def draw_maintenance(rng: Rng, faults: list[Fault]) -> list[Fault]:
     """Draw the faults for maintain_network(); none for most runs."""
     if not rng.chance(MAINTENANCE_CHANCE):
@@ -455,7 +465,8 @@ def make_fuzz_run(seed: int, kept: Sequence[int] | None = None, *, make_node: Ma
     faults = with_paused_outage(rng.fork("paused outage"), faults)
     if len(names) > SINGLE_TIER_NODES_MAX:
         faults = with_failing_parents(rng.fork("parents"), faults)
-    return FuzzRun(world, faults, rest_usec, kept, memory, draw_maintenance(rng.fork("maintenance"), faults))
+    maintenance = draw_maintenance(rng.fork("maintenance"), faults)
+    return FuzzRun(world, with_locks(rng.fork("locks"), faults), rest_usec, kept, memory, maintenance)
 
 
 def play(fuzz_run: FuzzRun) -> World:
@@ -477,6 +488,7 @@ def play(fuzz_run: FuzzRun) -> World:
             repair_all(world)
         converge(world, rest_usec=fuzz_run.rest_usec)
         agree(world)
+        world.locks.check_history()
     except (ViolationError, StuckError, AssertionError) as error:
         when = world.clock.now / USEC_PER_SEC
         again = name_fuzz_run("synod.sim", world.seed, fuzz_run.kept)

@@ -23,6 +23,7 @@ from synod.sim.checks.binds_to import BindsToChecker
 from synod.sim.checks.colocation import ColocationChecker
 from synod.sim.checks.grants import GrantChecker
 from synod.sim.checks.lease import LeaseChecker
+from synod.sim.checks.locks import LockChecker
 from synod.sim.checks.maintenance import MaintenanceChecker
 from synod.sim.checks.ordering import SequenceChecker
 from synod.sim.checks.originals import OriginalsChecker, Unchecked
@@ -86,6 +87,7 @@ class World:
         self.grants = GrantChecker(self.machines, self.log)
         self.originals = OriginalsChecker(self.grants)
         self.colocations = ColocationChecker(self.grants)
+        self.locks = LockChecker(self.grants, self.clock)
         self.floods = RateChecker(self.clock)
         self.maintenance = MaintenanceChecker()
         self._checkers: tuple[Checker, ...] = (
@@ -99,6 +101,7 @@ class World:
             self.originals,
             self.colocations,
             LeaseChecker(self.machines, self.clock),
+            self.locks,
             self.floods,
             self.maintenance,
         )

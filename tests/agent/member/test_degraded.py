@@ -2,6 +2,7 @@
 """An agent in degraded mode starts no exclusive unit, and stops those that run under an armed watchdog."""
 
 import asyncio
+import os
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -17,6 +18,8 @@ from synod.host.runtime_files import GateFiles, Grant
 from synod.host.systemd.manager import Manager
 from synod.host.watchdog import WatchdogFiles
 from synod.log.runtime.clock import now
+from synod.model.applications.local_locks import LocalLock
+from synod.model.applications.locks import LockRequest
 from synod.model.saved_state import SavedExclusiveRun
 from synod.model.spec import UnitSpec
 from synod.model.unit_state import LocalUnit
@@ -147,3 +150,22 @@ async def test_a_stop_that_failed_under_the_previous_agent_counts_if_it_was_for_
     pid1.units[DB] = LocalUnit(unit=DB, active="failed", is_stop_incomplete=True)
     await degraded_mode.yield_lease()
     assert (pid1.watchdog.deadline is None) is was_lease_fresh
+
+
+async def test_the_watchdog_stays_armed_until_a_lock_is_closed(files: GateFiles, tmp_path: Path) -> None:
+    lock, was_armed = LocalLock(request=LockRequest(id=1, name="x")), list[bool]()
+    descriptor = files.locks.create(lock)
+    files.locks.update(lock.granted(7))
+
+    class KillingPid1(Pid1):
+        def kill_lock_holders(self) -> None:
+            assert os.read(descriptor, 200).startswith(b"granted 7\nlost ")
+            was_armed.append(self.watchdog.deadline is not None)
+            os.close(descriptor)
+
+        def kill(self, unit: UnitName) -> None:
+            pass
+
+    degraded_mode, pid1 = stand_by(files, tmp_path, now(), KillingPid1)
+    await degraded_mode.yield_lease()
+    assert (was_armed, pid1.watchdog.deadline) == ([True], None)

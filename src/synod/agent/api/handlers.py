@@ -12,6 +12,7 @@ from synod.agent.api import files
 from synod.agent.api.gate_first import GateFirst
 from synod.agent.api.long_waits import LongWaits
 from synod.agent.applications.groups import GROUP_METHODS, GroupService
+from synod.agent.applications.locks import LOCK_METHODS, LockService
 from synod.agent.applications.recovery import RECOVERY_METHODS, RecoveryService
 from synod.agent.local.control_socket import Client, Json
 from synod.agent.local.health import check_settings
@@ -91,6 +92,10 @@ class Agent(Protocol):
 
     async def know(self, unit: UnitName) -> None:
         """Read the annotation of a unit that PID 1 has not loaded yet."""
+
+    @property
+    def locks(self) -> LockService:
+        """Serves the requests about locks."""
 
     async def daemon_reload(self) -> None:
         """Run a daemon-reload. The unit monitor reads the annotations afterwards."""
@@ -272,6 +277,8 @@ class Handlers:
                 client.answer(0, data=files.query(self._agent.require_member().node, params))
             case "backup" | "restore" | "recover":
                 client.answer(0, data=await self._serve_recovery(client, method, params))
+            case _ if method in LOCK_METHODS:
+                await self._agent.locks.serve(self._agent.require_member(), client, method, params)
             case "health-check":
                 own = self._agent.require_member().node.view.specs
                 client.answer(0, data=check_settings(own.get(_unit(params))))

@@ -17,6 +17,7 @@ from synod.base.exits import ExitStatus
 
 API_METHODS: Final = frozenset({
     "status", "list-nodes", "list-units", "list-tickets", "bounds",
+    "lock", "list-locks", "lock-holder",
     "start", "stop", "restart", "move", "reset-failed", "acknowledge",
     "drain", "undrain", "set-attribute", "pause", "resume", "ticket",
     *GROUP_METHODS,

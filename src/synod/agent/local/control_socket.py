@@ -131,6 +131,14 @@ class Client:
         self.is_answered = True
         self._writer.close()
 
+    def answer_with_descriptor(self, descriptor: int) -> None:
+        """Reply with success and a copy of a descriptor. Nothing may have been sent before."""
+        line = json.dumps({"exit": ExitStatus.SUCCESS, "text": "", "data": None}) + "\n"
+        with contextlib.suppress(OSError), self._writer.get_extra_info("socket").dup() as connection:
+            socket.send_fds(connection, [line.encode()], [descriptor])
+        self.is_answered = True
+        self._writer.close()
+
     def disconnect(self) -> None:
         """Close the connection without a reply, as if the agent had ended. A waiter repeats its request."""
         self._writer.close()

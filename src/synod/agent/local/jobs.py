@@ -29,6 +29,8 @@ from synod.model.unit_state import AUTO_RESTART, DOWN_STATES, LocalUnit, subject
 from synod.planner.whatif.downtime import Times
 from synod.tasks import spawn
 
+LOCK_HOLDERS: Final = UnitName("synod-lock-holders.service")
+"""Kills the holders of overdue locks. The agent itself lacks CAP_KILL."""
 RECHECK_SEC: Final = 0.05
 """The polling interval for the cgroup of a unit that is down but still has processes. No signal exists."""
 PING_USEC: Final = Usec(USEC_PER_SEC)
@@ -99,6 +101,17 @@ class JobRunner:
             if may_kill(await self._manager.properties(unit)):
                 await self._manager.kill_unit(unit)
         del self._killing[unit]
+
+    def kill_lock_holders(self) -> None:
+        """Execute KillLockHolders in the background, unless the last is still running."""
+        if LOCK_HOLDERS not in self._killing:
+            self._killing[LOCK_HOLDERS] = None
+            spawn(self._kill_lock_holders())
+
+    async def _kill_lock_holders(self) -> None:
+        with contextlib.suppress(SynodError):  # the caller repeats this while a descriptor is open
+            await self._manager.start_unit(LOCK_HOLDERS, urgent=True)
+        del self._killing[LOCK_HOLDERS]
 
     def reset_failed(self, unit: UnitName) -> None:
         """Execute ResetFailedUnit in the background."""

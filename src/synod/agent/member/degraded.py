@@ -12,6 +12,7 @@ Invariant 2: if the watchdog is armed, exclusive units are stopped in order befo
     node is unmanaged, or have a fence device for it. Units whose grants came from a wrong state, and the
     units of a copy, always stop. As in engine/fencing/forced_stop.py, units and their parts are killed
     shortly before the deadline, and the watchdog stays armed if a required stop command has not succeeded.
+    The holders of enforced locks count as exclusive units.
 """
 
 import asyncio
@@ -26,12 +27,14 @@ from synod.base.exits import ExitStatus
 from synod.base.ids import UnitName
 from synod.base.messages import MessageId
 from synod.base.usec import USEC_PER_SEC, Usec
+from synod.engine.cluster.departure import LOCK_GRACE_USEC
 from synod.engine.fencing.forced_stop import REPEAT_USEC
 from synod.engine.protocol.events import Event, SpecsLoaded
 from synod.host.runtime_files import GateFiles
 from synod.host.systemd.manager import Manager
 from synod.host.watchdog import WatchdogFiles
 from synod.log.runtime.clock import now
+from synod.model.applications.local_locks import LockRefusal, LockState
 from synod.model.saved_state import SavedExclusiveRun
 
 STOP_SEC: Final = 300.0
@@ -89,10 +92,11 @@ class DegradedMode:
 
     async def yield_lease(self, *, has_valid_grants: bool = True) -> None:
         """Stop the exclusive units if the watchdog is armed for them, or their grants may be invalid."""
-        if self._watchdog.deadline is None and has_valid_grants:
-            return
         try:
-            await self.clear()
+            if self._watchdog.deadline is None and has_valid_grants:
+                self._revoke_locks(kill_at=None)
+            else:
+                await self.clear()
         except SynodError as error:
             _logger.warning("An armed watchdog will reset this machine: %s", error)
 
@@ -101,6 +105,9 @@ class DegradedMode:
 
         Raises TimedOutError if they do not stop, and RefusedError if the watchdog must stay armed.
         """
+        deadline = self._watchdog.deadline
+        kill_at = now() + LOCK_GRACE_USEC if deadline is None else deadline - KILL_USEC
+        self._revoke_locks(kill_at)
         await self._has_read.wait()
         # A grant file without an annotation belongs to a unit that was annotated when it started.
         units = {**dict.fromkeys(self._gate_files.grants(), True), **self._exclusive}
@@ -109,6 +116,7 @@ class DegradedMode:
                 units[unit] = True
         try:
             async with asyncio.timeout(STOP_SEC), asyncio.TaskGroup() as tasks:
+                tasks.create_task(self._await_lock_holders(kill_at))
                 for unit in [unit for unit, is_exclusive in units.items() if is_exclusive]:
                     tasks.create_task(self._stop(unit))
         except TimeoutError:
@@ -116,6 +124,25 @@ class DegradedMode:
         if self._incomplete and self._watchdog.deadline is not None:
             raise RefusedError(f"a stop command of {', '.join(self._incomplete)} has not succeeded")
         self._watchdog.set_deadline(None)
+
+    def _revoke_locks(self, kill_at: int | None) -> None:
+        """Refuse the waiting requests and tell the holders. Without ``kill_at``, enforced locks stay."""
+        files, reason = self._gate_files.locks, "the agent is in degraded mode; see: synodctl status"
+        for lock in files.take_over():
+            if lock.state is LockState.WAITING:
+                files.update(lock.refused(LockRefusal.OTHER, reason))
+            elif lock.state is LockState.HELD and (kill_at is not None or not lock.is_enforced):
+                files.update(lock.lost(reason, kill_at or 0))
+
+    async def _await_lock_holders(self, kill_at: int) -> None:
+        files = self._gate_files.locks
+        while left := [lock for lock in files.open.values() if lock.is_enforced]:
+            if now() >= kill_at:
+                for lock in left:
+                    if lock.state is LockState.REVOKED:
+                        files.update(lock.overdue())
+                self._jobs.kill_lock_holders()
+            await asyncio.sleep(REPEAT_USEC / USEC_PER_SEC)
 
     async def _stop(self, unit: UnitName) -> None:
         """Close the gate, then stop the unit until it has no job and no process (docs/safety.md, 2.2)."""

@@ -92,6 +92,8 @@ class Executor:
                 self._jobs.run(effect)
             case effects.KillUnit(unit=unit):
                 self._jobs.kill(unit)
+            case effects.KillLockHolders():
+                self._jobs.kill_lock_holders()
             case effects.ResetFailedUnit(unit=unit):
                 self._jobs.reset_failed(unit)
             case effects.Prepare(unit=unit):
@@ -130,6 +132,7 @@ class Executor:
         | effects.MarkStop
         | effects.UnmarkStop
         | effects.WriteSavedState
+        | effects.UpdateLock
         | effects.WriteLease
         | effects.RemoveLease
         | effects.WriteIncarnation,
@@ -152,6 +155,8 @@ class Executor:
                 self._gate_files.unmark_stop(unit)
             case effects.WriteSavedState(unit=unit, saved_state=saved_state):
                 self._gate_files.write_saved_state(unit, saved_state)
+            case effects.UpdateLock(lock=lock):
+                self._gate_files.locks.update(lock)
             case effects.WriteLease():
                 self._gate_files.write_lease()
             case effects.RemoveLease():

@@ -46,7 +46,7 @@ from synod.engine.cluster.suspicion import ADDRESS
 from synod.engine.fencing.fence import fencers_of
 from synod.engine.node import Node
 from synod.engine.protocol.effects import Effect
-from synod.engine.protocol.events import ClientGone, Event, Forged, RequestReceived, Tick
+from synod.engine.protocol.events import ClientGone, Event, Forged, LockClosed, RequestReceived, Tick
 from synod.engine.protocol.requests import Admit, Request, Unmanage
 from synod.host.journal import Journal
 from synod.host.runtime_files import GateFiles
@@ -152,7 +152,7 @@ class RunningMember:
                 gate_files.remove_grant(unit)
         gate_files.take_over()
         gate_files.forbid_soft_reboot()
-        return Node(
+        node = Node(
             name=self.membership.node,
             boot=boot,
             agent=now(),
@@ -167,6 +167,8 @@ class RunningMember:
             saved_states=gate_files.saved_states(),
             watchdog_deadline=self._watchdog.deadline,
         )
+        node.resume_locks(gate_files.locks.take_over(lambda number: self.feed(LockClosed(id=number))))
+        return node
 
     def start(
         self, streams: socket.socket, datagrams: socket.socket, address: str,
@@ -395,7 +397,7 @@ class RunningMember:
         """Periodically save the member list for the next start, and close the streams of removed members.
 
         Also keep watching the units that this node is responsible for, even if their annotations are gone,
-        and block sleep while it holds a grant.
+        and block sleep while it holds a grant or an enforced lock.
         """
         seen, updated, trouble = (0, 0), 0, ""
         while True:
@@ -403,10 +405,8 @@ class RunningMember:
             if seen != (news := (self.node.state.applied, self.node.readiness.sequence)):
                 # Only after a change, because listing the tracked units visits every unit.
                 seen = news
-                tracked = self.node.tracked_units
-                self._unit_monitor.track(tracked)
-                rows, me = self.node.state.rows, self.node.view.me
-                self._sleep.set(is_wanted=any(rows[unit].grant_on(me) is not None for unit in tracked))
+                self._unit_monitor.track(self.node.tracked_units)
+                self._sleep.set(is_wanted=self.node.view.me in self.node.view.grant_holders)
             if not self.node.view.is_registered:
                 continue
             applied = self.node.state.applied

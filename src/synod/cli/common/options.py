@@ -79,7 +79,8 @@ def with_json_mode(arguments: Sequence[str]) -> list[str]:
     """
     words = list(arguments)
     for place, (word, following) in enumerate(zip(arguments, [*arguments[1:], ""], strict=False)):
-        if word == "--" or (word, following) == ("lab", "exec"):
+        is_lock = word == "lock" and all(earlier.startswith("-") for earlier in arguments[:place])
+        if word == "--" or is_lock or (word, following) == ("lab", "exec"):
             break
         if word == "--json" and following not in JSON_MODES:
             words[place] = "--json=pretty" if sys.stdout.isatty() else "--json=short"

@@ -42,11 +42,12 @@ def recall(session: Session, unit: UnitName, when: str) -> dict[str, object]:
     if row is None:
         raise NoSuchObjectError(f"after entry {past.entry}, {past.state.absence(unit)}")
     table = Placer(past.state, current_placement(past.state, unit)).weigh(row)
-    homes = [f"{grant.node}{_since(log, grant.epoch)}" for _, grant in sorted(row.grants.items())]
+    homes = [f"{grant.node}{_since(past.log, grant.epoch)}" for _, grant in sorted(row.grants.items())]
+    moment = _since(past.log, past.entry, "")
     return {
         "unit": unit,
         "entry": past.entry,
-        "text": f"After entry {past.entry}{_since(log, past.entry, '')}: {_text(past.state, unit, homes)}",
+        "text": f"After entry {past.entry}{moment}: {_text(past.state, unit, homes)}",
         "nodes": {
             name: {**as_data(score), "placed": row.grant_on(name) is not None}
             for name, score in table.items()

@@ -47,6 +47,8 @@ NO_QUORUM_USEC: Final = Usec(10 * USEC_PER_SEC)
 """How long a leave that has begun waits for a lost quorum; long enough for several elections."""
 CHECK_USEC: Final = Usec(1 * USEC_PER_SEC)
 """The interval at which a waiting leave looks for a reason to fail, and updates its status line."""
+LOCK_GRACE_USEC: Final = Usec(7 * USEC_PER_SEC)
+"""The time that a departure gives the holders of locks. With QUORUM_USEC, less than synod-wait's 10 s."""
 NO_QUORUM_TEXT: Final = (
     "no quorum: this node cannot reach a majority of the voters, and has not left; if it was removed or its "
     "cluster no longer exists, run: synodctl leave --force"
@@ -198,6 +200,15 @@ class Departure:
         first = min(until for clients in tables for until in clients.values())
         return min(first, self._check_at) if self._leave_clients else first
 
+    @property
+    def ends_locks(self) -> bool:
+        """Whether the locks must end now: this node leaves, or a shutdown has come to stop the agent."""
+        return self._view.is_leaving or bool(self._final_clients)
+
+    @property
+    def _has_claims(self) -> bool:
+        return bool(self._view.state.applications.locks.claims_of(self._view.me))
+
     def reconcile(self) -> None:
         """Reply to the clients whose condition now holds, and advance a leave."""
         view = self._view
@@ -271,7 +282,8 @@ class Departure:
         if not view.has_log or (view.is_shutting_down and not view.is_current):
             self._reply(client, ExitStatus.SUCCESS, "")
         elif view.is_shutting_down:
-            self._final_clients[client] = Usec(view.now + QUORUM_USEC)
+            grace = LOCK_GRACE_USEC if view.enforced_locks else 0
+            self._final_clients[client] = Usec(view.now + grace + QUORUM_USEC)
         else:
             self._agent_stop_clients[client] = Usec(view.now + AGENT_STOP_USEC)
             self._is_unmanaging = False
@@ -329,7 +341,8 @@ class Departure:
 
     def _is_done(self) -> bool:
         """Whether the log has recorded the stops of this node's shutdown."""
-        return not self._view.state.may_run_exclusive(self._view.me) and not self._has_unreported_ends()
+        is_listed = self._view.state.may_run_exclusive(self._view.me) or self._has_claims
+        return not is_listed and not self._has_unreported_ends()
 
     def _has_unreported_ends(self) -> bool:
         """Whether a local instance of a per-node unit is down or stopping, but the log lists it as running.
@@ -440,8 +453,8 @@ class Departure:
         if self._is_forced:
             self._reconcile_forced()
             return
-        is_leaving = self._state is DepartureState.LEAVING
-        if is_leaving and self._view.is_departure_committed and not self._units_to_stop(is_forced=False):
+        may_go = self._state is DepartureState.LEAVING and not self._has_claims
+        if may_go and self._view.is_departure_committed and not self._units_to_stop(is_forced=False):
             if self._is_last():
                 self._apply(DepartureInput.LAST_NODE)
             elif not self._is_voter() or self._has_successor():
@@ -533,6 +546,8 @@ class Departure:
         if not self._is_forced and not self._is_quorate():
             return "a quorum; to leave without it, run: synodctl leave --force"
         units = self._units_to_stop(is_forced=self._is_forced)
+        if self._view.enforced_locks and not units:
+            return "the holders of locks; see: synodctl list-locks"
         if units or self._is_forced:
             return f"the stop of {', '.join(units) or 'the exclusive units'}"
         is_uncommitted = self._leaving_proposal or self._state is DepartureState.LEAVE_PROPOSED

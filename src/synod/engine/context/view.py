@@ -93,6 +93,7 @@ class NodeView:
         self.relayed: Mapping[NodeName, NodeRoute] = {}
         self.grant_holders: Mapping[NodeName, int] = {}
         self.stop_failed: Mapping[UnitName, None] = {}
+        self.enforced_locks: Mapping[int, None] = {}
         self.overdue: Mapping[UnitName, None] = {}
         self.open_gates: Mapping[UnitName, Epoch] = {}
         self.past_gate: Mapping[UnitName, object] = {}
@@ -184,6 +185,12 @@ class NodeView:
         """Publish the units that had not stopped at the lease's kill age, and have not stopped since."""
         self.overdue = units
 
+    # Owned by applications/locks.py
+
+    def share_enforced_locks(self, ids: Mapping[int, None]) -> None:
+        """Publish the enforced locks that local programs were given, and have not closed."""
+        self.enforced_locks = ids
+
     # Owned by cluster/departure.py
 
     def set_shutting_down(self) -> None:
@@ -228,7 +235,7 @@ class NodeView:
     # Owned by fencing/lease_need.py
 
     def share_grant_holders(self, counts: Mapping[NodeName, int]) -> None:
-        """Publish the nodes that have grants or pre-existing instances, each with their number."""
+        """Publish the nodes that for which ``ClusterState.may_run_exclusive()`` is true."""
         self.grant_holders = counts
 
     # Owned by units/reporter.py
@@ -425,7 +432,12 @@ class NodeView:
 
     @property
     def may_run_exclusive(self) -> bool:
-        """Whether an exclusive unit that is annotated here may be running. Evaluated in every step."""
+        """Whether an exclusive unit that is annotated here, or the holder of an enforced lock, may run.
+
+        This is evaluated in every step.
+        """
+        if self.enforced_locks:
+            return True
         return self._has_exclusive(self._live) or self._has_exclusive(self.jobs.stale)
 
     def _has_exclusive(self, units: Iterable[UnitName]) -> bool:

@@ -57,10 +57,15 @@ class ForcedStops:
     @property
     def deadline(self) -> Usec | None:
         """When the units that are left are killed next."""
-        if not self._stopping or not self._left() or (reset_at := self._reset_at()) is None:
+        if not self._stopping or not self._left() or (kill_at := self.kill_at) is None:
             return None
-        timing = self._lease.timing
-        return Usec(max(reset_at - (timing.lease - timing.spare - timing.kill_at), self._repeat_at))
+        return max(kill_at, self._repeat_at)
+
+    @property
+    def kill_at(self) -> Usec | None:
+        """When the lease reaches the kill age; None if the watchdog is disarmed."""
+        timing, reset_at = self._lease.timing, self._reset_at()
+        return None if reset_at is None else Usec(reset_at - (timing.lease - timing.spare - timing.kill_at))
 
     def _left(self) -> list[UnitName]:
         return [unit for unit in self._stopping if unit in self._view.live_units]

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Which nodes need a lease: all but the children that have no exclusive unit (docs/safety.md, 3.11).
+"""Which nodes need a lease: all but the children that have no exclusive unit or lock (docs/safety.md, 3.11).
 
 The leader decides that from the log. A child also renews its lease in some cases in which the leader does
 not expect it, which is harmless.
@@ -22,6 +22,7 @@ class LeaseNeed:
         self._lease = lease
         self._is_quorate = is_quorate
         self._nodes_of: dict[UnitName, list[NodeName]] = {}
+        self._lock_holders: list[NodeName] = []
         self._counts: Final = Counter[NodeName]()
         view.share_grant_holders(self._counts)
 
@@ -35,14 +36,22 @@ class LeaseNeed:
             if nodes == old:
                 continue
             self._nodes_of[unit] = nodes
-            for node in nodes:
-                if not view.needs_lease(node):
-                    self._lease.registered(node)
-                self._counts[node] += 1
-            for node in old:
-                self._counts[node] -= 1
-                if not self._counts[node]:
-                    del self._counts[node]
+            self._replace(old, nodes)
+
+    def note_locks(self) -> None:
+        """Record the nodes that have enforced locks, after an entry or a snapshot."""
+        old, self._lock_holders = self._lock_holders, sorted(self._view.state.applications.locks.enforced)
+        self._replace(old, self._lock_holders)
+
+    def _replace(self, old: list[NodeName], new: list[NodeName]) -> None:
+        for node in new:
+            if not self._view.needs_lease(node):
+                self._lease.registered(node)
+            self._counts[node] += 1
+        for node in old:
+            self._counts[node] -= 1
+            if not self._counts[node]:
+                del self._counts[node]
 
     @property
     def is_needed_here(self) -> bool:

@@ -10,7 +10,8 @@ A node *announces* its watchdog in the log (``NodeRow.has_watchdog``). The annou
 the watchdog is armed now, but that the node arms it before an exclusive unit starts. From then on the other
 nodes accept the expiry of the node's lease as proof that it runs no exclusive unit.
 
-The watchdog *covers* the lease while it is armed and its process runs.
+The watchdog *covers* the lease while it is armed and its process runs. The holder of an enforced lock
+counts as an exclusive unit here (applications/locks.py).
 
 Invariants:
 
@@ -200,7 +201,8 @@ class WatchdogControl:
     def _reconcile_watchdog(self, *, may_run_any: bool) -> None:
         view, is_fresh = self._view, self._lease.is_fresh
         # No gate opens during a shutdown, and the agent may exit before the lease has reached the stop age.
-        may_start = is_fresh and not view.is_shutting_down and any(self._units.granted())
+        has_grant = any(self._units.granted()) or view.me in view.state.applications.locks.enforced
+        may_start = is_fresh and not view.is_shutting_down and has_grant
         has_purpose = may_run_any or view.is_self_fencing or may_start
         is_needed = has_purpose and self._needs_lease and self._needs_watchdog
         if is_needed and is_fresh and not self.may_fire:
@@ -236,7 +238,7 @@ class WatchdogControl:
             )
             if not seen.is_down and not seen.is_unclear and not is_stopping and unit not in view.stop_failed:
                 view.jobs.stop(unit)
-        if live or self.may_fire:
+        if live or view.enforced_locks or self.may_fire:
             return False
         stem, _, count = view.boot.partition("+")
         view.set_incarnation(f"{stem}+{int(count or 0) + 1}")

@@ -15,6 +15,7 @@ from synod.base.usec import Usec
 from synod.engine.protocol.messages import PeerMessage, Relay
 from synod.log.protocol.effects import Ask, CancelRequests, Persist
 from synod.log.protocol.messages import Message
+from synod.model.applications.local_locks import LocalLock
 from synod.model.commands import RequestedRole
 from synod.model.saved_state import SavedState
 
@@ -299,6 +300,21 @@ class LogClosed:
     state: bytes = field(repr=False)
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class UpdateLock:
+    """Save a lock's record for the next agent, and then write its notice to the descriptor.
+
+    An ENDED lock is deleted instead of saved, and LockClosed follows.
+    """
+
+    lock: LocalLock
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class KillLockHolders:
+    """Kill the processes that have the descriptor of an OVERDUE lock. It is repeated until LockClosed."""
+
+
 Effect = (
     Persist
     | Ask
@@ -334,4 +350,6 @@ Effect = (
     | PowerOffMachine
     | Left
     | LogClosed
+    | UpdateLock
+    | KillLockHolders
 )

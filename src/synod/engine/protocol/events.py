@@ -14,6 +14,7 @@ from synod.gossip.members import Status
 from synod.gossip.messages import Attributes
 from synod.log.protocol.events import Answered
 from synod.log.protocol.messages import Message
+from synod.model.applications.local_locks import LocalLock
 from synod.model.commands import FENCE_TIMEOUT_USEC, RequestedRole
 from synod.model.spec import UnitSpec
 from synod.model.unit_state import LocalUnit
@@ -270,6 +271,20 @@ class ClientGone:
     client: int
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LockOpened:
+    """A program has asked for a lock, and has got a descriptor."""
+
+    lock: LocalLock
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LockClosed:
+    """No process has the descriptor of a request any more, or its lock has ENDED."""
+
+    id: int
+
+
 Event = (
     Tick
     | Received
@@ -301,6 +316,8 @@ Event = (
     | JobDropped
     | WatchdogChecked
     | StopPropagated
+    | LockOpened
+    | LockClosed
 )
 
 

@@ -7,6 +7,7 @@ two files.
 """
 
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import BinaryIO
@@ -18,10 +19,10 @@ from synod.log.protocol.delivery import Delivery
 from synod.log.protocol.effects import Committed, Persist
 from synod.log.protocol.entries import Entry, HardState
 from synod.log.protocol.snapshot import Snapshot
-from synod.log.wal import snapshots
+from synod.log.wal import archive, snapshots
 from synod.log.wal.frames import Identity
 from synod.log.wal.replay import begin, read_log, unusable
-from synod.log.wal.times import entry_at
+from synod.log.wal.times import CompactedError, entry_at
 from synod.model.commands import Command
 from synod.model.replicas.encoding import decode_command
 from synod.model.snapshot import decode_state
@@ -86,6 +87,8 @@ class Past:
     """The last entry that is applied in ``state``."""
 
     state: ClusterState
+    log: Path
+    """The current or archived log that has this entry."""
 
 
 def look_back(path: Path, when: Index | float, agreed: int = 0) -> Past:
@@ -95,6 +98,16 @@ def look_back(path: Path, when: Index | float, agreed: int = 0) -> Past:
     lags behind it. Raises StorageError as check() does, and NoSuchObjectError if that point of the log has
     been compacted or is not known to be committed.
     """
+    try:
+        return _look_back(path, when, agreed)
+    except CompactedError:
+        for end, older in archive.archived(path):
+            with suppress(CompactedError):
+                return _look_back(older, when if isinstance(when, float) else min(when, end), end)
+        raise
+
+
+def _look_back(path: Path, when: Index | float, agreed: int) -> Past:
     with _opened(path) as stream:
         replay = read_log(path, stream)
     stored = replay.stored
@@ -105,8 +118,9 @@ def look_back(path: Path, when: Index | float, agreed: int = 0) -> Past:
     if isinstance(when, float) and agreed:
         until = min(until, last)  # an entry that is still uncommitted was not committed then
     if not first <= until <= last:
-        raise NoSuchObjectError(f"the local log has the state at entries {first} to {last}, not {until}")
-    return Past(entry=until, state=_replayed(path, snapshot, stored.entries, until))
+        error = CompactedError if until < first else NoSuchObjectError
+        raise error(f"the local log has the state at entries {first} to {last}, not {until}")
+    return Past(entry=until, state=_replayed(path, snapshot, stored.entries, until), log=path)
 
 
 def newest_state(path: Path) -> ClusterState:

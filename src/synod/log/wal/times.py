@@ -22,6 +22,10 @@ _GROUP_ENTRIES_MAX: Final = 100_000
 """A line with a longer range is damaged."""
 
 
+class CompactedError(NoSuchObjectError):
+    """The requested point is before the beginning of a log."""
+
+
 class Line(NamedTuple):
     """The time and the index range of a group of writes."""
 
@@ -62,7 +66,8 @@ def entry_at(log: Path, moment: float, end: Index) -> Index:
     passed = max((number for number, line in enumerate(lines, 1) if line.moment <= moment), default=0)
     if not passed:
         since = f"only goes back to {show(lines[0].moment)}" if lines else "has no time stamps"
-        raise NoSuchObjectError(f"the state at {show(moment)} is not available: the local log {since}")
+        error = CompactedError if lines else NoSuchObjectError
+        raise error(f"the state at {show(moment)} is not available: the local log {since}")
     before, later = lines[passed - 1], lines[passed:]
     following = min((line.first for line in later), default=end + 1)
     if following > before.last + 1:

@@ -26,7 +26,7 @@ from synod.base.errors import LostError, StorageError
 from synod.log.protocol.effects import Persist
 from synod.log.protocol.entries import Durable
 from synod.log.protocol.snapshot import Snapshot
-from synod.log.wal import files, snapshots
+from synod.log.wal import archive, files, snapshots
 from synod.log.wal.frames import BODY_BYTES_MAX, Identity, encode_frame, encode_header, encode_writes
 from synod.log.wal.replay import REJOIN_HINT, Replay, read_log, require_owner
 from synod.log.wal.times import times_of
@@ -51,6 +51,7 @@ def create(path: Path, identity: Identity) -> None:
             # Files left over from an earlier log must not become part of the new log.
             snapshots.snapshot_of(path).unlink(missing_ok=True)
             times_of(path).unlink(missing_ok=True)
+            archive.clear(path)
             files.sync_directory(path.parent)
         temporary = files.beside(path)
         os.close(files.create(temporary, [encode_header(identity)]))
@@ -151,6 +152,7 @@ class Wal:
         does.
         """
         with self._stopping_at_failure():
+            archive.keep(self._path, self._stored.entries, snapshot)
             files.put_in_place(snapshots.snapshot_of(self._path))
             self._start_over(snapshot)
 

@@ -6,6 +6,8 @@ is the index of the entry that granted the lock. A lock exists while it has a cl
 
 Invariant 1: a lock has a single exclusive holder, or any number of shared holders.
 Invariant 2: the claims of online nodes get the lock in the order of their entries.
+Invariant 3: a holder that is not advisory is *enforced*. It ends only as a grant does: by its node's
+    release, or by proof that the node's incarnation has ended (docs/safety.md, 9.1).
 """
 
 import re
@@ -20,6 +22,8 @@ CLAIMS_MAX: Final = 4096
 """The most claims in a cluster. A snapshot encodes all of them between two heartbeats."""
 NODE_CLAIMS_MAX: Final = 256
 """The most claims of a node. Its agent keeps a file descriptor for each."""
+REQUESTS_MAX: Final = 16
+"""The most requests in an entry. Each takes time in proportion to the length of its queue."""
 NAME_LENGTH_MAX: Final = 128
 VALUE_BYTES_MAX: Final = 256
 """Enough for a host name and a port."""
@@ -81,6 +85,11 @@ class Claim:
     token: int = 0
     """The fencing token; 0 while the claim waits."""
 
+    @property
+    def is_enforced(self) -> bool:
+        """Whether the claim holds its lock, and ends only by proof."""
+        return bool(self.token) and not self.request.is_advisory
+
 
 @dataclass(slots=True)
 class LockTable:
@@ -88,6 +97,8 @@ class LockTable:
 
     queues: dict[str, dict[tuple[NodeName, int], Claim]] = field(default_factory=dict)
     """The claims of each lock, including its holders, in the order of their entries."""
+    enforced: dict[NodeName, int] = field(default_factory=dict)
+    """The nodes that have enforced holders, each with their number."""
     _by_node: dict[NodeName, dict[int, Claim]] = field(default_factory=dict)
 
     @classmethod
@@ -117,7 +128,7 @@ class LockTable:
         node, row = command.node, nodes[command.node]
         if row.boot != command.boot or row.state in (NodeEvent.FENCED, NodeEvent.LEFT):
             return f"this incarnation of '{node}' has ended"
-        if len(command.requested) > NODE_CLAIMS_MAX or any(one.problem for one in command.requested):
+        if len(command.requested) > REQUESTS_MAX or any(one.problem for one in command.requested):
             return "a request for a lock is invalid"
         self._end(node, command.released, nodes, index)
         for request in command.requested:
@@ -129,8 +140,11 @@ class LockTable:
         return ""
 
     def node_changed(self, node: NodeName, event: NodeEvent, nodes: Nodes, index: int) -> None:
-        """End the claims of an incarnation that has ended, and let the queues advance."""
-        if event.ends_incarnation:
+        """End the claims that a change of their node makes void, and let the queues advance."""
+        if event in (NodeEvent.LOST, NodeEvent.LEFT):  # neither is a proof
+            ids = tuple(one for one, claim in self.claims_of(node).items() if not claim.is_enforced)
+            self._end(node, ids, nodes, index)
+        elif event.ends_incarnation:
             self._end(node, tuple(self.claims_of(node)), nodes, index)
         for name in sorted({claim.request.name for claim in self.claims_of(node).values()}):
             self._grant(name, nodes, index)
@@ -138,12 +152,18 @@ class LockTable:
     def _put(self, claim: Claim) -> None:
         self.queues.setdefault(claim.request.name, {})[claim.node, claim.request.id] = claim
         self._by_node.setdefault(claim.node, {})[claim.request.id] = claim
+        self._count(claim, 1)
+
+    def _count(self, claim: Claim, change: int) -> None:
+        if claim.is_enforced and (count := self.enforced.pop(claim.node, 0) + change):
+            self.enforced[claim.node] = count
 
     def _end(self, node: NodeName, ids: tuple[int, ...], nodes: Nodes, index: int) -> None:
         own, names = self._by_node.get(node, {}), dict[str, None]()
         for one in ids:
             if (claim := own.pop(one, None)) is not None:
                 del self.queues[claim.request.name][node, one]
+                self._count(claim, -1)
                 names[claim.request.name] = None
         if not own:
             self._by_node.pop(node, None)

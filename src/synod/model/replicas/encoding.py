@@ -12,6 +12,7 @@ from synod.model.files.aliases import ReportNames
 from synod.model.files.store import ReportFiles, SetFiles
 from synod.model.spec import UnitSpec
 
+APPLICATION_TAGS: Final = range(80, 100)
 COMMANDS: Final = Codec(
     {
         1: commands.InitCluster,
@@ -79,6 +80,11 @@ COMMANDS: Final = Codec(
 def encode_command(command: Command) -> bytes:
     """Encode a command as the payload of a log entry."""
     return COMMANDS.encode(command)
+
+
+def is_of_application(payload: bytes) -> bool:
+    """Whether a payload is a command of an application. It is not decoded: its second byte is its tag."""
+    return len(payload) > 1 and payload[1] in APPLICATION_TAGS
 
 
 def decode_command(payload: bytes) -> Command:

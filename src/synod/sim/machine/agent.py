@@ -34,6 +34,7 @@ from synod.sim.core.clock import Alarm, Rng, Timekeeper
 from synod.sim.machine.bus import REFRESH_USEC, Bus
 from synod.sim.machine.disk import Disk
 from synod.sim.machine.gossip import GOSSIP_PREFIX, GossipService
+from synod.sim.machine.locks import LockClients
 from synod.sim.machine.network import HEARTBEAT_TIMEOUT_USEC, Network
 from synod.sim.machine.pid1 import ServiceManager
 from synod.sim.machine.pid1_state import Waiter
@@ -51,6 +52,7 @@ _FileEffect = (
     | effects.MarkStop
     | effects.UnmarkStop
     | effects.WriteSavedState
+    | effects.UpdateLock
     | effects.WriteLease
     | effects.RemoveLease
 )
@@ -69,6 +71,7 @@ class Machine(Protocol):
     services: ServiceManager
     watchdog: Watchdog
     files: UnitFiles
+    locks: LockClients
     run: dict[str, int]
     members: dict[NodeName, RequestedRole]
     news_usec: int
@@ -368,6 +371,8 @@ class Agent:
                 self.bus.run(effect)
             case effects.KillUnit(unit=unit):
                 self.bus.kill(unit)
+            case effects.KillLockHolders():
+                machine.locks.kill_overdue()
             case effects.ResetFailedUnit(unit=unit):
                 self.bus.reset_failed(unit)
             case effects.Prepare():
@@ -432,7 +437,7 @@ class Agent:
         if behaviour != "hangs":
             self._clock.after(self._rng.between(50 * USEC_PER_MSEC, FENCE_USEC), report)
 
-    def _put_file(
+    def _put_file(  # noqa: C901 (a table, one line per kind)
         self, effect: _FileEffect
     ) -> None:
         run = self.machine.run
@@ -452,6 +457,8 @@ class Agent:
                 run.pop(STOP + unit, None)
             case effects.WriteSavedState(unit=unit, saved_state=saved_state):
                 put_saved_state(run, unit, saved_state)
+            case effects.UpdateLock(lock=lock):
+                self.machine.locks.update(lock)
             case effects.WriteLease():
                 run[LEASE] = 0
             case effects.RemoveLease():

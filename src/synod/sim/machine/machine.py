@@ -22,6 +22,7 @@ from synod.model.spec import UnitSpec
 from synod.sim.core.clock import Clock, DriftingClock, Rng, Timekeeper
 from synod.sim.machine.agent import Agent
 from synod.sim.machine.disk import Disk
+from synod.sim.machine.locks import LockClients
 from synod.sim.machine.network import Network
 from synod.sim.machine.pid1 import ServiceManager
 from synod.sim.machine.pid1_state import Waiter
@@ -82,6 +83,7 @@ class Machine:
         self._make_node = make_node
         self.disk = Disk(clock, rng)
         self.files = UnitFiles(name)
+        self.locks = LockClients(clock, self._feed)
         self.behaviours: dict[UnitName, Behaviour] = {}
         self.enabled: list[UnitName] = []
         self.run: dict[str, int] = {}
@@ -179,6 +181,7 @@ class Machine:
             self.is_on = False
             self.services.die()
             self._end_agent(is_silent=True)
+            self.locks.close_all()
 
     def shut_down(self, *, is_reboot: bool, done: Callable[[], None] = lambda: None) -> None:
         """Power off or reboot in order, as systemctl does."""
@@ -282,10 +285,15 @@ class Machine:
             growth_bytes_min=self.growth_bytes_min,
             members=self.members,
         )
+        node.resume_locks(self.locks.records)
         self.agent = Agent(self, node, self.clock, self.rng, self._network)
         self.agent.start()
         if self.is_going_down and self.agent is not None:
             self.agent.step(events.ShutdownBegun())
+
+    def _feed(self, event: events.Event) -> None:
+        if self.agent is not None:
+            self.agent.step(event)
 
     def kill_agent(self) -> None:
         """Kill -9 the agent; PID 1 starts it again."""

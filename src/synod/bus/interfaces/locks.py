@@ -1,0 +1,62 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""org.synod1.Locks. The service only passes a descriptor on, so its restart affects no lock."""
+
+from dataclasses import asdict
+from typing import Any, Final
+
+from synod.base.errors import RefusedError, UsageError
+from synod.bus.callers import Call
+from synod.bus.declarations import method
+from synod.bus.limits import UserLimit
+from synod.bus.service import Interface, Service
+from synod.client.errors import LimitExceededError
+from synod.model.applications.locks import LockRequest, name_problem
+
+CALLS_MAX: Final = 64
+"""The calls of a user that wait for the agent."""
+_COLUMNS: Final = ("name", "node", "shared", "advisory", "token", "uid", "pid", "value")
+
+
+class Locks(Interface):
+    """Locks and elections; see synod-lock(7)."""
+
+    NAME = "org.synod1.Locks"
+
+    def __init__(self, service: Service) -> None:
+        super().__init__(service)
+        self._calls = UserLimit("unanswered calls about locks", CALLS_MAX)
+
+    @method("s name, b shared, b advisory, b wait, s value", "h descriptor")
+    async def request_lock(
+        self, call: Call, name: str, is_shared: bool, is_advisory: bool, may_wait: bool, value: str
+    ) -> int:
+        """Queue a request, and return the descriptor on which its result arrives."""
+        request = LockRequest(
+            id=0, name=name, is_shared=is_shared, is_advisory=is_advisory, may_wait=may_wait, uid=call.uid,
+            pid=call.pid, value=value,
+        )  # fmt: skip
+        if request.problem:
+            raise UsageError(request.problem)
+        action = "org.synod1.lock-advisory" if is_advisory else "org.synod1.lock"
+        details = {"lock": name, "mode": "shared" if is_shared else "exclusive"}
+        await self.service.polkit.require(call, action, details)
+        with self._calls.held(call.uid):
+            try:
+                return await self.service.agent.descriptor("lock", asdict(request))
+            except RefusedError as error:
+                raise LimitExceededError(str(error)) from None
+
+    @method("", "a(ssbbtuus) claims")
+    async def list_locks(self, call: Call) -> list[list[Any]]:
+        """List the holders and the waiting requests."""
+        with self._calls.held(call.uid):
+            return [[row[key] for key in _COLUMNS] for row in await self.service.agent.ask("list-locks", {})]
+
+    @method("s name, t known", "t token, s node, s value")
+    async def wait_for_holder(self, call: Call, name: str, known: int) -> tuple[int, str, str]:
+        """Return the exclusive holder when its token differs from ``known``, or after a timeout."""
+        if problem := name_problem(name):
+            raise UsageError(problem)
+        with self._calls.held(call.uid):
+            row = await self.service.agent.ask("lock-holder", {"name": name, "token": known})
+        return (row["token"], row["node"], row["value"]) if row else (0, "", "")

@@ -1,0 +1,136 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Locks and leader elections; see synod-lock(7)."""
+
+import asyncio
+import os
+import select
+from collections.abc import AsyncGenerator, Awaitable, Callable
+from dataclasses import dataclass
+from typing import Any, Final, Self
+
+from synod.base.errors import IndefiniteError, NoAgentError, NotQuorateError, RefusedError
+from synod.client.connection import BusConnection
+from synod.client.errors import LimitExceededError, LockBusyError
+
+INTERFACE: Final = "org.synod1.Locks"
+RETRY_SEC: Final = 0.5
+"""The interval between an observer's attempts while the agent or the quorum is missing."""
+_NO_TOKEN: Final = (1 << 64) - 1
+_REFUSALS: Final = {"busy": LockBusyError, "no-quorum": NotQuorateError, "limit": LimitExceededError}
+
+
+class Lock:
+    """A lock that this process holds, for use in ``with``. It outlives the client that has taken it."""
+
+    def __init__(self, name: str, token: int, descriptor: int) -> None:
+        self.name: Final = name
+        self.token: Final = token
+        """The fencing token. Each later holder that conflicts with this holder gets a higher one."""
+        self._descriptor = descriptor
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.release()
+
+    def fileno(self) -> int:
+        """Return the descriptor, which becomes readable when the lock is lost; -1 after release()."""
+        return self._descriptor
+
+    def release(self) -> None:
+        """Close the descriptor. The lock passes on unless another process has a copy of it."""
+        descriptor, self._descriptor = self._descriptor, -1
+        if descriptor >= 0:
+            os.close(descriptor)
+
+    @property
+    def is_lost(self) -> bool:
+        """Whether the lock was revoked or released."""
+        return self.wait_lost(0)
+
+    def wait_lost(self, timeout_sec: float | None = None) -> bool:
+        """Block until the lock is revoked. Return False after the timeout."""
+        if self._descriptor < 0:
+            return True
+        poll = select.poll()  # the notice stays unread, for the other processes with this descriptor
+        poll.register(self._descriptor, select.POLLIN)
+        return bool(poll.poll(None if timeout_sec is None else max(timeout_sec, 0) * 1000))
+
+    async def lost(self) -> None:
+        """Wait until the lock is revoked. release() does not end the wait."""
+        if not self.is_lost:
+            await _readable(self._descriptor)
+
+
+@dataclass(frozen=True, slots=True)
+class Leader:
+    """The exclusive holder of a lock, with the value that it has published."""
+
+    token: int
+    node: str
+    value: str
+
+
+async def acquire(
+    call: Callable[..., Awaitable[list[Any]]], name: str, *, is_shared: bool, is_advisory: bool,
+    timeout_sec: float | None, value: str,
+) -> Lock:  # fmt: skip
+    """Implement Client.lock()."""
+    arguments = name, is_shared, is_advisory, timeout_sec != 0, value
+    try:
+        # polkit may ask for a password. The service bounds that wait.
+        (descriptor,) = await call(INTERFACE, "RequestLock", "sbbbs", *arguments, timeout_sec=None)
+    except IndefiniteError:  # a request ends with its descriptor, so the outcome is known
+        raise NoAgentError(f"cannot lock '{name}': the bus service has not answered; try again") from None
+    try:
+        word, _, rest = (await _notice(descriptor, timeout_sec or None)).partition(" ")
+        if word != "granted":
+            raise _REFUSALS.get(word, RefusedError)(f"cannot lock '{name}': {rest}")
+    except BaseException:
+        os.close(descriptor)
+        raise
+    return Lock(name, int(rest), descriptor)
+
+
+async def _notice(descriptor: int, timeout_sec: float | None) -> str:
+    try:
+        async with asyncio.timeout(timeout_sec):
+            await _readable(descriptor)
+    except TimeoutError:
+        return f"busy it was not granted within {timeout_sec:g} s"
+    # The agent writes whole lines. A second line must stay unread, because it reports the loss.
+    return b"".join(iter(lambda: os.read(descriptor, 1), b"\n")).decode()
+
+
+async def _readable(descriptor: int) -> None:
+    loop, is_ready = asyncio.get_running_loop(), asyncio.Event()
+    with select.epoll() as own:  # the loop allows only one reader for a descriptor
+        own.register(descriptor, select.EPOLLIN)
+        loop.add_reader(own, is_ready.set)
+        try:
+            await is_ready.wait()
+        finally:
+            loop.remove_reader(own)
+
+
+async def leader(connection: BusConnection, name: str, known: int = _NO_TOKEN) -> Leader | None:
+    """Implement Client.leader(). While the token is ``known``, wait some seconds for a change."""
+    found = Leader(*await connection.call(INTERFACE, "WaitForHolder", "st", (name, known)))
+    return found if found.token else None
+
+
+async def observe(connection: BusConnection, name: str) -> AsyncGenerator[Leader | None, None]:
+    """Implement Client.observe()."""
+    known = _NO_TOKEN
+    while True:
+        try:
+            found = await leader(connection, name, known)
+        except (NoAgentError, NotQuorateError, IndefiniteError):
+            if connection.transport.ended.done():
+                raise
+            await asyncio.sleep(RETRY_SEC)
+            continue
+        before, known = known, found.token if found else 0
+        if known != before:
+            yield found

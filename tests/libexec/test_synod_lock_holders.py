@@ -1,0 +1,47 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""libexec/synod-lock-holders and host/lock_files.py, with real FIFOs and processes."""
+
+import asyncio
+import os
+import signal
+from pathlib import Path
+
+from synod.host.lock_files import LockFiles
+from synod.model.applications.local_locks import LocalLock
+from synod.model.applications.locks import LockRequest
+from tests.paths import ROOT
+
+LOCKS = [LocalLock(request=LockRequest(id=number, name="x")) for number in (1, 2, 3)]
+
+
+async def test_all_processes_with_an_overdue_lock_are_killed_and_no_others(tmp_path: Path) -> None:
+    files, closed = LockFiles(tmp_path), asyncio.Queue[int]()
+    files.take_over(closed.put_nowait)
+    overdue, revoked = map(files.create, LOCKS[:2])
+    *holders, spared = [
+        await asyncio.create_subprocess_exec("sleep", "60", pass_fds=[descriptor])
+        for descriptor in (overdue, overdue, revoked)
+    ]
+    os.close(overdue)
+    os.close(revoked)
+    files.update(LOCKS[0].granted(7).lost("why", 0).overdue())
+    files.update(LOCKS[1].granted(7).lost("why", 0))
+    async with asyncio.timeout(30):
+        killer = await asyncio.create_subprocess_exec(ROOT / "libexec/synod-lock-holders", tmp_path)
+        assert [await one.wait() for one in (killer, *holders)] == [0, -signal.SIGKILL, -signal.SIGKILL]
+        assert await closed.get() == 1
+        spared.terminate()
+        assert (await spared.wait(), await closed.get()) == (-signal.SIGTERM, 2)
+
+
+async def test_the_next_agent_finds_the_open_descriptors_and_repeats_no_notice(tmp_path: Path) -> None:
+    files = LockFiles(tmp_path)
+    held, closed, damaged = map(files.create, LOCKS)
+    files.update(LOCKS[0].granted(7))
+    os.close(closed)
+    (tmp_path / "3.json").write_text("{")
+    found = [(lock.request.id, lock.token, lock.is_enforced) for lock in LockFiles(tmp_path).take_over()]
+    assert found == [(1, 7, True), (3, -1, True)]
+    assert os.read(held, 100) == b"granted 7\n"
+    os.close(held)
+    os.close(damaged)

@@ -1,0 +1,243 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Locks through the faults and departures of their nodes. sim/checks/locks.py checks every step."""
+
+from collections.abc import Callable
+from dataclasses import replace
+
+import pytest
+
+from synod.engine.applications.locks import BURST_ENTRIES, ENTRY_USEC
+from synod.engine.context.view import NodeView
+from synod.engine.protocol.requests import Leave, PauseAll
+from synod.model.applications.local_locks import LockState
+from synod.model.applications.locks import NODE_CLAIMS_MAX, LockRequest, LockTable
+from synod.model.applications.node_events import NodeEvent
+from synod.model.commands import RequestedRole
+from synod.model.replicas.generation import begin_generation
+from synod.model.snapshot import decode_state, encode_state
+from synod.model.state import ClusterState
+from synod.sim.core.violation import ViolationError
+from synod.sim.machine.locks import LockClient
+from synod.sim.world import World
+from tests.scenarios.helpers import (
+    MSEC,
+    SEC,
+    cluster,
+    node_of,
+    spec,
+    state,
+    synodctl,
+    systemctl,
+    where,
+    with_devices,
+)
+
+PLAIN = LockRequest(id=0, name="x")
+SHARED = LockRequest(id=0, name="x", is_shared=True)
+ADVISORY = LockRequest(id=0, name="x", is_advisory=True)
+AT_ONCE = LockRequest(id=0, name="x", may_wait=False)
+
+
+@pytest.fixture
+def world() -> World:
+    made = cluster()
+    made.run(3 * SEC)  # until there are three voters
+    return made
+
+
+def ask(world: World, node: str, request: LockRequest = PLAIN, **behaviour: object) -> LockClient:
+    client = world[node].locks.ask(request, **behaviour)
+    world.run(200 * MSEC)
+    return client
+
+
+def cut_off(world: World, node: str) -> None:
+    world.network.isolate(lambda name: name == node, tuple(world.machines))
+
+
+def gets_it(world: World, client: LockClient, usec: int = 20 * SEC) -> None:
+    world.run_until(lambda: client.is_holding, "the lock passes on", usec)
+    world.locks.check_history()
+
+
+def test_requests_are_served_in_order_and_readers_do_not_overtake_a_writer(world: World) -> None:
+    order = [("a", SHARED), ("b", SHARED), ("c", PLAIN), ("a", SHARED)]
+    clients = [ask(world, node, request) for node, request in order]
+    assert decode_state(encode_state(state(world))) == state(world)
+    for (node, _), client, holders in zip(order, clients, ([0, 1], [1], [2], [3]), strict=True):
+        assert [place for place, one in enumerate(clients) if one.is_holding] == holders
+        world[node].locks.close(client)
+        world.run(200 * MSEC)
+    world.locks.check_history()
+    assert state(world).applications.locks == LockTable()
+    assert not any(machine.watchdog.is_armed for machine in world.machines.values())
+
+
+def test_a_refusal_says_why(world: World) -> None:
+    assert ask(world, "a", AT_ONCE).is_holding
+    assert ask(world, "b", AT_ONCE).lock.notice.startswith("busy ")
+    world["b"].set_watchdog_running(is_running=False)
+    assert ask(world, "b").lock.notice.startswith("refused the watchdog")
+    cut_off(world, "c")
+    world.run(3 * SEC)
+    assert ask(world, "c", AT_ONCE).lock.notice.startswith("no-quorum ")
+    *_, last, surplus = [world["a"].locks.ask(PLAIN) for _ in range(NODE_CLAIMS_MAX)]
+    world.run(2 * SEC)
+    assert last.lock.state is LockState.WAITING
+    assert surplus.lock.notice.startswith("limit ")
+
+
+def test_new_agents_keep_the_holder_and_the_queue(world: World) -> None:
+    holder, first, second = ask(world, "b"), ask(world, "c"), ask(world, "a")
+    for name in "bca":
+        world[name].kill_agent()
+        world.run(3 * SEC)
+    assert holder.lock.state is LockState.HELD
+    world["b"].kill_agent()
+    world["b"].locks.close(holder)
+    gets_it(world, first, 2 * SEC)
+    assert not second.is_holding
+
+
+@pytest.mark.parametrize("holder_is", ["attentive", "deaf", "unkillable"])
+def test_a_holder_that_is_cut_off_is_told_then_killed_then_reset(world: World, holder_is: str) -> None:
+    reaction = SEC if holder_is == "attentive" else None
+    holder = ask(world, "b", reaction_usec=reaction, is_killable=holder_is != "unkillable")
+    waiter = ask(world, "c")
+    cut_off(world, "b")
+    gets_it(world, waiter)
+    world.run(2 * SEC)
+    assert holder.was_killed is (holder_is == "deaf")
+    assert world["b"].boots == (2 if holder_is == "unkillable" else 1)
+
+
+def test_a_new_agent_that_cannot_register_kills_the_holder_in_time(world: World) -> None:
+    holder, waiter = ask(world, "b", reaction_usec=None), ask(world, "c")
+    cut_off(world, "b")
+    world.run(SEC)
+    world["b"].kill_agent()
+    gets_it(world, waiter)
+    world.run(2 * SEC)
+    assert (holder.was_killed, world["b"].boots) == (True, 1)
+
+
+def test_with_a_fence_device_the_holder_runs_until_the_device_confirms(world: World) -> None:
+    with_devices(world, "b", "fails", "a")
+    holder, waiter = ask(world, "b"), ask(world, "c")
+    cut_off(world, "b")
+    world.run(10 * SEC)
+    assert (holder.lock.state, waiter.is_holding) == (LockState.HELD, False)
+    world["a"].devices["b"] = "works"
+    gets_it(world, waiter, 60 * SEC)
+
+
+@pytest.mark.parametrize("has_device", [False, True])
+def test_an_advisory_lock_costs_its_node_nothing(world: World, has_device: bool) -> None:
+    if has_device:
+        with_devices(world, "b", "works", "a")
+    holder, waiter = ask(world, "b", ADVISORY, reaction_usec=None), ask(world, "c", ADVISORY)
+    assert holder.is_holding
+    assert not world["b"].watchdog.is_armed
+    cut_off(world, "b")
+    gets_it(world, waiter)
+    world.run(10 * SEC)
+    assert holder.lock.notice.startswith("lost ")
+    assert (holder.was_killed, world["b"].boots) == (False, 1)
+
+
+@pytest.mark.parametrize("reason", ["paused", "unmanaged"])
+def test_a_planned_outage_moves_no_lock(world: World, reason: str) -> None:
+    holder, waiter = ask(world, "b"), ask(world, "c")
+    if reason == "paused":
+        assert synodctl(world, "a", PauseAll(is_paused=True)).status == 0
+    else:
+        world["b"].stop_agent()
+        world.run(SEC)
+    cut_off(world, "b")
+    world.run(12 * SEC)
+    assert (holder.lock.state, holder.is_holding, waiter.is_holding) == (LockState.HELD, True, False)
+
+
+@pytest.mark.parametrize("departure", ["shutdown", "leave"])
+def test_a_departing_node_passes_its_locks_on(world: World, departure: str) -> None:
+    holder, local, waiter = ask(world, "b", reaction_usec=None), ask(world, "b"), ask(world, "c")
+    if departure == "leave":
+        assert synodctl(world, "b", Leave()).status == 0
+    else:
+        world["b"].shut_down(is_reboot=False)
+    gets_it(world, waiter)
+    assert holder.was_killed
+    assert local.lock.notice.startswith("refused this node is")
+
+
+def test_a_child_has_a_lease_only_while_it_holds_a_lock() -> None:
+    world = World(0, "abcdef")
+    world.roles = dict.fromkeys("def", RequestedRole.SATELLITE)
+    world.form()
+    world.run(8 * SEC)
+    holder, waiter = ask(world, "e", reaction_usec=None), ask(world, "f")
+    world.run(7 * SEC)
+    assert holder.lock.state is LockState.HELD
+    assert [node_of(world, name).lease.is_suspended for name in "ef"] == [False, True]
+    cut_off(world, "e")
+    gets_it(world, waiter)
+
+
+def test_a_copy_of_the_node_proves_nothing(world: World) -> None:
+    _, waiter = ask(world, "b", reaction_usec=None), ask(world, "c")
+    world.clone("b")
+    gets_it(world, waiter)
+
+
+def test_a_recovery_ends_the_locks_of_the_other_nodes(world: World) -> None:
+    ask(world, "b"), ask(world, "c"), ask(world, "a")
+    copy = decode_state(encode_state(state(world)))
+    begin_generation(copy, copy.nodes["a"], 10**15, running=world["a"].boot)
+    assert [(claim.node, claim.token) for claim in copy.applications.locks.claims] == [("a", 10**15)]
+
+
+def test_locks_at_full_speed_are_limited_and_do_not_delay_a_failover() -> None:
+    def failover(users: str) -> tuple[int, int]:
+        world = cluster(spec("db", prefer="b:10"), spec("idle"), spec("spare"))
+        world.run(3 * SEC)
+        systemctl(world, "a", "start", "db")
+        begun, applied = world.clock.now, state(world).applied
+        world["b"].power_cut()
+        while not where(world, "db") and world.clock.now < begun + 20 * SEC:
+            for name in users:
+                world[name].locks.ask(AT_ONCE, hold_usec=0)
+            world.run(10 * MSEC)
+        return world.clock.now - begun, state(world).applied - applied
+
+    (quiet_usec, few), (busy_usec, many) = failover(""), failover("ac")
+    assert busy_usec <= quiet_usec + 50 * MSEC
+    assert 200 < many - few <= 2 * (busy_usec // (3 * ENTRY_USEC) + BURST_ENTRIES + 1)
+
+
+def take_loss_for_proof(patch: pytest.MonkeyPatch) -> None:
+    changed = LockTable.node_changed
+    patch.setattr(LockTable, "node_changed", lambda self, node, event, *rest: changed(
+        self, node, NodeEvent.FENCED if event is NodeEvent.LOST else event, *rest
+    ))  # fmt: skip
+
+
+def grant_to_all(patch: pytest.MonkeyPatch) -> None:
+    def grant(self: LockTable, name: str, _: object, index: int) -> None:
+        for claim in [claim for claim in self.queues[name].values() if not claim.token]:
+            self._put(replace(claim, token=index))
+
+    patch.setattr(LockTable, "_grant", grant)
+
+
+@pytest.mark.parametrize(("mutate", "violation"), [
+    (take_loss_for_proof, "lock claim"),
+    (grant_to_all, "lock exclusion"),
+    (lambda patch: patch.setattr(ClusterState, "awaits_proof", lambda *_: False), "lock claim"),
+    (lambda patch: patch.setattr(NodeView, "may_run_exclusive", False), "lock watchdog"),
+])  # fmt: skip
+def test_the_checker_catches_a_mutation(
+    world: World, monkeypatch: pytest.MonkeyPatch, mutate: Callable[..., None], violation: str
+) -> None:
+    mutate(monkeypatch)
+    with pytest.raises(ViolationError, match=violation):
+        test_a_copy_of_the_node_proves_nothing(world)
