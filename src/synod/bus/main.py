@@ -9,9 +9,12 @@ from typing import Any, Final
 
 from synod.base.errors import SynodError
 from synod.base.exits import ExitStatus
+from synod.bus.interfaces.control import Control
 from synod.bus.interfaces.groups import Groups
+from synod.bus.interfaces.job import Job
 from synod.bus.interfaces.locks import Locks
 from synod.bus.interfaces.manager import Manager
+from synod.bus.interfaces.objects import Node, Ticket, Unit
 from synod.bus.interfaces.recovery import Recovery
 from synod.bus.interfaces.standard import STANDARD_INTERFACES
 from synod.bus.service import Interface, Service
@@ -19,6 +22,11 @@ from synod.client.connection import BusConnection
 from synod.host.paths import Paths
 
 INTERFACES: Final[tuple[type[Interface], ...]] = (
+    Control,
+    Job,
+    Unit,
+    Node,
+    Ticket,
     Manager,
     Groups,
     Recovery,

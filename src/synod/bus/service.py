@@ -4,11 +4,13 @@
 import asyncio
 import logging
 import os
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar, Final, TypeVar
 
 from synod.base.errors import IndefiniteError, RefusedError, SynodError, UsageError
 from synod.bus.agent_socket import AgentSocket
+from synod.bus.cache import Cache
 from synod.bus.callers import Call, Polkit, Sender
 from synod.bus.declarations import Declared, Method, types_of
 from synod.bus.limits import UserLimit
@@ -55,7 +57,7 @@ class Interface(Declared):
 
     def publish(self, path: str, values: Mapping[str, Any]) -> None:
         """Create an object, or set some of its properties and emit PropertiesChanged for the changes."""
-        old = self.objects.get(path, {})
+        old, values = self.objects.get(path, {}), printable(dict(values))
         self.objects[path] = {**old, **values}
         if changed := {name: value for name, value in values.items() if old.get(name, value) != value}:
             body = [self.NAME, self.variants(changed), []]
@@ -71,15 +73,17 @@ class Interface(Declared):
 
 
 class Service:
-    """The owner of org.synod1. Interfaces use its ``agent``, ``polkit`` and ``paths``."""
+    """The owner of org.synod1. Interfaces use its ``agent``, ``cache``, ``polkit`` and ``paths``."""
 
     def __init__(self, connection: BusConnection, paths: Paths, kinds: Sequence[type[Interface]]) -> None:
         self.connection = connection
         self.paths = paths
         self.agent = AgentSocket(paths.api_socket)
+        self.cache = Cache(self.agent)
         self.polkit = Polkit(connection)
         self._senders: dict[str, Sender] = {}
         self._calls = UserLimit("unanswered calls", CALLS_MAX)
+        self._turns: dict[int, asyncio.Lock] = defaultdict(asyncio.Lock)
         self.interfaces: dict[str, Interface] = {}
         for kind in kinds:
             self.interfaces[kind.NAME] = kind(self)
@@ -126,12 +130,14 @@ class Service:
     async def _serve(self, message: Message, sender: Sender) -> None:
         try:
             uid, pid = await sender.identify(self.connection)
-            interface, method = self._resolve(message)
             call = Call(
                 path=str(message.path), sender=sender.name, uid=uid, pid=pid, gone=sender.gone,
                 is_interactive=bool(message.flags & MessageFlag.ALLOW_INTERACTIVE_AUTHORIZATION),
             )  # fmt: skip
             with self._calls.held(uid):
+                async with self._turns[uid]:  # users take turns, however many calls each has queued
+                    await asyncio.sleep(0)
+                interface, method = self._resolve(message)
                 result = await method.handler(interface, call, *message.body)
                 await self._reply(message, types_of(method.returns), result)
         except SynodError as error:
@@ -179,6 +185,10 @@ class Service:
             self.connection.transport.send(Message.new_error(call, name, printable(str(error))))
 
 
-def printable(text: str) -> str:
-    """Replace what a D-Bus string cannot contain. The bus disconnects a sender of NUL or invalid UTF-8."""
-    return text.replace("\0", "?").encode(errors="replace").decode()
+def printable(value: Any) -> Any:
+    """Replace NUL and invalid UTF-8 in the strings of a value. The bus would disconnect their sender."""
+    if isinstance(value, list):
+        return [printable(item) for item in value]
+    if isinstance(value, dict):
+        return {printable(key): printable(item) for key, item in value.items()}
+    return value.replace("\0", "?").encode(errors="replace").decode() if isinstance(value, str) else value

@@ -18,7 +18,7 @@ from synod import __version__
 from synod.base.errors import SynodError
 from synod.base.exits import ExitStatus
 from synod.cli.common.client import AgentError
-from synod.cli.common.options import SETTINGS, data_options, request_options, with_json_mode
+from synod.cli.common.options import SETTINGS, OtherHost, data_options, request_options, with_json_mode
 from synod.cli.common.output import error as print_error
 from synod.cli.common.output import finish
 from synod.cli.verbs import cluster, unit
@@ -209,7 +209,7 @@ def run(arguments: Sequence[str]) -> int:
     """Run synodctl and return its exit status. Every expected error is printed as a single line."""
     words = with_json_mode(arguments)
     try:
-        result: object = synodctl.main(words, prog_name=PROGRAM, standalone_mode=False)
+        result = _dispatch(words)
     except click.UsageError as error:
         line = _one_line(error.format_message())
         # A question is click's own suggestion ("Did you mean ...?"), which says what to try.
@@ -218,7 +218,7 @@ def run(arguments: Sequence[str]) -> int:
     except click.ClickException as error:
         print_error(_one_line(error.format_message()))
         return ExitStatus.FAILURE
-    except click.Abort:
+    except (click.Abort, KeyboardInterrupt):
         return INTERRUPTED
     except AgentError as error:
         print_error(str(error))
@@ -234,6 +234,16 @@ def run(arguments: Sequence[str]) -> int:
         print_error(f"{error.filename}: {reason}" if error.filename else reason)
         return ExitStatus.FAILURE
     return result if isinstance(result, int) else ExitStatus.SUCCESS
+
+
+def _dispatch(words: Sequence[str]) -> object:
+    try:
+        return synodctl.main(words, prog_name=PROGRAM, standalone_mode=False)
+    except OtherHost as other:
+        from synod.cli.common.remote import run_on
+
+        (host,), verbs = other.args, {name for _, names in GROUPS for name in names}
+        return run_on(host, words, next((word for word in words if word in verbs and word != host), ""))
 
 
 def _help_of(error: click.UsageError) -> str:

@@ -4,6 +4,7 @@
 from synod.client import errors
 from synod.client.asynchronous import Client
 from synod.client.blocking import BlockingClient
+from synod.client.cluster import Status
 from synod.client.groups import BlockingGroup, Group, Message
 from synod.client.locks import Leader, Lock
 from synod.client.recovery import BlockingInhibitor, Inhibitor
@@ -19,6 +20,7 @@ __all__ = [
     "Inhibitor",
     "Leader",
     "Lock",
+    "Status",
     "errors",
     "BlockingGroup",
     "Change",

@@ -7,6 +7,7 @@ from typing import Any, Self
 
 from synod.base.errors import UsageError
 from synod.client import groups, locks, recovery
+from synod.client.cluster import Status, read_status, run_job
 from synod.client.connection import CALL_SEC, ROOT, BusConnection
 from synod.model.events.records import NOW, Event
 
@@ -89,6 +90,14 @@ class Client:
     def observe(self, name: str) -> AsyncGenerator[locks.Leader | None, None]:
         """Yield the leader now and after changes. It waits while the agent or the quorum is missing."""
         return locks.observe(self.connection, name)
+
+    async def status(self) -> Status:
+        """Return the quorum, the leader and the members."""
+        return await read_status(self.connection)
+
+    async def run_job(self, member: str, *names: str) -> str:
+        """Call a method such as StartUnit, and wait for its job. Raises SynodError unless that is done."""
+        return await run_job(self.connection, member, *names, is_interactive=self._is_interactive)
 
     async def call(
         self, interface: str, member: str, signature: str = "", *body: Any, path: str = ROOT,

@@ -10,6 +10,7 @@ from typing import Any, Self, TypeVar
 from synod.base.errors import UsageError
 from synod.client import locks, recovery
 from synod.client.asynchronous import Client
+from synod.client.cluster import Status
 from synod.client.connection import CALL_SEC, ROOT
 from synod.client.groups import BlockingGroup
 from synod.model.events.records import NOW, Event
@@ -107,6 +108,14 @@ class BlockingClient:
 
         while True:
             yield self.run(following())
+
+    def status(self) -> Status:
+        """See Client.status()."""
+        return self.run(self.client.status())
+
+    def run_job(self, member: str, *names: str) -> str:
+        """See Client.run_job()."""
+        return self.run(self.client.run_job(member, *names))
 
     def call(
         self, interface: str, member: str, signature: str = "", *body: Any, path: str = ROOT,

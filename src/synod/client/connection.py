@@ -36,6 +36,8 @@ class BusConnection:
         self.transport = transport
         self.handlers: list[Callable[[Message], None]] = []
         self._pending: dict[int, asyncio.Future[Message]] = {}
+        self._rules: set[str] = set()
+        self._subscribing = asyncio.Lock()
         transport.add_message_handler(self._receive)
 
     @classmethod
@@ -95,6 +97,13 @@ class BusConnection:
         """Call a method of the message bus itself."""
         path = "/org/freedesktop/DBus"
         return await self.call(DAEMON, member, signature, body, path=path, destination=DAEMON)
+
+    async def subscribe(self, rule: str) -> None:
+        """Add a match rule for the rest of the connection, unless it was added before."""
+        async with self._subscribing:
+            if rule not in self._rules:
+                await self.call_daemon("AddMatch", "s", rule)
+                self._rules.add(rule)
 
     def _receive(self, message: Message) -> bool:
         if message.message_type in (MessageType.SIGNAL, MessageType.METHOD_CALL):

@@ -87,8 +87,8 @@ def test_a_socket_without_permission_is_exit_4(root: Path, monkeypatch: pytest.M
             raise PermissionError(13, "Permission denied")
 
     monkeypatch.setattr(client.socket, "socket", Locked)
-    with pytest.raises(NotPermittedError, match="is denied; try: sudo"):
-        asked(is_query=True)
+    with pytest.raises(NotPermittedError, match="only root may make this request; try: sudo"):
+        client.ask(client.Question(method="token", params={}, timeout_usec=client.QUERY_USEC), print)
 
 
 @pytest.mark.parametrize("script", [b"", b'{"status": "working"}\n', b'{"exit": 0, "text"'])

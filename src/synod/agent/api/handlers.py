@@ -11,6 +11,7 @@ from synod import __version__
 from synod.agent.api import files
 from synod.agent.api.gate_first import GateFirst
 from synod.agent.api.long_waits import LongWaits
+from synod.agent.api.snapshots import ChangeWaits, snapshot
 from synod.agent.applications.groups import GROUP_METHODS, GroupService
 from synod.agent.applications.locks import LOCK_METHODS, LockService
 from synod.agent.applications.recovery import RECOVERY_METHODS, RecoveryService
@@ -29,9 +30,12 @@ from synod.engine import status as views
 from synod.engine.protocol import requests
 from synod.engine.protocol.events import ClientGone, RequestReceived
 from synod.host.journal import Journal
+from synod.host.public_methods import QUERIES
 from synod.host.watchdog import hardware_timeout
+from synod.model.applications.state import Applications
 from synod.model.attributes import check_property
 from synod.model.commands import PreferParent, RequestedRole, TicketVerb
+from synod.model.files.store import FileStore
 from synod.model.snapshot import encode_state
 from synod.model.state import ClusterState
 from synod.model.unit_state import hold_of, mirror_of
@@ -113,6 +117,7 @@ class Handlers:
         """The clients of ``leave``. Their success is reported only after the membership was deleted."""
         self._groups = GroupService(lambda: agent.member)
         self._precedence = GateFirst(agent.jobs.gated)
+        self._change_waits = ChangeWaits()
         self._long_waits = LongWaits(
             lambda: agent.journal,
             lambda: agent.member is not None and not agent.member.node.log_core.quorate,
@@ -222,7 +227,9 @@ class Handlers:
                 await self._agent.events.serve(client, method, params)
                 return
             else:
-                if self._agent.member is not None and method not in ("state", "times"):
+                # Introducing a template's instance adds a row to the log, which not every user may cause.
+                is_read_only = method in ("state", "times") or (client.is_restricted and method in QUERIES)
+                if self._agent.member is not None and not is_read_only:
                     named = [_unit(params)] if params.get("unit") else _units(params)
                     await self._agent.member.unit_names.introduce(named)
                 await self._method(client, method, params)
@@ -273,6 +280,11 @@ class Handlers:
                 await self._view(client, self._agent.require_member(), method, params)
             case "state" | "daemon-reload" | "times":
                 client.answer(0, data=await self._serve_plan(self._agent.require_member(), method, params))
+            case "snapshot":
+                client.answer(0, data=snapshot(self._agent.require_member().node))
+            case "wait-change":
+                await self._change_waits.wait(self._agent.require_member(), params.get("mark"))
+                client.answer(0)
             case "files":
                 client.answer(0, data=files.query(self._agent.require_member().node, params))
             case "backup" | "restore" | "recover":
@@ -358,7 +370,10 @@ class Handlers:
                 data = views.show(node, unit) if method == "show" else views.why(node, unit)
                 if data is None:
                     raise NoSuchObjectError(node.state.absence(unit))
-                client.answer(0, data=data | {"state": _image(node.state)} if method == "why" else data)
+                if method == "why":  # every user may ask, and placement needs neither of these parts
+                    public = replace(node.state, files=FileStore(), applications=Applications())
+                    data["state"] = _image(public)
+                client.answer(0, data=data)
 
 
 def _image(state: ClusterState) -> str:

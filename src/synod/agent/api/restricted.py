@@ -14,13 +14,12 @@ from typing import Any, Final
 from synod.agent.applications.groups import GROUP_METHODS
 from synod.agent.local.control_socket import AskMethod, Client, Json
 from synod.base.exits import ExitStatus
+from synod.host.public_methods import CHANGES, QUERIES
 
 API_METHODS: Final = frozenset({
-    "status", "list-nodes", "list-units", "list-tickets", "bounds",
-    "lock", "list-locks", "lock-holder",
-    "start", "stop", "restart", "move", "reset-failed", "acknowledge",
-    "drain", "undrain", "set-attribute", "pause", "resume", "ticket",
+    *QUERIES, *CHANGES, "snapshot", "wait-change",
     *GROUP_METHODS,
+    "lock", "lock-holder",
     "events", "inhibit", "acknowledge-fencing",
 })  # fmt: skip
 """No method here may return a secret, run code of the caller's choice, or declare a node to be off."""
@@ -51,6 +50,8 @@ class Restricted:
         self._charge(OVERHEAD_SEC)
         if method in API_METHODS:
             await self._metered(self._ask(client, method, params))
+            if method in CHANGES and not client.last_status:
+                client.send_status("")  # the engine has the request, so no later request can overtake it
         else:
             client.answer(ExitStatus.NO_PRIVILEGE, f"only root may call '{method:.80}'")
 

@@ -13,6 +13,7 @@ import socket
 import struct
 import time
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from typing import Final
 
@@ -20,6 +21,7 @@ from synod.base.errors import IndefiniteError, NoAgentError, NotPermittedError, 
 from synod.base.exits import ExitStatus
 from synod.base.usec import USEC_PER_SEC, Usec, format_span
 from synod.host.paths import Paths
+from synod.host.public_methods import CHANGES, NEEDS_ROOT, QUERIES
 
 ANSWER_BYTES_MAX: Final = 64 << 20
 """Far more than the rows of ten thousand units need, and small enough not to exhaust the client's memory."""
@@ -56,6 +58,7 @@ class Question:
     params: Mapping[str, object]
     timeout_usec: Usec
     is_query: bool = False
+    may_ask_password: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -70,15 +73,19 @@ class Answer:
     data: object
 
 
-def ask(question: Question, progress: Callable[[str], None]) -> Answer:
+def ask(
+    question: Question, progress: Callable[[str], None], waiting: AbstractContextManager[None] | None = None
+) -> Answer:
     """Send a request to the agent and wait for the reply, passing status lines to ``progress``.
+
+    ``waiting`` is entered after any password prompt, which its messages would disturb.
 
     Raises NoAgentError or NotPermittedError if the request could not be sent, and AgentError if the agent
     refused it. After TimedOutError or IndefiniteError the outcome of a change is unknown. A query raises
     NoAgentError if the agent closes the connection, and BadReplyError if the reply cannot be parsed.
     """
-    deadline = time.monotonic() + question.timeout_usec / USEC_PER_SEC
-    with _connect(question.timeout_usec) as connection:
+    with _open(question) as connection, waiting or nullcontext():
+        deadline = time.monotonic() + question.timeout_usec / USEC_PER_SEC
         try:
             for message in _messages(question, connection, deadline):
                 if "exit" in message:
@@ -118,6 +125,19 @@ def stream(question: Question) -> Iterator[Mapping[str, object]]:
     raise NoAgentError("the agent has closed the connection; see: systemctl status synod.service")
 
 
+def _open(question: Question) -> socket.socket:
+    """Connect to the agent: directly, or through org.synod1 if this user may not."""
+    try:
+        return _connect(question.timeout_usec)
+    except NotPermittedError:
+        if question.method not in QUERIES and question.method not in CHANGES:
+            raise
+    from synod.cli.common.unprivileged import open_request  # root's commands start faster without it
+
+    seconds, is_interactive = question.timeout_usec / USEC_PER_SEC, question.may_ask_password
+    return open_request(question.method, question.params, seconds, is_interactive=is_interactive)
+
+
 def _connect(timeout_usec: Usec) -> socket.socket:
     path = Paths.from_environment().agent_socket
     connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_CLOEXEC)
@@ -128,7 +148,7 @@ def _connect(timeout_usec: Usec) -> socket.socket:
         connection.connect(str(path))
     except PermissionError:
         connection.close()
-        raise NotPermittedError(f"access to '{path}' is denied; try: sudo synodctl ...") from None
+        raise NotPermittedError(NEEDS_ROOT) from None
     except OSError as error:
         connection.close()
         if isinstance(error, FileNotFoundError | ConnectionRefusedError):

@@ -28,6 +28,7 @@ class Session:
 
     output: Output = field(default_factory=Output)
     timeout_usec: Usec | None = None
+    may_ask_password: bool = True
 
     def query(self, method: str, params: Mapping[str, object] | None = None) -> object:
         """Send a query and return its data. Raises AgentError if the reply has a nonzero status."""
@@ -53,10 +54,15 @@ class Session:
 
     def _ask(self, method: str, params: Mapping[str, object], timeout: Usec, *, is_query: bool) -> Answer:
         question = Question(
-            method=method, params=params, timeout_usec=self.timeout_usec or timeout, is_query=is_query
-        )
-        with self.output.waiting("the agent" if is_query else f"'{method}'"):
-            return ask(question, self.output.progress)
+            method=method, params=params, timeout_usec=self.timeout_usec or timeout, is_query=is_query,
+            may_ask_password=self.may_ask_password and not is_query,
+        )  # fmt: skip
+        waiting = self.output.waiting("the agent" if is_query else f"'{method}'")
+        return ask(question, self.output.progress, waiting)
+
+
+class OtherHost(Exception):  # noqa: N818 (not an error)
+    """Ends the parsing at --host, because only the host in ``args[0]`` can check the other arguments."""
 
 
 pass_session = click.make_pass_decorator(Session, ensure=True)
@@ -107,6 +113,15 @@ def _set_timeout(session: Session, value: Usec) -> None:
     session.timeout_usec = value
 
 
+def _forbid_password(session: Session, _: bool) -> None:
+    session.may_ask_password = False
+
+
+def _select_host(context: click.Context, _: click.Parameter, hosts: tuple[str, ...]) -> None:
+    if hosts and not context.resilient_parsing:
+        raise OtherHost(*hosts) if len(hosts) == 1 else click.BadParameter("give only one host")
+
+
 def _ignore(_: Session, __: bool) -> None:
     """Do nothing. Output is never paged; --no-pager exists for compatibility with systemctl."""
 
@@ -129,6 +144,12 @@ verbose_option = click.option(
 timeout_option = click.option(
     "--timeout", type=Span(), metavar="SPAN", default=None, expose_value=False,
     callback=_stores(_set_timeout), help="Stop waiting for the agent after this time, such as 30s.")
+host_option = click.option(
+    "-H", "--host", metavar="[USER@]HOST", multiple=True, is_eager=True, expose_value=False,
+    callback=_select_host, help="Run the command on another machine, through ssh.")
+no_ask_password_option = click.option(
+    "--no-ask-password", is_flag=True, expose_value=False, callback=_stores(_forbid_password),
+    help="Do not ask for a password if polkit requires one.")
 
 
 def _all(*options: Callable[[Command], Command]) -> Callable[[Command], Command]:
@@ -140,7 +161,7 @@ def _all(*options: Callable[[Command], Command]) -> Callable[[Command], Command]
     return decorate
 
 
-request_options = _all(quiet_option, verbose_option, timeout_option)
+request_options = _all(quiet_option, verbose_option, timeout_option, host_option, no_ask_password_option)
 """For every command that sends a request to the agent."""
 data_options = _all(json_option, no_legend_option, no_pager_option)
 """For every command that prints data."""

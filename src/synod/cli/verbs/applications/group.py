@@ -5,7 +5,7 @@ import os
 import sys
 import threading
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import asdict
 from typing import Final
 
@@ -13,6 +13,7 @@ import click
 
 from synod.base.errors import IndefiniteError, SynodError
 from synod.cli.common.options import Session, json_option, pass_session, quiet_option
+from synod.cli.common.unprivileged import password_agent
 from synod.client import BlockingClient, BlockingGroup, Change, Message
 from synod.client.errors import LimitExceededError, MembershipEndedError
 from synod.net.group_frames import MESSAGE_BYTES_MAX
@@ -26,8 +27,10 @@ def group() -> None:
 
 
 @contextmanager
-def _joined(name: str) -> Iterator[BlockingGroup]:
-    with BlockingClient(is_interactive=True) as client, client.join_group(name) as member:
+def _joined(session: Session, name: str) -> Iterator[BlockingGroup]:
+    with BlockingClient(is_interactive=session.may_ask_password) as client, ExitStack() as stack:
+        with password_agent(is_wanted=session.may_ask_password):
+            member = stack.enter_context(client.join_group(name))
         yield member
 
 
@@ -38,7 +41,7 @@ def _joined(name: str) -> Iterator[BlockingGroup]:
 @pass_session
 def listen(session: Session, name: str) -> None:
     """Print each message of a group as a line, and changes of its members on standard error."""
-    with _joined(name) as member:
+    with _joined(session, name) as member:
         try:
             for event in member:
                 _print(session, event)
@@ -61,11 +64,12 @@ def _print(session: Session, event: Message | Change) -> None:
 
 @group.command()
 @click.argument("name")
-def send(name: str) -> None:
+@pass_session
+def send(session: Session, name: str) -> None:
     """Send each line of standard input as a message, and wait until all of them are ordered."""
     failures: list[Exception] = []
     ordered = 0
-    with _joined(name) as member:
+    with _joined(session, name) as member:
         # A thread, because standard input may be a file or a terminal, and the member must keep reading.
         threading.Thread(target=_send_input, args=(member, failures), daemon=True).start()
         try:

@@ -7,7 +7,6 @@ import os
 import select
 import signal
 import subprocess
-import sys
 from contextlib import suppress
 from typing import Final
 
@@ -18,6 +17,7 @@ from synod.base.usec import USEC_PER_SEC
 from synod.cli.common.names import Span
 from synod.cli.common.options import Session, data_options, pass_session, request_options
 from synod.cli.common.output import error as print_error
+from synod.cli.common.unprivileged import password_agent
 from synod.cli.verbs.unit import objects
 from synod.client import Client, Lock
 from synod.client.errors import LockBusyError
@@ -54,14 +54,15 @@ def lock(
     if close and no_fork:
         raise click.UsageError("with both --close and --no-fork, no process would hold the lock")
     usec = 0 if nonblock or wait == "0" else Span()(wait) or session.timeout_usec
+    may_ask = session.may_ask_password and os.isatty(0)
 
     async def acquire() -> Lock:
-        async with Client(is_interactive=sys.stdin is not None and sys.stdin.isatty()) as client:
+        async with Client(is_interactive=may_ask) as client:
             seconds = None if usec is None else usec / USEC_PER_SEC
             return await client.lock(name, is_shared=shared, is_advisory=advisory, timeout_sec=seconds)
 
     try:
-        with session.output.waiting(f"the lock '{name}'"):
+        with password_agent(is_wanted=may_ask), session.output.waiting(f"the lock '{name}'"):
             held = asyncio.run(acquire())
     except LockBusyError as error:
         session.output.progress(str(error))  # cron would send a mail for every conflict

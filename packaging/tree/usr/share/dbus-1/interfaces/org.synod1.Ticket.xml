@@ -1,0 +1,19 @@
+<!DOCTYPE node PUBLIC "-//freedesktop//DTD D-BUS Object Introspection 1.0//EN"
+ "https://www.freedesktop.org/standards/dbus/1.0/introspect.dtd">
+<!-- SPDX-License-Identifier: LGPL-2.1-or-later -->
+<node>
+ <interface name="org.synod1.Ticket">
+  <method name="Grant">
+  </method>
+  <method name="Revoke">
+  </method>
+  <method name="Standby">
+  </method>
+  <method name="Activate">
+  </method>
+  <property name="Id" type="s" access="read"/>
+  <property name="State" type="s" access="read"/>
+  <property name="Timestamp" type="t" access="read"/>
+  <property name="Units" type="as" access="read"/>
+ </interface>
+</node>

@@ -1,0 +1,53 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The methods that keep the cache of synod-bus.service up to date.
+
+``snapshot`` returns the cluster's status with a ``mark``. ``wait-change`` returns when that mark is
+outdated. They are separate, so that the service decides how often the agent has to describe every unit.
+"""
+
+import asyncio
+import contextlib
+from typing import Final
+
+from synod.agent.local.control_socket import Json
+from synod.agent.member.runtime import RunningMember
+from synod.engine import status as views
+from synod.engine.node import Node
+
+WAIT_SEC: Final = 5.0
+"""``wait-change`` also returns after this time, because the mark omits details such as suspicions."""
+
+
+def snapshot(node: Node) -> Json:
+    """Return the data of ``status`` that needs no I/O, with ``tickets``, ``registered`` and ``mark``."""
+    more: dict[str, Json] = {"tickets": views.list_tickets(node), "registered": node.view.is_registered}
+    return views.status(node) | more | {"mark": _mark(node)}
+
+
+def _mark(node: Node) -> Json:
+    return [node.state.applied, node.log_core.quorate, node.log_core.leader, len(node.view.connected)]
+
+
+class ChangeWaits:
+    """Serves ``wait-change``. It costs nothing until its first request."""
+
+    def __init__(self) -> None:
+        self._member: RunningMember | None = None
+        self._seen: Json = None
+        self._changed = asyncio.Event()
+
+    async def wait(self, member: RunningMember, mark: Json) -> None:
+        """Return when ``mark`` is outdated, or after WAIT_SEC."""
+        if member is not self._member:
+            self._member, self._seen = member, _mark(member.node)
+            member.observe(lambda: self._notice(member.node))
+        if mark == _mark(member.node):
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(WAIT_SEC):
+                    await self._changed.wait()
+
+    def _notice(self, node: Node) -> None:
+        if (mark := _mark(node)) != self._seen:
+            self._seen = mark
+            self._changed.set()
+            self._changed.clear()

@@ -1,0 +1,82 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""org.synod1.Control: gives synodctl a socket for one request, if its user may not open the agent's.
+
+The socket has the agent's protocol, so each verb prints the same for every user. The request begins when
+synodctl writes to the socket. So a command that ends at the password prompt has changed nothing.
+"""
+
+import asyncio
+import json
+import socket
+from contextlib import ExitStack, suppress
+from typing import Any, Final
+
+from synod.base.errors import NotPermittedError, SynodError, UsageError
+from synod.bus.agent_socket import Reply
+from synod.bus.callers import Call
+from synod.bus.changes import authorize, validate
+from synod.bus.declarations import method
+from synod.bus.limits import UserLimit
+from synod.bus.service import Interface, Service
+from synod.host.public_methods import CHANGES, NEEDS_ROOT, QUERIES
+from synod.tasks import spawn
+
+SOCKETS_MAX: Final = 32
+"""The open sockets of a user. Each may buffer a reply, or wait in the message bus for its receiver."""
+_CHUNK_BYTES: Final = 1 << 16
+
+
+class Control(Interface):
+    """Relays the requests of synodctl."""
+
+    NAME = "org.synod1.Control"
+
+    def __init__(self, service: Service) -> None:
+        super().__init__(service)
+        self._limit = UserLimit("running synodctl commands", SOCKETS_MAX)
+
+    @method("s method, s parameters", "h socket")
+    async def open_request(self, call: Call, name: str, parameters: str) -> int:
+        """Authorize a request, whose parameters are a JSON object, and return its socket."""
+        params = None
+        with suppress(ValueError, RecursionError):
+            params = json.loads(parameters)
+        if not isinstance(params, dict):
+            raise UsageError("the parameters are not a JSON object")
+        if name in QUERIES:
+            validate(name, params, ("unit",) if name in ("show", "why") else ())
+        elif name in CHANGES:
+            await authorize(self.service, call, name, params)
+        else:
+            raise NotPermittedError(NEEDS_ROOT)
+        with ExitStack() as stack:
+            stack.enter_context(self._limit.held(call.uid))
+            ours, theirs = socket.socketpair()
+            spawn(self._serve(ours, call.uid, name, params, stack.pop_all()))
+        return theirs.detach()
+
+    async def _serve(self, ours: socket.socket, uid: int, name: str, params: Any, held: ExitStack) -> None:
+        """Relay the request until the client closes the socket. What it writes is ignored."""
+        with held, suppress(OSError):
+            reader, writer = await asyncio.open_unix_connection(sock=ours)
+            held.callback(writer.transport.abort)
+            if await reader.read(_CHUNK_BYTES):
+                held.callback(spawn(self._relay(writer, uid, name, params)).cancel)
+                while await reader.read(_CHUNK_BYTES):
+                    pass
+
+    async def _relay(self, writer: asyncio.StreamWriter, uid: int, name: str, params: Any) -> None:
+        def send(**line: Any) -> None:
+            writer.write(json.dumps(line).encode() + b"\n")
+
+        if name in QUERIES:
+            reply = await self.service.cache.query(uid, name, params.get("unit") or "")
+        else:
+            try:
+                reply = await self.service.agent.request(
+                    name, params, timeout_sec=None, progress=lambda text: send(status=text)
+                )
+            except SynodError as error:
+                reply = Reply(status=error.exit_status, text=str(error), data=None)
+            await self.service.cache.refresh()
+        send(exit=reply.status, text=reply.text, data=reply.data)

@@ -1,0 +1,194 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""org.synod1.Unit, Node and Ticket: an object for each row of the corresponding list of synodctl."""
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any, ClassVar, Final
+
+from pystemd.dbuslib import path_encode
+
+from synod.base.errors import NoSuchObjectError
+from synod.bus.callers import Call
+from synod.bus.changes import change
+from synod.bus.declarations import method
+from synod.bus.interfaces.job import Job
+from synod.bus.service import Interface, Service
+from synod.client.connection import ROOT
+
+UNKNOWN: Final = "unknown"
+_PRECEDENCE: Final = ("active", "reloading", UNKNOWN, "activating", "auto-restart", "deactivating", "failed")
+"""A unit's ActiveState is the first of these that some instance has."""
+
+Row = Mapping[str, Any]
+
+
+class Listed(Interface, ABC):
+    """Objects that follow the snapshots. The property Id has the name of each."""
+
+    IS_ON_ROOT = False
+    NOUN: ClassVar[str]
+    WITHOUT_AGENT: ClassVar[Row]
+    """The values that replace those which nobody keeps up to date while the agent is absent."""
+
+    def __init__(self, service: Service) -> None:
+        super().__init__(service)
+        self._jobs = service.find(Job)
+
+    @abstractmethod
+    def describe(self, row: Row) -> Row:
+        """Return the properties for a row in the JSON shape of synodctl(1)."""
+
+    def update(self, rows: Iterable[Row], announce: Callable[..., None]) -> None:
+        """Replace all objects, and announce those that are new or removed."""
+        described = {self._path(values["Id"]): values for values in map(self.describe, rows)}
+        for path in [path for path in self.objects if path not in described]:
+            announce(f"{self.NOUN.title()}Removed", self.objects.pop(path)["Id"], path)
+        for path, values in described.items():
+            if (old := self.objects.get(path)) != values:
+                self.publish(path, values)
+            if old is None:
+                announce(f"{self.NOUN.title()}New", values["Id"], path)
+
+    def invalidate(self) -> None:
+        """Keep the objects, but report their states as unknown."""
+        for path in self.objects:
+            self.publish(path, self.WITHOUT_AGENT)
+
+    async def table(self, *columns: str) -> list[list[Any]]:
+        """Return these properties and the path of each object, sorted. Raises as Cache.require()."""
+        await self.service.cache.require()
+        return sorted([*(values[name] for name in columns), path] for path, values in self.objects.items())
+
+    async def look_up(self, name: str) -> str:
+        """Return an object's path. Raises NoSuchObjectError, and as Cache.require()."""
+        await self.service.cache.require()
+        if (path := self._path(name)) not in self.objects:
+            noun = self.NOUN
+            raise NoSuchObjectError(f"the cluster has no {noun} {name!r:.80}; see: synodctl list-{noun}s")
+        return path
+
+    def _path(self, name: str) -> str:
+        return str(path_encode(f"{ROOT}/{self.NOUN}".encode(), name.encode()).decode())
+
+    def _name(self, call: Call) -> str:
+        return str(self.objects[call.path]["Id"])
+
+
+class Unit(Listed):
+    """The annotated units."""
+
+    NAME = "org.synod1.Unit"
+    NOUN = "unit"
+    PROPERTIES = {
+        "Id": "s", "DesiredState": "s", "ActiveState": "s", "Nodes": "as", "Instances": "a{ss}",
+        "Health": "s", "Failed": "b", "Reason": "s",
+    }  # fmt: skip
+    WITHOUT_AGENT = {"ActiveState": UNKNOWN, "Instances": {}, "Health": UNKNOWN, "Reason": ""}
+
+    def describe(self, row: Row) -> Row:
+        """Return the properties for a row of ``list-units``."""
+        instances = {one["node"]: one["state"] for one in row["instances"]}
+        states = {*instances.values(), UNKNOWN if row["health"] == UNKNOWN else "inactive"}
+        return {
+            "Id": row["unit"],
+            "DesiredState": row["desired"],
+            "ActiveState": next((state for state in _PRECEDENCE if state in states), "inactive"),
+            "Nodes": row["placed_on"],
+            "Instances": instances,
+            "Health": row["health"],
+            "Failed": row["failed"],
+            "Reason": row["reason"],
+        }
+
+    @method("", "o job")
+    async def start_(self, call: Call) -> str:  # start() belongs to Interface
+        """See ``synodctl start --wait``."""
+        return await self._jobs.enqueue(call, "start", unit=self._name(call))
+
+    @method("", "o job")
+    async def stop(self, call: Call) -> str:
+        """See ``synodctl stop --wait``."""
+        return await self._jobs.enqueue(call, "stop", unit=self._name(call))
+
+    @method("", "o job")
+    async def restart(self, call: Call) -> str:
+        """See ``synodctl restart --wait``."""
+        return await self._jobs.enqueue(call, "restart", unit=self._name(call))
+
+    @method("s node", "o job")
+    async def move(self, call: Call, node: str) -> str:
+        """See ``synodctl move --wait``."""
+        return await self._jobs.enqueue(call, "move", unit=self._name(call), node=node or None)
+
+    @method()
+    async def reset_failed(self, call: Call) -> None:
+        """See ``synodctl reset-failed``."""
+        await change(self.service, call, "reset-failed", units=[self._name(call)])
+
+
+class Node(Listed):
+    """The nodes."""
+
+    NAME = "org.synod1.Node"
+    NOUN = "node"
+    PROPERTIES = {
+        "Id": "s", "State": "s", "Role": "s", "Links": "a(ss)", "Port": "q", "Parent": "s",
+        "Attributes": "a{ss}", "Version": "s",
+    }  # fmt: skip
+    WITHOUT_AGENT = {"State": UNKNOWN}
+
+    def describe(self, row: Row) -> Row:
+        """Return the properties for a row of ``list-nodes``."""
+        links = [[link["address"], link["state"]] for link in row["links"]]
+        same = ("state", "role", "port", "parent", "attributes", "version")
+        return {"Id": row["name"], "Links": links} | {key.title(): row[key] for key in same}
+
+    @method("", "o job")
+    async def drain(self, call: Call) -> str:
+        """See ``synodctl drain --wait``."""
+        return await self._jobs.enqueue(call, "drain", node=self._name(call))
+
+    @method()
+    async def undrain(self, call: Call) -> None:
+        """See ``synodctl undrain``."""
+        await change(self.service, call, "undrain", node=self._name(call))
+
+    @method("s key, s value, b runtime")
+    async def set_attribute(self, call: Call, key: str, value: str, runtime: bool) -> None:
+        """See ``synodctl set-attribute``."""
+        name = self._name(call)
+        await change(self.service, call, "set-attribute", node=name, name=key, value=value, runtime=runtime)
+
+
+class Ticket(Listed):
+    """The tickets that were ever set, or that a unit needs."""
+
+    NAME = "org.synod1.Ticket"
+    NOUN = "ticket"
+    PROPERTIES = {"Id": "s", "State": "s", "Timestamp": "t", "Units": "as"}
+    WITHOUT_AGENT = {"State": UNKNOWN}
+
+    def describe(self, row: Row) -> Row:
+        """Return the properties for a row of ``list-tickets``."""
+        since = max(row["since"] or 0, 0)
+        return {"Id": row["ticket"], "State": row["state"], "Timestamp": since, "Units": row["units"]}
+
+    @method()
+    async def grant(self, call: Call) -> None:
+        """See ``synodctl ticket grant``."""
+        await change(self.service, call, "ticket", ticket=self._name(call), verb="grant")
+
+    @method()
+    async def revoke(self, call: Call) -> None:
+        """See ``synodctl ticket revoke``."""
+        await change(self.service, call, "ticket", ticket=self._name(call), verb="revoke")
+
+    @method()
+    async def standby(self, call: Call) -> None:
+        """See ``synodctl ticket standby``."""
+        await change(self.service, call, "ticket", ticket=self._name(call), verb="standby")
+
+    @method()
+    async def activate(self, call: Call) -> None:
+        """See ``synodctl ticket activate``."""
+        await change(self.service, call, "ticket", ticket=self._name(call), verb="activate")
