@@ -245,3 +245,6 @@ def test_a_satellite_takes_part_and_a_lost_link_ends_no_membership(programs: Pro
         members[0].expect("node-lost")
         members[0].kill()
         members[0].process.wait(10)
+        cluster.wait(lambda: not cluster.active("synod-groups.service"), "idle daemons exit", 75, poll=2)
+        for node in cluster.members:
+            assert "Traceback" not in cluster.journal(node, "-u", "synod*.service")
