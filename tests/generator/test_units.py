@@ -36,6 +36,8 @@ def test_the_set_is_complete():
         "synod-bus.service",
         "synod-drain.service",
         "synod-gate@.service",
+        "synod-groups.service",
+        "synod-groups.socket",
         "synod-health@.service",
         "synod-hold@.service",
         "synod-lock-holders.service",
