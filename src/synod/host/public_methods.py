@@ -3,7 +3,9 @@
 
 from typing import Final
 
-QUERIES: Final = ("status", "list-nodes", "list-units", "list-tickets", "list-locks", "bounds", "show", "why")
+QUERIES: Final = (
+    "status", "list-nodes", "list-units", "list-tickets", "list-locks", "bounds", "show", "why",
+)  # fmt: skip
 """Open to all users."""
 
 _UNITS: Final = "org.synod1.manage-units"
