@@ -17,6 +17,16 @@ pytestmark = pytest.mark.system
 RECOVERY = ("org.synod1", "/org/synod1", "org.synod1.Recovery")
 STORE = "[X-Synod]\nPrefer=node3:10 node1:5\n[Service]\nExecStart=/bin/sleep infinity\n"
 EXAMPLE = "/usr/local/bin/recover-node"
+LOCKD = f"""[Service]
+ExecStart=synodctl lock --shared lockd -- {EXAMPLE} true
+Restart=always
+RestartSec=2
+StateDirectory=lockd
+WorkingDirectory=/var/lib/lockd
+StandardOutput=append:/run/lockd.out
+[Install]
+WantedBy=multi-user.target
+"""
 HOLDER = """
 import asyncio
 from synod.client import Client
@@ -95,11 +105,15 @@ def kill(apps: Cluster, node: str, *units: str) -> None:
     apps.ok(node, "kill", "-9", *(apps.property(node, unit, "MainPID") for unit in units))
 
 
-def test_a_takeover_is_reported_once_and_waits_for_the_holders(apps: Cluster) -> None:
+def install_example(apps: Cluster, node: str) -> None:
     source = ROOT / "examples/recovery/recover-node.c"
-    compiler = "cc", "-Wall", "-Wextra", "-Werror", "-o", apps.path("node2", EXAMPLE), source, "-lsystemd"
+    compiler = "cc", "-Wall", "-Wextra", "-Werror", "-o", apps.path(node, EXAMPLE), source, "-lsystemd"
     subprocess.run(compiler, check=True, timeout=120)
-    apps.path("node2", EXAMPLE).chmod(0o755)
+    apps.path(node, EXAMPLE).chmod(0o755)
+
+
+def test_a_takeover_is_reported_once_and_waits_for_the_holders(apps: Cluster) -> None:
+    install_example(apps, "node2")
     apps.place({"store.service": STORE})
     apps.write_units(HOOKS, ["node1"])
     apps.ok("node1", "synodctl", "set-property", "InhibitMaxSec=2min")
@@ -141,6 +155,22 @@ def test_a_takeover_is_reported_once_and_waits_for_the_holders(apps: Cluster) ->
     assert apps.journal("node1", "-u", "synod-hooks").count("has failed, and is not repeated") == 2
     replayed = apps.run("node1", "timeout", "4", "synodctl", "monitor", "--after-cursor=oldest").stdout
     assert "Z node-fenced     node3 is fenced: its lease has expired\n" in replayed
+
+
+def test_a_holder_of_a_shared_lock_is_fenced_and_continues_after_its_own_power_loss(apps: Cluster) -> None:
+    install_example(apps, "node3")
+    apps.write_units({"lockd.service": LOCKD, **HOOKS}, ["node3"])
+    apps.ok("node3", "systemctl", "enable", "--now", "lockd.service", "synod-hooks.service")
+    apps.wait(apps.path("node3", "/var/lib/lockd/cursor").exists, "the first cursor")
+    assert inhibitors(apps) == {"recover-node": []}
+    apps.cut_power("node3")
+    apps.wait(lambda: apps.states("node1").get("node3") == "fenced", "node3 is fenced")
+    assert inhibitors(apps) == {}
+    apps.power_on()
+    for name, expected in (("lockd", TAKEOVER[:2]), ("hooks", [])):
+        apps.wait(lambda: "node-joined node3" in seen(apps, "node3", name), name, 60)  # noqa: B023
+        assert seen(apps, "node3", name) == [*expected, "node-joined node3"]
+    apps.ok("node3", "systemctl", "disable", "--now", "lockd.service", "synod-hooks.service")
 
 
 def test_bad_calls_get_named_errors(apps: Cluster) -> None:
