@@ -67,7 +67,7 @@ def every_page() -> pytest.MarkDecorator:
 def test_all_pages_are_there() -> None:
     assert [page.name for page in PAGES] == [
         "fence_synod_lab.8.rst", "org.synod1.5.rst", "synod-address@.service.8.rst",
-        "synod-dependency.7.rst", "synod-differences.7.rst",
+        "synod-corosync.7.rst", "synod-dependency.7.rst", "synod-differences.7.rst",
         "synod-event@.service.8.rst", "synod-events.7.rst", "synod-generator.8.rst",
         "synod-groups.7.rst",
         "synod-lock.7.rst",

@@ -12,7 +12,7 @@ from synod.bus.main import INTERFACES
 from synod.bus.service import Interface
 from synod.client.errors import ERRORS
 from tests.paths import ROOT
-from tests.test_man import bold, section, terms
+from tests.test_man import bold, section, source, terms
 
 SHARE = ROOT / "packaging/tree/usr/share"
 XML = SHARE / "dbus-1/interfaces"
@@ -46,6 +46,13 @@ def test_the_manual_describes_the_members_of_the_xml(interface: type[Interface])
     described = re.findall(r"\*\*[A-Z]\w+\*\* \(.*?\)(?=, \*|$)", "\n".join(terms(text)), re.M)
     (members,) = ElementTree.parse(XML / f"{interface.NAME}.xml").getroot()
     assert sorted(described) == sorted(map(term_of, members))
+
+
+def test_the_equivalents_of_corosync_exist() -> None:
+    named = set(re.findall(r"\*([A-Z]\w+\.[A-Z]\w+)\*", source("synod-corosync.7")))
+    members = {f"{one.NAME}.{name}" for one in INTERFACES for name in (*one.METHODS, *one.PROPERTIES)}
+    assert named
+    assert {f"org.synod1.{name}" for name in named} <= members
 
 
 def test_the_manual_describes_the_errors() -> None:
