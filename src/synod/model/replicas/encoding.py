@@ -12,7 +12,10 @@ from synod.model.files.aliases import ReportNames
 from synod.model.files.store import ReportFiles, SetFiles
 from synod.model.spec import UnitSpec
 
-APPLICATION_TAGS: Final = range(80, 100)
+APPLICATION_TAGS: Final = range(85, 100)
+"""The tags of ApplicationCommand. Inhibitors affect the placement of units, and are not among them."""
+_SHORT_ARRAYS: Final = range(0x91, 0xA0)
+"""The first byte of a MessagePack array of 1 to 15 items."""
 COMMANDS: Final = Codec(
     {
         1: commands.InitCluster,
@@ -84,7 +87,7 @@ def encode_command(command: Command) -> bytes:
 
 def is_of_application(payload: bytes) -> bool:
     """Whether a payload is a command of an application. It is not decoded: its second byte is its tag."""
-    return len(payload) > 1 and payload[1] in APPLICATION_TAGS
+    return len(payload) > 1 and payload[0] in _SHORT_ARRAYS and payload[1] in APPLICATION_TAGS
 
 
 def decode_command(payload: bytes) -> Command:
