@@ -6,7 +6,7 @@ from collections import Counter
 import pytest
 
 from synod.base.ids import NodeName
-from synod.gossip.effects import DatagramsBlocked, Effect, RoundTripMeasured
+from synod.gossip.effects import DatagramsBlocked, Effect, RoundTripMeasured, SendPacket
 from synod.gossip.events import (
     Event,
     LinkMonitor,
@@ -18,6 +18,8 @@ from synod.gossip.events import (
     Tick,
 )
 from synod.gossip.members import Status, Tier
+from synod.gossip.messages import Ping
+from synod.gossip.timing import SUCCESSORS
 from tests.gossip.world import MSEC, SEC, Host, World
 
 MESH = tuple(NodeName(f"v{number}") for number in range(5))
@@ -33,6 +35,7 @@ class Tiers(World):
         self.messages = 0
         self.reports: list[tuple[NodeName, DatagramsBlocked]] = []
         self.round_trips: dict[tuple[NodeName, NodeName], int] = {}
+        self.pinged: dict[str, set[str]] = {name: set() for name in names}
         self.mesh = [self.hosts[name] for name in MESH]
         self.children = [host for name, host in self.hosts.items() if name not in MESH]
         self.boot_all()
@@ -59,6 +62,8 @@ class Tiers(World):
                 self.reports.append((host.name, effect))
             elif isinstance(effect, RoundTripMeasured):
                 self.round_trips[host.name, effect.peer] = effect.span
+            elif isinstance(effect, SendPacket) and isinstance(effect.messages[0], Ping):
+                self.pinged[host.name].add(effect.peer)
         return effects
 
     def connect(self, one: Host, other: Host) -> None:
@@ -122,6 +127,14 @@ def test_a_child_that_fails_with_its_parent_is_suspected() -> None:
     world.fail(world.mesh[0], world.children[0])
     world.run_until(lambda: world.all_think(world.children[0], Status.SUSPECT), 60 * SEC)
     assert set(world.checker.suspected) == {"v0", "c0"}
+
+
+def test_each_node_probes_few_children_and_together_they_probe_all() -> None:
+    world = Tiers(24)
+    world.run(120 * SEC)
+    targets = [names - set(MESH) for names in world.pinged.values()]
+    assert max(map(len, targets)) == SUCCESSORS
+    assert set().union(*targets) == {host.name for host in world.children}
 
 
 def test_closed_spare_streams_cause_no_suspicion_and_no_lasting_work() -> None:

@@ -20,6 +20,8 @@ With two tiers, some mesh node has a stream to each live member, and these rules
   lengthen it, because the leader waits for the result.
 - Members are probed in turn only once per calm interval. That finds a child that failed with its parent. A
   child sleeps in between, because it draws no conclusion from its streams.
+- These probes go only to the successors in a ring of all members. A random member would usually need
+  an ARP broadcast, so every node would receive a packet for each probe in the cluster (arp(7)).
 - Only a mesh node that has lost the stream suspects a member on its own. Every other prober needs a nack
   from each live mesh node, and a helper that has a stream to the member sends none. So neither blocked
   datagrams nor a busy processor cause a suspicion of a member that has a stream.
@@ -28,6 +30,8 @@ With two tiers, some mesh node has a stream to each live member, and these rules
 
 from dataclasses import dataclass, field
 from enum import Enum
+from heapq import nsmallest
+from zlib import crc32
 
 from synod.base.ids import NodeName
 from synod.base.usec import Usec, sooner
@@ -36,7 +40,14 @@ from synod.gossip.members import Member, Status, Tier
 from synod.gossip.messages import Ack, Nack, Ping, PingRequest
 from synod.gossip.opinions import Opinions
 from synod.gossip.state import State
-from synod.gossip.timing import BACKOFF, BLOCKED_PROBES, FAULTY_PINGS_MAX, RELAYS_MAX, ROUND_TRIPS_KEPT
+from synod.gossip.timing import (
+    BACKOFF,
+    BLOCKED_PROBES,
+    FAULTY_PINGS_MAX,
+    RELAYS_MAX,
+    ROUND_TRIPS_KEPT,
+    SUCCESSORS,
+)
 
 
 class _Cause(Enum):
@@ -218,7 +229,7 @@ class Detector:
     def _ask_next(self) -> None:
         state, faulty = self._state, 0
         for _ in range(len(self._order)):
-            member = self._advance()
+            member = self._next_successor() if state.has_tiers else self._advance()
             if member.is_reachable:
                 self._ask(member, _Cause.TURN)
                 return
@@ -239,6 +250,13 @@ class Detector:
             self._order, self._cursor = self._state.some(self._order, len(self._order)), 0
         self._cursor += 1
         return self._order[self._cursor - 1]
+
+    def _next_successor(self) -> Member:
+        """The ring is ordered by a hash, because nodes with similar names tend to fail together."""
+        own = crc32(self._state.name.encode())
+        ring = nsmallest(SUCCESSORS, self._order, key=lambda one: (crc32(one.name.encode()) - own) % 2**32)
+        self._cursor = (self._cursor + 1) % len(ring)
+        return ring[self._cursor]
 
     def _ask(self, member: Member, cause: _Cause) -> None:
         state = self._state

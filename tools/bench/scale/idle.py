@@ -57,10 +57,10 @@ class _Meter:
 def measure(cluster: Cluster, nodes: Sequence[str], seconds: float) -> dict[str, Cost]:
     """Return the costs over ``seconds``. Raises SynodError if an agent ends meanwhile.
 
-    The same time passes first, because a new member loads modules and spreads its facts for some seconds.
+    Three times as long passes first: new members exchange their facts and change parents for about a minute.
     """
     meters = {node: _Meter(cluster, node) for node in nodes}
-    time.sleep(seconds)
+    time.sleep(3 * seconds)
     try:
         before = {node: meter.read() for node, meter in meters.items()}
         time.sleep(seconds)
