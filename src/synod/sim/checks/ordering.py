@@ -33,7 +33,7 @@ class _StablePeriod:
 
     agent: Agent
     peers: frozenset[NodeName]
-    ends: object
+    ends: tuple[tuple[int, NodeName | None], ...]
     """The _end() of each table of peers, so that most steps need not read all peers."""
     since: int
     until: int
