@@ -35,11 +35,13 @@ def test_the_set_is_complete():
         "synod-bound@.target",
         "synod-bus.service",
         "synod-drain.service",
+        "synod-event@.service",
         "synod-gate@.service",
         "synod-groups.service",
         "synod-groups.socket",
         "synod-health@.service",
         "synod-hold@.service",
+        "synod-hooks.service",
         "synod-lock-holders.service",
         "synod-mirror@.target",
         "synod-mount-users@.service",
@@ -160,7 +162,7 @@ def installed(tmp_path):
     place = tmp_path / "units"
     place.mkdir()
     for name in NAMES:
-        text = re.sub(r"/usr/lib/synod/synod[a-z-]*", "/bin/true", (UNITS / name).read_text())
+        text = re.sub(r"/usr/(lib/synod|bin)/synod[a-z-]*", "/bin/true", (UNITS / name).read_text())
         (place / name).write_text(text)
     return place
 
