@@ -14,6 +14,7 @@ from synod.client import BlockingGroup, Change, Group, Message, Reason
 from synod.client.errors import LimitExceededError, MembershipEndedError, UsageError
 from synod.groups.core.backlog import BYTES_MAX, FAST_BYTES_MAX
 from synod.groups.session import Session
+from synod.groups.streams import HANDSHAKES_MAX
 from synod.model.applications.groups import GroupView, ViewUpdate, apply_group_command, remove_daemons
 from synod.net import sockets
 from synod.net.authority import create_key, create_self_signed
@@ -166,13 +167,17 @@ async def test_a_sender_waits_for_a_reader_that_keeps_reading(daemons: Daemons) 
 
 
 async def test_both_sides_learn_of_an_exclusion(daemons: Daemons) -> None:
-    async with daemons.join("a") as a, daemons.join("b") as b:
+    async with daemons.join("a") as a, daemons.join("b") as b, daemons.join("a") as sender:
         daemons.publish(remove_daemons(daemons.view, [daemons.sessions["a"].machine.me.id]))
         assert await departure(b) is Reason.NODE_LOST
+        with pytest.raises(MembershipEndedError):
+            await send_all(sender, [LARGEST] * 3)
+        with pytest.raises(MembershipEndedError, match="excluded"):
+            await messages(sender, 1)
         with pytest.raises(MembershipEndedError, match="excluded"):
             await messages(a, 1)
-        with pytest.raises(MembershipEndedError):
-            await send_all(a, [LARGEST] * 3)
+        with pytest.raises(MembershipEndedError, match="excluded"):
+            await a.send(b"late")
 
 
 async def test_the_blocking_group(daemons: Daemons) -> None:
@@ -195,3 +200,19 @@ async def test_a_key_that_is_not_in_the_log_gets_no_data(daemons: Daemons) -> No
     (result,) = await asyncio.gather(reader.read(1), return_exceptions=True)
     writer.close()
     assert result == b"" or isinstance(result, OSError)
+
+
+@pytest.mark.parametrize("data", [b"", b"GET / HTTP/1.0\r\n\r\n", b"\x16\x03\x01\x40\x00"])
+async def test_strangers_are_disconnected_and_end_no_membership(daemons: Daemons, data: bytes) -> None:
+    async with daemons.join("a") as a, daemons.join("b") as b, asyncio.timeout(60):
+        address = "127.0.0.1", daemons.ports["a"]
+        strangers = [await asyncio.open_connection(*address) for _ in range(2 * HANDSHAKES_MAX)]
+        for _, writer in strangers:
+            writer.write(data)
+        for _, writer in strangers[::2]:
+            writer.close()
+        await asyncio.gather(*(reader.read() for reader, _ in strangers), return_exceptions=True)
+        for _, writer in strangers:
+            writer.close()
+        await b.send(b"afterwards")
+        assert await messages(a, 1) == [b"afterwards"]

@@ -159,7 +159,7 @@ class Group(_Membership):
         while self._unsent_bytes >= BUFFER_BYTES and self._writer is not None:
             await asyncio.wait([self._writer])
         size = self._check(messages)
-        if self._is_broken:
+        if self._is_broken or self._end is not None:
             raise self._write_error()
         self._unsent += messages
         self._unsent_bytes += size
