@@ -74,11 +74,15 @@ class System(ABC):
             self.cluster.wait(lambda: all(n == len(others) for n, _ in last_changes()), "change", _WAIT_SEC)
             end = max(usec for _, usec in last_changes())
         self.cluster.power_on()
+        self._wait_until_whole()  # the returning node would take CPU time from the other system's next run
         return (end - begin) / 1e6
+
+    def _wait_until_whole(self) -> None:
+        self.cluster.wait(self.is_whole, f"{self.name}: all nodes take part", _WAIT_SEC, poll=_POLL_SEC)
 
     @contextlib.contextmanager
     def _clients(self, modes: Sequence[str], size: int) -> Iterator[None]:
-        self.cluster.wait(self.is_whole, f"{self.name}: all nodes take part", _WAIT_SEC, poll=_POLL_SEC)
+        self._wait_until_whole()
         run = ("systemd-run", "--collect", f"--unit={_UNIT}", "--service-type=exec")
         output = (f"--property=StandardOutput=truncate:{_OUTPUT}", "--property=StandardError=journal")
         for node, mode in zip(NODES, modes, strict=True):
