@@ -87,6 +87,32 @@ def test_a_refusal_says_why(world: World) -> None:
     assert surplus.lock.notice.startswith("limit ")
 
 
+@pytest.mark.parametrize("answer", ["granted", "no-quorum"])
+def test_an_agent_that_starts_after_a_stop_keeps_the_holder(world: World, answer: str) -> None:
+    holder = ask(world, "b", replace(PLAIN, name="other"))
+    world["b"].stop_agent()
+    world.run(12 * SEC)
+    if answer == "no-quorum":
+        cut_off(world, "b")
+    world["b"].start_agent()
+    client = ask(world, "b", AT_ONCE)
+    world.run(7 * SEC)
+    assert client.lock.notice.startswith(answer)
+    assert holder.lock.state is LockState.HELD
+
+
+def test_a_request_that_may_not_wait_is_refused_if_the_agent_cannot_register(world: World) -> None:
+    world["b"].stop_agent()
+    for _ in range(4):  # b saves the commit index of its stop only with a later entry
+        world["a"].locks.ask(AT_ONCE, hold_usec=0)
+    world.run(SEC)
+    cut_off(world, "b")
+    world["b"].start_agent()
+    client = ask(world, "b", AT_ONCE)
+    world.run(7 * SEC)
+    assert client.lock.notice.startswith("no-quorum ")
+
+
 def test_new_agents_keep_the_holder_and_the_queue(world: World) -> None:
     holder, first, second = ask(world, "b"), ask(world, "c"), ask(world, "a")
     for name in "bca":

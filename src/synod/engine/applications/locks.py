@@ -49,10 +49,12 @@ class Locks:
         self._locks: Final[dict[int, LocalLock]] = {}
         self._enforced: Final[dict[int, None]] = {}
         view.share_enforced_locks(self._enforced)
+        self._delayed_at: Final[dict[int, Usec]] = {}
+        """When this agent first had to delay each request that may not wait."""
         self._is_proposing = False
         self._next_entry_at = self._next_kill_at = Usec(0)
         self.deadline: Usec | None = None
-        """When reconcile() must be called again, to kill a holder or to propose a delayed entry."""
+        """When reconcile() must be called again, to kill a holder, refuse a request or propose an entry."""
 
     def handle(self, event: LockOpened | LockClosed) -> None:
         """Record that a descriptor is open or closed."""
@@ -61,6 +63,7 @@ class Locks:
         else:
             self._locks.pop(event.id, None)
             self._enforced.pop(event.id, None)
+            self._delayed_at.pop(event.id, None)
 
     def reconcile(self) -> None:
         """Grant, refuse and revoke. Call this after the watchdog was reconciled."""
@@ -99,7 +102,6 @@ class Locks:
     def _reconcile_waiting(self, lock: LocalLock) -> None:
         view, request = self._view, lock.request
         is_covered = not view.is_lease_expiring if request.is_advisory else view.may_open_gates
-        is_cut_off = view.is_lease_expiring or (view.is_registered and not self._is_quorate())
         lacks_watchdog = view.is_watchdog_running is False and not view.may_withdraw_watchdog
         if view.is_shutting_down or view.is_leaving:
             self._update(lock.refused(LockRefusal.OTHER, self._departure_text))
@@ -108,9 +110,20 @@ class Locks:
         elif view.is_current and lacks_watchdog and not request.is_advisory:
             reason = "the watchdog of this node does not run; see: systemctl status synod-watchdog"
             self._update(lock.refused(LockRefusal.OTHER, reason))
-        elif is_cut_off and not request.may_wait:
+        elif not request.may_wait and self._is_cut_off(request.id):
             reason = "this node cannot reach a majority of the voters"
             self._update(lock.refused(LockRefusal.NO_QUORUM, reason))
+
+    def _is_cut_off(self, request_id: int) -> bool:
+        """Whether this node lacks a quorum. A new agent gets as long to register as to renew a lease."""
+        view = self._view
+        if view.is_lease_expiring:
+            return True
+        if view.is_registered:
+            return not self._is_quorate()
+        # No lease expires if the local log is empty, or lists this node as leaving or unmanaged.
+        since = self._delayed_at.setdefault(request_id, view.now)
+        return self._is_due(Usec(since + self._lease.timing.stop_at))
 
     @property
     def _departure_text(self) -> str:
@@ -120,9 +133,11 @@ class Locks:
         view, timing = self._view, self._lease.timing
         row, grace = view.state.nodes.get(view.me), timing.kill_at - timing.stop_at
         is_fenced = row is not None and row.state is NodeState.FENCED and row.boot == view.boot
+        # As for units: a replay may lack the entry that let the previous agent disarm the watchdog.
+        must_stop = view.must_stop_exclusive and (view.is_current or self._forced_stops.kill_at is not None)
         if is_fenced or (view.is_current and self._token(lock) != lock.token):
             reason, grace = "the cluster has declared this node lost", 0
-        elif view.must_stop_exclusive or (view.is_lease_expiring and not lock.is_enforced):
+        elif must_stop or (view.is_lease_expiring and not lock.is_enforced):
             reason = "this node cannot renew its lease"
         elif self._departure.ends_locks:
             reason, grace = self._departure_text, LOCK_GRACE_USEC

@@ -235,7 +235,7 @@ class NodeView:
     # Owned by fencing/lease_need.py
 
     def share_grant_holders(self, counts: Mapping[NodeName, int]) -> None:
-        """Publish the nodes that for which ``ClusterState.may_run_exclusive()`` is true."""
+        """Publish the nodes for which ``ClusterState.may_run_exclusive()`` is true."""
         self.grant_holders = counts
 
     # Owned by units/reporter.py

@@ -407,7 +407,7 @@ class FailureDetector:
                 return
 
     def _may_run_something(self, name: NodeName, node: NodeRow) -> bool:
-        """Whether any unit waits for proof that a node runs nothing."""
+        """Whether any unit or lock waits for proof that a node runs nothing."""
         if name in self._view.grant_holders and self._view.state.may_run_exclusive(name):
             return True
         return not node.has_watchdog and self._blocks_a_start(name)

@@ -304,7 +304,7 @@ class LogClosed:
 class UpdateLock:
     """Save a lock's record for the next agent, and then write its notice to the descriptor.
 
-    An ENDED lock is deleted instead of saved, and LockClosed follows.
+    The record of an ENDED lock is then deleted, and LockClosed follows.
     """
 
     lock: LocalLock
