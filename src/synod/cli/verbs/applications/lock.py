@@ -101,17 +101,22 @@ def _spawn(argv: list[str], *, is_advisory: bool) -> subprocess.Popen[bytes]:
     return subprocess.Popen(argv, close_fds=False, preexec_fn=None if is_advisory else end_with_parent)
 
 
+def _send(child: subprocess.Popen[bytes], number: int) -> None:
+    with suppress(PermissionError):  # it has changed its user, and synodctl must keep the lock for it
+        child.send_signal(number)
+
+
 def _supervise(child: subprocess.Popen[bytes], held: Lock, *, is_advisory: bool) -> int:
     """Wait for the command, and return its status as a shell does. Raises IndefiniteError after a loss."""
     exited = os.pidfd_open(child.pid)
     for number in (signal.SIGTERM, signal.SIGHUP):
-        signal.signal(number, lambda received, _: child.send_signal(received))
+        signal.signal(number, lambda received, _: _send(child, received))
     for number in (signal.SIGINT, signal.SIGQUIT):  # the terminal sends these to the command too
         signal.signal(number, signal.SIG_IGN)
-    is_lost = exited not in select.select([exited, held.fileno()], [], [])[0]
+    # If both are ready, the loss may have come first.
+    is_lost = held.fileno() in select.select([exited, held.fileno()], [], [])[0]
     if is_lost and not is_advisory:
-        with suppress(PermissionError):  # it is a set-user-ID program
-            child.terminate()
+        _send(child, signal.SIGTERM)
     status = child.wait()
     if is_lost:
         raise IndefiniteError(f"the lock '{held.name}' was lost during the command; see: synodctl status")
