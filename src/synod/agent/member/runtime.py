@@ -128,7 +128,7 @@ class RunningMember:
         )
         self._host = Host[Event, Effect](node, executor.perform, Tick())
         self._sleep, self.unit_names = SleepInhibitor(), UnitNames(node.view, unit_monitor, self.ask)
-        self._tasks, self._observers = list[asyncio.Task[None]](), list[Callable[[], None]]()
+        self._tasks: list[asyncio.Task[None]] = []
 
     def _make_gossip(self, journal: Journal) -> GossipService:
         service = GossipService(
@@ -221,8 +221,8 @@ class RunningMember:
         await self._streams.stop()
 
     def observe(self, observer: Callable[[], None]) -> None:
-        """Call a function after each event that the engine has handled."""
-        self._observers.append(observer)
+        """Call a function whenever the engine has handled events or a tick of its timer."""
+        self._host.observers.append(observer)
 
     def feed(self, event: Event) -> None:
         """Pass an event to the engine, and execute the resulting effects."""
@@ -231,8 +231,6 @@ class RunningMember:
         self._installer.notice(self.node.view)
         self.unit_names.notice()
         self.keys.notice()
-        for observer in self._observers:
-            observer()
         if self.node.view.is_registered:
             self._registered.set()
         rows = self.node.state.rows

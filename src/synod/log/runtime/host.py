@@ -36,6 +36,8 @@ class Host(Generic[EventT, EffectT]):
         self._timer: asyncio.TimerHandle | None = None
         self._due = Usec(0)
         self._is_closed = False
+        self.observers: list[Callable[[], None]] = []
+        """Called whenever the machine has handled its queued events, which include the timer's ticks."""
 
     def feed(self, event: EventT) -> None:
         """Pass an event to the machine, after any events that are already queued.
@@ -60,6 +62,8 @@ class Host(Generic[EventT, EffectT]):
         finally:
             self._is_stepping = False
         self._arm()
+        for observer in self.observers:
+            observer()
 
     def close(self) -> None:
         """Cancel the timer, and ignore all further events."""
