@@ -46,6 +46,16 @@ async def test_the_requests_of_waiters_are_refused(path: Path) -> None:
     writer.close()
 
 
+async def test_input_after_the_request_ends_the_connection(tmp_path: Path) -> None:
+    server = ControlServer(tmp_path / "root", work, work, lambda _: None)
+    await server.start_restricted(tmp_path / "api", lambda *_: asyncio.sleep(0))
+    reader, writer = await asyncio.open_unix_connection(tmp_path / "api")
+    writer.write(b'{"method": "events"}\nmore')
+    assert await asyncio.wait_for(reader.read(), 10) == b""
+    writer.close()
+    await server.stop()
+
+
 async def test_a_flood_gets_only_its_share_of_the_time(path: Path) -> None:
     """A lower bound, which a slow machine cannot break. The last requests are charged after their turns."""
     began = time.monotonic()

@@ -283,8 +283,10 @@ class ControlServer:
         else:
             verb, _, unit = text.partition(" ")
             await self._waiter(client, verb, unit.strip())
+        # Wait for the client's disconnect or the final reply. Further input would take time and memory
+        # without a limit, so it ends a restricted connection.
         with contextlib.suppress(OSError):
-            await reader.read()  # returns when the client disconnects, or after the final reply
+            await reader.read(1 if client.is_restricted else -1)
 
     async def _ask_method(self, client: Client, request: Mapping[str, Json], ask: AskMethod) -> None:
         method, params = request.get("method"), request.get("params", {})
