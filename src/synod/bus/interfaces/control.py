@@ -61,7 +61,10 @@ class Control(Interface):
             reader, writer = await asyncio.open_unix_connection(sock=ours)
             held.callback(writer.transport.abort)
             if await reader.read(_CHUNK_BYTES):
-                held.callback(spawn(self._relay(writer, uid, name, params)).cancel)
+                relay = spawn(self._relay(writer, uid, name, params))
+                held.callback(relay.cancel)
+                if name in QUERIES:
+                    await relay  # a cancelled query would stay in the agent's queue, outside the limits
                 while await reader.read(_CHUNK_BYTES):
                     pass
 

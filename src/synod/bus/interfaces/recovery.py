@@ -50,7 +50,7 @@ class Recovery(Interface):
         stream = self.service.agent.stream("events", {"cursor": cursor})
         with self._reads.held(call.uid), suppress(TimeoutError):
             async with aclosing(stream), asyncio.timeout(REQUEST_SEC) as limit:
-                watch = spawn(_expire_when_gone(call, limit))
+                watch: asyncio.Task[None] | None = None
                 try:
                     async for line in stream:
                         if "exit" in line:
@@ -60,8 +60,11 @@ class Recovery(Interface):
                         if line["events"] or is_new or call.gone.done():
                             break
                         limit.reschedule(until)
+                        # Not before the first line: a request in the agent's queue must count for its user.
+                        watch = watch or spawn(_expire_when_gone(call, limit))
                 finally:
-                    watch.cancel()
+                    if watch is not None:
+                        watch.cancel()
         if not line:
             raise NoAgentError("the agent of this node does not answer; see: systemctl status synod.service")
         return list(map(_with_types, line["events"])), line["cursor"]
