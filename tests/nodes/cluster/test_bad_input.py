@@ -204,7 +204,7 @@ def test_addresses_where_no_member_is(cluster: Cluster, tmp_path: Path) -> None:
 
 
 def test_without_an_agent_and_without_privilege(booted: Cluster) -> None:
-    denied = booted.run("node4", "runuser", "-u", "nobody", "--", "synodctl", "status")
+    denied = booted.run("node4", "runuser", "-u", "nobody", "--", "synodctl", "token")
     assert (denied.returncode, denied.stdout, denied.stderr.count("\n")) == (ExitStatus.NO_PRIVILEGE, "", 1)
     refused(booted, "node4", ExitStatus.NOT_CONFIGURED, "status")
     refused(booted, "node4", ExitStatus.NOT_CONFIGURED, "start", "db.service")
