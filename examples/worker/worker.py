@@ -3,9 +3,10 @@
 
 import asyncio
 import socket
+import sys
 
 from synod.client import Client
-from synod.client.errors import NoAgentError
+from synod.client.errors import NoAgentError, SynodError
 
 ELECTION = "example/worker"
 
@@ -43,4 +44,8 @@ async def main() -> None:
                 await asyncio.sleep(1)
 
 
-asyncio.run(main())
+try:
+    asyncio.run(main())
+except* SynodError as failures:  # for example, this node has left the cluster
+    reason = failures.exceptions[0]
+sys.exit(f"worker: {reason}")

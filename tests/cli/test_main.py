@@ -351,3 +351,8 @@ def test_what_list_units_imports() -> None:
 
 def test_run_returns_plain_statuses() -> None:
     assert isinstance(run(["--version"]), int)
+
+
+def test_a_message_for_a_group_is_not_an_argument(synodctl: Synodctl) -> None:
+    ran = synodctl("group", "send", "news", "hello")
+    assert (ran.status, "standard input" in ran.err) == (2, True)

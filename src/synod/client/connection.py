@@ -9,7 +9,8 @@ import os
 from collections.abc import Callable, Sequence
 from typing import Any, Final, Self
 
-from synod.base.errors import IndefiniteError, NoAgentError, TimedOutError, UsageError
+from synod.base.errors import IndefiniteError, NoAgentError, TimedOutError
+from synod.client.arguments import check_timeout, checked_call
 from synod.client.errors import from_name
 from synod.host.systemd.shim import (
     AuthError,
@@ -70,10 +71,9 @@ class BusConnection:
         ended, serial = self.transport.ended, self.transport.next_serial()
         if ended.done():
             raise NoAgentError(f"cannot call {member}: the connection to the system bus has ended")
-        if any(isinstance(value, str) and "\0" in value for value in body):  # the bus would disconnect
-            raise UsageError(f"an argument of {member} contains a NUL character")
+        check_timeout(timeout_sec)
         flags = MessageFlag.ALLOW_INTERACTIVE_AUTHORIZATION if is_interactive else MessageFlag.NONE
-        self.transport.send(Message(
+        self.transport.send(checked_call(
             destination=destination, path=path, interface=interface, member=member, signature=signature,
             body=list(body), flags=flags, serial=serial,
         ))  # fmt: skip

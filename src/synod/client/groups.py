@@ -14,6 +14,7 @@ from itertools import repeat
 from typing import Final, Self
 
 from synod.base.errors import SynodError, UsageError
+from synod.client.arguments import check_timeout
 from synod.client.connection import CALL_SEC
 from synod.client.errors import LimitExceededError, MembershipEndedError
 from synod.net import group_frames
@@ -95,7 +96,7 @@ class _Membership:
         size = 0
         for data in messages:
             if type(data) is not bytes:
-                raise TypeError(f"a message must be bytes, not {type(data).__name__}")
+                raise UsageError(f"a message must be bytes, not {type(data).__name__}")
             if len(data) > MESSAGE_BYTES_MAX:
                 raise LimitExceededError(f"a message may have {MESSAGE_BYTES_MAX} bytes, not {len(data)}")
             size += LENGTH_BYTES + len(data)
@@ -266,6 +267,7 @@ class BlockingGroup(_Membership):
 
     def receive(self, timeout_sec: float | None = None) -> Message | Change:
         """See Group.receive(). Raises TimeoutError after ``timeout_sec``; the membership continues."""
+        check_timeout(timeout_sec)
         deadline = None if timeout_sec is None else time.monotonic() + timeout_sec
         while not self._events:
             if self._end is not None:

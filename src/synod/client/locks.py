@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import Any, Final, Self
 
 from synod.base.errors import IndefiniteError, NoAgentError, NotQuorateError, RefusedError
+from synod.client.arguments import check_timeout
 from synod.client.connection import BusConnection
 from synod.client.errors import LimitExceededError, LockBusyError
 
@@ -51,11 +52,12 @@ class Lock:
 
     def wait_lost(self, timeout_sec: float | None = None) -> bool:
         """Block until the lock is revoked. Return False after the timeout."""
+        check_timeout(timeout_sec)
         if self._descriptor < 0:
             return True
         poll = select.poll()  # the notice stays unread, for the other processes with this descriptor
         poll.register(self._descriptor, select.POLLIN)
-        return bool(poll.poll(None if timeout_sec is None else max(timeout_sec, 0) * 1000))
+        return bool(poll.poll(None if timeout_sec is None else timeout_sec * 1000))
 
     async def lost(self) -> None:
         """Wait until the lock is revoked. release() does not end the wait."""
@@ -77,6 +79,7 @@ async def acquire(
     timeout_sec: float | None, value: str,
 ) -> Lock:  # fmt: skip
     """Implement Client.lock()."""
+    check_timeout(timeout_sec)
     arguments = name, is_shared, is_advisory, timeout_sec != 0, value
     try:
         # polkit may ask for a password. The service bounds that wait.

@@ -84,6 +84,6 @@ async def _repeat(connection: BusConnection, seconds: float, member: str, *body:
 
 def to_usec(seconds: float) -> int:
     """Convert a time span for the bus. Raises UsageError."""
-    if not 0 <= seconds < 1 << 32:
-        raise UsageError(f"{seconds} is not a usable number of seconds")
+    if not isinstance(seconds, int | float) or not 0 <= seconds < 1 << 32:
+        raise UsageError(f"{seconds!r} is not a usable number of seconds")
     return round(seconds * USEC_PER_SEC)

@@ -177,7 +177,7 @@ def status(node: Node, *troubles: str) -> dict[str, Json]:
     """Describe the cluster as this node sees it. ``troubles`` are additional warnings from the host."""
     voters: list[Json] = list(node.log_core.voters)
     troubles += tuple(LinkStatus(node.view, node.suspicions).warnings)
-    troubles += (*_failed_teardowns(node), *tier_warnings(node))
+    troubles += (*_failed_teardowns(node), *tier_warnings(node), *_retained_locks(node))
     return {
         "cluster": node.state.cluster,
         "cluster_id": node.state.cluster_id,
@@ -240,6 +240,21 @@ def _failed_teardowns(node: Node) -> tuple[str, ...]:
         f"then run: systemctl reset-failed {unit}"
         for unit in sorted(set(filter(None, failed)))
     )
+
+
+def _retained_locks(node: Node) -> list[str]:
+    """Explain the enforced locks that their node cannot release, and that no expiry of a lease ends."""
+    table, texts = node.state.applications.locks, []
+    for name in sorted(table.enforced) if node.log_core.quorate else ():
+        row = node.state.nodes[name]
+        if row.state is NodeState.UNMANAGED or (row.state is NodeState.LOST and not row.ends_with_lease):
+            locks = {claim.request.name for claim in table.claims_of(name).values() if claim.is_enforced}
+            more = f" and {len(locks) - 1} more" if len(locks) > 1 else ""
+            texts.append(
+                f"'{name}' keeps the lock '{min(locks)}'{more}, because nothing proves that the holder has "
+                f"ended; if the node is powered off, run: synodctl confirm-off {name} --yes"
+            )
+    return texts
 
 
 def _newcomers(node: Node) -> list[Json]:

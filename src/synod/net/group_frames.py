@@ -24,7 +24,8 @@ SEND_FRAME_BYTES_MAX: Final = 1 + 2 * LENGTH_BYTES + MESSAGE_BYTES_MAX
 """The limit of a member's frame, which just fits the longest message."""
 
 _SENDER_BYTES: Final = 8
-_GROUP_NAME: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.:@-]{0,127}")
+_GROUP_NAME: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.:@/-]{0,127}")
+"""The same names as those of locks."""
 
 
 class Kind(IntEnum):
@@ -75,7 +76,7 @@ def group_name_problem(name: str) -> str:
     """Return why a text is not the name of a group, or ""."""
     if _GROUP_NAME.fullmatch(name):
         return ""
-    return f"{name!r:.80} is not a group name; use up to 128 letters, digits and '_', with '.:@-' among them"
+    return f"{name!r:.80} is not a group name; use up to 128 letters, digits and '_' with '.:@/-' among them"
 
 
 def encode_block(messages: Sequence[bytes]) -> bytes:

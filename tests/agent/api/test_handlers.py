@@ -8,8 +8,9 @@ from itertools import pairwise
 import pytest
 
 from synod.agent.api.gate_first import GATES_SEC, GateFirst
-from synod.agent.api.handlers import Handlers
+from synod.agent.api.handlers import Handlers, _request
 from synod.agent.local.control_socket import Client
+from synod.base.errors import UsageError
 from synod.base.ids import UnitName
 from synod.engine.protocol.events import RequestReceived
 from synod.host.systemd.bus import NotConnectedError
@@ -113,3 +114,8 @@ async def test_an_await_goes_on_without_a_message_bus() -> None:
         raise NotConnectedError("no message bus")
 
     await asyncio.wait_for(GateFirst(gated).give_way(), SOON_SEC)
+
+
+def test_an_empty_key_of_an_attribute_is_called_a_key() -> None:
+    with pytest.raises(UsageError, match="the attribute's key is missing"):
+        _request("set-attribute", {"node": "a", "name": ""})

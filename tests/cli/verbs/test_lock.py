@@ -9,6 +9,7 @@ import pytest
 
 from synod.cli.common.options import with_json_mode
 from synod.cli.main import run
+from tests.cli.scripted_agent import ScriptedAgent, Synodctl, final
 from tests.paths import ROOT
 
 
@@ -31,14 +32,14 @@ def test_the_options_of_the_command_are_not_changed() -> None:
     assert with_json_mode(["lock", "x", "lsblk", "--json"])[-1] == "--json"
 
 
-def supervise(setup: str) -> subprocess.CompletedProcess[str]:
+def supervise(setup: str, *, is_advisory: bool = False) -> subprocess.CompletedProcess[str]:
     """Supervise the ``child`` of a script in a new process, because that changes the signal handlers."""
     script = f"""if True:
         import os, signal, subprocess
         from synod.cli.verbs.applications.lock import Lock, _supervise
         held, agent = os.pipe()
         {setup}
-        print(_supervise(child, Lock("x", 1, held), is_advisory=False))
+        print(_supervise(child, Lock("x", 1, held), is_advisory={is_advisory}))
     """
     command = [sys.executable, "-c", script]
     return subprocess.run(command, cwd=ROOT / "src", capture_output=True, text=True, timeout=60, check=False)
@@ -58,3 +59,16 @@ def test_a_signal_that_cannot_be_passed_on_does_not_release_the_lock() -> None:
         child = subprocess.Popen(["sh", "-c", "for i in 1 2 3 4 5; do kill $PPID; sleep 0.1; done; exit 3"])
         os.setuid(65534)
     """).stdout == "3\n"
+
+
+def test_the_loss_of_an_advisory_lock_is_reported_while_the_command_runs() -> None:
+    assert "the command continues without it" in supervise("""
+        os.write(agent, b"lost")
+        child = subprocess.Popen(["head", "-n1"], stdin=subprocess.PIPE)
+        os.dup2(child.stdin.fileno(), 2)
+    """, is_advisory=True).stdout
+
+
+def test_the_list_names_a_lost_holder(agent: ScriptedAgent, synodctl: Synodctl) -> None:
+    agent.answers(final(data=[{"name": "x", "node": "b", "token": 1, "node_state": "lost"}]))
+    assert "'b' is lost and cannot release its locks" in synodctl("list-locks").err

@@ -52,3 +52,8 @@ def test_bad_input_gets_one_line(root: Path, synodctl: Synodctl) -> None:
 def test_the_text_of_an_alarm_sets_no_other_variable_of_a_hook() -> None:
     lines = environment(Event(kind="alarm-raised", text='"\nPATH=$x\\'), "a").splitlines()
     assert r'SYNOD_EVENT_TEXT="\" PATH=\$x\\"' in lines
+
+
+def test_an_error_names_the_cursor_file(root: Path, agent: ScriptedAgent, synodctl: Synodctl) -> None:
+    agent.answers(batch("c:6:0:a", LOST) + LEFT)
+    assert f"{root}/no/cur: cannot save" in synodctl("monitor", f"--cursor-file={root}/no/cur").err

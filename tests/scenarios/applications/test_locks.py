@@ -6,9 +6,11 @@ from dataclasses import replace
 
 import pytest
 
+from synod.base.ids import NodeName
 from synod.engine.applications.locks import BURST_ENTRIES, ENTRY_USEC
 from synod.engine.context.view import NodeView
-from synod.engine.protocol.requests import Leave, PauseAll
+from synod.engine.protocol.requests import ConfirmOff, Leave, PauseAll
+from synod.engine.status import status
 from synod.model.applications.local_locks import LockState
 from synod.model.applications.locks import NODE_CLAIMS_MAX, LockRequest, LockTable
 from synod.model.applications.node_events import NodeEvent
@@ -182,6 +184,19 @@ def test_a_planned_outage_moves_no_lock(world: World, reason: str) -> None:
     cut_off(world, "b")
     world.run(12 * SEC)
     assert (holder.lock.state, holder.is_holding, waiter.is_holding) == (LockState.HELD, True, False)
+
+
+def test_status_explains_a_lock_that_needs_confirm_off(world: World) -> None:
+    _, waiter = ask(world, "b"), ask(world, "c")
+    assert synodctl(world, "a", PauseAll(is_paused=True)).status == 0
+    assert "the lock" not in str(status(node_of(world, "a"))["warnings"])
+    world["b"].power_cut()
+    world.run(20 * SEC)
+    warnings = str(status(node_of(world, "a"))["warnings"])
+    assert "'b' keeps the lock 'x'" in warnings
+    assert "synodctl confirm-off b --yes" in warnings
+    assert synodctl(world, "a", ConfirmOff(node=NodeName("b"))).status == 0
+    gets_it(world, waiter)
 
 
 @pytest.mark.parametrize("departure", ["shutdown", "leave"])

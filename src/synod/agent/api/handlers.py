@@ -407,8 +407,8 @@ def _request(method: str, params: Params) -> requests.Request:  # noqa: C901 (a 
             return requests.ConfirmOff(node=_node(params))
         case "set-attribute":
             return requests.AttributeRequest(
-                node=_node(params), name=_text(params, "name"), value=_optional(params, "value") or "",
-                is_runtime=params.get("runtime") is True,
+                node=_node(params), name=_text(params, "name", "the attribute's key"),
+                value=_optional(params, "value") or "", is_runtime=params.get("runtime") is True,
             )  # fmt: skip
         case "set-role":
             return requests.RoleRequest(node=_node(params), role=_role(_text(params, "role")))
@@ -439,10 +439,10 @@ def _request(method: str, params: Params) -> requests.Request:  # noqa: C901 (a 
             )
 
 
-def _text(params: Params, name: str) -> str:
+def _text(params: Params, name: str, noun: str = "") -> str:
     value = params.get(name)
     if not isinstance(value, str) or not value:
-        raise UsageError(f"'{name}' is missing")
+        raise UsageError(f"{noun or repr(name)} is missing")
     return value
 
 

@@ -44,10 +44,10 @@ class LockService:
             self._open(member, client, params)
         elif method == "list-locks":
             claims = member.node.state.applications.locks.claims
-            client.answer(ExitStatus.SUCCESS, data=[_as_data(claim) for claim in claims])
+            client.answer(ExitStatus.SUCCESS, data=[_as_data(member, claim) for claim in claims])
         else:
             holder = await self._next_holder(member, str(params.get("name")), params.get("token"))
-            client.answer(ExitStatus.SUCCESS, data=None if holder is None else _as_data(holder))
+            client.answer(ExitStatus.SUCCESS, data=None if holder is None else _as_data(member, holder))
 
     def _open(self, member: RunningMember, client: Client, params: Mapping[str, Json]) -> None:
         """Pass a descriptor to the client. REFUSED means that a limit is reached."""
@@ -111,10 +111,10 @@ def _request(values: dict[str, Any]) -> LockRequest:
     return request
 
 
-def _as_data(claim: Claim) -> Json:
+def _as_data(member: RunningMember, claim: Claim) -> Json:
     request = claim.request
     return {
         "name": request.name, "node": claim.node, "shared": request.is_shared,
         "advisory": request.is_advisory, "token": claim.token, "uid": request.uid, "pid": request.pid,
-        "value": request.value,
+        "value": request.value, "node_state": member.node.state.nodes[claim.node].state.value,
     }  # fmt: skip

@@ -94,6 +94,10 @@ class Output:
         """Return a context that prints "Still waiting for SUBJECT" and the last progress at intervals."""
         return self._progress.waiting(subject, self.note)
 
+    def explain_wait(self, text: str) -> None:
+        """Set the reason in the next "Still waiting", without printing it now."""
+        self._progress.reason = text
+
     def progress(self, text: str) -> None:
         """Print a progress message, if standard error is a terminal or verbose output is on."""
         self._progress.reason = text

@@ -11,7 +11,7 @@ from typing import Final
 
 import click
 
-from synod.base.errors import IndefiniteError, SynodError
+from synod.base.errors import IndefiniteError, SynodError, UsageError
 from synod.cli.common.options import Session, json_option, pass_session, quiet_option
 from synod.cli.common.unprivileged import password_agent
 from synod.client import BlockingClient, BlockingGroup, Change, Message
@@ -62,11 +62,13 @@ def _print(session: Session, event: Message | Change) -> None:
         session.output.note(f"{event.member.node}/{event.member.pid}: {event.reason}; members: {members}")
 
 
-@group.command()
+@group.command(context_settings={"allow_extra_args": True})
 @click.argument("name")
 @pass_session
 def send(session: Session, name: str) -> None:
     """Send each line of standard input as a message, and wait until all of them are ordered."""
+    if click.get_current_context().args:
+        raise UsageError("messages come from standard input; try: echo MESSAGE | synodctl group send NAME")
     failures: list[Exception] = []
     ordered = 0
     with _joined(session, name) as member:

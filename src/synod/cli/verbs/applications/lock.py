@@ -7,21 +7,26 @@ import os
 import select
 import signal
 import subprocess
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
 import click
 
-from synod.base.errors import IndefiniteError, UsageError
+from synod.base.errors import IndefiniteError, SynodError, UsageError
 from synod.base.usec import USEC_PER_SEC
 from synod.cli.common.names import Span
 from synod.cli.common.options import Session, data_options, pass_session, request_options
 from synod.cli.common.output import error as print_error
+from synod.cli.common.progress import FIRST_SEC, REPEAT_SEC
 from synod.cli.common.unprivileged import password_agent
 from synod.cli.verbs.unit import objects
 from synod.client import Client, Lock
+from synod.client.cluster import MANAGER
 from synod.client.errors import LockBusyError
+from synod.client.locks import INTERFACE
 from synod.model.applications.locks import name_problem
+from synod.tasks import spawn
 
 COLUMNS: Final = ("LOCK", "STATE", "MODE", "KIND", "NODE", "UID", "PID", "TOKEN", "VALUE")
 _PR_SET_PDEATHSIG: Final = 1
@@ -59,7 +64,11 @@ def lock(
     async def acquire() -> Lock:
         async with Client(is_interactive=may_ask) as client:
             seconds = None if usec is None else usec / USEC_PER_SEC
-            return await client.lock(name, is_shared=shared, is_advisory=advisory, timeout_sec=seconds)
+            explaining = spawn(_explain(client, name, session.output.explain_wait))
+            try:
+                return await client.lock(name, is_shared=shared, is_advisory=advisory, timeout_sec=seconds)
+            finally:
+                explaining.cancel()
 
     try:
         with password_agent(is_wanted=may_ask), session.output.waiting(f"the lock '{name}'"):
@@ -79,6 +88,28 @@ def lock(
             print_error(f"cannot run '{argv[0]}': {error.strerror}")
             return os.EX_UNAVAILABLE
         return _supervise(child, held, is_advisory=advisory)
+
+
+async def _explain(client: Client, name: str, tell: Callable[[str], None]) -> None:
+    """Look up the reason for the wait shortly before each "Still waiting"."""
+    await asyncio.sleep(FIRST_SEC - 1)
+    while True:
+        tell(await wait_reason(client, name))
+        await asyncio.sleep(REPEAT_SEC)
+
+
+async def wait_reason(client: Client, name: str) -> str:
+    """Name a holder of a lock, preferably one whose node cannot release it; "" if none is known."""
+    try:
+        (claims,) = await client.call(INTERFACE, "ListLocks")
+        (nodes,) = await client.call(MANAGER, "ListNodes")
+    except SynodError:  # the request outlives the agent and the bus service
+        return ""
+    holders = {node: pid for held, node, _, _, token, _, pid, _ in claims if held == name and token}
+    for node, state, *_ in nodes:
+        if node in holders and state not in ("online", "drained"):
+            return f"it is held on '{node}', whose state is {state}; see: synodctl status"
+    return next((f"PID {pid} on '{node}' holds it" for node, pid in holders.items()), "")
 
 
 def _argv(command: tuple[str, ...]) -> list[str]:
@@ -117,6 +148,9 @@ def _supervise(child: subprocess.Popen[bytes], held: Lock, *, is_advisory: bool)
     is_lost = held.fileno() in select.select([exited, held.fileno()], [], [])[0]
     if is_lost and not is_advisory:
         _send(child, signal.SIGTERM)
+    elif is_lost and child.poll() is None:
+        with suppress(OSError):  # a closed standard error must not end the wait for the command
+            print_error(f"the advisory lock '{held.name}' is lost; the command continues without it")
     status = child.wait()
     if is_lost:
         raise IndefiniteError(f"the lock '{held.name}' was lost during the command; see: synodctl status")
@@ -142,3 +176,7 @@ def list_locks(session: Session) -> None:
         )
         for row in objects(data)
     ], "request")
+    states = {row.get("node"): row.get("node_state") for row in objects(data) if row.get("token")}
+    for node, state in states.items():
+        if state in ("lost", "unmanaged"):
+            session.output.note(f"'{node}' is {state} and cannot release its locks; see: synodctl status")

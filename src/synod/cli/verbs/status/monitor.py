@@ -136,11 +136,15 @@ def _save(path: Path | None, cursor: str) -> None:
     if path.exists() and not path.is_file():
         raise UsageError(f"'{path}' is not a regular file; name another cursor file")
     new = path.with_name(f".{path.name}.new")
-    new.unlink(missing_ok=True)
-    with new.open("x") as file:
-        print(cursor, file=file, flush=True)
-        os.fsync(file.fileno())  # after a power loss, an empty file would skip events without a gap
-    new.replace(path)
+    try:
+        new.unlink(missing_ok=True)
+        with new.open("x") as file:
+            print(cursor, file=file, flush=True)
+            os.fsync(file.fileno())  # after a power loss, an empty file would skip events without a gap
+        new.replace(path)
+    except OSError as error:  # the user does not know the temporary file
+        reason = f"cannot save the cursor in this directory: {error.strerror}"
+        raise OSError(error.errno, reason, str(path)) from None
 
 
 @contextmanager
