@@ -184,3 +184,18 @@ async def test_a_node_is_not_fenced_through_the_port_of_this_node(bench: Bench) 
     bench.restart(added="Nodes=m*\nPortMap=a:me\n")
     await bench.look({A: True, B: True})
     assert bench.told == [DevicesLoaded(targets=(B,))]
+
+
+@pytest.mark.parametrize("end", ["exit 1", "kill -9 $$"])
+async def test_only_the_journal_gets_the_output_of_a_fence_agent(bench: Bench, end: str) -> None:
+    await bench.look({A: True})
+    bench.agents.make(f"echo 'opensesame exited with 3: opensesame' >&2; {end}")
+    bench.restart()
+    await bench.look({A: True})
+    public = [*bench.fencer.warnings, (await bench.fence(A)).text]
+    assert ["opensesame" in line for line in bench.logged] == [True, True]
+    (bench.root / "fence_test").write_text(f"#!/bin/sh\necho opensesame; {end}\n")  # "metadata" fails too
+    bench.restart()
+    public.append((await bench.fence(A)).text)
+    assert [text.endswith("in the journal of 'me'") for text in public] == [True] * 3
+    assert "opensesame" not in str(public)

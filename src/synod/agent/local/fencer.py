@@ -8,6 +8,9 @@ while the node is offline cannot repeat it.
 
 A device's result is reported to the engine first. With Action=reboot, the target is switched on again only
 after the engine has received the confirmation that it is off.
+
+A fence agent's output goes only to the journal. It may contain secrets, and every user can read the warnings
+and what the engine is told.
 """
 
 import asyncio
@@ -24,7 +27,7 @@ from synod.base.messages import MessageId
 from synod.config.fence import load_fence
 from synod.config.finding import Finding, Severity
 from synod.engine.protocol.events import DevicesLoaded, Event, FenceReported
-from synod.host.fence.agent import Confirmed, FenceCommand
+from synod.host.fence.agent import Confirmed, FenceCommand, without_output
 from synod.host.fence.registry import FenceRegistry
 from synod.host.journal import Journal, Priority
 from synod.host.paths import Paths
@@ -86,7 +89,8 @@ class Fencer:
     def warnings(self) -> list[str]:
         """A line for each online member whose device has failed its last check."""
         return [
-            f"the fence device for '{name}' does not work from this node: {problem}"
+            f"the fence device for '{name}' does not work from this node: "
+            f"{without_output(problem, self._me)}"
             for name, problem in sorted(self._problems.items())
             if problem and self._members.get(name)
         ]
@@ -146,6 +150,8 @@ class Fencer:
             was_passed = self._passed.pop(name, None) is not None
             if was_passed or problem != previous:
                 self._log(f"'{name}' cannot be fenced from this node, so it needs its watchdog: {problem}")
+        else:
+            self._log(f"The check of the fence device for '{name}' failed: {problem}", Priority.INFO)
         self._problems[name] = problem
         self._due[name] = _now() + (self._recheck_sec if problem else CHECK_SEC)
         self._report()
@@ -182,13 +188,19 @@ class Fencer:
         if isinstance(command, FenceCommand) and not self._has_passed(target, command):
             command = f"{command.usage.device.path} has not passed a check while '{target}' was online"
         if isinstance(command, str):
-            self._feed(FenceReported(order=order, is_confirmed=False, text=command))
+            self._report_result(order, command, is_confirmed=False)
             return
         result = await command.fence(target)
         is_confirmed = isinstance(result, Confirmed)
-        self._feed(FenceReported(order=order, is_confirmed=is_confirmed, text=result.reason))
+        self._report_result(order, result.reason, is_confirmed=is_confirmed)
         if is_confirmed and (problem := await command.restore(target)):
             self._log(f"'{target}' was fenced, but powering it on again failed: {problem}")
+
+    def _report_result(self, order: int, reason: str, *, is_confirmed: bool) -> None:
+        public = without_output(reason, self._me)
+        self._feed(FenceReported(order=order, is_confirmed=is_confirmed, text=public))
+        if public != reason:
+            self._log(f"A fence agent failed: {reason}")
 
     def _load(self) -> dict[NodeName, str]:
         try:

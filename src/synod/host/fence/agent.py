@@ -43,6 +43,8 @@ _PREFIX: Final = re.compile(r"\d{4}-\d\d-\d\d [\d:,]+ [A-Z]+: |(?:ERROR|WARNING)
 _NO_REASON: Final = "Please use '-h' for usage"
 _ALREADY_OFF: Final = "Already OFF"
 """The library prints this if it has not switched anything."""
+_QUOTED: Final = re.compile(r"(?:exited with|died of signal) \d+(?=: )")
+"""What _how() writes before an agent's output."""
 
 _Outcome = Ended | Killed | str
 """The result of running an agent. A string is the reason why it could not be started."""
@@ -226,6 +228,12 @@ def _how(outcome: Ended | Killed, timeout: Usec, secrets: Iterable[str]) -> str:
     forms = sorted({form for secret in secrets for form in _forms(secret) if form}, key=len, reverse=True)
     said = _last_line(outcome.stderr, forms) or _last_line(outcome.stdout, forms)
     return f"{how}: {said}" if said else how
+
+
+def without_output(message: str, node: NodeName) -> str:
+    """Replace the fence agent's output in a message by a reference to the journal of ``node``."""
+    found = _QUOTED.search(message)
+    return f"{message[: found.end()]}; its output is in the journal of '{node}'" if found else message
 
 
 def _forms(secret: str) -> list[str]:
