@@ -132,6 +132,24 @@ def test_synodctl_and_bad_input(apps: Cluster, programs: Programs) -> None:
     events.expect("node-lost")
 
 
+ASK_AGENT = """import json, socket, sys
+for method in sys.argv[1:]:
+    with socket.socket(socket.AF_UNIX) as agent:
+        agent.connect("/run/synod-api/agent.sock")
+        agent.sendall(json.dumps({"method": method}).encode() + b"\\n")
+        print(json.loads(agent.makefile().readline())["exit"])
+"""
+
+
+def test_the_daemon_may_call_only_the_methods_for_groups(apps: Cluster) -> None:
+    apps.ok("node1", "synodctl", "group", "send", "chat", stdin="one\n")
+    user = apps.ok("node1", "ps", "-o", "user:20=", apps.property("node1", "synod-groups", "MainPID"))
+    assert user == "synod-groups"
+    command = "setpriv", f"--reuid={user}", f"--regid={user}", "--groups=synod-api", "python3", "-c"
+    said = apps.ok("node1", *command, ASK_AGENT, "group-commit", "status", "stop", "pause", "lock")
+    assert list(map(int, said.split())) == [ExitStatus.USAGE] + [ExitStatus.NO_PRIVILEGE] * 4
+
+
 def test_the_counter_survives_kill_and_power_loss(apps: Cluster, programs: Programs) -> None:
     first = programs.start(apps, "node1", "python3", COUNTER, "10")
     first.expect("^10$")

@@ -1,11 +1,14 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The restricted socket, on which the services of the user synod-api call the agent for other users.
+"""The restricted socket, on which the services in the group synod-api call the agent for other users.
 
 Those services decide which user may do what. The agent limits what a flood of requests or a compromised
 service can do: it serves only some methods, and only for a share of its time (docs/safety.md, 4.13).
 """
 
 import asyncio
+import contextlib
+import os
+import pwd
 import time
 import types
 from collections.abc import Awaitable, Generator, Mapping
@@ -23,6 +26,8 @@ API_METHODS: Final = frozenset({
     "events", "inhibit", "acknowledge-fencing",
 })  # fmt: skip
 """No method here may return a secret, run code of the caller's choice, or declare a node to be off."""
+API_USER: Final = "synod-api"
+"""The user of synod-bus.service. Others, such as the network-facing synod-groups, get only GROUP_METHODS."""
 
 TIME_SHARE: Final = 0.2
 """The share of the agent's time that these requests may take in the long run."""
@@ -37,6 +42,9 @@ class Restricted:
 
     def __init__(self, ask: AskMethod) -> None:
         self._ask = ask
+        self._api_uids = {os.geteuid()}
+        with contextlib.suppress(KeyError):
+            self._api_uids.add(pwd.getpwnam(API_USER).pw_uid)
         self._turn = asyncio.Lock()
         self._turn_of_groups = asyncio.Lock()
         """A second queue, because a group daemon whose report waits behind a flood would be excluded."""
@@ -45,15 +53,16 @@ class Restricted:
 
     async def ask(self, client: Client, method: str, params: Mapping[str, Json]) -> None:
         """Handle a request, or refuse it with NO_PRIVILEGE."""
+        permitted = API_METHODS if client.uid() in self._api_uids else GROUP_METHODS
         async with self._turn_of_groups if method in GROUP_METHODS else self._turn:
             await asyncio.sleep(max(0.0, self._full_at - BURST_SEC / TIME_SHARE - time.monotonic()))
         self._charge(OVERHEAD_SEC)
-        if method in API_METHODS:
+        if method in permitted:
             await self._metered(self._ask(client, method, params))
             if method in CHANGES and not client.last_status:
                 client.send_status("")  # the engine has the request, so no later request can overtake it
         else:
-            client.answer(ExitStatus.NO_PRIVILEGE, f"only root may call '{method:.80}'")
+            client.answer(ExitStatus.NO_PRIVILEGE, f"this user may not call '{method:.80}'")
 
     def _charge(self, seconds: float) -> None:
         self._full_at = max(self._full_at, time.monotonic() - seconds) + seconds / TIME_SHARE

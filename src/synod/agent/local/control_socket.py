@@ -17,6 +17,7 @@ import logging
 import os
 import socket
 import stat
+import struct
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
@@ -48,6 +49,8 @@ The waiter forwards each line to PID 1, which signals all its subscribers. Most 
 
 Json = None | bool | int | str | Sequence["Json"] | Mapping[str, "Json"]
 
+_UCRED: Final = struct.Struct("iII")
+"""The pid, uid and gid of SO_PEERCRED; see unix(7)."""
 _logger: Final = logging.getLogger(__name__)
 
 
@@ -68,6 +71,15 @@ class Client:
     def is_waiting(self) -> bool:
         """Whether the client has neither received its reply nor disconnected."""
         return not self.is_answered and not self._writer.is_closing()
+
+    def uid(self) -> int | None:
+        """Return the effective uid with which the client connected, or None if the socket is closed."""
+        connection = self._writer.get_extra_info("socket")
+        try:
+            credentials = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _UCRED.size)
+        except OSError:
+            return None
+        return int(_UCRED.unpack(credentials)[1])
 
     def defer_status(self, seconds: float = DEFER_STATUS_SEC) -> None:
         """Hold back a waiter's status and extend lines for ``seconds``. The final reply is not delayed."""
