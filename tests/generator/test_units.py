@@ -229,3 +229,10 @@ def test_systemd_verifies_annotated_units_with_their_dropins(installed, tmp_path
 def test_the_agent_is_confined(installed):
     done = analyze(installed, "security", "--offline=yes", "--threshold=35", "--no-pager", "synod.service")
     assert done.returncode == 0, done.stdout[-400:]
+
+
+@pytest.mark.parametrize("name", ["synod-bus.service", "synod-groups.service"])
+def test_the_services_for_applications_have_limited_memory_and_are_killed_first(name):
+    lines = (UNITS / name).read_text().partition("[Service]")[2].splitlines()
+    assert {"OOMScoreAdjust=1000", "MemorySwapMax=0"} <= set(lines)
+    assert any(line.startswith("MemoryMax=") and line.endswith("M") for line in lines)
