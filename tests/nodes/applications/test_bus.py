@@ -195,8 +195,9 @@ def test_synodctl_over_ssh(apps: Cluster) -> None:
     assert read(apps, "node2", "Attributes", "/node/node2") == {"remote": "yes"}
     assert "'$a; b' is not a node name" in apps.run("node1", *remote, "drain", "$a; b").stderr
     assert apps.run("node1", *remote, "token").returncode == 4
-    statuses = [apps.run("node1", "synodctl", "-Hnode2:1", verb).returncode for verb in ("status", "pause")]
-    assert statuses == [7, 75]
+    for verb, status in (("status", 7), ("monitor", 7), ("list-tokens", 7), ("pause", 75)):
+        done = apps.run("node1", "synodctl", "-Hnode2:1", verb)
+        assert (done.returncode, "may have taken effect" in done.stderr) == (status, verb == "pause")
 
 
 QUERY = """import json, synod.cli.common.client as c, synod.host.public_methods as m

@@ -23,6 +23,9 @@ SSH_FAILED: Final = 255
 _HOST: Final = re.compile(r"(\w[\w.@$-]*@)?(?:(\w[\w.-]*)|\[([\w:][\w:.%-]*)\])(?::(\d{1,5}))?", re.ASCII)
 _READS_INPUT: Final = ("join", "group", "lock", "lab")
 """For other verbs, ssh must not consume the input of the script that has called synodctl."""
+_CHANGES_NOTHING: Final = (
+    *QUERIES, "monitor", "get-attribute", "list-tokens", "plan", "cat", "cat-config", "verify",
+)  # fmt: skip
 
 
 def ssh_command(host: str, words: Sequence[str], verb: str, *, is_terminal: bool) -> list[str]:
@@ -56,6 +59,6 @@ def run_on(host: str, words: Sequence[str], verb: str) -> int:
     text = f"the ssh connection to '{host}' has failed"
     if verb == "is-healthy":
         raise AgentError(text, Health.CRITICAL)
-    if verb in QUERIES:
+    if verb in _CHANGES_NOTHING:
         raise NoAgentError(text)
     raise IndefiniteError(f"{text}; if it was established, the command may have taken effect")
