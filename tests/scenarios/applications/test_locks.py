@@ -89,6 +89,13 @@ def test_a_refusal_says_why(world: World) -> None:
     assert surplus.lock.notice.startswith("limit ")
 
 
+def test_other_users_leave_room_for_root(world: World) -> None:
+    asked = [world["a"].locks.ask(replace(PLAIN, uid=1000 + count % 4)) for count in range(NODE_CLAIMS_MAX)]
+    world.run(2 * SEC)
+    assert sum(one.lock.notice.startswith("limit ") for one in asked) == 64
+    assert ask(world, "a", replace(PLAIN, name="other")).is_holding
+
+
 @pytest.mark.parametrize("answer", ["granted", "no-quorum"])
 def test_an_agent_that_starts_after_a_stop_keeps_the_holder(world: World, answer: str) -> None:
     holder = ask(world, "b", replace(PLAIN, name="other"))

@@ -16,7 +16,7 @@ from synod.engine.protocol.events import LockOpened
 from synod.host.lock_files import LockFiles
 from synod.log.runtime.clock import now
 from synod.model.applications.local_locks import LocalLock
-from synod.model.applications.locks import NODE_CLAIMS_MAX, Claim, LockRequest
+from synod.model.applications.locks import NODE_CLAIMS_MAX, Claim, LockRequest, limit_for
 
 LOCK_METHODS: Final = ("lock", "list-locks", "lock-holder")
 USER_LOCKS_MAX: Final = 64
@@ -56,8 +56,8 @@ class LockService:
         uid, uids = lock.request.uid, [one.request.uid for one in self._files.open.values()]
         if uid and uids.count(uid) >= USER_LOCKS_MAX:
             client.answer(ExitStatus.REFUSED, f"user {uid} already has {USER_LOCKS_MAX} locks on this node")
-        elif len(uids) >= NODE_CLAIMS_MAX:
-            client.answer(ExitStatus.REFUSED, f"this node already has {NODE_CLAIMS_MAX} locks")
+        elif len(uids) >= limit_for(uid, NODE_CLAIMS_MAX):
+            client.answer(ExitStatus.REFUSED, f"this node already has {len(uids)} locks")
         else:
             descriptor = self._files.create(lock)
             try:

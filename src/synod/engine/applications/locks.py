@@ -182,7 +182,7 @@ class Locks:
             lock = self._locks.get(request.id)
             if lock is None or lock.state is not LockState.WAITING or self._token(lock) is not None:
                 continue
-            if view.state.applications.locks.has_room(view.me):
+            if view.state.applications.locks.has_room(view.me, request.uid):
                 self._update(lock.refused(LockRefusal.BUSY, "another process holds it"))
             else:
                 reason = "this node or the cluster has too many locks; see: synodctl list-locks"

@@ -22,6 +22,8 @@ CLAIMS_MAX: Final = 4096
 """The most claims in a cluster. A snapshot encodes all of them between two heartbeats."""
 NODE_CLAIMS_MAX: Final = 256
 """The most claims of a node. Its agent keeps a file descriptor for each."""
+ROOT_SHARE: Final = 4
+"""The last quarter of both limits is reserved for root."""
 REQUESTS_MAX: Final = 16
 """The most requests in an entry. Each takes time in proportion to the length of its queue."""
 NAME_LENGTH_MAX: Final = 128
@@ -54,6 +56,11 @@ class LockRequest:
         if not self.value.isprintable() or len(self.value.encode()) > VALUE_BYTES_MAX:
             return f"the value of a lock must be printable text of at most {VALUE_BYTES_MAX} bytes"
         return name_problem(self.name)
+
+
+def limit_for(uid: int, limit: int) -> int:
+    """Return the number of claims, of all users together, at which a limit refuses this user."""
+    return limit - limit // ROOT_SHARE if uid else limit
 
 
 def name_problem(name: str) -> str:
@@ -118,10 +125,10 @@ class LockTable:
         """Return a node's claims by their ids, in no defined order."""
         return self._by_node.get(node, {})
 
-    def has_room(self, node: NodeName) -> bool:
-        """Whether a node may add a claim."""
-        total = sum(map(len, self._by_node.values()))
-        return total < CLAIMS_MAX and len(self.claims_of(node)) < NODE_CLAIMS_MAX
+    def has_room(self, node: NodeName, uid: int) -> bool:
+        """Whether a user of a node may add a claim."""
+        total, own = sum(map(len, self._by_node.values())), len(self.claims_of(node))
+        return total < limit_for(uid, CLAIMS_MAX) and own < limit_for(uid, NODE_CLAIMS_MAX)
 
     def apply(self, command: ChangeLocks, nodes: Nodes, index: int) -> str:
         """Apply a command, or return why it is refused. A request for which there is no room is skipped."""
@@ -132,7 +139,7 @@ class LockTable:
             return "a request for a lock is invalid"
         self._end(node, command.released, nodes, index)
         for request in command.requested:
-            if request.id not in self.claims_of(node) and self.has_room(node):
+            if request.id not in self.claims_of(node) and self.has_room(node, request.uid):
                 self._put(Claim(node=node, request=request))
                 self._grant(request.name, nodes, index)
                 if not request.may_wait and not self.claims_of(node)[request.id].token:
