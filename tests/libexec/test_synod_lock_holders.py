@@ -1,9 +1,11 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""libexec/synod-lock-holders and host/lock_files.py, with real FIFOs and processes."""
+"""libexec/synod-lock-holders and host/lock_files.py, with real sockets and processes."""
 
 import asyncio
 import os
+import select
 import signal
+import socket
 from pathlib import Path
 
 from synod.host.lock_files import LockFiles
@@ -43,5 +45,25 @@ async def test_the_next_agent_finds_the_open_descriptors_and_repeats_no_notice(t
     found = [(lock.request.id, lock.token, lock.is_enforced) for lock in LockFiles(tmp_path).take_over()]
     assert found == [(1, 7, True), (3, -1, True)]
     assert os.read(held, 100) == b"granted 7\n"
+    assert not select.select([held], [], [], 0)[0]
     os.close(held)
     os.close(damaged)
+
+
+async def test_only_a_close_ends_a_lock_whatever_happens_to_its_socket(tmp_path: Path) -> None:
+    files = LockFiles(tmp_path)
+    with (
+        socket.socket(fileno=files.create(LOCKS[0])) as shut,
+        socket.socket(fileno=files.create(LOCKS[1])) as connected,
+        socket.socket(fileno=files.create(LOCKS[2])) as unlinked,
+    ):
+        shut.shutdown(socket.SHUT_RDWR)
+        connected.connect(str(tmp_path / "1.lock"))
+        (tmp_path / "3.lock").unlink()
+        for lock in LOCKS * 600:  # more than a socket queues
+            files.update(lock.granted(7))
+        files.forget_closed()
+        assert list(files.open) == [1, 2, 3]
+        assert unlinked.recv(100, socket.MSG_DONTWAIT) == b"granted 7\n"
+    files.forget_closed()
+    assert not files.open

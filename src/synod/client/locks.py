@@ -16,6 +16,7 @@ from synod.client.errors import LimitExceededError, LockBusyError
 INTERFACE: Final = "org.synod1.Locks"
 RETRY_SEC: Final = 0.5
 """The interval between an observer's attempts while the agent or the quorum is missing."""
+_NOTICE_BYTES_MAX: Final = 4096
 _NO_TOKEN: Final = (1 << 64) - 1
 _REFUSALS: Final = {"busy": LockBusyError, "no-quorum": NotQuorateError, "limit": LimitExceededError}
 
@@ -102,8 +103,8 @@ async def _notice(descriptor: int, timeout_sec: float | None) -> str:
             await _readable(descriptor)
     except TimeoutError:
         return f"busy it was not granted within {timeout_sec:g} s"
-    # The agent writes whole lines. A second line must stay unread, because it reports the loss.
-    return b"".join(iter(lambda: os.read(descriptor, 1), b"\n")).decode()
+    # Each line is a datagram. A second line stays unread, because it reports the loss.
+    return os.read(descriptor, _NOTICE_BYTES_MAX).decode().removesuffix("\n")
 
 
 async def _readable(descriptor: int) -> None:

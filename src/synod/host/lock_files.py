@@ -1,16 +1,14 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The descriptors of locks: a FIFO ``ID.lock`` and a record ``ID.json`` in /run/synod/locks for each.
+"""The descriptors of locks. Each has three files in /run/synod/locks.
 
-The program has the FIFO open for reading and writing, so it sees no end of file when the agent exits. The
-agent has it open for writing only. The kernel then reports POLLERR when the last process has closed the
-program's descriptor, and open(2) fails with ENXIO for a later agent. Source: fifo(7), poll(2).
+``ID.lock`` is the file of the program's socket (held_sockets.py). ``ID.link`` is a symbolic link with the
+text that /proc/PID/fd shows for that socket. ``ID.json`` is the record.
 
 A record has a fixed size and is overwritten in place, so that a lock can be revoked while /run is full.
-libexec/synod-lock-holders reads it too.
+libexec/synod-lock-holders reads these files too.
 """
 
 import asyncio
-import errno
 import json
 import os
 from collections.abc import Callable
@@ -19,6 +17,7 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Final
 
+from synod.host.held_sockets import PROBE_SEC, SocketFile, bind
 from synod.log.wal.files import reporting
 from synod.model.applications.local_locks import LocalLock, LockState
 from synod.model.applications.locks import LockRequest
@@ -32,7 +31,8 @@ class LockFiles:
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
-        self._writers: dict[int, int] = {}
+        self._sockets: dict[int, SocketFile] = {}
+        self._timer: asyncio.TimerHandle | None = None
         self._closed: Callable[[int], None] = lambda _: None
         self.open: Final[dict[int, LocalLock]] = {}
         """The records by id, oldest first."""
@@ -43,14 +43,12 @@ class LockFiles:
         with reporting(f"reading '{self._directory}'"):
             found = {int(path.stem) for path in self._directory.glob("*.*") if path.stem.isdecimal()}
             for number in sorted(found - self.open.keys()):
-                try:
+                with suppress(FileNotFoundError):
                     self._watch(number)
-                except OSError as error:
-                    if error.errno not in (errno.ENXIO, errno.ENOENT):
-                        raise
-                    self._delete(number)
-                else:
+                if number in self._sockets and self._sockets[number].is_held():
                     self.update(self._read(number))
+                else:
+                    self._delete(number)
         return tuple(self.open.values())
 
     def create(self, lock: LocalLock) -> int:
@@ -60,8 +58,8 @@ class LockFiles:
             self._directory.mkdir(mode=0o700, exist_ok=True)
             try:
                 self._save(lock, "")
-                os.mkfifo(self._fifo(number), 0o600)
-                descriptor = os.open(self._fifo(number), os.O_RDWR)
+                descriptor = bind(self._socket(number), 0o600)
+                self._link(number).symlink_to(f"socket:[{os.fstat(descriptor).st_ino}]")
                 self._watch(number)
             except OSError:
                 if descriptor is not None:
@@ -74,32 +72,40 @@ class LockFiles:
     def update(self, lock: LocalLock) -> None:
         """Execute UpdateLock, unless the descriptor has been closed."""
         number = lock.request.id
-        if number not in self._writers:
+        if number not in self._sockets:
             return
         self.open[number] = lock
         with reporting(f"writing '{self._record(number)}'"):
             self._save(lock, lock.notice)  # if this agent ends here, the next agent writes the notice
             if lock.notice:
-                with suppress(BrokenPipeError, BlockingIOError):  # the program has closed or filled the FIFO
-                    os.write(self._writers[number], f"{lock.notice}\n".encode())
+                self._sockets[number].send(f"{lock.notice}\n".encode())
                 self._save(lock, "")
         if lock.state is LockState.ENDED:
             asyncio.get_running_loop().call_soon(self._forget, number)
 
+    def forget_closed(self) -> None:
+        """Report the descriptors that have been closed, without waiting for the next periodic check."""
+        for number in [number for number, file in self._sockets.items() if not file.is_held()]:
+            self._forget(number)
+
     def _watch(self, number: int) -> None:
-        self._writers[number] = os.open(self._fifo(number), os.O_WRONLY | os.O_NONBLOCK)
-        asyncio.get_running_loop().add_reader(self._writers[number], self._forget, number)
+        self._sockets[number] = SocketFile(self._socket(number))
+        self._timer = self._timer or asyncio.get_running_loop().call_later(PROBE_SEC, self._tick)
+
+    def _tick(self) -> None:
+        self._timer = asyncio.get_running_loop().call_later(PROBE_SEC, self._tick) if self._sockets else None
+        self.forget_closed()
 
     def _forget(self, number: int) -> None:
-        if (writer := self._writers.pop(number, None)) is not None:
-            asyncio.get_running_loop().remove_reader(writer)
-            os.close(writer)
-            del self.open[number]
+        if self.open.pop(number, None) is not None:
             self._delete(number)
             self._closed(number)
 
     def _delete(self, number: int) -> None:
-        self._fifo(number).unlink(missing_ok=True)
+        if (file := self._sockets.pop(number, None)) is not None:
+            file.close()
+        self._socket(number).unlink(missing_ok=True)
+        self._link(number).unlink(missing_ok=True)
         self._record(number).unlink(missing_ok=True)
 
     def _save(self, lock: LocalLock, notice: str) -> None:
@@ -116,7 +122,10 @@ class LockFiles:
             # It may be an enforced lock. No claim has this token, so the engine revokes it.
             return LocalLock(request=LockRequest(id=number, name="unknown"), state=LockState.HELD, token=-1)
 
-    def _fifo(self, number: int) -> Path:
+    def _link(self, number: int) -> Path:
+        return self._directory / f"{number}.link"
+
+    def _socket(self, number: int) -> Path:
         return self._directory / f"{number}.lock"
 
     def _record(self, number: int) -> Path:

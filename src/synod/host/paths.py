@@ -55,7 +55,7 @@ class Paths:
 
     @property
     def locks(self) -> Path:
-        """A FIFO and a record for each lock that a local program holds or waits for."""
+        """A socket and a record for each lock that a local program holds or waits for."""
         return self.runtime / "locks"
 
     @property
@@ -95,7 +95,7 @@ class Paths:
 
     @property
     def inhibitors(self) -> Path:
-        """A FIFO for each recovery inhibitor of this node. synod-bus.service owns the directory."""
+        """A socket for each recovery inhibitor of this node. synod-bus.service owns the directory."""
         return self.root / "run/synod-inhibitors"
 
     @property

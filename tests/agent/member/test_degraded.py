@@ -155,11 +155,13 @@ async def test_a_stop_that_failed_under_the_previous_agent_counts_if_it_was_for_
 async def test_the_watchdog_stays_armed_until_a_lock_is_closed(files: GateFiles, tmp_path: Path) -> None:
     lock, was_armed = LocalLock(request=LockRequest(id=1, name="x")), list[bool]()
     descriptor = files.locks.create(lock)
+    os.set_blocking(descriptor, False)
     files.locks.update(lock.granted(7))
 
     class KillingPid1(Pid1):
         def kill_lock_holders(self) -> None:
-            assert os.read(descriptor, 200).startswith(b"granted 7\nlost ")
+            assert os.read(descriptor, 200) == b"granted 7\n"
+            assert os.read(descriptor, 200).startswith(b"lost ")
             was_armed.append(self.watchdog.deadline is not None)
             os.close(descriptor)
 

@@ -61,6 +61,19 @@ with BlockingClient() as client:
     attempt("y")
 """
 
+WITH_DESCRIPTOR = """
+import asyncio, os
+from synod.host.systemd.shim import Connection, Message
+
+async def main():
+    bus = await Connection(None, needs_unix_fds=True).connect()
+    call = Message("org.synod1", "/org/synod1", "org.synod1.Locks", "ListLocks", signature="h", body=[0],
+                   unix_fds=[os.open(os.devnull, os.O_RDONLY)])
+    print((await bus.call(call)).error_name)
+
+asyncio.run(main())
+"""
+
 
 def claims(cluster: Cluster, name: str, node: str) -> list[tuple[str, int]]:
     _, rows = cluster.ask(node, "list-locks")
@@ -113,6 +126,11 @@ def test_bad_input_gets_named_errors(apps: Cluster) -> None:
     assert apps.ok("node1", *ALICE, "python3", "-c", BAD_INPUT).split() == [
         "UsageError", "UsageError", "LockBusyError", "LockBusyError", "LimitExceededError", "granted",
     ]  # fmt: skip
+
+
+def test_the_message_bus_refuses_a_call_with_a_descriptor(apps: Cluster) -> None:
+    apps.ok("node1", *BOB, "synodctl", "list-locks")
+    assert apps.ok("node1", *BOB, "python3", "-c", WITH_DESCRIPTOR).strip().endswith(".AccessDenied")
 
 
 def test_holders_never_overlap_through_faults(apps: Cluster, tmp_path: Path) -> None:

@@ -1,22 +1,21 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Removes this node's recovery inhibitors from the log when their holders end (synod-events(7)).
 
-As with systemd-logind, a holder has a FIFO open for writing, and the end of that file ends the inhibitor.
-The FIFO has a name, so the inhibitor outlasts a restart of the agent and of the bus service, which made it.
+An inhibitor ends when its holder closes the socket that the bus service has made (host/held_sockets.py).
 
-The log says which FIFOs to watch. So an inhibitor whose entry is committed after its request has failed is
-removed like any other.
+The log says which sockets to watch. So an inhibitor whose entry is committed after its request has failed
+is removed like any other.
 """
 
 import asyncio
-import os
-import stat
 from collections.abc import Awaitable, Callable
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Final
 
 from synod.engine.context.view import NodeView
 from synod.engine.protocol.requests import Commit, Request
+from synod.host.held_sockets import PROBE_SEC, SocketFile
 from synod.model.applications.inhibitors import RemoveInhibitor
 from synod.tasks import spawn
 
@@ -55,19 +54,7 @@ class HolderWatch:
 
 
 async def wait_for_close(path: Path) -> None:
-    """Return when a FIFO has no writer or has data, and at once if the path is not a FIFO."""
-    try:
-        # An unprivileged process owns the directory.
-        fifo = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_NOFOLLOW | os.O_NOCTTY)
-    except OSError:
-        return
-    loop, is_readable = asyncio.get_running_loop(), asyncio.Event()
-    try:
-        if stat.S_ISFIFO(os.fstat(fifo).st_mode):
-            os.read(fifo, 1)  # poll(2) does not report writers that were gone before the open
-    except BlockingIOError:
-        loop.add_reader(fifo, is_readable.set)
-        await is_readable.wait()
-    finally:
-        loop.remove_reader(fifo)
-        os.close(fifo)
+    """Return when no process has the socket of a file, and at once if the file is missing."""
+    with suppress(OSError), closing(SocketFile(path)) as file:
+        while file.is_held():  # noqa: ASYNC110 (there is no event to wait for)
+            await asyncio.sleep(PROBE_SEC)

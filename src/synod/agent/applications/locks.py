@@ -53,6 +53,7 @@ class LockService:
         """Pass a descriptor to the client. REFUSED means that a limit is reached."""
         self._last_id = max(self._last_id + 1, now())
         lock = LocalLock(request=_request({**params, "id": self._last_id}))
+        self._files.forget_closed()  # a program may have released this lock just before it asked again
         uid, uids = lock.request.uid, [one.request.uid for one in self._files.open.values()]
         if uid and uids.count(uid) >= USER_LOCKS_MAX:
             client.answer(ExitStatus.REFUSED, f"user {uid} already has {USER_LOCKS_MAX} locks on this node")

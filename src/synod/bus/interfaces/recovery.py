@@ -2,13 +2,13 @@
 """org.synod1.Recovery: events and recovery inhibitors (synod-events(7)).
 
 This service keeps nothing between two calls, so its restart affects no client. A reader has its cursor, and
-the agent watches the FIFO of an inhibitor.
+the agent watches the socket of an inhibitor.
 """
 
 import asyncio
 import os
 import secrets
-from contextlib import aclosing, suppress
+from contextlib import aclosing, closing, suppress
 from pathlib import Path
 from typing import Any, Final
 
@@ -20,6 +20,7 @@ from synod.bus.declarations import method
 from synod.bus.limits import UserLimit
 from synod.bus.service import Interface, Service, printable
 from synod.client.errors import LimitExceededError, from_status
+from synod.host.held_sockets import SocketFile, bind
 from synod.host.systemd.shim import Variant
 from synod.model.applications.inhibitors import TOO_MANY, USER_INHIBITORS_MAX
 from synod.model.events.records import parse_cursor
@@ -75,15 +76,15 @@ class Recovery(Interface):
         with self._changes.held(call.uid):
             await self.service.polkit.require(call, "org.synod1.inhibit-recovery", {})
             name = secrets.token_hex(8)
-            fifo = _create_fifo(self.service.paths.inhibitors / name)
+            held = _create_socket(self.service.paths.inhibitors / name)
             params = {"id": name, "uid": call.uid, "who": who, "why": why, "delay_usec": delay_usec}
             try:
                 cursor = await self.service.agent.ask("inhibit", params)
-                return os.dup(fifo), name, cursor
+                return os.dup(held), name, cursor
             except RefusedError as error:
                 raise (LimitExceededError(error) if str(error).startswith(TOO_MANY) else error) from None
             finally:
-                os.close(fifo)
+                os.close(held)
 
     @method("s id, t index")
     async def acknowledge_fencing(self, call: Call, name: str, index: int) -> None:
@@ -107,14 +108,13 @@ def _with_types(event: dict[str, Any]) -> dict[str, Variant]:
     }
 
 
-def _create_fifo(path: Path) -> int:
-    """Return a writer of a new FIFO, after removing the FIFOs without a writer. Raises StorageError."""
+def _create_socket(path: Path) -> int:
+    """Return a new socket, after removing the files of closed sockets. Raises StorageError."""
     try:
         for old in path.parent.iterdir():
-            with os.fdopen(os.open(old, os.O_RDONLY | os.O_NONBLOCK), "rb", buffering=0) as reader:
-                if reader.read(1) is not None:
+            with closing(SocketFile(old)) as file:
+                if not file.is_held():
                     old.unlink()
-        os.mkfifo(path, 0o600)
-        return os.open(path, os.O_RDWR)  # unlike O_WRONLY, this needs no reader; see fifo(7)
+        return bind(path, 0o666)  # the agent lacks CAP_DAC_OVERRIDE; the directory keeps other users out
     except OSError as error:
         raise StorageError(f"cannot create '{path}': {error.strerror}") from None
