@@ -22,7 +22,7 @@ from synod.model.rows import NodeRow
 from synod.sim.fuzz import make_fuzz_run, play
 from synod.sim.machine.machine import Machine
 from synod.sim.world import World
-from tests.scenarios.helpers import DB, MSEC, SEC, cluster, node_of, on, synodctl, systemctl
+from tests.scenarios.helpers import DB, MSEC, SEC, becomes, cluster, node_of, on, synodctl, systemctl
 
 SECONDS = 10
 
@@ -63,8 +63,14 @@ def test_the_leader_checks_a_node_only_when_it_is_missing(nodes: str) -> None:
             world.run(SECONDS * SEC)
         return any(one.code is FailureDetector._check_online.__code__ for one in calls.getstats())
 
+    def is_balanced() -> bool:
+        parents = [parent for name in nodes if (parent := node_of(world, name).view.parent)]
+        return len(parents) == len(set(parents))
+
     world = cluster(DB, nodes=nodes)
     world.run(5 * SEC)
+    becomes(world, is_balanced, "no child will change its parent, and so be missing", 600 * SEC)
+    world.run(SEC)
     assert not is_any_checked()
     world[nodes[-1]].power_cut()
     assert is_any_checked()
