@@ -25,6 +25,7 @@ from synod.model.rows import DEFAULT_LEASE_USEC
 from synod.model.spec import Reaction, UnitSpec
 from synod.sim.convergence import agree, converge, repair_all
 from synod.sim.core.clock import Rng
+from synod.sim.core.linearizability import UndecidedError
 from synod.sim.core.schedules import choose, name_fuzz_run
 from synod.sim.core.violation import StuckError, ViolationError
 from synod.sim.faults import TICKET, Fault, do
@@ -489,7 +490,7 @@ def play(fuzz_run: FuzzRun) -> World:
         converge(world, rest_usec=fuzz_run.rest_usec)
         agree(world)
         world.locks.check_history()
-    except (ViolationError, StuckError, AssertionError) as error:
+    except (ViolationError, StuckError, AssertionError, UndecidedError) as error:
         when = world.clock.now / USEC_PER_SEC
         again = name_fuzz_run("synod.sim", world.seed, fuzz_run.kept)
         error.add_note(f"at {when:.6f} s; play it again: {again}")

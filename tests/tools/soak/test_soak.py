@@ -72,7 +72,9 @@ def test_an_undecided_seed_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
     played = play_chunk(range(3, 5))
     assert (played.seeds, played.failed) == (2, None)
     assert [text.partition(" is undecided: ")[0] for text in played.undecided] == ["seed 3", "seed 4"]
-    assert "play it again: PYTHONPATH=src /usr/bin/python3 -B -m synod.sim.log 3" in played.undecided[0]
+    again = "play it again: PYTHONPATH=src /usr/bin/python3 -B -m"
+    assert f"{again} synod.sim 3" in played.undecided[0], "this seed has a history of locks"
+    assert f"{again} synod.sim.log 4" in played.undecided[1]
 
 
 def test_a_defect_is_told_with_its_seed(monkeypatch: pytest.MonkeyPatch) -> None:
