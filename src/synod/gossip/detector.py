@@ -20,7 +20,7 @@ With two tiers, some mesh node has a stream to each live member, and these rules
   lengthen it, because the leader waits for the result.
 - Members are probed in turn only once per calm interval. That finds a child that failed with its parent. A
   child sleeps in between, because it draws no conclusion from its streams.
-- These probes go only to the successors in a ring of all members. A random member would usually need
+- These probes go only to the successors in a ring of all members. Probing a random member usually needs
   an ARP broadcast, so every node would receive a packet for each probe in the cluster (arp(7)).
 - Only a mesh node that has lost the stream suspects a member on its own. Every other prober needs a nack
   from each live mesh node, and a helper that has a stream to the member sends none. So neither blocked
@@ -252,7 +252,7 @@ class Detector:
         return self._order[self._cursor - 1]
 
     def _next_successor(self) -> Member:
-        """The ring is ordered by a hash, because nodes with similar names tend to fail together."""
+        """Return the member to probe. A hash orders the ring, because nodes in a rack have similar names."""
         own = crc32(self._state.name.encode())
         ring = nsmallest(SUCCESSORS, self._order, key=lambda one: (crc32(one.name.encode()) - own) % 2**32)
         self._cursor = (self._cursor + 1) % len(ring)

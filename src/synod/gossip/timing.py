@@ -66,7 +66,7 @@ ROUND_TRIPS_KEPT: Final = 3
 """The round trips of which the shortest is reported, so that a busy moment does not count as distance."""
 
 SUCCESSORS: Final = 3
-"""With two tiers, the members that a node probes: each every 30 s. Linux keeps an ARP entry for 60 s."""
+"""How many members a node probes with two tiers: so few that their ARP entries do not expire."""
 
 BACKOFF: Final = 4
 """With two tiers, the factor by which the pauses between exchanges and between measurements grow."""
