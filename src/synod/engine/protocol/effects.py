@@ -272,6 +272,8 @@ class Fence:
 
     order: int
     target: NodeName
+    action: str = ""
+    """Either "off" or "reboot", as an administrator has requested; empty for the device's Action=."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
