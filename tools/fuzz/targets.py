@@ -18,11 +18,11 @@ from synod.base.ids import Index, Term
 from synod.base.links import parse_findings
 from synod.config import ini
 from synod.config.annotation import parse_annotation
-from synod.config.fence import parse_device
 from synod.config.keys import KEYS
 from synod.config.specifiers import Host
 from synod.engine.protocol.codec import decode_message, encode_message
 from synod.engine.protocol.messages import PeerMessage, Relay
+from synod.fence.config import parse_device
 from synod.gossip import messages as gossip
 from synod.gossip.codec import decode_gossip, encode_gossip
 from synod.groups.core import messages as groups

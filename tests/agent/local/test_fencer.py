@@ -16,7 +16,7 @@ from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.protocol.events import DevicesLoaded, Event, FenceReported
 from synod.host.journal import Journal
 from synod.host.paths import Paths
-from tests.host.fence.agents import HONEST, Agents, metadata
+from tests.fence.agents import HONEST, Agents, metadata
 from tests.host.test_journal import decode
 
 A, B, ME = NodeName("a"), NodeName("b"), NodeName("me")

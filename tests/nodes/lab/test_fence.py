@@ -35,12 +35,14 @@ with socket.create_connection((sys.argv[1], 7000), timeout=10) as stream:
 """
 # What the agent of a node will do: read the files, fence, say what came of it.
 FENCE = """import asyncio, sys
-from synod.config.fence import load_fence
-from synod.host.fence.registry import FenceRegistry
-registry = FenceRegistry(load_fence())
-assert asyncio.run(registry.review(sys.argv[1:])) == []
-result = asyncio.run(registry.find(sys.argv[1]).fence(sys.argv[1]))
-print(type(result).__name__, result.reason)
+from synod.fence.core.results import Action
+from synod.fence.devices import FenceDevices
+async def main():
+    devices = FenceDevices()
+    assert await devices.load(sys.argv[1:]) == []
+    result = await devices.start(sys.argv[1], Action.OFF).result
+    print(result.outcome.title(), result.reason)
+asyncio.run(main())
 """
 
 

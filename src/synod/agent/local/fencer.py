@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Executes fence orders with the devices that are configured on this node (synod.fence(5)).
 
-A device is used for a node only if host/fence/rules.py accepts it, and if it has passed a *check*: it has
+A device is used for a node only if fence/rules.py accepts it, and if it has passed a *check*: it has
 reported that node as on while the node was online. The node may then run without a watchdog (docs/safety.md,
 3.4 and 3.8). A passed check is saved with the digest of the device's file, because an agent that starts
 while the node is offline cannot repeat it.
@@ -24,11 +24,12 @@ from typing import Final
 from synod.base.errors import NotConfiguredError, StorageError
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
-from synod.config.fence import load_fence
 from synod.config.finding import Finding, Severity
 from synod.engine.protocol.events import DevicesLoaded, Event, FenceReported
-from synod.host.fence.agent import Confirmed, FenceCommand, without_output
-from synod.host.fence.registry import FenceRegistry
+from synod.fence.agent import without_output
+from synod.fence.core.results import Action
+from synod.fence.devices import FenceDevices
+from synod.fence.reports import NodeInfo
 from synod.host.journal import Journal, Priority
 from synod.host.paths import Paths
 from synod.model.commands import FENCE_TIMEOUT_USEC
@@ -58,7 +59,7 @@ class Fencer:
         self._feed = feed
         self._journal = journal
         self._recheck_sec = recheck_sec
-        self._registry = FenceRegistry(load_fence(root))
+        self._devices = FenceDevices(root)
         self._file = Paths(root=root).fence_checks
         self._passed = self._load()
         """For each node whose device has passed its check, the digest of that device's file."""
@@ -98,7 +99,7 @@ class Fencer:
     @property
     def is_due(self) -> bool:
         """Whether members_are() has work although no member has changed. This visits no member."""
-        return self._first_due <= _now() or self._has_save_failed or self._registry.lacks_metadata
+        return self._first_due <= _now() or self._has_save_failed or self._devices.lacks_metadata
 
     def members_are(self, members: Mapping[NodeName, bool]) -> None:
         """Start the work that is due, and report changes in the members that can be fenced.
@@ -108,7 +109,7 @@ class Fencer:
         """
         self._members = members
         self._passed = {name: digest for name, digest in self._passed.items() if name in members}
-        is_due = self._registry.lacks_metadata and self._review_due <= _now()
+        is_due = self._devices.lacks_metadata and self._review_due <= _now()
         if is_due or self._reviewed != sorted(members):
             _start(self._background, "review", self._review)
         self._start_checks()
@@ -117,19 +118,19 @@ class Fencer:
 
     async def _review(self) -> None:
         members = sorted(self._members)
-        for found in await self._registry.review([self._me, *members]):
+        for found in await self._devices.load([self._me, *members]):
             self._log_once(found, Priority.INFO if found.severity is Severity.INFO else Priority.WARNING)
         self._reviewed, self._review_due = members, _now() + self._recheck_sec
         self._start_checks()
         self._report()
 
-    def _commands(self) -> dict[NodeName, FenceCommand]:
+    def _commands(self) -> dict[NodeName, NodeInfo]:
         """Return the device of each member, if the rules accept it."""
-        found = {name: self._registry.find(name) for name in self._reviewed or () if name in self._members}
-        return {name: command for name, command in found.items() if isinstance(command, FenceCommand)}
+        found = {name: self._devices.node(name) for name in self._reviewed or () if name in self._members}
+        return {name: command for name, command in found.items() if not command.problem}
 
-    def _has_passed(self, name: NodeName, command: FenceCommand) -> bool:
-        return self._passed.get(name) == command.usage.device.digest
+    def _has_passed(self, name: NodeName, command: NodeInfo) -> bool:
+        return self._passed.get(name) == _digests(command)
 
     def _start_checks(self) -> None:
         """Check the devices of online members: an offline node cannot show that "on" is reported."""
@@ -139,11 +140,11 @@ class Fencer:
             if self._members[name] and self._due.get(name, 0) <= _now():
                 _start(self._checks, name, partial(self._check, name, command))
 
-    async def _check(self, name: NodeName, command: FenceCommand) -> None:
-        problem = await command.problem(name)
+    async def _check(self, name: NodeName, command: NodeInfo) -> None:
+        problem = next((port.problem for port in await self._devices.check(name) if port.problem), "")
         previous = self._problems.get(name)
         if not problem:
-            self._passed[name] = command.usage.device.digest
+            self._passed[name] = _digests(command)
         # A node that loses its power during the check makes it fail, and needs the device just then. So a
         # device that has passed is dropped only if it fails again, while the node is still online.
         elif previous or not self._has_passed(name, command):
@@ -160,7 +161,7 @@ class Fencer:
     def _report(self) -> None:
         """Tell the engine which members can be fenced, once every first check has ended."""
         commands = self._commands()
-        usable = {name: found.usage for name, found in commands.items() if self._has_passed(name, found)}
+        usable = {name: found for name, found in commands.items() if self._has_passed(name, found)}
         awaited = (name for name in commands if self._members[name] and name not in self._problems)
         if self._reviewed is None or any(name not in usable for name in awaited):
             return
@@ -183,18 +184,12 @@ class Fencer:
 
     async def _fence(self, order: int, target: NodeName) -> None:
         if self._reviewed is None:  # the log still has the report of the previous agent
-            await self._registry.review([self._me, target, *self._members, *self._passed])
-        command = self._registry.find(target)
-        if isinstance(command, FenceCommand) and not self._has_passed(target, command):
-            command = f"{command.usage.device.path} has not passed a check while '{target}' was online"
-        if isinstance(command, str):
-            self._report_result(order, command, is_confirmed=False)
-            return
-        result = await command.fence(target)
-        is_confirmed = isinstance(result, Confirmed)
-        self._report_result(order, result.reason, is_confirmed=is_confirmed)
-        if is_confirmed and (problem := await command.restore(target)):
-            self._log(f"'{target}' was fenced, but powering it on again failed: {problem}")
+            await self._devices.load([self._me, target, *self._members, *self._passed])
+        operation = self._devices.start(target, Action.FENCE, passed=self._passed.get(target, "").split())
+        proof = await operation.proof
+        self._report_result(order, proof.reason, is_confirmed=proof.is_confirmed)
+        if proof.is_confirmed and not (result := await operation.result).is_confirmed:
+            self._log(f"'{target}' was fenced, but powering it on again failed: {result.reason}")
 
     def _report_result(self, order: int, reason: str, *, is_confirmed: bool) -> None:
         public = without_output(reason, self._me)
@@ -244,6 +239,10 @@ def _start(
     if key not in running:
         running[key] = spawn(work())
         running[key].add_done_callback(lambda _: running.pop(key))
+
+
+def _digests(info: NodeInfo) -> str:
+    return " ".join(digest for level in info.levels for digest in level.digests)
 
 
 def _now() -> float:

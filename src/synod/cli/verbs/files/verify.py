@@ -13,15 +13,16 @@ from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
 from synod.base.usec import Usec
 from synod.cli.common.options import Session, json_option, no_pager_option, pass_session, quiet_option
-from synod.config.fence import SUFFIX, FenceConfig, load_fence, read_devices
 from synod.config.finding import Finding, Severity
 from synod.config.schema import ETCD
 from synod.config.settings import load_host, load_settings
 from synod.config.verify.linter import has_errors
 from synod.config.verify.linter import verify as find
 from synod.engine.fencing.lease import ETCD_STOP_AGE_USEC, STOP_AGE_USEC, LeaseTiming
-from synod.host.fence.agent import FenceCommand
-from synod.host.fence.registry import FenceRegistry
+from synod.fence.agent import Catalog
+from synod.fence.config import SUFFIXES, FenceConfig, load_fence, read_devices
+from synod.fence.registry import FenceRegistry
+from synod.fence.reports import NodeInfo
 from synod.host.paths import Paths
 from synod.host.virtualization import virtualization
 
@@ -36,24 +37,21 @@ def verify(session: Session, files: tuple[Path, ...]) -> int:
     """Check annotations and fence devices, without the agent."""
     paths = Paths.from_environment()
     root = paths.root
-    units = [path for path in files if path.suffix != SUFFIX]
+    units = [path for path in files if path.suffix not in SUFFIXES]
     node = NodeName(load_host(root).host_name.partition(".")[0].lower())
     installed = load_fence(root)
-    registry = FenceRegistry(installed)
-    # The devices are judged as the agent judges them, but of the members only this node is known here.
-    reviewed = asyncio.run(registry.review([node]))
+    registry = _judged(installed, node)
     findings: list[Finding] = []
     if units or not files:
         machine = virtualization() if root == Path("/") else ""
-        needs_watchdog = _needs_watchdog(installed, registry.find(node))
+        needs_watchdog = _needs_watchdog(installed, registry.plan(node).info)
         stop_usec = _stop_usec(paths) if needs_watchdog else None
         findings += find(
             root, units or None, virtualization=machine, needs_watchdog=needs_watchdog, stop_usec=stop_usec
         )
     if files:
-        given = read_devices(path for path in files if path.suffix == SUFFIX)
-        reviewed = asyncio.run(FenceRegistry(given).review([node]))
-    findings += reviewed
+        registry = _judged(read_devices(path for path in files if path.suffix in SUFFIXES), node)
+    findings += registry.findings()
     if session.output.is_json:
         session.output.data([asdict(found) for found in findings])
     else:
@@ -62,10 +60,16 @@ def verify(session: Session, files: tuple[Path, ...]) -> int:
     return ExitStatus.FAILURE if has_errors(findings) else ExitStatus.SUCCESS
 
 
-def _needs_watchdog(installed: FenceConfig, device: FenceCommand | str) -> bool:
+def _judged(config: FenceConfig, node: NodeName) -> FenceRegistry:
+    """Judge the files as the daemon does, but without the credentials and the other members."""
+    metadata = asyncio.run(Catalog().read_all(device.agent for device in config.devices))
+    return FenceRegistry(config, metadata, [node])
+
+
+def _needs_watchdog(installed: FenceConfig, info: NodeInfo) -> bool:
     """Return whether it is certain that no fence device replaces this node's watchdog."""
-    if isinstance(device, FenceCommand):
-        return device.usage.is_auxiliary
+    if not info.problem:
+        return info.is_auxiliary
     # A file that this user may not read is only a warning, and might name this node.
     return all(found.severity is Severity.ERROR for found in installed.problems)
 

@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from synod.host.fence.process import OUTPUT_BYTES_MAX, Ended, Killed, run
+from synod.fence.process import OUTPUT_BYTES_MAX, Ended, Killed, run
 
 ENVIRONMENT = {"PATH": os.environ["PATH"]}
 

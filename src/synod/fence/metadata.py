@@ -20,6 +20,8 @@ class Parameter:
     kind: str
     """The content type, such as "boolean", "second" or "string"."""
     default: str
+    is_required: bool = False
+    summary: str = ""
 
     @property
     def is_on_by_default(self) -> bool:
@@ -37,6 +39,8 @@ class Metadata:
     actions: tuple[str, ...]
     unfences: bool
     """Whether a node has to run the action "on" when it boots: the agent leaves a fenced node running."""
+    summary: str = ""
+    description: str = ""
 
     def spelling(self, key: str) -> str | None:
         """Return the listed name of an option, where "-" stands for "_"; None if the option is unknown."""
@@ -62,11 +66,18 @@ def parse_metadata(text: str) -> Metadata:
         name, content = element.get("name", ""), element.find("content")
         facts = content.attrib if content is not None else {}
         parameters[name] = Parameter(
-            name=successors.get(name, name), kind=facts.get("type", ""), default=facts.get("default", "")
-        )
+            name=successors.get(name, name), kind=facts.get("type", ""), default=facts.get("default", ""),
+            is_required=element.get("required") == "1", summary=_line(element.findtext("shortdesc", "")),
+        )  # fmt: skip
     return Metadata(
         name=root.get("name", ""),
+        summary=_line(root.get("shortdesc", "")),
+        description=_line(root.findtext("longdesc", "")),
         parameters=parameters,
         actions=tuple(action.get("name", "") for action in actions),
         unfences=any(action.get("name") == "on" and action.get("automatic") == "1" for action in actions),
     )
+
+
+def _line(text: str) -> str:
+    return " ".join(text.split())

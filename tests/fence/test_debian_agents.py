@@ -2,7 +2,7 @@
 """The verdict on every fence agent of Debian 12 and 13, compared with the tables in tests/golden/fence.
 
 SYNOD_REWRITE=1 rewrites the tables. Before you accept the line of a new agent, read how its source finds the
-power state and whether it uses the port: the metadata does not tell everything (host/fence/rules.py).
+power state and whether it uses the port: the metadata does not tell everything (fence/rules.py).
 
 Debian 12's agents are installed on the host. Those of Debian 13 are downloaded and unpacked; they run with
 their own library, but on the host's Python.
@@ -16,9 +16,9 @@ from pathlib import Path
 import pytest
 
 from synod.base.usec import format_span
-from synod.config.fence import DeviceError, parse_device
-from synod.host.fence.metadata import parse_metadata
-from synod.host.fence.rules import REQUIRED_OPTIONS, judge
+from synod.fence.config import DeviceError, parse_device
+from synod.fence.metadata import parse_metadata
+from synod.fence.rules import REQUIRED_OPTIONS, judge
 from synod.lab import sources
 from tests.paths import GOLDEN
 

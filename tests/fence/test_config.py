@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from synod.base.errors import ConfigError
 from synod.base.ids import NodeName
-from synod.config.fence import OPTIONS_BYTES_MAX, FenceAction, FenceConfig, load_fence, parse_device
+from synod.fence.config import OPTIONS_BYTES_MAX, FenceAction, FenceConfig, load_fence, parse_device
 
 PATH = Path("/etc/synod/fence.d/rack.fence")
 NODE1, NODE2, NODE3 = NodeName("node1"), NodeName("node2"), NodeName("node3")
@@ -134,7 +134,6 @@ def test_unknown_settings_are_ignored_with_a_warning():
 
 def test_no_directory_is_no_device(tmp_path):
     assert load_fence(tmp_path) == FenceConfig()
-    assert load_fence(tmp_path).device_of(NODE1) is None
 
 
 def test_files_are_read_by_name_and_others_left_alone(tmp_path):
@@ -145,8 +144,7 @@ def test_files_are_read_by_name_and_others_left_alone(tmp_path):
     config = load_fence(tmp_path)
     assert [device.name for device in config.devices] == ["a", "b"]
     assert (config.problems, config.warnings) == ((), ())
-    found = [config.device_of(node) for node in (NODE1, NODE2, NODE3)]
-    assert [device and device.name for device in found] == ["a", "b", None]
+    assert [device.named for device in config.devices] == [(NODE1,), (NODE2,)]
 
 
 def test_a_broken_file_does_not_take_the_others_along(tmp_path):
@@ -179,14 +177,3 @@ def test_what_is_no_file_is_refused(tmp_path):
     (tmp_path / "etc/synod/fence.d/c.fence").symlink_to("nowhere")
     reasons = [problem.message for problem in load_fence(tmp_path).problems]
     assert reasons == ["is not a regular file", *reasons[1:2], "cannot be read: No such file or directory"]
-
-
-def test_two_devices_for_one_node_are_refused_when_it_comes_to_that(tmp_path):
-    write(tmp_path, "a.fence", LEAST.replace("node1", "node*"))
-    write(tmp_path, "b.fence")
-    config = load_fence(tmp_path)
-    with pytest.raises(ConfigError, match=r"b\.fence:3: this file and .*a\.fence both name 'node1'; remove"):
-        config.device_of(NODE1)
-    device = config.device_of(NODE2)
-    assert device is not None
-    assert device.name == "a"

@@ -128,7 +128,9 @@ async def _readable(descriptor: int, seconds: float) -> bool:
     ready = asyncio.Event()
     loop.add_reader(descriptor, ready.set)
     try:
-        await asyncio.wait_for(ready.wait(), seconds)
+        # wait_for() of Python 3.11 can lose a cancellation, and delays the kill that follows it.
+        async with asyncio.timeout(seconds):
+            await ready.wait()
     except TimeoutError:
         return False
     finally:

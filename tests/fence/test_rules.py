@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from synod.base.usec import USEC_PER_SEC
-from synod.config.fence import DeviceError, parse_device
-from synod.host.fence.metadata import Metadata, parse_metadata
-from synod.host.fence.rules import Usage, judge
+from synod.fence.config import DeviceError, parse_device
+from synod.fence.metadata import Metadata, parse_metadata
+from synod.fence.rules import Usage, judge
 
 
 @functools.cache

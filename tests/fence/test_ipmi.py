@@ -14,8 +14,7 @@ from pathlib import Path
 import pytest
 
 from synod.base.ids import NodeName
-from synod.host.fence.agent import Confirmed, Failed, FenceCommand
-from tests.host.fence.agents import accepted, reviewed
+from synod.fence.core.results import Action
 
 NODE1, NODE2 = NodeName("node1"), NodeName("node2")
 START_SEC = 10.0
@@ -95,56 +94,54 @@ def controller(tmp_path: Path) -> Iterator[Controller]:
 IPMI = "Agent=fence_ipmilan\n"
 
 
-async def test_a_management_controller_switches_a_node_off_and_on(controller: Controller) -> None:
-    rack = await accepted(f"{IPMI}Nodes=node1\nAction=reboot\n{controller.options()}")
-    assert not rack.usage.is_auxiliary
+async def test_a_management_controller_switches_a_node_off_and_on(rack, controller):
+    await rack.load(f"{IPMI}Nodes=node1\nAction=reboot\n{controller.options()}")
+    assert not rack.devices.node(NODE1).is_auxiliary
     assert await rack.problem(NODE1) == ""
-    result = await rack.fence(NODE1)
-    assert isinstance(result, Confirmed), result.reason
+    result = await rack.switch(NODE1)
+    assert result.outcome == "confirmed", result.reason
     assert not controller.machine.exists()
     assert "reports 'node1' as off although it is running" in await rack.problem(NODE1)
-    assert await rack.restore(NODE1) == ""
+    assert (await rack.switch(NODE1, Action.ON)).is_confirmed
     assert controller.machine.exists()
 
 
-async def test_a_controller_that_refuses_the_password_proves_nothing(controller: Controller) -> None:
-    rack = await accepted(f"{IPMI}Nodes=node1\n{controller.options(password='guess')}")
+async def test_a_controller_that_refuses_the_password_proves_nothing(rack, controller):
+    await rack.load(f"{IPMI}Nodes=node1\n{controller.options(password='guess')}")
     assert "'status' of 'node1' exited with 1" in await rack.problem(NODE1)
-    assert isinstance(await rack.fence(NODE1), Failed)
+    assert (await rack.switch(NODE1)).outcome == "failed"
     assert controller.machine.exists()
 
 
 @pytest.mark.parametrize("nodes", ["Nodes=node1 node2", "Nodes=node*", "PortMap=node1:127.0.0.1 node2:::1"])
-async def test_one_controller_is_no_device_for_two_nodes(controller: Controller, nodes: str) -> None:
-    registry, (error,) = await reviewed(f"{IPMI}{nodes}\n{controller.options()}")
+async def test_one_controller_is_no_device_for_two_nodes(rack, controller, nodes):
+    (error,) = await rack.load(f"{IPMI}{nodes}\n{controller.options()}")
     assert (error.line, error.severity) == (3, "error")
     assert "would switch off the same machine for every node" in error.message
-    assert registry.find(NODE1) == registry.find(NODE2) == str(error)
+    assert rack.refusal(NODE1) == rack.refusal(NODE2) == str(error)
 
 
-async def test_a_copied_file_with_the_address_of_another_node_is_refused(controller: Controller) -> None:
+async def test_a_copied_file_with_the_address_of_another_node_is_refused(rack, controller):
     first = f"{IPMI}Nodes=node1\n{controller.options()}"
     options = controller.options(password="other").replace("ip=", "ipaddr=")
     second = f"Agent=fence_idrac\nNodes=node2\n{options}delay=1"
-    registry, (error,) = await reviewed(first, second)
+    (error,) = await rack.load(first, second)
     assert "'node2' has the same device and port as 'node1' in " in error.message
-    assert registry.find(NODE1) == registry.find(NODE2) == str(error)
+    assert rack.refusal(NODE1) == rack.refusal(NODE2) == str(error)
 
 
-async def test_each_file_switches_off_its_own_machine(controller: Controller, tmp_path: Path) -> None:
+async def test_each_file_switches_off_its_own_machine(rack, controller, tmp_path):
     """port_as_ip=no must not reach the agent, which would take it for yes."""
     with running(tmp_path / "node2") as second:
         files = (f"{IPMI}Nodes=node1\n{controller.options()}", f"{IPMI}Nodes=node2\n{second.options()}")
-        registry, findings = await reviewed(*(f"{text}port_as_ip=no\n" for text in files))
-        rack = registry.find(NODE2)
+        findings = await rack.load(*(f"{text}port_as_ip=no\n" for text in files))
         assert findings == []
-        assert isinstance(rack, FenceCommand)
-        assert isinstance(await rack.fence(NODE2), Confirmed)
+        assert (await rack.switch(NODE2)).outcome == "confirmed"
         assert (controller.machine.exists(), second.machine.exists()) == (True, False)
 
 
-async def test_with_port_as_ip_the_port_selects_the_controller(controller: Controller) -> None:
+async def test_with_port_as_ip_the_port_selects_the_controller(rack, controller):
     options = controller.options().replace("ip=127.0.0.1", "port_as_ip=yes")
-    rack = await accepted(f"{IPMI}PortMap=node1:127.0.0.1 node2:127.0.0.2\n{options}")
-    assert isinstance(await rack.fence(NODE1), Confirmed)
+    await rack.load(f"{IPMI}PortMap=node1:127.0.0.1 node2:127.0.0.2\n{options}")
+    assert (await rack.switch(NODE1)).outcome == "confirmed"
     assert not controller.machine.exists()

@@ -13,8 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from synod.host.fence.agent import Confirmed, Failed, FenceCommand
-from tests.host.fence.agents import MEMBERS, accepted, reviewed
+from tests.fence.agents import MEMBERS
 
 # The fake driver takes up to 11 s to switch a machine off.
 pytestmark = [pytest.mark.slow, pytest.mark.sweep(keep=0)]
@@ -80,26 +79,24 @@ def uri(node: str) -> str:
     return f"/redfish/v1/Systems/{SYSTEMS[node]}"
 
 
-async def test_only_the_machine_of_the_node_is_switched_off(controller: Controller) -> None:
+async def test_only_the_machine_of_the_node_is_switched_off(rack, controller):
     files = (controller.file(f"Nodes={one}", f"ssl_insecure=1\nsystems_uri={uri(one)}") for one in MEMBERS)
-    registry, findings = await reviewed(*files)
-    rack = registry.find(NODE1)
+    findings = await rack.load(*files)
     assert findings == []
-    assert isinstance(rack, FenceCommand)
     assert await rack.problem(NODE1) == ""
-    result = await rack.fence(NODE1)
-    assert isinstance(result, Confirmed), result.reason
+    result = await rack.switch(NODE1)
+    assert result.outcome == "confirmed", result.reason
     assert controller.power() == ["Off", "On", "On"]
 
 
-async def test_a_file_that_would_switch_off_another_machine_is_refused(controller: Controller) -> None:
+async def test_a_file_that_would_switch_off_another_machine_is_refused(rack, controller):
     first = uri(NODE1)
     for nodes, options in ((f"PortMap=node1:{first}", ""), ("Nodes=node*", f"systems_uri={first}")):
-        registry, (error,) = await reviewed(controller.file(nodes, f"ssl_insecure=1\n{options}"))
-        assert registry.find(NODE1) == str(error)
+        (error,) = await rack.load(controller.file(nodes, f"ssl_insecure=1\n{options}"))
+        assert rack.refusal(NODE1) == str(error)
 
 
-async def test_a_certificate_is_verified_if_ssl_insecure_is_false(controller: Controller) -> None:
-    rack = await accepted(controller.file("Nodes=node1", f"ssl_insecure=no\nsystems_uri={uri(NODE1)}"))
-    assert isinstance(await rack.fence(NODE1), Failed)
+async def test_a_certificate_is_verified_if_ssl_insecure_is_false(rack, controller):
+    await rack.load(controller.file("Nodes=node1", f"ssl_insecure=no\nsystems_uri={uri(NODE1)}"))
+    assert (await rack.switch(NODE1)).outcome == "failed"
     assert controller.power() == ["On", "On", "On"]

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from synod.engine.protocol.events import DevicesLoaded, FenceReported
-from synod.host.fence.agent import PATH
-from synod.host.fence.process import Ended, run
+from synod.fence.agent import PATH
+from synod.fence.process import Ended, run
 from tests.agent.local.test_fencer import A, Bench
 from tests.paths import ROOT
 

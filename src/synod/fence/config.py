@@ -1,10 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Parses the fence devices in /etc/synod/fence.d/NAME.fence (synod.fence(5)). It runs no fence agent.
+"""Parses NAME.fence and NAME.topology in /etc/synod/fence.d (synod.fence(5)). It runs no fence agent.
 
-A file with an error defines no device, because incomplete settings could switch off the wrong outlet. Other
-files are not affected. It is an error if two devices name the same node: the node could have two power
-supplies, and switching off only one of them proves nothing. The rules that need the fence agent's metadata
-are in host/fence/rules.py.
+A file with an error defines no device, because incomplete settings could switch off the wrong outlet. The
+rules that need the fence agent's metadata are in rules.py, and those that span files in registry.py.
 """
 
 import hashlib
@@ -12,7 +10,7 @@ import os
 import re
 import stat
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from fnmatch import fnmatchcase
 from pathlib import Path
@@ -20,22 +18,29 @@ from typing import Final
 
 from synod.base.errors import ConfigError
 from synod.base.ids import NodeName, is_node_name
-from synod.base.usec import Usec
+from synod.base.usec import Usec, parse_span
 from synod.config.finding import Finding, finding
 from synod.config.ini import FILE_BYTES_MAX, Assignment, IniFile, parse
 from synod.config.values import choice, parse_boolean, parse_timeout, words
 
 DIRECTORY: Final = "etc/synod/fence.d"
 SUFFIX: Final = ".fence"
+TOPOLOGY_SUFFIX: Final = ".topology"
+SUFFIXES: Final = (SUFFIX, TOPOLOGY_SUFFIX)
+COUNT_MAX: Final = 100
+"""The limit of Retries= and ParallelActions=. A larger number is a mistake."""
 OPTIONS_BYTES_MAX: Final = 16384
 """A fence agent reads its options from a pipe or a file. No real agent needs this many bytes."""
 
 RESERVED: Final = ("action", "port", "plug", "nodename")
 """Options that Synod sets for each request, and that a file must not set."""
 
+AGENT_NAME: Final = re.compile(r"fence_[A-Za-z0-9_]{1,64}")
+
 _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,63}")
-_AGENT: Final = re.compile(r"fence_[A-Za-z0-9_]{1,64}|/[^\0]{1,255}")
+_AGENT: Final = re.compile(AGENT_NAME.pattern + r"|/[^\0]{1,255}")
 _OPTION: Final = re.compile(r"[A-Za-z][A-Za-z0-9_.-]{0,63}")
+_OPTION_SECTIONS: Final = ("Options", "Credentials")
 _PATTERN: Final = re.compile(r"[A-Za-z0-9?*\[\]!-]{1,100}")
 
 
@@ -75,6 +80,12 @@ class FenceDevice:
     """Whether the device must also report the node as off."""
     options: tuple[tuple[str, str], ...] = field(default=(), repr=False)
     """The options for the fence agent. They may include passwords."""
+    credentials: Mapping[str, str] = field(default_factory=dict, repr=False)
+    """The name of a credential, by option. That name is the option's value until the credential is read."""
+    requires: tuple[str, ...] = ()
+    """The devices that switch the other power supplies of the nodes."""
+    retries: int = 0
+    parallel_actions: int = 1
     lines: Mapping[str, int] = field(default_factory=dict)
     """The last line that assigns each key, by ``SECTION.KEY``."""
     digest: str = field(default="", repr=False)
@@ -98,7 +109,11 @@ class FenceDevice:
         """Split the node's port as fence agents do: "3,04" is the outlets 3 and 4."""
         separators = [value for key, value in self.options if key.replace("-", "_") == "plug_separator"]
         plugs = self.port(node).split("".join(separators[-1:]).strip('"') or ",")
-        return tuple(plug.lstrip("0") or "0" if plug.isdecimal() else plug for plug in plugs)
+        return tuple(map(plain_plug, plugs))
+
+    def setting_of(self, option: str) -> str:
+        """Return ``SECTION.KEY`` of an option."""
+        return f"{'Credentials' if option in self.credentials else 'Options'}.{option}"
 
     def line_of(self, node: NodeName) -> int:
         """Return the line of the setting that lists the node."""
@@ -106,24 +121,54 @@ class FenceDevice:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Topology:
+    """The levels and delays of some nodes. The defaults apply to a node without such a file."""
+
+    path: Path = Path()
+    nodes: tuple[str, ...] = ()
+    """Names or shell patterns."""
+    levels: tuple[tuple[int, tuple[str, ...]], ...] = ()
+    """The line and the device names of each level. "%n" stands for the node's name."""
+    delay_usec: int = 0
+    randomized_delay_usec: int = 0
+    error: Finding | None = None
+    """Why the file is rejected. Its nodes are then not fenced, because they might need its delay."""
+
+    @property
+    def named(self) -> tuple[NodeName, ...]:
+        """The nodes that the file lists by name, not by a pattern."""
+        return tuple(NodeName(word) for word in self.nodes if is_node_name(word))
+
+    def covers(self, node: NodeName) -> bool:
+        """Return whether the file applies to the node."""
+        return any(fnmatchcase(node, pattern) for pattern in self.nodes)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class FenceConfig:
     """All devices below a root. ``problems`` describe rejected files, and ``warnings`` what is ignored."""
 
     devices: tuple[FenceDevice, ...] = ()
+    topologies: tuple[Topology, ...] = ()
     problems: tuple[Finding, ...] = ()
     warnings: tuple[Finding, ...] = ()
 
-    def device_of(self, node: NodeName) -> FenceDevice | None:
-        """Return the device of a node, or None if no file names the node.
-
-        Raises DeviceError if more than one file names the node.
-        """
-        found = [device for device in self.devices if device.covers(node)]
+    def topology_of(self, node: NodeName) -> Topology:
+        """Return the file that names a node, or else one with a pattern for it. Two are an error."""
+        found = (
+            [one for one in self.topologies if node in one.nodes]
+            or [one for one in self.topologies if one.covers(node)]
+            or [one for one in self.topologies if not one.nodes][:1]  # rejected, and may mean any node
+        )
         if len(found) > 1:
             message = f"this file and {found[0].path} both name '{node}'"
-            hint = "remove it from one: a node has a single device"
-            raise DeviceError(found[1].path, found[1].line_of(node), message, hint)
-        return found[0] if found else None
+            return Topology(error=DeviceError(found[1].path, 0, message, "remove it from one").finding)
+        return found[0] if found else Topology()
+
+
+def plain_plug(plug: str) -> str:
+    """Remove the leading zeros of a port that is a number."""
+    return plug.lstrip("0") or "0" if plug.isdecimal() else plug
 
 
 def load_fence(root: Path = Path("/")) -> FenceConfig:
@@ -134,25 +179,64 @@ def load_fence(root: Path = Path("/")) -> FenceConfig:
         return FenceConfig()
     except OSError as error:
         return FenceConfig(problems=(_unreadable(root / DIRECTORY, error),))
-    return read_devices(path for path in paths if path.suffix == SUFFIX and not path.name.startswith("."))
+    return read_devices(path for path in paths if path.suffix in SUFFIXES and not path.name.startswith("."))
 
 
 def read_devices(paths: Iterable[Path]) -> FenceConfig:
-    """Read device files. Errors are returned in ``FenceConfig.problems``, not raised."""
+    """Read device and topology files. Errors are returned in ``FenceConfig.problems``, not raised."""
     devices: list[FenceDevice] = []
+    topologies: list[Topology] = []
     problems: list[Finding] = []
     warnings: list[Finding] = []
     for path in paths:
         try:
-            device, passed_over = _read(path)
-        except DeviceError as error:
-            problems.append(error.finding)
-        except OSError as error:
-            problems.append(_unreadable(path, error))
-        else:
-            devices.append(device)
-            warnings += passed_over
-    return FenceConfig(devices=tuple(devices), problems=tuple(problems), warnings=tuple(warnings))
+            if path.suffix == TOPOLOGY_SUFFIX:
+                topologies.append(parse_topology(path, _read(path)))
+            else:
+                device, passed_over = parse_device(path, _read(path))
+                devices.append(device)
+                warnings += passed_over
+        except (DeviceError, OSError) as error:
+            problem = error.finding if isinstance(error, DeviceError) else _unreadable(path, error)
+            if path.suffix == TOPOLOGY_SUFFIX:
+                topologies.append(Topology(path=path, error=problem))
+            else:
+                problems.append(problem)
+    problems += [topology.error for topology in topologies if topology.error]
+    return FenceConfig(devices=tuple(devices), topologies=tuple(topologies), problems=tuple(problems),
+                       warnings=tuple(warnings))  # fmt: skip
+
+
+def parse_topology(path: Path, data: bytes) -> Topology:
+    """Parse the contents of a topology file. The first error is returned in ``Topology.error``."""
+    file = parse(data, str(path))
+    topology = Topology(path=path)
+    errors = [DeviceError(path, bad.line, "expected [Topology] or KEY=VALUE") for bad in file.problems]
+    for line in file.assignments:
+        try:
+            topology = _with_setting(topology, line)
+        except ValueError as error:
+            errors.append(DeviceError(path, line.line, f"[{line.section[:80]}] {line.key[:80]}=: {error}"))
+    if not topology.nodes:
+        errors.append(DeviceError(path, 0, "[Topology] names no node", "for example Nodes=node1"))
+    return replace(topology, error=errors[0].finding) if errors else topology
+
+
+def _with_setting(topology: Topology, line: Assignment) -> Topology:
+    value = line.value
+    match line.section, line.key:
+        case "Topology", "Nodes":
+            return replace(topology, nodes=(*topology.nodes, *map(_pattern, words(value))) if value else ())
+        case "Topology", "Level":
+            for word in words(value):
+                _device_name(word.replace("%n", "NODE"))
+            level = (line.line, tuple(words(value)))
+            return replace(topology, levels=(*topology.levels, level) if words(value) else ())
+        case "Topology", "DelaySec":
+            return replace(topology, delay_usec=_delay(value))
+        case "Topology", "RandomizedDelaySec":
+            return replace(topology, randomized_delay_usec=_delay(value))
+    raise ValueError("unknown setting; [Topology] takes Nodes=, Level=, DelaySec= and RandomizedDelaySec=")
 
 
 def _unreadable(path: Path, error: OSError) -> Finding:
@@ -175,10 +259,10 @@ def parse_device(path: Path, data: bytes) -> tuple[FenceDevice, tuple[Finding, .
     warnings: list[Finding] = []
     for problem in file.problems:
         # The parser's message quotes the line, which may contain a secret.
-        message = "expected OPTION=VALUE" if problem.section == "Options" else problem.message
+        message = "expected OPTION=VALUE" if problem.section in _OPTION_SECTIONS else problem.message
         raise DeviceError(path, problem.line, message)
     for assignment in file.assignments:
-        if assignment.section == "Options":
+        if assignment.section in _OPTION_SECTIONS:
             draft.option(assignment)
         elif assignment.section != "Device" or not draft.setting(assignment):
             message = f"unknown setting [{assignment.section[:80]}] {assignment.key[:80]}=, ignoring"
@@ -206,32 +290,45 @@ class _Draft:
         self._action = FenceAction.OFF
         self._is_verified = True
         self._options: dict[str, str] = {}
+        self._credentials: dict[str, str] = {}
+        self._requires: list[str] = []
+        self._retries = 0
+        self._parallel_actions = 1
 
     def setting(self, assignment: Assignment) -> bool:
         """Apply a line of [Device]; return False if the key is unknown."""
-        value = assignment.value
         try:
-            match assignment.key:
-                case "Agent":
-                    self._agent = _agent(value)
-                case "Nodes":
-                    self._nodes = [*self._nodes, *map(_pattern, words(value))] if value else []
-                case "PortMap":
-                    self._map(value)
-                case "TimeoutSec":
-                    self._timeout = parse_timeout(value) if value else None
-                case "Action":
-                    self._action = FenceAction(choice(*FenceAction)(value or FenceAction.OFF))
-                case "Verify":
-                    self._is_verified = _boolean(value or "yes")
-                case _:
-                    return False
+            return self._set(assignment)
         except ValueError as error:
             raise self._mistake(assignment, str(error)) from error
+
+    def _set(self, assignment: Assignment) -> bool:
+        value = assignment.value
+        match assignment.key:
+            case "Agent":
+                self._agent = _agent(value)
+            case "Nodes":
+                self._nodes = [*self._nodes, *map(_pattern, words(value))] if value else []
+            case "PortMap":
+                self._map(value)
+            case "TimeoutSec":
+                self._timeout = parse_timeout(value) if value else None
+            case "Action":
+                self._action = FenceAction(choice(*FenceAction)(value or FenceAction.OFF))
+            case "Verify":
+                self._is_verified = _boolean(value or "yes")
+            case "Requires":
+                self._requires = [*self._requires, *map(_device_name, words(value))] if value else []
+            case "Retries":
+                self._retries = _count(value, 0)
+            case "ParallelActions":
+                self._parallel_actions = _count(value, 1)
+            case _:
+                return False
         return True
 
     def option(self, assignment: Assignment) -> None:
-        """Apply a line of [Options]. The last assignment of a key wins."""
+        """Apply a line of [Options] or [Credentials]. The last assignment of a key wins."""
         if _OPTION.fullmatch(assignment.key) is None:
             raise self._mistake(assignment, "the name may contain only letters, digits, '_', '.' and '-'")
         if assignment.key.lower() in RESERVED:
@@ -239,6 +336,11 @@ class _Draft:
         if not assignment.value.isprintable():
             raise self._mistake(assignment, "the value must be one line of printable characters")
         self._options[assignment.key] = assignment.value
+        self._credentials.pop(assignment.key, None)
+        if assignment.section == "Credentials":
+            if _NAME.fullmatch(assignment.value) is None:
+                raise self._mistake(assignment, "expected the name of a credential, such as pdu-password")
+            self._credentials[assignment.key] = assignment.value
 
     def device(self, file: IniFile, digest: str) -> FenceDevice:
         """Return the device. Raises DeviceError if a setting is missing or the options are too long."""
@@ -253,6 +355,8 @@ class _Draft:
             name=self._path.stem, path=self._path, agent=self._agent, nodes=tuple(self._nodes),
             ports=dict(self._ports), timeout_usec=self._timeout, action=self._action,
             is_verified=self._is_verified, options=tuple(self._options.items()), digest=digest,
+            credentials=dict(self._credentials), requires=tuple(self._requires), retries=self._retries,
+            parallel_actions=self._parallel_actions,
             lines={f"{line.section}.{line.key}": line.line for line in file.assignments},
         )  # fmt: skip
 
@@ -271,16 +375,16 @@ class _Draft:
         return DeviceError(self._path, assignment.line, message)
 
 
-def _read(path: Path) -> tuple[FenceDevice, tuple[Finding, ...]]:
+def _read(path: Path) -> bytes:
     with open(path, "rb", opener=_opener) as file:
         status = os.fstat(file.fileno())
         if not stat.S_ISREG(status.st_mode):
             raise DeviceError(path, 0, "is not a regular file")
-        if status.st_mode & 0o077 or status.st_uid not in (0, os.geteuid()):
+        mask, risk = (0o077, "access the passwords in") if path.suffix == SUFFIX else (0o022, "change")
+        if status.st_mode & mask or status.st_uid not in (0, os.geteuid()):
             hint = f"try: chown root {path}; chmod 600 {path}"
-            raise DeviceError(path, 0, "other users can access the passwords in this file", hint)
-        data = file.read(FILE_BYTES_MAX + 1)
-    return parse_device(path, data)
+            raise DeviceError(path, 0, f"other users can {risk} this file", hint)
+        return file.read(FILE_BYTES_MAX + 1)
 
 
 def _opener(path: str, flags: int) -> int:
@@ -298,6 +402,22 @@ def _pattern(word: str) -> str:
     if _PATTERN.fullmatch(word) is None:
         raise ValueError(f"'{word[:80]}' is neither a node name nor a pattern of node names")
     return word
+
+
+def _device_name(word: str) -> str:
+    if _NAME.fullmatch(word) is None or word.endswith(SUFFIX):
+        raise ValueError(f"'{word[:80]}' is not a device name; omit {SUFFIX}, and separate names by spaces")
+    return word
+
+
+def _count(value: str, least: int) -> int:
+    if value and value not in map(str, range(least, COUNT_MAX + 1)):
+        raise ValueError(f"'{value[:80]}' is not a number from {least} to {COUNT_MAX}")
+    return int(value or least)
+
+
+def _delay(value: str) -> int:
+    return parse_timeout(value) if value and parse_span(value) else 0
 
 
 def _boolean(value: str) -> bool:

@@ -6,18 +6,19 @@ from the sources of fence-agents 4.12 and 4.16. synod.fence(5) describes the res
 """
 
 import difflib
+import hashlib
 import re
-from collections.abc import Hashable, Iterator, Mapping
+from collections.abc import Hashable, Iterator
 from dataclasses import dataclass, field
 from typing import Final
 
 from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_SEC, Usec, format_span
-from synod.config.fence import RESERVED, DeviceError, FenceAction, FenceDevice
 from synod.config.finding import Finding, finding
 from synod.config.values import parse_boolean
-from synod.host.fence.metadata import Metadata
-from synod.model.commands import FENCE_TIMEOUT_USEC
+from synod.fence.config import RESERVED, DeviceError, FenceAction, FenceDevice
+from synod.fence.core.protocol import Device
+from synod.fence.metadata import Metadata
 
 REFUSED_AGENTS: Final = {
     "fence_crosslink": "reports a node as off whenever it does not answer a ping",
@@ -46,7 +47,11 @@ REFUSED_FLAGS: Final = {
     "network_fencing": "the node would count as off once its network is blocked",
 }
 DUMMY_AGENT: Final = "fence_dummy"
+WAIT_OPTIONS: Final = {"fence_kdump": "timeout"}
+"""Agents that wait for a message from the node, and the option that says for how many seconds."""
 
+TIMEOUT_USEC: Final = Usec(20 * USEC_PER_SEC)
+"""The least default of TimeoutSec=, which is also the default power_timeout of the agents' library."""
 MARGIN_USEC: Final = Usec(2 * USEC_PER_SEC)
 """The least time that TimeoutSec= must leave for two runs of the agent, apart from its own pauses."""
 
@@ -68,6 +73,7 @@ class Usage:
     """The values that must not appear in a message."""
     node_option: str
     """The option that selects the node: "port", "plug" or "nodename"; empty if the agent ignores those."""
+    actions: tuple[str, ...]
     check_action: str
     """The harmless action that shows whether the device works."""
     timeout_usec: Usec
@@ -82,9 +88,27 @@ class Usage:
         """Return what is switched off to fence a node. No two nodes may have an outlet in common."""
         return [(self.address, plug) for plug in (self.device.plugs(node) if self.node_option else ("",))]
 
+    def for_node(self, node: NodeName) -> Device:
+        """Return all that is needed to switch one of the device's nodes."""
+        file = self.device
+        target = ((self.node_option, file.port(node)),) if self.node_option else ()
+        return Device(
+            name=file.name, agent=file.agent, node=node, address=self.address, actions=self.actions,
+            timeout_usec=self.timeout_usec, retries=file.retries, parallel_actions=file.parallel_actions,
+            check_action=self.check_action, is_auxiliary=self.is_auxiliary, digest=_digest(file),
+            reboots=file.action is FenceAction.REBOOT, plugs=file.plugs(node) if target else (),
+            mapping=f"{'PortMap=' if target else '[Options]'} in {file.path}",
+            options=(*target, *self.options), secrets=self.secrets,
+        )  # fmt: skip
 
-def judge(device: FenceDevice, metadata: Metadata) -> Usage:
-    """Apply the rules to a device. Raises DeviceError for the first rule that it breaks."""
+
+def judge(device: FenceDevice, metadata: Metadata | str) -> Usage:
+    """Apply the rules to a device. Raises DeviceError for the first rule that it breaks.
+
+    A string in place of the metadata says why the agent has given none.
+    """
+    if isinstance(metadata, str):
+        raise _error(device, "Device.Agent", metadata)
     _check_agent(device, metadata)
     options = _Options(device, metadata)
     _check_actions(device, metadata)
@@ -98,7 +122,8 @@ def judge(device: FenceDevice, metadata: Metadata) -> Usage:
     return Usage(
         device=device,
         options=tuple(options.passed()),
-        secrets=tuple(value for key, value in device.options if _SECRET.search(key.replace("-", "_"))),
+        secrets=tuple(text for key, text in device.options if _is_secret(key) or key in device.credentials),
+        actions=metadata.actions,
         node_option=node_option,
         check_action=_harmless_action(metadata),
         timeout_usec=_timeout(options),
@@ -108,21 +133,24 @@ def judge(device: FenceDevice, metadata: Metadata) -> Usage:
     )
 
 
-def shared_outlets(usages: Mapping[NodeName, Usage]) -> dict[NodeName, Finding]:
-    """Return an error for each node whose fencing would switch off another of the nodes."""
-    owners: dict[Hashable, NodeName] = {}
-    errors: dict[NodeName, Finding] = {}
-    for node, usage in usages.items():
-        for outlet in usage.outlets(node):
-            other = owners.setdefault(outlet, node)
-            if other != node:
-                device, first = usage.device, usages[other].device
-                where = "" if first is device else f" in {first.path}"
-                message = f"'{node}' has the same device and port as '{other}'{where}"
-                hint = "correct the address in [Options], or PortMap="
-                error = DeviceError(device.path, device.line_of(node), message, hint)
-                errors[node] = errors[other] = error.finding
-    return errors
+def verdict(metadata: Metadata) -> str:
+    """Return why an agent is refused or makes an auxiliary device; empty if neither applies."""
+    if reason := _refusal(metadata):
+        return f"refused: it {reason}"
+    weakness = _weakness(metadata)
+    return weakness and f"auxiliary: it {weakness}"
+
+
+def _is_secret(option: str) -> bool:
+    return _SECRET.search(option.replace("-", "_")) is not None
+
+
+def _digest(device: FenceDevice) -> str:
+    """Identify what a check has tested. A credential counts unless it is a secret: it may be an address."""
+    values = [value for key, value in device.options if key in device.credentials and not _is_secret(key)]
+    if not values:
+        return device.digest
+    return hashlib.sha256("\n".join((device.digest, *values)).encode()).hexdigest()
 
 
 class _Options:
@@ -133,15 +161,15 @@ class _Options:
         self.metadata = metadata
         self._given: dict[str, tuple[str, str]] = {}
         """By the current name of each option: its key in the file, and its value. The last line wins."""
-        for key, value in sorted(device.options, key=lambda option: device.lines[f"Options.{option[0]}"]):
+        for key, value in sorted(device.options, key=lambda pair: device.lines[device.setting_of(pair[0])]):
             spelling = metadata.spelling(key)
             if spelling is None:
                 similar = difflib.get_close_matches(key, metadata.parameters, n=1)
                 hint = f"did you mean {similar[0]}=?" if similar else "see the manual page of the agent"
-                raise _error(device, f"Options.{key}", f"{device.agent} has no such option", hint)
+                raise _error(device, device.setting_of(key), f"{device.agent} has no such option", hint)
             parameter = metadata.parameters[spelling]
             if parameter.kind == "boolean" and parse_boolean(_unquoted(value)) is None:
-                raise _error(device, f"Options.{key}", "the value is neither yes nor no")
+                raise _error(device, device.setting_of(key), "the value is neither yes nor no")
             self._given[parameter.name] = (key, value)
 
     def __contains__(self, name: str) -> bool:
@@ -149,7 +177,7 @@ class _Options:
 
     def setting(self, name: str) -> str:
         """Return ``SECTION.KEY`` of an option that the file gives."""
-        return f"Options.{self._given[name][0]}"
+        return self.device.setting_of(self._given[name][0])
 
     def value(self, name: str) -> str:
         """Return an option's value, or else its default; empty if the agent does not have it."""
@@ -192,13 +220,16 @@ class _Options:
         return ("" if "ip" in chosen else self.metadata.name, *sorted(chosen.items()))
 
 
-def _check_agent(device: FenceDevice, metadata: Metadata) -> None:
-    reason = REFUSED_AGENTS.get(metadata.name, "")
+def _refusal(metadata: Metadata) -> str:
     if metadata.unfences:
-        reason = "isolates a node but leaves it running"
-    elif "off" not in metadata.actions:
-        reason = "cannot switch a node off, and a reboot cannot be verified"
-    if reason:
+        return "isolates a node but leaves it running"
+    if "off" not in metadata.actions:
+        return "cannot switch a node off, and a reboot cannot be verified"
+    return REFUSED_AGENTS.get(metadata.name, "")
+
+
+def _check_agent(device: FenceDevice, metadata: Metadata) -> None:
+    if reason := _refusal(metadata):
         hint = "use a device that powers the node off, or remove the file and rely on the watchdog"
         raise _error(device, "Device.Agent", f"{device.agent} {reason}", hint)
 
@@ -212,6 +243,9 @@ def _check_actions(device: FenceDevice, metadata: Metadata) -> None:
         raise _error(device, "Device.Agent", message, "to accept its success as a proof, set Verify=no")
     if device.action is FenceAction.REBOOT and "on" not in metadata.actions:
         raise _error(device, "Device.Action", f"{device.agent} cannot switch a node on", "use Action=off")
+    if device.requires and not device.is_verified:
+        message = f"{device.agent} cannot report that a node is off at the same time as another device"
+        raise _error(device, "Device.Requires", message, "give it a level of its own")
 
 
 def _check_options(options: _Options) -> None:
@@ -254,9 +288,11 @@ def _timeout(options: _Options) -> Usec:
     # The agents' library adds a second to a delay, and pauses after each plug.
     pauses = Usec((delay + bool(delay) + plugs * options.seconds("power_wait")) * USEC_PER_SEC)
     if device.timeout_usec is None:
+        if wait := options.seconds(WAIT_OPTIONS.get(options.metadata.name, "")):
+            return Usec(wait * USEC_PER_SEC + MARGIN_USEC)
         # The library takes power_timeout for the number of queries, and sleeps after each.
         polling = options.seconds("power_timeout") * max(options.seconds("stonith_status_sleep"), 1)
-        return Usec(pauses + max(polling * USEC_PER_SEC, FENCE_TIMEOUT_USEC))
+        return Usec(pauses + max(polling * USEC_PER_SEC, TIMEOUT_USEC))
     if pauses and device.timeout_usec < pauses + MARGIN_USEC:
         message = f"{device.agent} pauses for {format_span(pauses)} (delay= and power_wait=)"
         hint = f"allow at least {format_span(Usec(pauses + MARGIN_USEC))}, or remove this line"
@@ -282,7 +318,7 @@ def _remarks(options: _Options, weakness: str) -> Iterator[Finding]:
         return finding(code, text, file=str(device.path), line=line, hint=hint)
 
     if weakness:
-        message = f"{device.agent} {weakness}, so the nodes keep their watchdog"
+        message = f"{device.agent} {weakness}, so it does not replace the watchdog"
         yield remark("auxiliary-fence-device", "Device.Agent", message, "see synod.fence(5)")
     if options.metadata.name == DUMMY_AGENT:
         message = f"{device.agent} switches nothing, so an exclusive unit can run twice"

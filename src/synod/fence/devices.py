@@ -1,0 +1,251 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The fence devices of this machine: loads their files, and runs the agents that the scheduler asks for.
+
+Errors of files, agents and devices are returned as findings, problems and results. Nothing is logged here.
+"""
+
+import asyncio
+import itertools
+import os
+import secrets
+import time
+from collections.abc import Callable, Collection, Iterable
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from synod.base.ids import NodeName
+from synod.base.usec import USEC_PER_SEC, Usec
+from synod.config.finding import Finding
+from synod.fence import agent
+from synod.fence.config import FenceConfig, load_fence
+from synod.fence.core import protocol
+from synod.fence.core.protocol import Answer, Device, Level
+from synod.fence.core.results import Action, Outcome, Power, Result
+from synod.fence.core.scheduler import Scheduler
+from synod.fence.credentials import with_credentials
+from synod.fence.metadata import Metadata
+from synod.fence.registry import FenceRegistry
+from synod.fence.reports import DeviceInfo, NodeInfo, PortReport, Status, Verification
+from synod.tasks import spawn
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Operation:
+    """A request in progress. Cancelling a future does not stop the request."""
+
+    proof: asyncio.Future[Result]
+    """The result of "off", before a reboot switches the node on. For Action.ON, the same as ``result``."""
+    result: asyncio.Future[Result]
+    """The result of "on" if that was due (its ``goal`` is ON); otherwise the same as ``proof``."""
+    withdraw: Callable[[], None]
+    """Ends the delay and skips the levels that have not begun. Both futures still get their results."""
+
+
+class FenceDevices:
+    """Everything that switches. It has no device before the first load().
+
+    A cluster passes ``passed`` to node() and start(): the digests of the devices that have passed check()
+    for that node. Only the levels that consist of such devices are then used.
+    """
+
+    def __init__(self, root: Path = Path("/"), *, path: str = agent.PATH, credentials: Path | None = None):
+        """``path`` is searched for agents. ``credentials`` defaults to $CREDENTIALS_DIRECTORY."""
+        inherited = os.environ.get("CREDENTIALS_DIRECTORY")
+        self._credentials = credentials or (Path(inherited) if inherited else None)
+        self._root = root
+        self._path = path
+        self._catalog = agent.Catalog(path)
+        self._members: tuple[NodeName, ...] = ()
+        self._registry = FenceRegistry(FenceConfig(), {}, ())
+        self._loading = asyncio.Lock()
+        self._scheduler = Scheduler()
+        self._numbers = itertools.count(1)
+        self._operations: dict[int, Operation] = {}
+        self._queries: dict[int, asyncio.Future[Answer]] = {}
+        self._runs: dict[int, asyncio.Task[None]] = {}
+        self._timer: asyncio.TimerHandle | None = None
+
+    # The configuration
+
+    async def load(self, members: Iterable[NodeName] | None = None) -> list[Finding]:
+        """Read the files, use them for all later requests, and return the findings. It contacts no device.
+
+        ``members`` are the nodes that are known apart from those that the files name, including this
+        machine; None keeps those of the last call. A new or changed agent is asked for its metadata, for
+        at most 20 s. Until then the previous configuration serves.
+        """
+        async with self._loading:
+            if members is not None:
+                self._members = tuple(members)
+            config = with_credentials(load_fence(self._root), self._credentials)
+            metadata = await self._catalog.read_all(device.agent for device in config.devices)
+            self._registry = FenceRegistry(config, metadata, self._members)
+            return self.findings
+
+    @property
+    def findings(self) -> list[Finding]:
+        """The errors, warnings and notes of the last load(), by file and line."""
+        return self._registry.findings()
+
+    @property
+    def lacks_metadata(self) -> bool:
+        """Whether an agent has given no metadata, so that another load() may accept its device."""
+        return self._registry.lacks_metadata
+
+    def list_agents(self) -> list[str]:
+        """Return the sorted names of the installed fence agents. It runs none."""
+        return self._catalog.names()
+
+    async def describe(self, name: str) -> Metadata:
+        """Return the metadata of one of list_agents(). ``rules.verdict`` tells whether it can be used.
+
+        Raises NoSuchObjectError for any other name, and RefusedError if the agent gives no metadata.
+        """
+        return await self._catalog.describe(name)
+
+    def devices(self) -> list[DeviceInfo]:
+        """List the devices, by name."""
+        return self._registry.devices()
+
+    def nodes(self) -> list[NodeInfo]:
+        """List the known nodes to which a file applies, by name."""
+        return [self.node(name) for name in self._registry.nodes]
+
+    def node(self, name: NodeName, passed: Collection[str] | None = None) -> NodeInfo:
+        """Return how any node would be fenced, or why it cannot be."""
+        return self._registry.plan(name, passed).info
+
+    # Queries. They switch nothing. A request interrupts them, and they are repeated after it.
+
+    async def check(self, node: NodeName) -> list[PortReport]:
+        """Check each device of the levels of a node that is known to run.
+
+        A device that reports a running node as off would confirm a fencing without switching anything.
+        """
+        return await asyncio.gather(*map(self._check, _devices_of(self._registry.plan(node).levels)))
+
+    async def status(self, node: NodeName) -> Status:
+        """Ask all devices of a node for its power state."""
+        plan = self._registry.plan(node)
+        levels = [level for level in plan.levels if level.supports("status")]
+        ports = await asyncio.gather(*(self._ask(one, checks_port=True) for one in _devices_of(levels)))
+        states = {port.device: port.power for port in ports}
+        power, problem = Power.ON, ""
+        if any(all(states[device.name] is Power.OFF for device in level.devices) for level in levels):
+            power = Power.OFF
+        elif Power.ON not in states.values():
+            lack = plan.info.problem or f"no fence device of '{node}' can report its power state"
+            power, problem = Power.UNKNOWN, next((port.problem for port in ports if port.problem), lack)
+        return Status(node=node, power=power, ports=tuple(ports), problem=problem)
+
+    async def verify(self) -> Verification:
+        """Ask each accepted device about each of its known nodes. A node may be on or off."""
+        registry = self._registry
+        reports = await asyncio.gather(*map(self._verify, registry.ports()))
+        return Verification(findings=tuple(registry.findings() + registry.unmatched()), ports=tuple(reports))
+
+    async def _check(self, device: Device) -> PortReport:
+        report = await self._ask(device)
+        if report.power is not Power.OFF:
+            return report
+        problem = f"{device} reports '{device.node}' as off although it is running; check {device.mapping}"
+        return replace(report, problem=problem)
+
+    async def _verify(self, device: Device) -> PortReport:
+        if agent.can_list(device) and (listed := await self._ask(device, "list")).problem:
+            return listed
+        return await self._ask(device)
+
+    async def _ask(self, device: Device, action: str = "", *, checks_port: bool = False) -> PortReport:
+        number, action = next(self._numbers), action or device.check_action
+        reply = self._queries[number] = asyncio.get_running_loop().create_future()
+        self._step(protocol.Queried(number=number, device=device, action=action, checks_port=checks_port))
+        answer: Answer = await reply
+        return PortReport(
+            device=device.name, node=device.node, port=",".join(device.plugs), power=answer.power,
+            problem=answer.problem, realtime_usec=answer.realtime_usec, digest=device.digest,
+        )  # fmt: skip
+
+    # Requests
+
+    def start(self, node: NodeName, action: Action, *, passed: Collection[str] | None = None,
+              is_delayed: bool = True) -> Operation:
+        """Begin to switch a node. A node that cannot be fenced gets a failed result at once.
+
+        The node's delays apply unless ``is_delayed`` is false or ``passed`` is given: a cluster decides by
+        itself which node fences first (engine/fencing/two_node.py).
+        """
+        loop, number = asyncio.get_running_loop(), next(self._numbers)
+        withdraw = partial(self._step, protocol.Withdrawn(number=number, node=node))
+        operation = Operation(proof=loop.create_future(), result=loop.create_future(), withdraw=withdraw)
+        self._operations[number] = operation
+        plan = self._registry.plan(node, passed)
+        levels = _power_on_order(plan.levels) if action is Action.ON else plan.levels
+        if not levels:
+            goal = Power.ON if action is Action.ON else Power.OFF
+            reason = plan.info.problem or f"no fence device of '{node}' can switch it on"
+            result = Result(node=node, goal=goal, outcome=Outcome.FAILED, reason=reason)
+            self._execute(protocol.Reported(number=number, result=result, is_final=True))
+            return operation
+        delay = plan.info.delay_usec + secrets.randbelow(plan.info.randomized_delay_usec + 1)
+        request = protocol.Requested(
+            number=number, node=node, action=action, levels=levels, is_checked=passed is not None,
+            delay_usec=delay if is_delayed and passed is None else 0,
+        )  # fmt: skip
+        self._step(request)
+        return operation
+
+    async def close(self) -> None:
+        """Kill all agents, and cancel the futures of open requests. Their outcome is unknown."""
+        self._scheduler = Scheduler()
+        self._step(protocol.Tick())
+        runs = list(self._runs.values())
+        results = [future for one in self._operations.values() for future in (one.proof, one.result)]
+        futures: list[asyncio.Future[Any]] = [*runs, *results, *self._queries.values()]
+        for future in futures:
+            future.cancel()
+        self._operations, self._queries, self._runs = {}, {}, {}
+        await asyncio.gather(*runs, return_exceptions=True)
+
+    def _step(self, event: protocol.Event) -> None:
+        now = Usec(int(time.monotonic() * USEC_PER_SEC))
+        for effect in self._scheduler.step(event, now):
+            self._execute(effect)
+        if self._timer is not None:
+            self._timer.cancel()
+        if self._scheduler.deadline is not None:
+            seconds = (self._scheduler.deadline - now) / USEC_PER_SEC
+            self._timer = asyncio.get_running_loop().call_later(seconds, self._step, protocol.Tick())
+
+    def _execute(self, effect: protocol.Effect) -> None:
+        match effect:
+            case protocol.Run():
+                self._runs[effect.run] = spawn(self._run(effect))
+            case protocol.Kill():
+                self._runs.pop(effect.run).cancel()
+            case protocol.Replied():
+                if not (reply := self._queries.pop(effect.number)).done():
+                    reply.set_result(effect.answer)
+            case protocol.Reported():
+                operation = self._operations[effect.number]
+                if not operation.proof.done():
+                    operation.proof.set_result(effect.result)
+                if effect.is_final and not self._operations.pop(effect.number).result.done():
+                    operation.result.set_result(effect.result)
+
+    async def _run(self, run: protocol.Run) -> None:
+        answer = await agent.call(run, self._path)
+        del self._runs[run.run]
+        self._step(protocol.Answered(run=run.run, answer=answer))
+
+
+def _devices_of(levels: Iterable[Level]) -> list[Device]:
+    return [device for level in levels for device in level.devices]
+
+
+def _power_on_order(levels: Iterable[Level]) -> tuple[Level, ...]:
+    """Put outlets before management controllers, which do not answer while their machine has no power."""
+    able = (level for level in levels if level.supports("on"))
+    return tuple(sorted(able, key=lambda level: (not level.devices[0].plugs, -level.number)))
