@@ -88,7 +88,7 @@ def test_every_file_names_its_licence() -> None:
     exempt = re.compile(
         r"(^|/)(LICENSE|py\.typed|\.gitignore|\.editorconfig|README\.md|format|changelog|copyright|empty)$"
         r"|^tests/(golden|generator|config|sim|cli)/"
-        r"|^packaging/debian/templates$"  # debconf's format has no comments
+        r"|^packaging/debian/synod\.templates$"  # debconf's format has no comments
     )
     names = [name for name in tracked_files() if not exempt.search(name)]
     missing = [name for name in names if "SPDX-License-Identifier" not in head(ROOT / name)]

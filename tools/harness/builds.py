@@ -14,10 +14,12 @@ from pathlib import Path
 import synod
 from harness.cluster import Cluster
 from synod.base.errors import SynodError
-from synod.lab import process
+from synod.lab import process, rootfs
 from synod.model.replicas.levels import SUPPORTED_LEVEL
 
 PACKAGE = "/usr/lib/python3/dist-packages/synod"
+DEBS = "/root/packages"
+DPKG_INSTALL = ("dpkg", "--install", "--recursive", DEBS)
 COMMANDS, LEVELS, STATE = "model/replicas/encoding.py", "model/replicas/levels.py", "model/state.py"
 NEXT = SUPPORTED_LEVEL + 1
 _BUILD_SEC = 300.0
@@ -46,12 +48,20 @@ def use(cluster: Cluster, node: str, build: Build) -> None:
     cluster.ok(node, "systemctl", "restart", "synod.service")
 
 
+def copy_packages(cluster: Cluster, node: str, deb: Path) -> None:
+    """Copy a package and those that it needs to a running node, where ``DPKG_INSTALL`` installs them."""
+    directory = cluster.path(node, DEBS)
+    directory.mkdir(exist_ok=True)
+    for file in rootfs.package_files(deb):
+        shutil.copy(file, directory)
+
+
 def package_of(commit: str, directory: Path) -> Path:
     """Return the package of a commit, which is built once and kept in ``directory``.
 
     Raises SynodError if the build fails or the repository lacks the commit, as a shallow clone does.
     """
-    package = directory / f"synod-{commit}.deb"
+    package = directory / f"synod-{commit}" / "synod.deb"
     if not package.exists():
         # Outside the working tree, because build-deb leaves out the files that git ignores.
         with tempfile.TemporaryDirectory(prefix="synod-build-") as tree:
@@ -61,5 +71,9 @@ def package_of(commit: str, directory: Path) -> Path:
                 (f"{tree}/packaging/build-deb", "build"),
             ):
                 process.run(argv, what=f"build commit {commit} of Synod's repository", timeout=_BUILD_SEC)
-            shutil.move(next(Path(tree, "build").glob("synod_*.deb")), package)
+            *needed, built = rootfs.package_files(next(Path(tree, "build").glob("synod_*.deb")))
+            package.parent.mkdir(parents=True, exist_ok=True)
+            for file in needed:
+                shutil.copy(file, package.parent)
+            shutil.move(built, package)
     return package

@@ -73,7 +73,8 @@ class Lab:
            deb: Path | None = None, on_reset: str = "stay", networks: int = 1) -> None:
         """Create ``node1`` to ``nodeN``, and wait until all have booted. On failure, the lab is removed.
 
-        ``packages`` are additional Debian packages for the nodes, and ``deb`` is Synod's package file.
+        ``packages`` are additional Debian packages for the nodes, and ``deb`` is the file of the package
+        synod, or of synod-fence for nodes without the agent; see ``rootfs.package_files()``.
         ``on_reset`` is ``boot`` if a node that resets itself boots again, or ``stay`` if it stays off. An
         orphaned lab of the same name is removed first. ``networks`` is 1 or 2.
         """

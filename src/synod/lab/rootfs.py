@@ -9,6 +9,7 @@ concurrent builds.
 
 import hashlib
 import os
+import re
 import shutil
 import time
 from collections.abc import Iterator, Sequence
@@ -53,10 +54,11 @@ exec "$@"
 _INSTALL = """set -eu
 printf '#!/bin/sh\\nexit 101\\n' >usr/sbin/policy-rc.d
 chmod 755 usr/sbin/policy-rc.d
-cp "$1" tmp/package.deb
+mkdir tmp/packages
+for file; do cp "$file" "tmp/packages/${file##*/}.deb"; done
 export DEBIAN_FRONTEND=noninteractive LC_ALL=C.UTF-8
-chroot . dpkg --install /tmp/package.deb
-rm usr/sbin/policy-rc.d tmp/package.deb
+chroot . dpkg --install --recursive /tmp/packages
+rm -r usr/sbin/policy-rc.d tmp/packages
 """
 
 
@@ -64,14 +66,31 @@ def prepare(release: str, packages: Sequence[str], deb: Path | None) -> tuple[st
     """Return the overlay layers of the root file system, topmost first, and build any missing layer.
 
     Building the base takes 15 to 60 s, and the layer for a new .deb takes a few seconds. Raises UsageError
-    if the release is unknown or ``deb`` is not a file.
+    if the release is unknown or one of the ``package_files()`` of ``deb`` is missing.
     """
     if release not in sources.RELEASES:
         raise UsageError(f"unknown Debian release '{release}'; try one of: {', '.join(sources.RELEASES)}")
-    if deb is not None and not deb.is_file():
-        raise UsageError(f"'{deb}' is not a file; try: make deb")
+    files = () if deb is None else package_files(deb)
     base = _base(release, packages)
-    return (str(base),) if deb is None else (str(_with_deb(base, deb)), str(base))
+    return (str(_with_packages(base, files)), str(base)) if files else (str(base),)
+
+
+def package_files(deb: Path) -> tuple[Path, ...]:
+    """Return the files of Synod's other packages that ``deb`` depends on, followed by ``deb``.
+
+    They are in the directory of ``deb``, under the names that the build gave them. Raises UsageError if a
+    file is missing, and LabError if ``deb`` is not a Debian package.
+    """
+    if not deb.is_file():
+        raise UsageError(f"'{deb}' is not a file; try: make deb")
+    depends = run(("dpkg-deb", "--field", str(deb.absolute()), "Depends"), what=f"read the package '{deb}'",
+                  timeout=_INSTALL_SEC)
+    ours = re.findall(r"(\S*synod\S*) \(= (\S+)\)", depends)
+    files = [deb.with_name(f"{name}_{version}_all.deb") for name, version in ours]
+    for file in files:
+        if not file.is_file():
+            raise UsageError(f"'{deb}' needs {file.name} in the same directory; try: make deb")
+    return (*files, deb)
 
 
 def in_overlay(layers: Sequence[str], node: Path, argv: Sequence[str], *, what: str, timeout: float,
@@ -106,14 +125,15 @@ def _base(release: str, packages: Sequence[str]) -> Path:
     return place
 
 
-def _with_deb(base: Path, deb: Path) -> Path:
-    place = CACHE / f"{base.name}+{_digest(deb.read_bytes())}"
+def _with_packages(base: Path, files: Sequence[Path]) -> Path:
+    place = CACHE / f"{base.name}+{_digest(b''.join(file.read_bytes() for file in files))}"
     with _maker_of(place) as draft:
         if draft is not None:
             scratch = draft.with_suffix(".scratch")
             _discard(scratch)
-            in_overlay((str(base),), scratch, ("sh", "-c", _INSTALL, "sh", str(deb.absolute())),
-                       what=f"install {deb.name} in {base.name}", timeout=_INSTALL_SEC)
+            paths = (str(file.absolute()) for file in files)
+            in_overlay((str(base),), scratch, ("sh", "-c", _INSTALL, "sh", *paths),
+                       what=f"install {files[-1].name} in {base.name}", timeout=_INSTALL_SEC)
             (scratch / "upper").rename(draft)
             _discard(scratch)
             _drop_layers_of(base)

@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from harness.builds import DPKG_INSTALL, copy_packages
 from harness.cluster import Cluster
 from synod.model.snapshot import decode_state
 from tests.nodes.applications.conftest import ALICE, BOB
@@ -298,12 +299,12 @@ def test_a_non_member_an_upgrade_a_purge_and_an_installation(apps: Cluster) -> N
     apps.wait(lambda: read(apps, node, "State") == "not-member", "the service notices")
     assert "Error.NotMember" in call(apps, node, BOB, "Manager.ListNodes")
     assert apps.run(node, *BOB, "synodctl", "status").returncode == 6
-    apps.path(node, "/root/synod.deb").write_bytes(deb().read_bytes())
+    copy_packages(apps, node, deb())
     before = apps.property(node, "synod-bus.service", "MainPID")
-    apps.ok(node, "dpkg", "-i", "/root/synod.deb")
+    apps.ok(node, *DPKG_INSTALL)
     assert apps.property(node, "synod-bus.service", "MainPID") not in (before, "0")
     apps.ok(node, "dpkg", "--purge", "synod")
     assert not apps.path(node, "/run/synod-api").exists()
     apps.ok(node, "userdel", "synod-api")  # this fails if the user has a process
-    apps.ok(node, "dpkg", "-i", "/root/synod.deb")
+    apps.ok(node, *DPKG_INSTALL)
     assert read(apps, node, "State") == "not-member"

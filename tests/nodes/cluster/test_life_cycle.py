@@ -1,13 +1,13 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The life cycle of nodes and units: poweroff, boot, placement, leaving, packages, other unit types."""
 
-import shutil
 import subprocess
 import time
 from collections.abc import Iterator
 
 import pytest
 
+from harness.builds import DPKG_INSTALL, copy_packages
 from harness.cluster import NODES, Cluster
 from harness.witness.journal import STARTED, STOPPED, STOPPING
 from tests.nodes.conftest import ONE_RELEASE, deb
@@ -318,17 +318,13 @@ def test_a_voter_leaves_and_another_votes_in_its_place(guest: Cluster) -> None:
 # The package
 
 
-def put_deb(cluster: Cluster, node: str) -> None:
-    shutil.copy(deb(), f"/proc/{cluster.lab.pid(node)}/root/root/synod.deb")
-
-
 @pytest.mark.smoke
 def test_an_upgrade_of_the_package_touches_no_unit(running: Cluster) -> None:
     before = running.invocation("node1", "db.service"), running.invocation("node2", "web.service")
     for node in NODES[:2]:
-        put_deb(running, node)
+        copy_packages(running, node, deb())
         agent = running.agent(node)
-        running.ok(node, "dpkg", "--install", "/root/synod.deb")
+        running.ok(node, *DPKG_INSTALL)
         running.settle()
         assert running.agent(node) != agent
         assert before == (
@@ -355,7 +351,7 @@ def test_a_restart_of_what_belongs_to_synod_touches_no_unit(running: Cluster) ->
 @ONE_RELEASE
 def test_removal_of_the_package_leaves_the_cluster_or_is_refused(guest: Cluster) -> None:
     assert guest.systemctl("node1", "start", "seat.service") == 0
-    put_deb(guest, "node4")
+    copy_packages(guest, "node4", deb())
     guest.ok("node4", "sh", "-c", "mv /usr/bin/synodctl /usr/bin/synodctl.away")
     refused = guest.run("node4", "dpkg", "--remove", "synod")
     guest.ok("node4", "sh", "-c", "mv /usr/bin/synodctl.away /usr/bin/synodctl")
@@ -366,7 +362,7 @@ def test_removal_of_the_package_leaves_the_cluster_or_is_refused(guest: Cluster)
     guest.ok("node4", "dpkg", "--remove", "synod")
     assert guest.states("node1")["node4"] == "left"
     assert guest.systemctl("node4", "is-active", "-q", "seat.service") != 0
-    guest.ok("node4", "dpkg", "--install", "/root/synod.deb")
+    guest.ok("node4", *DPKG_INSTALL)
     assert guest.run("node4", "synodctl", "status").returncode == 6
 
 

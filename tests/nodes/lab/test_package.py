@@ -1,13 +1,17 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-import base64
 import os
+import shutil
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
+from harness.builds import DEBS, DPKG_INSTALL, copy_packages
+from harness.cluster import Cluster
+from synod.base.errors import UsageError
 from synod.lab.cluster import Lab
+from synod.lab.rootfs import package_files
 from tests.paths import ROOT
 
 pytestmark = [pytest.mark.system, pytest.mark.skipif(os.geteuid() != 0, reason="needs root")]
@@ -28,6 +32,15 @@ ExecStart=
 ExecStart=sleep infinity
 ExecStop=
 WatchdogSec=0
+"""
+PACKAGES = "synod synod-fence python3-synod"
+DEVICE = "/etc/synod/fence.d/rack.fence"
+# A package that owns the files of all three, as early builds did.
+MAKE_SINGLE = f"""cd /root
+dpkg-deb --raw-extract {DEBS}/synod_*.deb single
+for deb in {DEBS}/*.deb; do dpkg-deb --extract $deb single; done
+sed -i '/^Depends:/d' single/DEBIAN/control
+dpkg-deb -Znone --build single single.deb
 """
 
 
@@ -63,13 +76,13 @@ def test_the_same_sources_make_the_same_package_anywhere_and_only_once(tmp_path:
         command = (tmp_path / copy / "packaging/build-deb", tmp_path / copy / "build")
         subprocess.run(command, check=True, timeout=300)
         (path,) = (tmp_path / copy / "build").glob("synod_*_all.deb")
-        built.append((path.read_bytes(), path.stat().st_mtime_ns))
+        built.append(([file.read_bytes() for file in package_files(path)], path.stat().st_mtime_ns))
     assert built[0] == built[2]
     assert built[0][0] == built[1][0]
 
 
 def test_lintian_finds_no_error(deb: Path) -> None:
-    done = subprocess.run(("lintian", "--allow-root", "--fail-on=error", deb), text=True,
+    done = subprocess.run(("lintian", "--allow-root", "--fail-on=error", *package_files(deb)), text=True,
                           capture_output=True, check=False, timeout=300)
     assert done.returncode == 0, done.stdout
 
@@ -81,7 +94,7 @@ def test_files_are_in_their_conventional_places_and_the_node_is_healthy(lab: Lab
     modes = shell(lab, "stat -c '%n %a' /run/synod /run/synod/grant /run/synod/up /var/lib/synod").stdout
     assert modes == "/run/synod 755\n/run/synod/grant 755\n/run/synod/up 755\n/var/lib/synod 700\n"
     assert shell(lab, "systemctl is-enabled synod.service").stdout == "enabled\n"
-    assert shell(lab, "dpkg --audit; dpkg --verify synod").stdout == ""
+    assert shell(lab, f"dpkg --audit; dpkg --verify {PACKAGES}").stdout == ""
 
 
 def test_grants_of_the_life_before_are_void_after_a_boot(lab: Lab) -> None:
@@ -108,12 +121,12 @@ def test_bash_completes_what_the_program_knows(lab: Lab) -> None:
 
 
 def test_an_upgrade_replaces_the_agent_and_touches_no_other_unit(lab: Lab, deb: Path) -> None:
-    lab.write("node1", "/root/synod.b64", base64.b64encode(deb.read_bytes()).decode())
+    copy_packages(Cluster(lab), "node1", deb)
     lab.write("node1", "/etc/systemd/system/own.service", "[Service]\nExecStart=sleep infinity\n")
     shell(lab, "systemctl daemon-reload; systemctl start own.service synod.target synod.service")
     show = "systemctl show -P InvocationID own.service synod.target; systemctl show -P MainPID synod.service"
     *units, agent = shell(lab, show).stdout.split()
-    shell(lab, "base64 -d /root/synod.b64 >/root/synod.deb && dpkg -i /root/synod.deb")
+    lab.exec("node1", DPKG_INSTALL, timeout=120)
     *units_after, agent_after = shell(lab, show).stdout.split()
     assert units_after == units
     assert agent_after != agent
@@ -134,6 +147,17 @@ def test_removal_is_refused_while_the_node_answers_for_units(lab: Lab, obstacle:
     assert complaint in done.stderr + done.stdout
     assert shell(lab, "dpkg-query -f '${db:Status-Status}' -W synod").stdout == "installed"
     assert shell(lab, "systemctl is-active synod.service").stdout == "active\n"
+
+
+@pytest.mark.parametrize("command", ["apt-get purge --yes python3-synod", f"dpkg --purge {PACKAGES}"])
+def test_a_refused_removal_keeps_the_packages_that_the_agent_needs(lab: Lab, command: str) -> None:
+    lab.write("node1", "/run/synod/grant/db.service", "")
+    done = shell(lab, command, check=False)
+    shell(lab, "rm /run/synod/grant/db.service")
+    assert "synod: not removed" in done.stderr + done.stdout
+    assert shell(lab, "dpkg-query -f '${db:Status-Status} ' -W " + PACKAGES).stdout == "installed " * 3
+    shell(lab, "synodctl --version && test -d /etc/synod/fence.d")
+    shell(lab, f"apt-mark install {PACKAGES}")  # dpkg remembers the request
 
 
 def test_removal_leaves_the_cluster_first(lab: Lab) -> None:
@@ -160,5 +184,34 @@ def test_removal_stops_the_agent_and_purge_forgets_everything(lab: Lab) -> None:
         assert shell(lab, f"systemctl is-active {unit}", check=False).stdout == "inactive\n"
     left = shell(lab, "ls /var/lib/synod; ls -d /usr/lib/synod /usr/bin/synodctl", check=False)
     assert left.stdout == "something\n"
-    shell(lab, "apt-get purge --yes synod; ! ls -d /var/lib/synod /run/synod")
+    shell(lab, f"touch {DEVICE} /etc/synod/synod.conf")
+    shell(lab, "apt-get purge --yes synod && test ! -e /var/lib/synod && test ! -e /run/synod")
+    assert shell(lab, "find /etc/synod -type f; dpkg --verify synod-fence").stdout == f"{DEVICE}\n"
+    shell(lab, "dpkg --purge synod-fence python3-synod")
+    assert shell(lab, "find /etc /run /usr/lib /var/lib -maxdepth 3 -type d -name synod").stdout == ""
     assert lab.status("node1") == "running"
+
+
+def test_the_fence_package_needs_neither_the_agent_nor_its_libraries(deb: Path) -> None:
+    with Lab("testfencepkg") as lab:
+        lab.up(nodes=1, deb=package_files(deb)[1])
+        shell(lab, "dpkg --purge python3-cryptography python3-dateutil python3-h11 python3-pyroute2")
+        shell(lab, "test -d /etc/synod/fence.d && test ! -e /usr/bin/synodctl")
+        shell(lab, "python3 -c 'from synod.client import *'")
+        assert lab.status("node1") == "running"
+
+
+def test_an_upgrade_from_a_single_package(deb: Path) -> None:
+    with Lab("testsingle") as lab:
+        lab.up(nodes=1)
+        copy_packages(Cluster(lab), "node1", deb)
+        shell(lab, f"set -e; {MAKE_SINGLE} dpkg --install single.deb; synodctl init --name single")
+        shell(lab, f"apt-get install --yes --allow-downgrades {DEBS}/*.deb")
+        assert "synod-fence" in shell(lab, "dpkg-query -f '${Depends}' -W synod").stdout
+        assert shell(lab, f"dpkg --audit; dpkg --verify {PACKAGES}").stdout == ""
+        shell(lab, "until synodctl status; do sleep 1; done")
+
+
+def test_a_lab_names_the_package_that_is_missing(deb: Path, tmp_path: Path) -> None:
+    with pytest.raises(UsageError, match=r"needs python3-synod_\S+ in the same directory; try: make deb"):
+        Lab("absent").up(deb=Path(shutil.copy(deb, tmp_path)))

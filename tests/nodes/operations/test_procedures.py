@@ -7,6 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from harness.builds import DEBS, copy_packages
 from harness.cluster import NODES, Cluster, boot, clock, join_all
 from harness.witness.copies import overlaps
 from synod.lab import machine
@@ -21,10 +22,13 @@ UNIT = "app.service"
 BACKUP = "/var/backups/synod.backup"
 OUTAGE_SEC = 15
 """Longer than the default lease."""
-RAISE_VERSION = """cd /root
-dpkg-deb --raw-extract old.deb new
-sed -i '/^Version:/s/$/+1/' new/DEBIAN/control
-dpkg-deb -Znone --build new .
+RAISE_VERSION = f"""cd /root
+for old in {DEBS}/*.deb; do
+    dpkg-deb --raw-extract $old new
+    sed -i '/^Version:/s/$/+1/; /^Depends:/s/(= [^)]*/&+1/g' new/DEBIAN/control
+    dpkg-deb -Znone --build new .
+    rm -r new
+done
 """
 
 
@@ -91,7 +95,7 @@ def test_members(site: Cluster) -> None:
 def test_work_that_stops_no_unit(site: Cluster) -> None:
     invocation = site.invocation("node1", UNIT)
     for node in NODES:
-        shutil.copy(deb(), site.path(node, "/root/old.deb"))
+        copy_packages(site, node, deb())
         site.ok(node, "sh", "-ec", RAISE_VERSION)
         agent = site.agent(node)
         follow(site, "Rolling upgrade", node)

@@ -9,7 +9,6 @@ runs were good, and 1 otherwise.
 
 import argparse
 import itertools
-import shutil
 import sys
 import tempfile
 import time
@@ -18,10 +17,11 @@ from typing import Final
 
 from bench.failover.system import APP
 from bench.failover.trial import read_replies
-from faults.cluster.kinds import DEB, KINDS, Kind, Then, others
+from faults.cluster.kinds import KINDS, Kind, Then, others
 from faults.cluster.record import Run, result, table
 from faults.cluster.testbed import PAIR, Testbed
 from harness import command
+from harness.builds import copy_packages
 from harness.cluster import NODES, boot, clock
 from harness.load import busy
 from harness.witness import silence
@@ -145,7 +145,7 @@ def _record(options: argparse.Namespace) -> int:
     ):
         testbed, replies = Testbed(cluster), Path(scratch, "replies")
         for node in NODES:
-            shutil.copy(options.deb, cluster.path(node, DEB))
+            copy_packages(cluster, node, options.deb)
         recorder = Recorder(testbed, replies, record)
         try:
             testbed.set_up()

@@ -12,6 +12,7 @@ from enum import Enum
 from typing import Final
 
 from bench.failover.system import APP, DB
+from harness.builds import DPKG_INSTALL
 from harness.cluster import NODES, Cluster
 from synod.base.errors import SynodError
 from synod.lab import machine
@@ -22,7 +23,6 @@ _HOG_SEC: Final = 6
 _HOGS: Final = 6
 """Busy processes per node: several times the machine's processors, over all nodes."""
 _COMMAND_SEC: Final = 60.0
-DEB: Final = "/root/synod.deb"
 
 
 class Then(Enum):
@@ -181,8 +181,8 @@ def lose_all(cluster: Cluster, holder: str) -> None:
 
 
 def upgrade(cluster: Cluster, holder: str) -> None:
-    """Install the package again on the holder."""
-    cluster.ok(holder, "dpkg", "--install", DEB, timeout=_COMMAND_SEC)
+    """Install the packages again on the holder."""
+    cluster.ok(holder, *DPKG_INSTALL, timeout=_COMMAND_SEC)
     time.sleep(3)
 
 
