@@ -15,9 +15,12 @@ import pytest
 
 from synod.base.ids import NodeName
 from synod.fence.core.results import Action
+from synod.fence.process import run
+from tests.fence.agents import Rack, until
 
 NODE1, NODE2 = NodeName("node1"), NodeName("node2")
 START_SEC = 10.0
+KDUMP_SEND = "/usr/libexec/fence-agents/fence_kdump_send"
 
 LAN = """name "node1"
 set_working_mc 0x20
@@ -52,9 +55,7 @@ class Controller:
         directory.mkdir()
         self.machine = directory / "on"
         self.machine.touch()
-        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
-            probe.bind(("127.0.0.1", 0))
-            self.port = probe.getsockname()[1]
+        self.port = free_port()
         (directory / "lan.conf").write_text(LAN.format(port=self.port, directory=directory))
         (directory / "controller.emu").write_text(CONTROLLER)
         (directory / "power").write_text(POWER)
@@ -66,9 +67,16 @@ class Controller:
         login = f"username=synod\npassword={password}\nlanplus=1\ncipher=3\n"
         return f"[Options]\nip=127.0.0.1\nipport={self.port}\n{login}power_wait=0\n"
 
-    def is_listening(self) -> bool:
-        ports = [line.split()[1] for line in Path("/proc/net/udp").read_text().splitlines()[1:]]
-        return any(port.endswith(f":{self.port:04X}") for port in ports)
+
+def free_port() -> int:
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
+        probe.bind(("127.0.0.1", 0))
+        return probe.getsockname()[1]
+
+
+def is_bound(port: int) -> bool:
+    addresses = [line.split()[1] for line in Path("/proc/net/udp").read_text().splitlines()[1:]]
+    return any(address.endswith(f":{port:04X}") for address in addresses)
 
 
 @contextlib.contextmanager
@@ -77,7 +85,7 @@ def running(directory: Path) -> Iterator[Controller]:
     with subprocess.Popen(controller.argv, cwd=directory, stdout=subprocess.DEVNULL) as process:
         try:
             end = time.monotonic() + START_SEC
-            while not controller.is_listening():
+            while not is_bound(controller.port):
                 assert time.monotonic() < end, "ipmi_sim does not listen"
                 time.sleep(0.01)
             yield controller
@@ -145,3 +153,48 @@ async def test_with_port_as_ip_the_port_selects_the_controller(rack, controller)
     await rack.load(f"{IPMI}PortMap=node1:127.0.0.1 node2:127.0.0.2\n{options}")
     assert (await rack.switch(NODE1)).outcome == "confirmed"
     assert not controller.machine.exists()
+
+
+@pytest.mark.slow
+async def test_two_supplies_are_off_together_and_then_on(rack, controller, tmp_path):
+    with running(tmp_path / "second") as second:
+        both = (controller, second)
+        await rack.load(*(f"{IPMI}Nodes=node1\nRequires=d0 d1\n{one.options()}" for one in both))
+        operation = rack.devices.start(NODE1, Action.REBOOT)
+        assert (await operation.proof).devices == ("d0", "d1")
+        assert [one.machine.exists() for one in both] == [False, False]
+        assert (await operation.result).is_confirmed
+        assert [one.machine.exists() for one in both] == [True, True]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("has_crashed", [True, False])
+async def test_the_power_is_switched_only_if_no_dump_is_being_written(rack, controller, has_crashed):
+    port = free_port()
+    kdump = "Agent=fence_kdump\nPortMap=node1:127.0.0.1\nVerify=no\n[Options]\nfamily=ipv4\n"
+    kdump += f"ipport={port}\ntimeout={30 if has_crashed else 1}"
+    power = f"{IPMI}Nodes=node1\n{controller.options()}"
+    await rack.load(kdump, power, topology="Nodes=node1\nLevel=d0\nLevel=d1")
+    passed = [report.digest for report in await rack.devices.check(NODE1) if not report.problem]
+    assert [rack.devices.node(NODE1, some).is_auxiliary for some in (passed, passed[:1])] == [False, True]
+    operation = rack.devices.start(NODE1, Action.REBOOT, passed=passed)
+    if has_crashed:
+        await until(lambda: is_bound(port))
+        await run((KDUMP_SEND, "-c1", f"-p{port}", "127.0.0.1"), stdin="", environment={}, seconds=START_SEC)
+    proof = await operation.proof
+    assert (proof.level, controller.machine.exists()) == (1 if has_crashed else 2, has_crashed), proof
+    assert (await operation.result).goal == ("off" if has_crashed else "on")
+    assert controller.machine.exists()
+
+
+@pytest.mark.slow
+async def test_two_machines_with_the_same_files_that_fence_each_other_leave_one(rack, controller, tmp_path):
+    with running(tmp_path / "node2") as second:
+        files = (f"{IPMI}Nodes=node1\n{controller.options()}", f"{IPMI}Nodes=node2\n{second.options()}")
+        other = Rack(tmp_path / "other")
+        for machine in (rack, other):
+            await machine.load(*files, topology="Nodes=node1\nDelaySec=30")
+        other.devices.start(NODE1, Action.OFF)
+        assert (await rack.switch(NODE2)).is_confirmed
+        await other.devices.close()  # its machine has no power
+        assert (controller.machine.exists(), second.machine.exists()) == (True, False)

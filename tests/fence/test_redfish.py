@@ -84,6 +84,7 @@ async def test_only_the_machine_of_the_node_is_switched_off(rack, controller):
     findings = await rack.load(*files)
     assert findings == []
     assert await rack.problem(NODE1) == ""
+    assert [port.power for port in (await rack.devices.verify()).ports] == ["on"] * 3
     result = await rack.switch(NODE1)
     assert result.outcome == "confirmed", result.reason
     assert controller.power() == ["Off", "On", "On"]

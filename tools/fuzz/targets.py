@@ -22,7 +22,7 @@ from synod.config.keys import KEYS
 from synod.config.specifiers import Host
 from synod.engine.protocol.codec import decode_message, encode_message
 from synod.engine.protocol.messages import PeerMessage, Relay
-from synod.fence.config import parse_device
+from synod.fence.config import parse_device, parse_topology
 from synod.gossip import messages as gossip
 from synod.gossip.codec import decode_gossip, encode_gossip
 from synod.groups.core import messages as groups
@@ -211,5 +211,10 @@ TARGETS: Final = {
     "unit-file": Target(_annotation, (), _unit_files),
     "fence-device": Target(
         lambda data: parse_device(Path("a.fence"), data), (ConfigError,), lambda: [_DEVICE]
+    ),
+    "fence-topology": Target(
+        lambda data: parse_topology(Path("a.topology"), data),
+        (),
+        lambda: [b"[Topology]\nNodes=a b*\nLevel=bmc-%n\nLevel=x y\nDelaySec=5\nRandomizedDelaySec=1\n"],
     ),
 }

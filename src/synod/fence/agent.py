@@ -147,7 +147,8 @@ def _unlisted(device: Device, output: str) -> str:
         return ""
     listed = {plain_plug(name.strip()).lower() for row in rows for name in row}
     for plug in device.plugs:
-        if plug.lower() not in listed:
+        # Agents for chained PDUs take SWITCH:PORT, and list the ports of that switch.
+        if listed.isdisjoint((plug.lower(), plug.rpartition(":")[2])):
             return f"{device} lists no port '{plug}' for '{device.node}'; check {device.mapping}"
     return ""
 

@@ -148,7 +148,9 @@ class FenceRegistry:
                 yield error(f"device '{name}' does not name '{node}', so its level is not used", hint)
         for name in names:
             required = {name, *self._files[name].requires}
-            for other in sorted(required.difference(names)):
+            # Either file is enough to show that the node has a second supply.
+            peers = [one.name for one in self._files.values() if name in one.requires and one.covers(node)]
+            for other in sorted(required.union(peers).difference(names)):
                 yield error(f"device '{name}' requires '{other}', which this level lacks", "add it")
             for other in sorted(set(names) - required):
                 hint = (f"for two power supplies, add Requires={other} to {name}{SUFFIX};"

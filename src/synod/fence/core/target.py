@@ -106,6 +106,8 @@ class Target:
     def _ended(self, attempt: Attempt, result: Result, now: Usec) -> None:
         for request in self._sharing(attempt):
             if result.is_confirmed and request.asked.number > attempt.newest:
+                if not attempt.level.supports("on"):
+                    request.levels = [attempt.level]  # the node may be writing a dump
                 continue
             request.levels.remove(attempt.level)
             request.results.append(result)
