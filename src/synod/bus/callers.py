@@ -56,7 +56,7 @@ class Call:
 
 
 class Polkit:
-    """Asks polkitd. Each action must name synod-api as its owner in org.synod1.policy."""
+    """Asks polkitd. Unless this process runs as root, each action must name its user as the owner."""
 
     def __init__(self, connection: BusConnection) -> None:
         self._connection = connection

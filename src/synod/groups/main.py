@@ -11,7 +11,7 @@ from pystemd.daemon import LISTEN_FDS_START, listen_fds
 
 from synod.base.usec import USEC_PER_SEC
 from synod.bus.agent_socket import AgentSocket
-from synod.bus.main import handle_error
+from synod.bus.server import handle_error
 from synod.groups.daemon import Daemon
 from synod.host.notify import Notifier
 from synod.host.paths import Paths

@@ -12,7 +12,8 @@ from synod.bus.agent_socket import Reply
 from synod.bus.callers import Call
 from synod.bus.changes import authorize
 from synod.bus.limits import UserLimit
-from synod.bus.service import Interface, Service, printable
+from synod.bus.server import printable
+from synod.bus.service import Interface, Service
 from synod.client.connection import ROOT
 from synod.client.errors import from_status
 from synod.tasks import spawn

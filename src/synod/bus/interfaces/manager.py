@@ -15,7 +15,8 @@ from synod.bus.changes import change
 from synod.bus.declarations import method
 from synod.bus.interfaces.job import Job
 from synod.bus.interfaces.objects import Node, Row, Ticket, Unit
-from synod.bus.service import Interface, Service, printable
+from synod.bus.server import printable
+from synod.bus.service import Interface, Service
 from synod.client.connection import ROOT
 from synod.host.systemd.shim import Variant
 from synod.tasks import spawn

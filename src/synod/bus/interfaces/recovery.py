@@ -18,7 +18,8 @@ from synod.bus.agent_socket import REQUEST_SEC
 from synod.bus.callers import Call
 from synod.bus.declarations import method
 from synod.bus.limits import UserLimit
-from synod.bus.service import Interface, Service, printable
+from synod.bus.server import printable
+from synod.bus.service import Interface, Service
 from synod.client.errors import LimitExceededError, from_status
 from synod.host.held_sockets import SocketFile, bind
 from synod.host.systemd.shim import Variant

@@ -5,12 +5,12 @@ from typing import Any
 
 from synod.bus.callers import Call
 from synod.bus.declarations import DOCTYPE, method
-from synod.bus.service import Interface, StandardError
+from synod.bus.server import BaseInterface, StandardError
 from synod.client.connection import DAEMON
 from synod.host.systemd.shim import Variant
 
 
-class Peer(Interface):
+class Peer(BaseInterface):
     """Answers on every path."""
 
     NAME = "org.freedesktop.DBus.Peer"
@@ -30,7 +30,7 @@ class Peer(Interface):
         return (await connection.call(self.NAME, "GetMachineId", destination=DAEMON, path=path))[0]
 
 
-class Introspectable(Interface):
+class Introspectable(BaseInterface):
     """Describes the objects, and the paths that lead to them."""
 
     NAME = "org.freedesktop.DBus.Introspectable"
@@ -52,7 +52,7 @@ class Introspectable(Interface):
         return f"{DOCTYPE}<node>\n{own}{children}</node>\n"
 
 
-class Properties(Interface):
+class Properties(BaseInterface):
     """Returns the values that the interfaces have published."""
 
     NAME = "org.freedesktop.DBus.Properties"
