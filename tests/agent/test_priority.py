@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from synod.agent import priority
+from synod.host import priority
 
 
 @pytest.mark.parametrize(("leader", "written"), [(os.getpid(), ["-15"]), (1 + os.getpid(), [])], ids=bool)
@@ -27,7 +27,8 @@ def test_only_the_leader_of_a_session_ranks_it(
 
 START = """
 import gc, os, sys, types
-from synod.agent import __main__, priority
+from synod.agent import __main__
+from synod.host import priority
 def tell(text, encoding):
     print(text, "asyncio" in sys.modules, gc.isenabled())
 priority.AUTOGROUP, os.getpriority = types.SimpleNamespace(write_text=tell), lambda *_: -15
@@ -47,7 +48,7 @@ def test_the_imports_are_ahead_of_services_but_less_than_the_agent() -> None:
 @pytest.mark.skipif(not priority.AUTOGROUP.exists(), reason="the kernel has no autogroups")
 def test_a_second_change_succeeds_despite_the_rate_limit_of_the_kernel() -> None:
     script = (
-        "from synod.agent.priority import *; os.nice(-40); "
+        "from synod.host.priority import *; os.nice(-40); "
         "share_nice_value(5); share_nice_value(6); print(AUTOGROUP.read_text())"
     )
     source = f"PYTHONPATH={Path(priority.__file__).parents[2]}"

@@ -9,7 +9,7 @@ import sys
 from importlib import import_module
 from typing import Final
 
-from synod.agent.priority import lock_memory, share_nice_value
+from synod.host.priority import lock_memory, share_nice_value
 
 IMPORTS_NICE: Final = -8
 """The nice value during imports, which gives six times the CPU share of a normal service.

@@ -38,7 +38,7 @@ while True:
 """
 FAILING_AGENT = """
 import os
-from synod.agent.priority import share_nice_value
+from synod.host.priority import share_nice_value
 share_nice_value()
 from synod.agent import main
 from synod.base.errors import SynodError

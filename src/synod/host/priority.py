@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Keeps the agent responsive on a machine that is short of CPU time or of memory.
+"""Keeps the agent and the fence daemon responsive on a machine that is short of CPU time or of memory.
 
 Without the cpu controller, as in most containers, the kernel shares processors evenly among sessions, and a
 nice value only ranks the threads within a session. Each service is a session, so the agent would get the
