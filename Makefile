@@ -132,6 +132,10 @@ bench-failover: charts deb ## measure failovers and planned moves, compared with
 bench-log: charts ## compare the built-in log with etcd: throughput, latency, and downtime after a leader crash (3 minutes)
 	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.log --output $(BUILD)/bench
 
+.PHONY: bench-fence
+bench-fence: host ## measure the time that synod-fenced adds to a fence agent, and its memory (20 seconds)
+	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.fence --output $(BUILD)/bench $(if $(ROUNDS),--rounds $(ROUNDS))
+
 .PHONY: bench-groups
 bench-groups: charts deb ## compare process groups with corosync: throughput, latency, and a power loss (5 minutes)
 	@tools/host-setup libcpg-dev

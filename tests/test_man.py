@@ -18,7 +18,8 @@ from synod import __version__
 from synod.base.exits import ExitStatus
 from synod.base.messages import MessageId
 from synod.cli.common.output import JSON_MODES
-from synod.cli.main import INTERRUPTED, synodctl
+from synod.cli.common.program import INTERRUPTED
+from synod.cli.main import synodctl
 from synod.cli.verbs.status.hooks import environment
 from synod.config.finding import CODES
 from synod.config.keys import KEYS, SYSTEMD_KEYS
@@ -66,9 +67,10 @@ def every_page() -> pytest.MarkDecorator:
 
 def test_all_pages_are_there() -> None:
     assert [page.name for page in PAGES] == [
-        "fence_synod_lab.8.rst", "org.synod1.5.rst", "synod-address@.service.8.rst",
+        "fence_synod_lab.8.rst", "fencectl.1.rst",
+        "org.synod1.5.rst", "org.synod1.Fence.5.rst", "synod-address@.service.8.rst",
         "synod-corosync.7.rst", "synod-dependency.7.rst", "synod-differences.7.rst",
-        "synod-event@.service.8.rst", "synod-events.7.rst", "synod-generator.8.rst",
+        "synod-event@.service.8.rst", "synod-events.7.rst", "synod-fenced.8.rst", "synod-generator.8.rst",
         "synod-groups.7.rst",
         "synod-lock.7.rst",
         "synod-operations.7.rst", "synod-scale.7.rst", "synod-security.7.rst", "synod-unit.5.rst",

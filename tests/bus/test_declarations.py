@@ -11,13 +11,14 @@ from synod.bus.declarations import DOCTYPE
 from synod.bus.main import INTERFACES
 from synod.bus.service import Interface
 from synod.client.errors import ERRORS
+from synod.fenced.bus import Fence
 from tests.paths import ROOT
 from tests.test_man import bold, section, source, terms
 
 SHARE = ROOT / "packaging/tree/usr/share"
 XML = SHARE / "dbus-1/interfaces"
 LICENCE = "<!-- SPDX-License-Identifier: LGPL-2.1-or-later -->\n"
-EVERY_INTERFACE = pytest.mark.parametrize("interface", INTERFACES, ids=lambda one: one.NAME)
+EVERY_INTERFACE = pytest.mark.parametrize("interface", [*INTERFACES, Fence], ids=lambda one: one.NAME)
 
 
 @EVERY_INTERFACE
@@ -29,7 +30,7 @@ def test_the_xml_is_that_of_the_code(interface: type[Interface]) -> None:
 
 
 def test_no_other_xml_is_installed() -> None:
-    assert {file.stem for file in XML.iterdir()} == {one.NAME for one in INTERFACES}
+    assert {file.stem for file in XML.iterdir()} == {one.NAME for one in (*INTERFACES, Fence)}
 
 
 def term_of(member: ElementTree.Element) -> str:
@@ -42,7 +43,8 @@ def term_of(member: ElementTree.Element) -> str:
 
 @EVERY_INTERFACE
 def test_the_manual_describes_the_members_of_the_xml(interface: type[Interface]) -> None:
-    text = section("org.synod1.5", f"THE {interface.NAME.rpartition('.')[2].upper()} INTERFACE")
+    page = "org.synod1.Fence.5" if interface is Fence else "org.synod1.5"
+    text = section(page, f"THE {interface.NAME.rpartition('.')[2].upper()} INTERFACE")
     described = re.findall(r"\*\*[A-Z]\w+\*\* \(.*?\)(?=, \*|$)", "\n".join(terms(text)), re.M)
     (members,) = ElementTree.parse(XML / f"{interface.NAME}.xml").getroot()
     assert sorted(described) == sorted(map(term_of, members))

@@ -36,6 +36,10 @@ def test_the_set_is_complete():
         "synod-bus.service",
         "synod-drain.service",
         "synod-event@.service",
+        "synod-fence-bus.service",
+        "synod-fenced.path",
+        "synod-fenced.service",
+        "synod-fenced.socket",
         "synod-gate@.service",
         "synod-groups.service",
         "synod-groups.socket",
@@ -140,6 +144,12 @@ def test_grants_survive_a_stop_of_the_agent():
     assert unit.is_true("Service", "RuntimeDirectoryPreserve")
 
 
+def test_the_fence_daemon_has_the_priority_of_the_agent():
+    agent, daemon = ((UNITS / f"{name}.service").read_text().split() for name in ("synod", "synod-fenced"))
+    wanted = {line for line in agent if line.startswith(("Nice=", "CPUWeight=", "OOMScoreAdjust="))}
+    assert len(wanted.intersection(daemon)) == 3
+
+
 def test_the_watchdog_needs_nobody():
     unit = load("synod-watchdog.service")
     assert unit.value("Service", "Restart") == "always"
@@ -231,7 +241,7 @@ def test_the_agent_is_confined(installed):
     assert done.returncode == 0, done.stdout[-400:]
 
 
-@pytest.mark.parametrize("name", ["synod-bus.service", "synod-groups.service"])
+@pytest.mark.parametrize("name", ["synod-bus.service", "synod-fence-bus.service", "synod-groups.service"])
 def test_the_services_for_applications_have_limited_memory_and_are_killed_first(name):
     lines = (UNITS / name).read_text().partition("[Service]")[2].splitlines()
     assert {"OOMScoreAdjust=1000", "MemorySwapMax=0"} <= set(lines)

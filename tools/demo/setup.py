@@ -28,7 +28,6 @@ def found_cluster(testbed: Testbed, console: Console) -> None:
     first, *others = NODES
     set_lease(testbed.cluster)
     console.quote((f"{LEASE_FILE}: LeaseSec={FAST_LEASE_SEC}, for the fastest takeover",))
-    # An agent looks for devices when it becomes a member.
     fence.install(testbed.cluster.lab)
     console.quote((f"/{fence.DEVICE.strip('/')}: a fence device that can power off each node",))
     init = ("synodctl", "init", "--name", "demo", "--address", "10.77.0.1")

@@ -11,7 +11,7 @@ from synod.bus.interfaces.manager import Manager
 from synod.bus.interfaces.objects import Node, Ticket, Unit
 from synod.bus.interfaces.recovery import Recovery
 from synod.bus.interfaces.standard import STANDARD_INTERFACES
-from synod.bus.server import run_server
+from synod.bus.server import BaseInterface, run_server
 from synod.bus.service import Interface, Service
 from synod.host.paths import Paths
 
@@ -31,5 +31,5 @@ INTERFACES: Final[tuple[type[Interface], ...]] = (
 
 def main() -> None:
     """Run the service."""
-    kinds = (*STANDARD_INTERFACES, *INTERFACES)
+    kinds: list[type[BaseInterface]] = [*STANDARD_INTERFACES, *INTERFACES]
     run_server("synod-bus", lambda connection: Service(connection, Paths.from_environment(), kinds))

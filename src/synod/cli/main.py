@@ -1,31 +1,24 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The entry point of synodctl: registers the verbs, and maps each error to a message and an exit status.
+"""The entry point of synodctl, which registers the verbs.
 
 Verbs that need more than the agent client are imported on demand. That way ``list-units`` starts fast, and
 works even if the lab's dependencies are not installed. Source: synodctl(1).
 """
 
-import signal
-import sys
 from collections.abc import Mapping, Sequence
 from importlib import import_module
-from typing import Any, Final, NoReturn
+from typing import Final, NoReturn
 
 import click
 from click.shell_completion import CompletionItem
 
 from synod import __version__
 from synod.base.errors import SynodError
-from synod.base.exits import ExitStatus
-from synod.cli.common.client import AgentError
-from synod.cli.common.options import SETTINGS, OtherHost, data_options, request_options, with_json_mode
-from synod.cli.common.output import error as print_error
-from synod.cli.common.output import finish
+from synod.cli.common.options import SETTINGS, OtherHost, data_options, request_options
+from synod.cli.common.program import run_and_exit, run_program
 from synod.cli.verbs import cluster, unit
 
 PROGRAM: Final = "synodctl"
-INTERRUPTED: Final = 128 + signal.SIGINT
-_OUTPUT_FAILED: Final = "cannot write to standard output; is the disk full?"
 
 LATER: Final[Mapping[str, tuple[str, str]]] = {
     "status": (
@@ -194,46 +187,12 @@ for _command in (*cluster.COMMANDS, *unit.COMMANDS):
 
 def main() -> NoReturn:
     """Run synodctl with the arguments of this process, and exit."""
-    # Exit silently when the reader closes the pipe, as other command-line tools do.
-    signal.signal(signal.SIGPIPE, signal.SIG_DFL)
-    for stream in (sys.stdout, sys.stderr):
-        _never_fail_to_print(stream)
-    status = run(sys.argv[1:])
-    if not finish():
-        print_error(_OUTPUT_FAILED)
-        status = status or ExitStatus.FAILURE
-    sys.exit(status)
+    run_and_exit(PROGRAM, _dispatch)
 
 
 def run(arguments: Sequence[str]) -> int:
     """Run synodctl and return its exit status. Every expected error is printed as a single line."""
-    words = with_json_mode(arguments)
-    try:
-        result = _dispatch(words)
-    except click.UsageError as error:
-        line = _one_line(error.format_message())
-        # A question is click's own suggestion ("Did you mean ...?"), which says what to try.
-        print_error(line if line.endswith("?") else f"{line}; try: {_help_of(error)}")
-        return ExitStatus.USAGE
-    except click.ClickException as error:
-        print_error(_one_line(error.format_message()))
-        return ExitStatus.FAILURE
-    except (click.Abort, KeyboardInterrupt):
-        return INTERRUPTED
-    except AgentError as error:
-        print_error(str(error))
-        return error.status
-    except SynodError as error:
-        print_error(str(error))
-        return error.exit_status
-    except OSError as error:  # not handled by the agent client or by the code that read a file
-        reason = error.strerror or str(error)
-        # Python 3.14 keeps the data of a failed write in the buffer, so main() would report it again.
-        if not finish() and not error.filename:
-            reason = _OUTPUT_FAILED
-        print_error(f"{error.filename}: {reason}" if error.filename else reason)
-        return ExitStatus.FAILURE
-    return result if isinstance(result, int) else ExitStatus.SUCCESS
+    return run_program(PROGRAM, _dispatch, arguments)
 
 
 def _dispatch(words: Sequence[str]) -> object:
@@ -244,17 +203,3 @@ def _dispatch(words: Sequence[str]) -> object:
 
         (host,), verbs = other.args, {name for _, names in GROUPS for name in names}
         return run_on(host, words, next((word for word in words if word in verbs and word != host), ""))
-
-
-def _help_of(error: click.UsageError) -> str:
-    return f"{error.ctx.command_path if error.ctx is not None else PROGRAM} --help"
-
-
-def _one_line(text: str) -> str:
-    """Put click's message on one line, without its full stop."""
-    return " ".join(text.split()).rstrip(".")
-
-
-def _never_fail_to_print(stream: Any) -> None:
-    """Make the stream escape the characters that the locale cannot encode."""
-    stream.reconfigure(errors="backslashreplace")

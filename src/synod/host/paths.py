@@ -144,6 +144,21 @@ class Paths:
         return self.state / "fence-checks.json"
 
     @property
+    def fence_socket(self) -> Path:
+        """The socket of synod-fenced.socket."""
+        return self.root / "run/synod-fence/fenced.sock"
+
+    @property
+    def fence_configured(self) -> Path:
+        """Exists if the fence daemon has found a device file. The agent cannot read their directory."""
+        return self.root / "run/synod-fence/configured"
+
+    @property
+    def fence_history(self) -> Path:
+        """The fence daemon's records of requests."""
+        return self.root / "var/lib/synod-fence/history.json"
+
+    @property
     def undo_record(self) -> Path:
         """Lists the unit files that are being replaced, so that an interruption can be rolled back."""
         return self.state / "files-undo.json"

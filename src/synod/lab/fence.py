@@ -40,7 +40,7 @@ _START_SEC: Final = 15.0
 _LINE_BYTES_MAX: Final = 256
 _HELD_MAX: Final = 64
 _JOIN: Final = 'while [ "$1" != -- ]; do echo $$ >"$1"; shift; done; shift; exec setsid --fork "$@"'
-_INSTALL: Final = 'umask 077 && mkdir -p "$(dirname "$1")" && cat >"$1"'
+_INSTALL: Final = 'umask 077 && mkdir -p "$(dirname "$1")" && cat >"$1.new" && mv "$1.new" "$1"'
 
 
 class Fault(StrEnum):

@@ -3,6 +3,7 @@
 
 import asyncio
 import contextlib
+import signal
 import socket
 from collections.abc import Iterator
 from pathlib import Path
@@ -10,13 +11,15 @@ from typing import Self
 
 import pytest
 
+from harness.fence_daemon import FenceDaemon
 from synod.agent.local.fencer import Fencer
 from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.protocol.events import DevicesLoaded, Event, FenceReported
+from synod.fenced.protocol import ask
 from synod.host.journal import Journal
 from synod.host.paths import Paths
-from tests.fence.agents import HONEST, Agents, metadata
+from tests.fence.agents import HONEST, Agents, metadata, until
 from tests.host.test_journal import decode
 
 A, B, ME = NodeName("a"), NodeName("b"), NodeName("me")
@@ -35,31 +38,39 @@ class Bench:
         self._journal = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
         self._journal.bind(str(root / "journal"))
         self._file = root / "etc/synod/fence.d/x.fence"
-        self._file.parent.mkdir(parents=True)
-        self._file.touch(0o600)
+        self.daemon = FenceDaemon(root)
         self.restart(device or f"Agent={root}/fence_test\nNodes=a b")
 
     def __enter__(self) -> Self:
+        self.daemon.start()
         return self
 
     def __exit__(self, *_: object) -> None:
         self._journal.close()
+        self.daemon.__exit__()
 
-    def restart(self, device: str = "", added: str = "") -> None:
+    def restart(self, device: str = "", added: str = "", absence_sec: float = 600) -> None:
         """Start a new agent, with a new file or with more lines in the old file."""
-        self._file.write_text((f"[Device]\n{device}\n" if device else self._file.read_text()) + added)
+        text = f"[Device]\n{device}\n" if device else self._file.read_text()
+        self.daemon.write(self._file.name, text + added)
         self.told: list[Event] = []
         self._members: dict[NodeName, bool] = {}
-        self.fencer = Fencer(ME, self.told.append, Journal(self.root / "journal"), self.root, recheck_sec=0)
+        journal = Journal(self.root / "journal")
+        self.fencer = Fencer(
+            ME, self.told.append, journal, self.root, recheck_sec=0, absence_sec=absence_sec
+        )
 
     async def look(self, members: dict[NodeName, bool]) -> None:
-        if self.fencer.is_due or members != self._members:  # as the agent does
+        if self.daemon.process.poll() is None:
+            await ask(self.daemon.paths.fence_socket, "List", {})  # it has loaded the files
+        if members != self._members:  # as the agent does
             self._members = members
             self.fencer.members_are(members)
+        self.fencer.tick()
         await self._settle()
 
-    async def fence(self, node: NodeName) -> FenceReported:
-        self.fencer.fence(1, node)
+    async def fence(self, node: NodeName, action: str = "") -> FenceReported:
+        self.fencer.fence(1, node, action)
         await self._settle()
         reported = self.told.pop()
         assert isinstance(reported, FenceReported)
@@ -81,8 +92,6 @@ def bench(tmp_path: Path) -> Iterator[Bench]:
 
 
 async def test_a_device_counts_once_it_has_answered(bench: Bench) -> None:
-    bench.fencer.members_are({A: True, B: True})
-    assert bench.told == []
     await bench.look({A: True, B: True})
     assert (bench.told, bench.logged) == ([DevicesLoaded(targets=(A, B))], [])
     assert (await bench.fence(A)).is_confirmed
@@ -92,7 +101,7 @@ async def test_no_work_is_due_once_all_devices_have_passed(bench: Bench) -> None
     for is_online in (False, True):
         for _ in range(2):
             await bench.look({A: True, B: is_online})
-        assert bench.fencer.is_due is not is_online
+        assert bench.agents.asked() == ["metadata", "status a", *["status b"] * is_online]
 
 
 async def test_a_program_that_is_missing_is_no_device_until_it_is_installed(bench: Bench) -> None:
@@ -100,8 +109,9 @@ async def test_a_program_that_is_missing_is_no_device_until_it_is_installed(benc
     for _ in range(2):
         await bench.look({A: True, B: True})
     assert bench.told == [NONE]
-    assert ["cannot find the program" in line for line in bench.logged] == [True]
+    assert bench.daemon.log.read_text().count("cannot find the program") == 1
     bench.agents.make(HONEST)
+    assert bench.daemon.fencectl("verify").returncode == 0  # or wait for 15 s
     await bench.look({A: True, B: True})
     assert bench.told == [NONE, DevicesLoaded(targets=(A, B))]
 
@@ -187,15 +197,85 @@ async def test_a_node_is_not_fenced_through_the_port_of_this_node(bench: Bench) 
 
 
 @pytest.mark.parametrize("end", ["exit 1", "kill -9 $$"])
-async def test_only_the_journal_gets_the_output_of_a_fence_agent(bench: Bench, end: str) -> None:
+async def test_only_the_daemon_logs_the_output_of_a_fence_agent(bench: Bench, end: str) -> None:
     await bench.look({A: True})
     bench.agents.make(f"echo 'opensesame exited with 3: opensesame' >&2; {end}")
     bench.restart()
     await bench.look({A: True})
     public = [*bench.fencer.warnings, (await bench.fence(A)).text]
-    assert ["opensesame" in line for line in bench.logged] == [True, True]
+    assert ["opensesame" in line for line in bench.logged] == [False]
+    assert sum("opensesame" in line for line in bench.daemon.log.read_text().splitlines()) == 2
     (bench.root / "fence_test").write_text(f"#!/bin/sh\necho opensesame; {end}\n")  # "metadata" fails too
     bench.restart()
     public.append((await bench.fence(A)).text)
     assert [text.endswith("in the journal of 'me'") for text in public] == [True] * 3
     assert "opensesame" not in str(public)
+
+
+async def test_a_node_without_devices_does_not_contact_the_daemon(tmp_path: Path) -> None:
+    told: list[Event] = []
+    fencer = Fencer(ME, told.append, Journal(tmp_path / "journal"), tmp_path)
+    fencer.members_are({A: True})
+    fencer.tick()
+    assert (told, fencer.tasks) == ([NONE], ())
+
+
+async def test_files_are_taken_up_without_a_restart(bench: Bench) -> None:
+    file = bench.root / "etc/synod/fence.d/x.fence"
+    text = file.read_text()
+    file.unlink()
+    await bench.look({A: True})
+    for added in ("", "PortMap=a:7\n"):
+        bench.daemon.write(file.name, text + added)
+        await bench.look({A: True})
+        assert bench.told == [NONE, DevicesLoaded(targets=(A,))]
+    assert bench.agents.asked()[-2:] == ["status a", "status 7"]
+    file.unlink()
+    await bench.look({A: True})
+    bench.fencer.tick()
+    assert (bench.told[2:], bench.fencer.tasks) == ([NONE], ())
+
+
+async def test_a_level_counts_although_another_fails_its_check(bench: Bench) -> None:
+    bench.agents.make(ALWAYS_OFF, "fence_liar")
+    bench.daemon.write("liar.fence", f"[Device]\nAgent={bench.root}/fence_liar\nPortMap=a:9\n")
+    bench.daemon.write("a.topology", "[Topology]\nNodes=a\nLevel=liar\nLevel=x\n")
+    await bench.look({A: True})
+    assert bench.told == [DevicesLoaded(targets=(A,))]
+    assert (await bench.fence(A, "reboot")).is_confirmed
+    await until(lambda: "on a" in bench.agents.asked())
+    assert "off 9" not in bench.agents.asked("fence_liar")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_long", [False, True])
+async def test_only_a_long_absence_of_the_daemon_withdraws_the_devices(bench: Bench, is_long: bool) -> None:
+    bench.restart(absence_sec=0 if is_long else 600)
+    await bench.look({A: True})
+    bench.daemon.kill()
+    for _ in range(2):
+        await bench.look({A: True})
+    assert ["cannot fence" in line for line in bench.fencer.warnings] == [True] * is_long
+    bench.daemon.start()
+    await bench.look({A: False})
+    loaded = DevicesLoaded(targets=(A,))
+    assert (bench.told, bench.fencer.warnings) == ([loaded, NONE, loaded] if is_long else [loaded], [])
+    assert (await bench.fence(A)).is_confirmed
+
+
+@pytest.mark.slow
+async def test_a_daemon_that_hung_does_not_run_the_order_later(bench: Bench) -> None:
+    await bench.look({A: True, B: True})
+    bench.daemon.process.send_signal(signal.SIGSTOP)
+    reported = await bench.fence(A)
+    assert (reported.is_confirmed, reported.is_unknown) == (False, False)
+    bench.daemon.process.send_signal(signal.SIGCONT)
+    assert (await bench.fence(B)).is_confirmed
+    assert "off a" not in bench.agents.asked()
+
+
+async def test_a_daemon_that_crashes_proves_nothing(bench: Bench) -> None:
+    await bench.look({A: True})
+    bench.agents.make("[ $action = off ] && kill -9 $PPID; exit 0")
+    reported = await bench.fence(A)
+    assert (reported.is_confirmed, reported.is_unknown) == (False, True)

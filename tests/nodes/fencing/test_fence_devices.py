@@ -138,12 +138,11 @@ def test_an_administrator_confirms_what_no_device_can(pair: Cluster) -> None:
 def test_a_device_without_its_program_is_none(pair: Cluster) -> None:
     for node in NODES:
         pair.ok(node, "sed", "-i", "s/^Agent=.*/Agent=fence_nowhere/", fence.DEVICE)
-        pair.ok(node, "systemctl", "restart", "synod.service")
     try:
         pair.settle()
         victim = holder(pair)
         pair.wait(lambda: victim in watchdogs(pair), "the holder arms its watchdog", timeout=30)
-        assert "cannot find the program 'fence_nowhere'" in pair.journal(victim, "-u", "synod.service")
+        assert "cannot find the program 'fence_nowhere'" in pair.journal(victim, "-u", "synod-fenced")
         since = time.time()
         pair.lab.kill(victim)
         assert took_over(pair, victim, since) <= BOUND_SEC
@@ -151,7 +150,6 @@ def test_a_device_without_its_program_is_none(pair: Cluster) -> None:
     finally:
         for node in NODES:
             pair.ok(node, "sed", "-i", "s/^Agent=.*/Agent=fence_synod_lab/", fence.DEVICE)
-            pair.ok(node, "systemctl", "restart", "synod.service")
 
 
 def _tells(cluster: Cluster) -> bool:

@@ -69,13 +69,8 @@ class Ours(System):
             self.cluster.stop(unit)
 
     def enable_fencing(self) -> None:
-        """Install the fence device, and wait until every node has disarmed its watchdog.
-
-        An agent reads the devices when it starts; its restart touches no unit.
-        """
+        """Install the fence device, and wait until every node has disarmed its watchdog."""
         fence.install(self.cluster.lab)
-        for node in NODES:
-            self.cluster.ok(node, "systemctl", "restart", "synod.service")
         self.cluster.wait(lambda: not self.cluster.armed(), "no watchdog is armed")
 
     def is_whole(self) -> bool:

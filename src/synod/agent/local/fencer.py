@@ -1,16 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Executes fence orders with the devices that are configured on this node (synod.fence(5)).
+"""Executes fence orders through synod-fenced(8), and tells the engine which members this node can fence.
 
-A device is used for a node only if fence/rules.py accepts it, and if it has passed a *check*: it has
-reported that node as on while the node was online. The node may then run without a watchdog (docs/safety.md,
-3.4 and 3.8). A passed check is saved with the digest of the device's file, because an agent that starts
-while the node is offline cannot repeat it.
+A device is used for a node only if the daemon accepts it, and if it has passed a *check*: it has reported
+that node as on while the node was online. The node may then run without a watchdog (docs/safety.md, 3.4 and
+3.8). The agent keeps the checks, because only it knows who is online. It saves the digests of the devices
+that have passed, because an agent that starts while the node is offline cannot repeat a check.
 
-A device's result is reported to the engine first. With Action=reboot, the target is switched on again only
-after the engine has received the confirmation that it is off.
-
-A fence agent's output goes only to the journal. It may contain secrets, and every user can read the warnings
-and what the engine is told.
+The daemon's replies contain neither passwords nor the output of fence agents, so every user may read them.
 """
 
 import asyncio
@@ -19,17 +15,16 @@ import math
 from collections.abc import Callable, Coroutine, Mapping
 from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
-from synod.base.errors import NotConfiguredError, StorageError
+from synod.base.errors import NoAgentError, NotConfiguredError, StorageError, SynodError
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
-from synod.config.finding import Finding, Severity
+from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.protocol.events import DevicesLoaded, Event, FenceReported
-from synod.fence.agent import without_output
-from synod.fence.core.results import Action
-from synod.fence.devices import FenceDevices
-from synod.fence.reports import NodeInfo
+from synod.fence.core.results import Action, Outcome
+from synod.fence.reports import LevelInfo
+from synod.fenced.protocol import ask, boottime
 from synod.host.journal import Journal, Priority
 from synod.host.paths import Paths
 from synod.model.commands import FENCE_TIMEOUT_USEC
@@ -39,168 +34,227 @@ from synod.tasks import spawn
 CHECK_SEC: Final = 300.0
 """The interval between checks of a working device. Passwords and cables rarely change."""
 RECHECK_SEC: Final = 15.0
-"""The interval after a check has failed, or after an agent has given no metadata."""
-_SAVED_BYTES_MAX: Final = 1 << 20
+"""The interval after a check has failed."""
+ABSENCE_SEC: Final = 15.0
+"""How long the devices count while the daemon does not answer: its WatchdogSec=, and a restart."""
+BEGIN_SEC: Final = 3.0
+"""How long a request waits for the daemon, which may be restarting. Later, the target may have returned."""
+REVIEW_SEC: Final = 45.0
+"""Enough for two loads in which a fence agent hangs."""
+UNKNOWN_DEVICE_SEC: Final = 600.0
+"""The limit on a request whose duration this agent does not know. The daemon enforces the real one."""
+_SAVED_BYTES_MAX: Final = 4 << 20
 
 
 class Fencer:
-    """The node's fence devices."""
+    """The agent's client of the fence daemon. It does not start the daemon on a node without devices."""
 
     def __init__(
-        self,
-        me: NodeName,
-        feed: Callable[[Event], None],
-        journal: Journal,
-        root: Path = Path("/"),
-        recheck_sec: float = RECHECK_SEC,
-    ) -> None:
-        """Load the device files and the saved checks. Errors in a file are logged with the first review."""
+        self, me: NodeName, feed: Callable[[Event], None], journal: Journal, root: Path = Path("/"), *,
+        recheck_sec: float = RECHECK_SEC, absence_sec: float = ABSENCE_SEC,
+    ) -> None:  # fmt: skip
+        """Load the saved checks."""
         self._me = me
         self._feed = feed
         self._journal = journal
         self._recheck_sec = recheck_sec
-        self._devices = FenceDevices(root)
-        self._file = Paths(root=root).fence_checks
+        self._absence_sec = absence_sec
+        paths = Paths(root=root)
+        self._socket, self._configured = paths.fence_socket, paths.fence_configured
+        self._file = paths.fence_checks
         self._passed = self._load()
-        """For each node whose device has passed its check, the digest of that device's file."""
+        """For each node, the digests of the devices that have passed their check."""
         self._saved = dict(self._passed)
-        self._has_save_failed = False
-        self._problems: dict[NodeName, str] = {}
-        """The result of each node's last check by this agent; empty if the device passed."""
+        self._save_problem = ""
+        self._problems: dict[NodeName, dict[str, str]] = {}
+        """The results of each node's last check by this agent, by digest; empty if the device passed."""
         self._members: Mapping[NodeName, bool] = {}
-        self._reviewed: list[NodeName] | None = None
-        """The members for which the devices were last judged."""
-        self._review_due = 0.0
+        self._levels: dict[NodeName, list[LevelInfo]] = {}
+        """The levels that the daemon has accepted, for the members that have any."""
+        self._version: list[object] = []
+        """The daemon's instance and its number of loads, as of ``_levels``; empty before the first reply."""
+        self._has_new_members = False
+        self._silent_since = math.inf
+        self._absence = ""
+        """Why the daemon counts as absent; empty if it does not."""
         self._due: dict[NodeName, float] = {}
         self._first_due = 0.0
-        """The earliest time in ``_due`` of a member with a device, as of the last _start_checks()."""
-        self._logged: dict[Finding | str, None] = {}
+        """When _start_checks() may have work."""
         self._reported: DevicesLoaded | None = None
         self._checks: dict[str, asyncio.Task[None]] = {}
         self._background: dict[str, asyncio.Task[None]] = {}
-        """The tasks that use no device: the review, and the saving of the checks."""
+        """The tasks that use no device: the poll of the daemon, and the saving of the checks."""
         self._orders: set[asyncio.Task[None]] = set()
 
     @property
     def tasks(self) -> tuple[asyncio.Task[None], ...]:
-        """The reviews, checks, writes and orders that are in progress."""
+        """The polls, checks, writes and orders that are in progress."""
         return (*self._background.values(), *self._checks.values(), *self._orders)
 
     @property
     def warnings(self) -> list[str]:
-        """A line for each online member whose device has failed its last check."""
+        """The daemon's absence, or a line for each device that failed its last check of an online member."""
+        if self._absence:
+            return [f"this node cannot fence: {self._absence}"]
         return [
-            f"the fence device for '{name}' does not work from this node: "
-            f"{without_output(problem, self._me)}"
-            for name, problem in sorted(self._problems.items())
+            f"the fence device for '{name}' does not work from this node: {problem}"
+            for name, problems in sorted(self._problems.items())
+            for problem in dict.fromkeys(problems.values())
             if problem and self._members.get(name)
         ]
 
-    @property
-    def is_due(self) -> bool:
-        """Whether members_are() has work although no member has changed. This visits no member."""
-        return self._first_due <= _now() or self._has_save_failed or self._devices.lacks_metadata
-
     def members_are(self, members: Mapping[NodeName, bool]) -> None:
-        """Start the work that is due, and report changes in the members that can be fenced.
-
-        ``members`` maps each other member to whether it is online. Call this after a change of the members,
-        and every few seconds while ``is_due``.
-        """
-        self._members = members
-        self._passed = {name: digest for name, digest in self._passed.items() if name in members}
-        is_due = self._devices.lacks_metadata and self._review_due <= _now()
-        if is_due or self._reviewed != sorted(members):
-            _start(self._background, "review", self._review)
-        self._start_checks()
-        self._report()
+        """Record each other member, and whether it is online. Call this before the first tick()."""
+        self._has_new_members |= members.keys() != self._members.keys()
+        self._members, self._first_due = members, 0
+        self._passed = {name: digests for name, digests in self._passed.items() if name in members}
+        self._levels = {name: levels for name, levels in self._levels.items() if name in members}
         self._start_saving()
+
+    def tick(self) -> None:
+        """Start the work that is due. Call this every few seconds. While idle, it visits no member."""
+        # At a boot, the saved checks show that there are devices before the daemon has found them.
+        if self._passed or self._levels or self._absence or self._configured.exists():
+            _start(self._background, "poll", self._poll)
+        else:
+            self._report()
+        if self._save_problem:
+            self._start_saving()
+
+    async def _ask(self, method: str, timeout_sec: float, **params: object) -> Any:
+        return await ask(self._socket, method, params, timeout_sec=timeout_sec, greeting_sec=BEGIN_SEC)
+
+    async def _poll(self) -> None:
+        begun = _now()
+        try:
+            if await self._ask("Ping", BEGIN_SEC) != self._version or self._has_new_members:
+                await self._review()
+        except SynodError as error:
+            # A single failure may only mean that this machine was paused.
+            if _now() - self._silent_since >= self._absence_sec and not self._absence:
+                self._absence = str(error)
+                self._log(f"This node cannot fence, so other nodes may need their watchdogs: {error}")
+                self._report()
+            self._silent_since = min(self._silent_since, begun)
+            return
+        if self._absence:
+            self._log("synod-fenced answers again.", Priority.INFO)
+            self._first_due = 0
+        self._silent_since, self._absence = math.inf, ""
+        if self._first_due <= _now():
+            self._start_checks()
+            self._report()
 
     async def _review(self) -> None:
         members = sorted(self._members)
-        for found in await self._devices.load([self._me, *members]):
-            self._log_once(found, Priority.INFO if found.severity is Severity.INFO else Priority.WARNING)
-        self._reviewed, self._review_due = members, _now() + self._recheck_sec
-        self._start_checks()
-        self._report()
+        found = await self._ask("Review", REVIEW_SEC, members=[self._me, *members])
+        if found["version"][:1] != self._version[:1]:  # a new daemon may have other credentials
+            self._due = {name: at for name, at in self._due.items() if any(self._problems[name].values())}
+        self._version, self._first_due = found["version"], 0
+        self._has_new_members = members != sorted(self._members)
+        self._levels = {
+            name: [LevelInfo(**level) for level in levels]
+            for name, levels in found["levels"].items()
+            if name in self._members
+        }
 
-    def _commands(self) -> dict[NodeName, NodeInfo]:
-        """Return the device of each member, if the rules accept it."""
-        found = {name: self._devices.node(name) for name in self._reviewed or () if name in self._members}
-        return {name: command for name, command in found.items() if not command.problem}
+    def _digests(self, name: NodeName) -> list[str]:
+        return [digest for level in self._levels.get(name, ()) for digest in level.digests]
 
-    def _has_passed(self, name: NodeName, command: NodeInfo) -> bool:
-        return self._passed.get(name) == _digests(command)
+    def _unchecked(self, name: NodeName) -> set[str]:
+        return set(self._digests(name)).difference(self._problems.get(name, ()))
 
     def _start_checks(self) -> None:
         """Check the devices of online members: an offline node cannot show that "on" is reported."""
-        commands = self._commands()
-        self._first_due = min((self._due.get(name, 0) for name in commands), default=math.inf)
-        for name, command in commands.items():
-            if self._members[name] and self._due.get(name, 0) <= _now():
-                _start(self._checks, name, partial(self._check, name, command))
+        for name in (self._passed.keys() | self._problems.keys()) - self._levels.keys():
+            if self._members.get(name, True):  # an offline node keeps its checks while a file is broken
+                for table in (self._passed, self._problems, self._due):
+                    table.pop(name, None)
+        self._start_saving()
+        online = (name for name in self._levels if self._members[name])
+        due = {name: 0 if self._unchecked(name) else self._due.get(name, 0) for name in online}
+        self._first_due = min(due.values(), default=math.inf)
+        for name, moment in due.items():
+            if moment <= _now():
+                _start(self._checks, name, partial(self._check, name))
 
-    async def _check(self, name: NodeName, command: NodeInfo) -> None:
-        problem = next((port.problem for port in await self._devices.check(name) if port.problem), "")
-        previous = self._problems.get(name)
-        if not problem:
-            self._passed[name] = _digests(command)
-        # A node that loses its power during the check makes it fail, and needs the device just then. So a
-        # device that has passed is dropped only if it fails again, while the node is still online.
-        elif previous or not self._has_passed(name, command):
-            was_passed = self._passed.pop(name, None) is not None
-            if was_passed or problem != previous:
-                self._log(f"'{name}' cannot be fenced from this node, so it needs its watchdog: {problem}")
-        else:
-            self._log(f"The check of the fence device for '{name}' failed: {problem}", Priority.INFO)
-        self._problems[name] = problem
-        self._due[name] = _now() + (self._recheck_sec if problem else CHECK_SEC)
+    async def _check(self, name: NodeName) -> None:
+        try:
+            problems: dict[str, str] = dict(await self._ask("Check", UNKNOWN_DEVICE_SEC, node=name))
+        except NoAgentError:
+            return  # the next poll repeats the check, or finds the daemon absent
+        except SynodError as error:
+            problems = dict.fromkeys(self._digests(name), str(error))
+        if not self._members.get(name):
+            return
+        passed = [digest for digest, problem in problems.items() if self._judge(name, digest, problem)]
+        self._passed[name], self._problems[name] = passed, problems
+        self._due[name] = _now() + (self._recheck_sec if any(problems.values()) else CHECK_SEC)
         self._report()
         self._start_saving()
 
+    def _judge(self, name: NodeName, digest: str, problem: str) -> bool:
+        """Return whether a device counts after a check, and log a failure."""
+        if not problem:
+            return True
+        previous, had_passed = self._problems.get(name, {}).get(digest), digest in self._passed.get(name, ())
+        # A node that loses its power during the check makes it fail, and needs the device just then. So a
+        # device that has passed is dropped only if it fails again, while the node is still online.
+        if had_passed and not previous:
+            self._log(f"The check of a fence device for '{name}' failed: {problem}", Priority.INFO)
+            return True
+        if had_passed or problem != previous:
+            self._log(f"This node cannot use a fence device, so '{name}' may need its watchdog: {problem}")
+        return False
+
+    def _usable(self, name: NodeName) -> list[LevelInfo]:
+        passed = set(self._passed.get(name, ()))
+        return [level for level in self._levels.get(name, ()) if passed.issuperset(level.digests)]
+
     def _report(self) -> None:
         """Tell the engine which members can be fenced, once every first check has ended."""
-        commands = self._commands()
-        usable = {name: found for name, found in commands.items() if self._has_passed(name, found)}
-        awaited = (name for name in commands if self._members[name] and name not in self._problems)
-        if self._reviewed is None or any(name not in usable for name in awaited):
+        names = [] if self._absence else sorted(self._levels)
+        online = (name for name in names if self._members[name])
+        if any(self._unchecked(name).difference(self._passed.get(name, ())) for name in online):
             return
+        usable = {name: levels for name in names if (levels := self._usable(name))}
+        is_auxiliary = {name: all(level.is_auxiliary for level in usable[name]) for name in usable}
         loaded = DevicesLoaded(
-            targets=tuple(name for name, usage in usable.items() if not usage.is_auxiliary),
-            auxiliary=tuple(name for name, usage in usable.items() if usage.is_auxiliary),
-            timeout_usec=max((usage.timeout_usec for usage in usable.values()), default=FENCE_TIMEOUT_USEC),
+            targets=tuple(name for name in usable if not is_auxiliary[name]),
+            auxiliary=tuple(name for name in usable if is_auxiliary[name]),
+            timeout_usec=max(map(_timeout, usable.values()), default=FENCE_TIMEOUT_USEC),
         )
         if loaded != self._reported:
             self._reported = loaded
             self._feed(loaded)
 
-    def fence(self, order: int, target: NodeName) -> None:
-        """Cancel the checks, which might hang, and switch a node off. FenceReported follows."""
-        for check in self._checks.values():
-            check.cancel()
-        task = spawn(self._fence(order, target))
+    def fence(self, order: int, target: NodeName, action: str = "") -> None:
+        """Switch a node off; ``action`` is that of the effect Fence. FenceReported follows."""
+        if (check := self._checks.get(target)) is not None:
+            check.cancel()  # it would find the node off
+        task = spawn(self._fence(order, target, action or Action.FENCE, boottime() + BEGIN_SEC))
         self._orders.add(task)
         task.add_done_callback(self._orders.discard)
 
-    async def _fence(self, order: int, target: NodeName) -> None:
-        if self._reviewed is None:  # the log still has the report of the previous agent
-            await self._devices.load([self._me, target, *self._members, *self._passed])
-        operation = self._devices.start(target, Action.FENCE, passed=self._passed.get(target, "").split())
-        proof = await operation.proof
-        self._report_result(order, proof.reason, is_confirmed=proof.is_confirmed)
-        if proof.is_confirmed and not (result := await operation.result).is_confirmed:
-            self._log(f"'{target}' was fenced, but powering it on again failed: {result.reason}")
+    async def _fence(self, order: int, target: NodeName, action: str, expires_at: float) -> None:
+        # An order may come before the first poll, because the log has the report of the previous agent.
+        seconds = _timeout(self._usable(target)) / USEC_PER_SEC or UNKNOWN_DEVICE_SEC
+        try:
+            record = await self._ask(
+                "Fence", seconds + BEGIN_SEC, node=target, action=action, expires_at=expires_at,
+                passed=self._passed.get(target, []),
+                members=[self._me, *sorted({target, *self._members, *self._passed})],
+            )  # fmt: skip
+            outcome, text = record["outcome"], record["text"]
+        except SynodError as error:
+            outcome, text = Outcome.FAILED if error.is_definite else Outcome.UNKNOWN, str(error)
+        is_confirmed, is_unknown = outcome == Outcome.CONFIRMED, outcome == Outcome.UNKNOWN
+        self._feed(FenceReported(order=order, is_confirmed=is_confirmed, is_unknown=is_unknown, text=text))
 
-    def _report_result(self, order: int, reason: str, *, is_confirmed: bool) -> None:
-        public = without_output(reason, self._me)
-        self._feed(FenceReported(order=order, is_confirmed=is_confirmed, text=public))
-        if public != reason:
-            self._log(f"A fence agent failed: {reason}")
-
-    def _load(self) -> dict[NodeName, str]:
+    def _load(self) -> dict[NodeName, list[str]]:
         try:
             saved = json.loads(read_file(self._file, _SAVED_BYTES_MAX))
-            return {NodeName(name): str(digest) for name, digest in saved.items()}
+            return {NodeName(name): digests.split() for name, digests in saved.items()}
         except NotConfiguredError:
             return {}
         except (StorageError, ValueError, AttributeError) as error:
@@ -208,28 +262,28 @@ class Fencer:
             return {}
 
     def _start_saving(self) -> None:
-        self._has_save_failed = False
         if self._saved != self._passed:
             _start(self._background, "save", self._save)
 
     async def _save(self) -> None:
-        """Write the passed checks. After an error, members_are() tries again."""
+        """Write the passed checks. After an error, tick() tries again."""
         try:
             while self._saved != (passed := dict(self._passed)):
-                await asyncio.to_thread(write_file, self._file, json.dumps(passed, indent=1).encode())
-                self._saved = passed
+                rows = {name: " ".join(digests) for name, digests in passed.items() if digests}
+                await asyncio.to_thread(write_file, self._file, json.dumps(rows, indent=1).encode())
+                self._saved, self._save_problem = passed, ""
         except StorageError as error:
-            self._has_save_failed = True
-            self._log_once(f"Cannot save the checks of the fence devices, retrying: {error}")
-
-    def _log_once(self, text: Finding | str, priority: Priority = Priority.WARNING) -> None:
-        if text not in self._logged:
-            self._logged[text] = None
-            self._log(str(text), priority)
+            if str(error) != self._save_problem:
+                self._log(f"Cannot save the checks of the fence devices, retrying: {error}")
+            self._save_problem = str(error)
 
     def _log(self, text: str, priority: Priority = Priority.WARNING) -> None:
         message_id = MessageId.FENCING_FAILED if priority is Priority.WARNING else None
         self._journal.send(text, priority=priority, message_id=message_id)
+
+
+def _timeout(levels: list[LevelInfo]) -> Usec:
+    return Usec(sum(level.timeout_usec for level in levels))
 
 
 def _start(
@@ -239,10 +293,6 @@ def _start(
     if key not in running:
         running[key] = spawn(work())
         running[key].add_done_callback(lambda _: running.pop(key))
-
-
-def _digests(info: NodeInfo) -> str:
-    return " ".join(digest for level in info.levels for digest in level.digests)
 
 
 def _now() -> float:

@@ -32,7 +32,7 @@ async def lint(argv: Sequence[str] = VERIFY, seconds: float = VERIFY_SEC) -> lis
     except (OSError, ValueError):
         _logger.warning("Cannot check the annotations, ignoring. To check them, run: synodctl verify")
         return []
-    # fencer.py logs the findings about fence devices.
+    # synod-fenced logs the findings about fence devices.
     about_units = (row for row in rows if not row["code"].endswith("-fence-device"))
     serious = (row for row in about_units if row["severity"] != Severity.INFO)
     return [Finding(**row | {"severity": Severity(row["severity"])}) for row in serious]

@@ -118,8 +118,8 @@ class Executor:
                 self._log_closed(effect)
             case effects.SetWatchdog(until=until):
                 self._watchdog.set_deadline(until)
-            case effects.Fence(order=order, target=target):
-                self._fencer.fence(order, target)
+            case effects.Fence(order=order, target=target, action=action):
+                self._fencer.fence(order, target, action)
             case _:
                 self._touch_files(effect)
 

@@ -215,7 +215,7 @@ class RunningMember:
         self._host.close()
         self._gossip_service.stop()
         self._sleep.set(is_wanted=False)
-        for task in self._tasks:
+        for task in (*self._tasks, *self._fencer.tasks):
             task.cancel()
         await self._log.close()
         await self._streams.stop()
@@ -409,8 +409,9 @@ class RunningMember:
                 continue
             applied = self.node.state.applied
             is_changed = updated != applied  # an idle node must not visit every member
-            if is_changed or self._fencer.is_due:
+            if is_changed:
                 self._fencer.members_are(self._others())
+            self._fencer.tick()
             try:
                 if is_changed and self._update_members():
                     updated = applied

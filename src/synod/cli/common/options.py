@@ -143,7 +143,7 @@ verbose_option = click.option(
     help="Print progress messages even if standard error is not a terminal.")
 timeout_option = click.option(
     "--timeout", type=Span(), metavar="SPAN", default=None, expose_value=False,
-    callback=_stores(_set_timeout), help="Stop waiting for the agent after this time, such as 30s.")
+    callback=_stores(_set_timeout), help="Stop waiting for the result after this time, such as 30s.")
 host_option = click.option(
     "-H", "--host", metavar="[USER@]HOST", multiple=True, is_eager=True, expose_value=False,
     callback=_select_host, help="Run the command on another machine, through ssh.")

@@ -105,9 +105,9 @@ class Output:
             self.note(text)
 
 
-def error(text: str) -> None:
+def error(text: str, program: str = "synodctl") -> None:
     """Print an error message as a single line on standard error."""
-    _write(f"synodctl: {clean(text)}", sys.stderr)
+    _write(f"{program}: {clean(text)}", sys.stderr)
 
 
 def finish() -> bool:

@@ -244,6 +244,8 @@ class FenceReported:
     order: int
     is_confirmed: bool
     text: str
+    is_unknown: bool = False
+    """Whether a device has given no result, as after a timeout, and so may have acted."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -44,7 +44,9 @@ def verify(session: Session, files: tuple[Path, ...]) -> int:
     findings: list[Finding] = []
     if units or not files:
         machine = virtualization() if root == Path("/") else ""
-        needs_watchdog = _needs_watchdog(installed, registry.plan(node).info)
+        # The agent runs this verb in its sandbox, where the directory of the devices looks empty.
+        is_hidden = installed == FenceConfig() and paths.fence_configured.exists()
+        needs_watchdog = not is_hidden and _needs_watchdog(installed, registry.plan(node).info)
         stop_usec = _stop_usec(paths) if needs_watchdog else None
         findings += find(
             root, units or None, virtualization=machine, needs_watchdog=needs_watchdog, stop_usec=stop_usec

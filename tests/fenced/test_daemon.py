@@ -1,0 +1,139 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The daemon's requests and its history, with callers, disks and daemons that fail."""
+
+import asyncio
+import json
+import os
+import signal
+import socket
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from harness.fence_daemon import FenceDaemon
+from synod.base.errors import IndefiniteError, RefusedError
+from synod.fenced.history import RECORDS_MAX, History, Record
+from synod.fenced.protocol import ask, boottime, encode
+from tests.fence.agents import HONEST, Agents, until
+
+HELD = f"""[ $action = off ] && for _ in $(seq 400); do [ -e $0.go ] && break; sleep 0.05; done\n{HONEST}"""
+DELAYED = "[Topology]\nNodes=a\nDelaySec=60\n"
+
+
+def call(daemon: FenceDaemon, method: str, **params: object) -> asyncio.Future[Any]:
+    return asyncio.ensure_future(ask(daemon.paths.fence_socket, method, params, timeout_sec=30))
+
+
+async def saved(daemon: FenceDaemon, *outcomes: str) -> None:
+    file = daemon.paths.fence_history
+    await until(file.is_file)
+    await until(lambda: tuple(row["outcome"] for row in json.loads(file.read_text())) == outcomes)
+
+
+async def test_an_interrupted_request_is_unknown(daemon: FenceDaemon, agents: Agents) -> None:
+    first = await call(daemon, "Switch", node="b", action="reboot")
+    daemon.write("a.topology", DELAYED)
+    request = call(daemon, "Switch", node="a", action="off")
+    await saved(daemon, "confirmed", "running")
+    daemon.kill()
+    with pytest.raises(IndefiniteError):
+        await request
+    daemon.start()
+    kept, interrupted = await call(daemon, "History")
+    assert (kept, kept["power_on"], kept["pid"]) == (first, "confirmed", os.getpid())
+    assert (interrupted["outcome"], interrupted["proved"]) == ("unknown", "")
+
+
+async def test_a_stop_lets_a_reboot_finish(daemon: FenceDaemon, agents: Agents) -> None:
+    agents.make(f"[ $action = off ] && kill $PPID\n{HONEST}")
+    assert (await call(daemon, "Switch", node="a", action="reboot"))["power_on"] == "confirmed"
+    assert daemon.process.wait(30) == 0
+
+
+async def test_a_caller_that_disconnects_withdraws_its_request(daemon: FenceDaemon, agents: Agents) -> None:
+    daemon.write("a.topology", DELAYED)
+    request = call(daemon, "Switch", node="a", action="off", wait=True)
+    await saved(daemon, "running")
+    request.cancel()
+    await saved(daemon, "failed")
+    assert agents.asked() == ["metadata"]
+
+
+async def test_stale_requests_are_not_begun(daemon: FenceDaemon, agents: Agents) -> None:
+    ((digest, _),) = await call(daemon, "Check", node="a")
+    order = {"node": "a", "action": "off", "passed": [digest], "members": ["b", "a"]}
+    with socket.socket(socket.AF_UNIX) as client:
+        client.connect(str(daemon.paths.fence_socket))
+        client.recv(100)
+        daemon.process.send_signal(signal.SIGSTOP)
+        client.sendall(encode({"method": "Switch", "params": order}))
+    daemon.process.send_signal(signal.SIGCONT)
+    with pytest.raises(RefusedError, match="expired"):
+        await call(daemon, "Fence", expires_at=boottime(), **order)
+    assert (await call(daemon, "History"), agents.asked()) == ([], ["metadata", "status a"])
+
+
+async def test_a_confirmation_ends_only_waiting_requests(daemon: FenceDaemon, agents: Agents) -> None:
+    agents.make("exit 1")
+    ours, other = (call(daemon, "Switch", node=node, action="off", wait=True) for node in "ab")
+    await until(lambda: daemon.log.read_text().count("exited with 1") >= 2)
+    await call(daemon, "Confirm", node="a")
+    assert [(await ours)[key] for key in ("outcome", "proved_by")] == ["confirmed", "administrator"]
+    assert (await call(daemon, "Switch", node="a", action="off"))["outcome"] == "failed"
+    assert [row["action"] for row in await call(daemon, "History", node="a")] == ["off", "confirm", "off"]
+    agents.make(HONEST)
+    assert (await other)["proved_by"] == "device"
+
+
+async def test_a_confirmation_is_no_proof_for_a_cluster(daemon: FenceDaemon, agents: Agents) -> None:
+    agents.make(HELD)
+    ((digest, _),) = await call(daemon, "Check", node="a")
+    order = {"node": "a", "action": "off", "passed": [digest], "members": ["b", "a"]}
+    request = call(daemon, "Fence", expires_at=boottime() + 30, **order)
+    await saved(daemon, "running")
+    await call(daemon, "Confirm", node="a")
+    (agents.directory / "fence_test.go").touch()
+    assert (await request)["proved_by"] == "device"
+    (daemon.paths.configuration / "member").touch()
+    with pytest.raises(RefusedError, match="synodctl confirm-off a"):
+        await call(daemon, "Confirm", node="a")
+
+
+@pytest.mark.parametrize("fault", ["hangs", "fails", "is damaged"])
+async def test_fencing_does_not_need_the_history_file(daemon: FenceDaemon, fault: str) -> None:
+    daemon.kill()
+    file = daemon.paths.fence_history
+    file.parent.mkdir(parents=True)
+    damage = partial(Path.write_text, data='[{"outcome": 1}]')
+    {"hangs": os.mkfifo, "fails": Path.mkdir, "is damaged": damage}[fault](file)
+    daemon.start()
+    assert (await call(daemon, "Switch", node="a", action="off"))["outcome"] == "confirmed"
+    if fault == "hangs":
+        file.write_text("[]")
+    elif fault == "fails":
+        await until(lambda: "Cannot save the history" in daemon.log.read_text())
+        file.rmdir()
+    await saved(daemon, "confirmed")
+
+
+async def test_repeated_failures_do_not_displace_a_proof(tmp_path: Path) -> None:
+    history = History(tmp_path / "history")
+    for pid, outcome in enumerate(["confirmed", *["failed"] * RECORDS_MAX]):
+        history.add(
+            Record(node="a", action="off", program="", uid=0, pid=pid, requested_usec=0, outcome=outcome)
+        )
+    await history.flush()
+    kept = await History(tmp_path / "history").records()
+    assert [record.pid for record in kept] == [0, *range(2, RECORDS_MAX + 1)]
+
+
+def test_an_invalid_request_gets_an_error(daemon: FenceDaemon) -> None:
+    wrong = ({}, {"node": "a,b", "action": "off"}, {"node": "a", "action": []})
+    for line in (b"\xff\n", b"[]\n", *(encode({"method": "Switch", "params": one}) for one in wrong)):
+        with socket.socket(socket.AF_UNIX) as client, client.makefile() as lines:
+            client.settimeout(30)
+            client.connect(str(daemon.paths.fence_socket))
+            client.sendall(line)
+            assert json.loads(lines.readlines()[1])["status"] == 2
