@@ -35,6 +35,7 @@ CHANGES = {
     ("drain", "node2", "--wait"): ("drain", {"node": "node2", "wait": True}),
     ("set-role", "node2", "voter"): ("set-role", {"node": "node2", "role": "voter"}),
     ("undrain", "node2"): ("undrain", {"node": "node2"}),
+    ("fence", "node2", "--yes"): ("fence", {"node": "node2", "action": None, "force": False}),
     ("confirm-off", "node2", "--yes"): ("confirm-off", {"node": "node2"}),
     ("set-parent", "--reset", "node2"): ("set-parent", {"nodes": ["node2"]}),
     ("remove", "node2"): ("remove", {"node": "node2"}),
@@ -157,7 +158,7 @@ def test_every_query_that_breaks_off_is_exit_7(
     (("set-property", "Strategy"), "Invalid value for 'NAME=VALUE': write Strategy=VALUE; Strategy= resets "
                                    "it; try: synodctl set-property --help"),
     (("set-property", "Speed=9"), "Invalid value for 'NAME=VALUE': 'Speed' is not a cluster property; "
-                                  "use one of: Strategy, VoterReplaceSec, InhibitMaxSec; "
+                                  "use one of: Strategy, VoterReplaceSec, InhibitMaxSec, FenceLostNodes; "
                                   "try: synodctl set-property --help"),
     (("set-property", "VoterReplaceSec=0"), "Invalid value for 'NAME=VALUE': '0' is invalid for "
                                             "VoterReplaceSec=; use a time span from 1s to 4 weeks, or "

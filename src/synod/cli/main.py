@@ -121,7 +121,10 @@ GROUPS: Final = (
     ("Inspection", ("status", "list-nodes", "list-units", "list-tickets", "show", "why", "bounds")),
     ("Problems", ("monitor", "is-healthy", "acknowledge", "reset-failed")),
     ("Units", ("start", "stop", "restart", "move", "adopt")),
-    ("Nodes", ("drain", "undrain", "set-role", "set-attribute", "get-attribute", "confirm-off", "remove")),
+    (
+        "Nodes",
+        ("drain", "undrain", "set-role", "set-attribute", "get-attribute", "fence", "confirm-off", "remove"),
+    ),
     ("Membership", ("init", "token", "list-tokens", "revoke-token", "rotate-keys", "join", "leave")),
     ("Cluster", ("ticket", "pause", "resume", "poweroff", "set-property", "set-parent", "log")),
     ("Applications", ("group", "lock", "list-locks")),

@@ -37,6 +37,7 @@ from synod.engine.fencing.failure_detector import FailureDetector
 from synod.engine.fencing.fence import Fencing
 from synod.engine.fencing.lease import Lease, LeaseTiming
 from synod.engine.fencing.lease_need import LeaseNeed
+from synod.engine.fencing.manual import ManualFencing
 from synod.engine.fencing.pause import PauseControl
 from synod.engine.fencing.stop_failure import StopFailures
 from synod.engine.fencing.two_node import TieBreak
@@ -126,6 +127,7 @@ class Components:
         self.locks: Final = self._locks(view, lambda: log_core.quorate)
         self.alarms: Final = LocalAlarms(view, self.proposals, self.stop_failures, self.drift)
         self.fencing: Final = Fencing(view, self.proposals, self.authorization)
+        self.manual_fencing: Final = ManualFencing(view, self.proposals, self.fencing, log_core, log)
         self.failure_detector: Final = self._failure_detector(view, log_core, log)
         self.tiebreak: Final = TieBreak(view, log_core, self.failure_detector, self.fencing, log.peer_off)
         self.delays: Final = DelayExpiry(view, self.proposals)
@@ -179,7 +181,7 @@ class Components:
         return RequestRouter(
             view, self.proposals, self.moves, self.start_requests, self.stop_requests,
             self.remote_jobs, self.health, self.stop_failures.busy_mounts, self.departure, self.pause,
-            self.fencing, self.tiebreak, log_core,
+            self.fencing, self.manual_fencing, self.tiebreak, log_core,
             lambda name: name in log_core.voters or name in log_core.learners, log.confirm,
         )  # fmt: skip
 
@@ -187,6 +189,7 @@ class Components:
     def deadline(self) -> Usec | None:
         """The earliest deadline of any component."""
         first = sooner(self.leader_tasks.deadline, self.locks.deadline)
+        first = sooner(first, self.manual_fencing.deadline)
         for component in self.ticking:
             if (deadline := component.deadline) is not None:
                 first = sooner(first, deadline)

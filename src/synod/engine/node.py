@@ -325,8 +325,8 @@ class Node:
                 components.rogues.forged(text)
             case events.CopyRefused(node=node, address=address):
                 components.rogues.copy_refused(node, address)
-            case events.FenceReported(order=order, is_confirmed=is_confirmed, text=text):
-                components.fencing.reported(order, is_confirmed=is_confirmed, text=text)
+            case events.FenceReported(order=order, is_confirmed=is_confirmed, text=text, is_unknown=unknown):
+                components.fencing.reported(order, is_confirmed=is_confirmed, text=text, is_unknown=unknown)
             case events.StopPropagated(job=job, units=units):
                 components.stop_causes.propagated(job, units)
             case events.BootOver():
@@ -375,6 +375,7 @@ class Node:
         components.reporter.reconcile()
         components.pause.reconcile()
         components.alarms.reconcile()
+        components.manual_fencing.reconcile()
         components.failure_detector.reconcile()
         components.tiebreak.reconcile()
         components.request_router.reconcile()

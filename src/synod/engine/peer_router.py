@@ -24,6 +24,8 @@ from synod.engine.protocol.messages import (
     FenceOrder,
     LeaseReply,
     LeaseRequest,
+    ManualFence,
+    ManualFenceDone,
     MeshUpdate,
     ParentStatus,
     PeerMessage,
@@ -196,7 +198,7 @@ class PeerRouter:
             case _:
                 self._receive_safety(peer, message)
 
-    def _receive_safety(self, peer: NodeName, message: Safety) -> None:
+    def _receive_safety(self, peer: NodeName, message: Safety) -> None:  # noqa: C901 (a table)
         components = self._components
         match message:
             case LeaseRequest() if peer not in self._view.connected:
@@ -214,6 +216,10 @@ class PeerRouter:
                 components.fencing.receive_request(peer, message)
             case FenceDone():
                 components.fencing.receive_result(peer, message)
+            case ManualFence():
+                components.manual_fencing.receive_request(peer, message)
+            case ManualFenceDone():
+                components.manual_fencing.receive_reply(peer, message)
             case _:
                 assert_never(message)
 

@@ -21,6 +21,7 @@ from synod.engine.context.view import NodeView
 from synod.engine.dependencies.remote_jobs import RemoteJobs
 from synod.engine.fencing.busy_mounts import BusyMounts
 from synod.engine.fencing.fence import Fencing
+from synod.engine.fencing.manual import ManualFencing
 from synod.engine.fencing.pause import PauseControl
 from synod.engine.fencing.two_node import TieBreak
 from synod.engine.jobs.move import MoveReplies
@@ -37,6 +38,7 @@ from synod.engine.protocol.requests import (
     ConfirmOff,
     Drain,
     DropToken,
+    FenceNode,
     GateRequest,
     HealthCheckFailed,
     HoldRequest,
@@ -107,6 +109,7 @@ class RequestRouter:
         departure: Departure,
         pause: PauseControl,
         fencing: Fencing,
+        manual_fencing: ManualFencing,
         tiebreak: TieBreak,
         log_core: LogCore,
         is_following: Callable[[NodeName], bool],
@@ -123,6 +126,7 @@ class RequestRouter:
         self._departure = departure
         self._pause = pause
         self._fencing = fencing
+        self._manual_fencing = manual_fencing
         self._tiebreak = tiebreak
         self._log_core = log_core
         self.roles: Final = RoleRequests(view, log_core, self._propose)
@@ -169,6 +173,8 @@ class RequestRouter:
                 if not self._is_quorate():
                     text = "no quorum: this node cannot reach a majority of the voters; nothing was changed"
                     self._reply(client, ExitStatus.NOT_QUORATE, text)
+                elif isinstance(request, FenceNode):
+                    self._manual_fencing.handle(client, request)
                 else:
                     self._handle_quorate(client, request)
 

@@ -46,6 +46,7 @@ def _node(node: Node, row: NodeRow, links: LinkStatus) -> Json:
         **describe_tier(node, row),
         "assigned_role": row.voting_role.value,
         "state": _node_state(node, row),
+        "proved_off": _is_proved_off(node, row),
         "leader": node.log_core.quorate and node.log_core.leader == row.name,
         "feature_level": row.level,
         "attributes": dict(sorted(row.current_attributes.items())),
@@ -74,6 +75,12 @@ def _node_state(node: Node, row: NodeRow) -> str:
     if node.state.is_off(row) and not node.view.is_reachable(row.name):
         return "off"
     return row.state.value
+
+
+def _is_proved_off(node: Node, row: NodeRow) -> bool | None:
+    """Return None if this node's log may be out of date, or if the node seems to be returning."""
+    is_returning = row.is_proved_off and node.view.is_reachable(row.name)
+    return row.is_proved_off if node.log_core.quorate and node.view.is_current and not is_returning else None
 
 
 def list_units(node: Node) -> list[Json]:

@@ -42,12 +42,15 @@ VOTER_REPLACE: Final = "VoterReplaceSec"
 """The property that sets how long a voter may be absent before another node replaces it."""
 INHIBIT_MAX: Final = "InhibitMaxSec"
 """The property that sets how long a recovery inhibitor may delay a takeover."""
+FENCE_LOST: Final = "FenceLostNodes"
+"""The property that selects whether a device fences a lost node for which no unit or lock waits."""
 _SPAN_USEC_MAX: Final = parse_span("4w")
 
 PROPERTIES: Final[Mapping[str, tuple[str, ...]]] = {
     STRATEGY: ("utilization", "minimal", "balanced", "default"),
     VOTER_REPLACE: ("5min", "infinity"),
     INHIBIT_MAX: ("30s", "0"),
+    FENCE_LOST: ("needed", "always"),
 }
 """The values of each cluster property, the default first. Time spans may also have other values."""
 
@@ -230,7 +233,7 @@ def _span(value: str) -> Usec | None:
 
 
 def _is_allowed(name: str, value: str) -> bool:
-    return value in PROPERTIES[name] or (name != STRATEGY and _span(value) is not None)
+    return value in PROPERTIES[name] or (name.endswith("Sec") and _span(value) is not None)
 
 
 def check_property(name: str, value: str) -> None:
@@ -238,6 +241,7 @@ def check_property(name: str, value: str) -> None:
     if name not in PROPERTIES:
         raise ValueError(f"'{name[:80]}' is not a cluster property; use one of: {', '.join(PROPERTIES)}")
     if value and not _is_allowed(name, value):
-        words = f"one of: {', '.join(PROPERTIES[name])}"
-        hint = words if name == STRATEGY else f"a time span from 1s to 4 weeks, or {PROPERTIES[name][1]}"
+        hint = f"one of: {', '.join(PROPERTIES[name])}"
+        if name.endswith("Sec"):
+            hint = f"a time span from 1s to 4 weeks, or {PROPERTIES[name][1]}"
         raise ValueError(f"'{value[:80]}' is invalid for {name}=; use {hint}")

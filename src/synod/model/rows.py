@@ -385,6 +385,8 @@ class NodeRow:
     """Whether children use this node as their parent only if no other parent serves them."""
     assigned_role: RequestedRole | None = None
     """The role from ``synodctl set-role``, if it differs from ``role``. It does not affect rights."""
+    is_proved_off: bool = False
+    """Whether the node is fenced by a device or an administrator, so that all its processes have ended."""
 
     @property
     def voting_role(self) -> RequestedRole:

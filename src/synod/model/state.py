@@ -333,6 +333,7 @@ class ClusterState:
 
     def _set_state(self, row: NodeRow, state: NodeState, index: int) -> None:
         before, row.state, row.since = row.state, state, index
+        row.is_proved_off = False
         if state is not before:
             self.applications.node_changed(row.name, NodeEvent(state.value), self.nodes, index)
 
@@ -412,6 +413,7 @@ class ClusterState:
         lost_at = row.since if command.proof is Proof.LEASE else None
         self._set_state(row, NodeState.FENCED, index)
         row.newcomer, row.is_going_off = None, command.proof is Proof.OPERATOR
+        row.is_proved_off = command.proof is not Proof.LEASE
         granted = [unit for unit, unit_row in self.rows.items() if unit_row.grant_on(row.name) is not None]
         self.applications.inhibitors.begin_delay(row.name, granted, self.nodes, index)
         units = self._void(command.node, index, lost_at=lost_at)

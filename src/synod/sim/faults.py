@@ -11,6 +11,7 @@ from synod.engine.protocol.events import DevicesLoaded
 from synod.engine.protocol.requests import (
     ConfirmOff,
     Drain,
+    FenceNode,
     MoveTo,
     PauseAll,
     PowerOffAll,
@@ -23,7 +24,7 @@ from synod.engine.protocol.requests import (
 )
 from synod.log.protocol.two_node import PAIR
 from synod.model.applications.locks import LockRequest
-from synod.model.attributes import PROPERTIES, STRATEGY, VOTER_REPLACE
+from synod.model.attributes import FENCE_LOST, PROPERTIES, STRATEGY, VOTER_REPLACE
 from synod.model.commands import RequestedRole, TicketVerb
 from synod.model.unit_state import AUTO_RESTART
 from synod.sim.checks.base import is_active
@@ -294,6 +295,17 @@ def _confirm_off(world: World, machine: Machine, fault: Fault) -> None:
             world.synodctl(machine.name, ConfirmOff(node=other.name))
 
 
+def _fence(world: World, machine: Machine, fault: Fault) -> None:
+    """Run ``synodctl fence``, but not for a copy, whose devices switch the original (docs/safety.md, 8)."""
+    if world.originals.running(fault.other) is None:
+        action, is_forced = ("", "off", "reboot")[fault.amount % 3], fault.amount >= 800
+        world.synodctl(machine.name, FenceNode(node=fault.other, action=action, is_forced=is_forced))
+
+
+def _fence_always(world: World, machine: Machine, fault: Fault) -> None:
+    world.synodctl(machine.name, PropertyRequest(name=FENCE_LOST, value="always"))
+
+
 def _ask_for_lock(world: World, machine: Machine, fault: Fault) -> None:
     """Start a program that takes a lock. Some ignore its loss, and some cannot even be killed."""
     rng = Rng("lock", fault.amount)
@@ -402,6 +414,8 @@ _INJECTORS: Final[dict[str, _Injector]] = {
     "drift": _drift,
     "forget": _forget,
     "confirm": _confirm_off,
+    "fence": _fence,
+    "fence always": _fence_always,
     "lock": _ask_for_lock,
     "ticket": _set_ticket,
     "pause": _pause,

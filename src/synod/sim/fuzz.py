@@ -134,6 +134,15 @@ def with_locks(rng: Rng, faults: list[Fault]) -> list[Fault]:
     return found
 
 
+def with_fencing(rng: Rng, faults: list[Fault]) -> list[Fault]:
+    """Return the faults of a run with devices, in some runs with ``synodctl fence`` or FenceLostNodes=."""
+    found = list(faults)
+    for _ in range(rng.pick((0, 0, 2, 5))):
+        place = rng.below(rng.pick((4, len(found))))  # often early, because later the quorum is often lost
+        found.insert(place, replace(rng.pick(faults), name="fence"))
+    return [replace(faults[0], name="fence always"), *found] if rng.chance(RARELY) else found
+
+
 def draw_maintenance(rng: Rng, faults: list[Fault]) -> list[Fault]:
     """Draw the faults for maintain_network(); none for most runs."""
     if not rng.chance(MAINTENANCE_CHANCE):
@@ -467,6 +476,8 @@ def make_fuzz_run(seed: int, kept: Sequence[int] | None = None, *, make_node: Ma
     if len(names) > SINGLE_TIER_NODES_MAX:
         faults = with_failing_parents(rng.fork("parents"), faults)
     maintenance = draw_maintenance(rng.fork("maintenance"), faults)
+    if any(machine.devices for machine in world.machines.values()):
+        faults = with_fencing(rng.fork("fencing"), faults)
     return FuzzRun(world, with_locks(rng.fork("locks"), faults), rest_usec, kept, memory, maintenance)
 
 

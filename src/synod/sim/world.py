@@ -339,7 +339,8 @@ class World:
         for checker in self._checkers:
             checker.disarmed(machine)
 
-    def _switch_off(self, name: NodeName) -> None:
+    def _switch_off(self, name: NodeName, action: str) -> None:
         machine = self.originals.running(name) or self.machines[name]
         machine.power_cut()
-        machine.power_on_later(machine.rng.between(1, 5) * USEC_PER_SEC)
+        if action != "off":
+            machine.power_on_later(machine.rng.between(1, 5) * USEC_PER_SEC)

@@ -73,4 +73,6 @@ def test_it_is_shown_and_outlives_the_leader() -> None:
     world.run(20 * USEC_PER_SEC)
     survivor = next(name for name in "abc" if name != leader.name)
     shown = status.status(node_of(world, survivor))["properties"]
-    assert shown == {"Strategy": "minimal", "VoterReplaceSec": "5min", "InhibitMaxSec": "30s"}
+    assert shown == {
+        "Strategy": "minimal", "VoterReplaceSec": "5min", "InhibitMaxSec": "30s", "FenceLostNodes": "needed",
+    }  # fmt: skip

@@ -70,7 +70,7 @@ def test_one_device_switches_a_node_off_and_the_others_leave_it_alone() -> None:
     systemctl(world, "a", "start", "db")
     for name in "ac":
         switch = world[name].switch_off
-        world[name].switch_off = lambda target, switch=switch: (done.append(target), switch(target))[1]  # type: ignore[misc]
+        world[name].switch_off = lambda *order, switch=switch: (done.append(order[0]), switch(*order))[1]  # type: ignore[misc]
     world["b"].power_cut()
     world.run_until(lambda: where(world, "db") == "c", "db runs on c", 5 * SEC)
     world.run(10 * SEC)

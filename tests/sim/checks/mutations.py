@@ -226,8 +226,8 @@ def counts_the_deadline_from_now(patch: Patch) -> None:
 def believes_devices_that_fail(patch: Patch) -> None:
     report = Fencing.reported
 
-    def reported(self: Fencing, number: int, *, is_confirmed: bool, text: str) -> None:
-        report(self, number, is_confirmed=True, text=text)
+    def reported(self: Fencing, number: int, *, is_confirmed: bool, text: str, is_unknown: bool) -> None:
+        report(self, number, is_confirmed=True, text=text, is_unknown=False)
 
     patch.setattr(Fencing, "reported", reported)
 

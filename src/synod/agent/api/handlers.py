@@ -405,6 +405,9 @@ def _request(method: str, params: Params) -> requests.Request:  # noqa: C901 (a 
             return files.request(params)
         case "confirm-off":
             return requests.ConfirmOff(node=_node(params))
+        case "fence":
+            action, is_forced = _optional(params, "action") or "", params.get("force") is True
+            return requests.FenceNode(node=_node(params), action=f"{action:.80}", is_forced=is_forced)
         case "set-attribute":
             return requests.AttributeRequest(
                 node=_node(params), name=_text(params, "name", "the attribute's key"),

@@ -52,6 +52,10 @@ class Session:
         self.output.note(answer.text)
         return answer
 
+    def long_change(self, method: str, params: Mapping[str, object]) -> Answer:
+        """Request a change whose timeouts the agent enforces. The caller prints the agent's message."""
+        return self._ask(method, params, UNITS_USEC, is_query=False)
+
     def _ask(self, method: str, params: Mapping[str, object], timeout: Usec, *, is_query: bool) -> Answer:
         question = Question(
             method=method, params=params, timeout_usec=self.timeout_usec or timeout, is_query=is_query,

@@ -1,6 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Verbs for the cluster and its nodes. Each sends a request to the agent and prints the reply."""
 
+import re
+import sys
+import time
 from collections.abc import Mapping
 from typing import BinaryIO
 
@@ -115,6 +118,28 @@ def join(session: Session, member: tuple[str, int | None], join_token: str | Non
 def remove(session: Session, node: str) -> None:
     """Remove a node that has left, is off or was fenced; its certificate is no longer accepted."""
     session.change("remove", {"node": node})
+
+
+@click.command()
+@click.argument("node", type=Node())
+@click.option("--action", type=click.Choice(("off", "reboot")), default=None,
+              help="Leave the node off, or power it on again. By default, the device's Action= decides.")
+@click.option("--force", is_flag=True, help="Continue even if the cluster would lose its quorum.")
+@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
+@request_options
+@pass_session
+def fence(session: Session, node: str, action: str | None, force: bool, yes: bool) -> None:
+    """Power a node off with a fence device, so that its units can start elsewhere."""
+    risk = f"cuts the power of '{node}' without a shutdown"
+    if not (yes or (sys.stdin and sys.stdin.isatty() and click.confirm(f"This {risk}. Go on?", err=True))):
+        raise RefusedError(f"this {risk}; nothing was switched; to confirm, repeat this command with --yes")
+    proof = session.long_change("fence", {"node": node, "action": action, "force": force}).text
+    if proof:
+        session.output.line(re.sub(r"(?<= at )@(\d{1,11})\b", _as_date, proof, count=1))
+
+
+def _as_date(seconds: re.Match[str]) -> str:
+    return time.strftime("%F %T UTC", time.gmtime(int(seconds[1])))
 
 
 @click.command("confirm-off")
@@ -246,7 +271,7 @@ def list_nodes(session: Session) -> None:
         print_nodes(session.output, data)
 
 
-COMMANDS = (init, token, join, remove, confirm_off, list_nodes, drain, undrain, set_role,
+COMMANDS = (init, token, join, remove, fence, confirm_off, list_nodes, drain, undrain, set_role,
             set_attribute, get_attribute, pause, resume, poweroff)
 
 

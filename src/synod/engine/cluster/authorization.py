@@ -104,10 +104,14 @@ class Authorization:
                 | messages.Announce() | messages.Ready() | messages.Barrier() | messages.BarrierDone()
                 | messages.RemoteJob() | messages.RemoteJobDone() | messages.PrefetchHint()
                 | messages.Reachability() | messages.FenceDone() | messages.StateChecksum()
+                | messages.ManualFenceDone()
             ):  # fmt: skip
                 right = Right.MEMBER
             case messages.FenceOrder():
                 right = Right.VOTER if self._may_fence_without_leading(peer, message) else Right.LEADER
+            case messages.ManualFence():
+                row = self._view.state.nodes.get(peer)  # the child of another parent has no stream here
+                return denial(Right.ADMINISTRATOR, peer, row.role if row else RequestedRole.SATELLITE)
             case messages.Relay():
                 return self._relay_denial(peer, message)
             case _:

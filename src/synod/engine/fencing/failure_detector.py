@@ -52,11 +52,12 @@ from synod.engine.cluster.suspicion import Event as GossipEvent
 from synod.engine.cluster.suspicion import Suspicions
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
-from synod.engine.fencing.fence import Fencing
+from synod.engine.fencing.fence import Fencing, fencers_of
 from synod.engine.fencing.lease import Lease
 from synod.engine.protocol.events import NodeStalled
 from synod.engine.protocol.messages import Reachability, RouteLost
 from synod.log.protocol.quorum import majority
+from synod.model.attributes import FENCE_LOST, value_of
 from synod.model.commands import NodeState, Proof, SetNode
 from synod.model.rows import NodeRow
 
@@ -295,6 +296,8 @@ class FailureDetector:
                 self._check_online(name, row)
             elif row.state in (NodeState.LOST, NodeState.LEAVING) and self._may_run_something(name, row):
                 self._prove(name, row)
+            elif self._must_be_off(name, row):
+                self._fencing.fence(name, row)
 
     def _check_online(self, name: NodeName, row: NodeRow) -> None:
         reason = self._reason(name, row)
@@ -411,6 +414,14 @@ class FailureDetector:
         if name in self._view.grant_holders and self._view.state.may_run_exclusive(name):
             return True
         return not node.has_watchdog and self._blocks_a_start(name)
+
+    def _must_be_off(self, name: NodeName, row: NodeRow) -> bool:
+        """Whether FenceLostNodes=always asks for a device's proof, even after a proof by lease."""
+        state = self._view.state
+        if value_of(state.properties, FENCE_LOST) != "always" or row.is_proved_off or row.is_present:
+            return False
+        is_lost = row.state in (NodeState.LOST, NodeState.FENCED) and not self._view.is_reachable(name)
+        return is_lost and bool(fencers_of(state, name))
 
     def _blocks_a_start(self, name: NodeName) -> bool:
         """Whether a unit that should run conflicts with a per-node unit that may still run on the node.

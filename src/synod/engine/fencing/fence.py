@@ -6,7 +6,8 @@ failure or a timeout proves nothing (docs/safety.md, 3.4). Each request names an
 machine that has rebooted since is not fenced.
 """
 
-from dataclasses import dataclass, field
+from collections.abc import Callable
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 from synod.base.ids import NodeName
@@ -40,6 +41,15 @@ def hint(name: NodeName) -> str:
     )
 
 
+@dataclass(frozen=True, slots=True)
+class OpenOrder:
+    """A FenceOrder that ``fencer`` has not answered yet, and that times out at ``until``."""
+
+    number: int
+    fencer: NodeName
+    until: Usec
+
+
 @dataclass(slots=True)
 class _Attempts:
     """The attempts to fence one node."""
@@ -66,8 +76,10 @@ class Fencing:
         self._running: dict[int, tuple[NodeName, FenceOrder]] = {}
         self._proposed: dict[NodeName, None] = {}
         """The nodes for which a proof is proposed."""
-        self._proved_off: dict[NodeName, None] = {}
-        """The nodes that were proved to be off, and have not connected since."""
+        self._proved_off: dict[NodeName, str] = {}
+        """The nodes that were proved to be off and have not connected since; a device's proof has a boot."""
+        self._manual: dict[NodeName, Callable[[NodeName, FenceDone], None]] = {}
+        """The nodes that manual.py is fencing, each with the receiver of the results."""
         self._count = 0
 
     @property
@@ -86,7 +98,7 @@ class Fencing:
         if self._view.state.is_paused:
             self._attempts.pop(name, None)
             return
-        if name in self._proposed:
+        if name in self._proposed or name in self._manual:
             return
         view, attempts = self._view, self._attempts.setdefault(name, _Attempts())
         if attempts.fencer is not None:
@@ -101,7 +113,7 @@ class Fencing:
         reachable = [node for node in fencers if node == view.me or view.is_in_contact(node)]
         untried = [node for node in reachable if node not in attempts.tried]
         if untried:
-            self._send(name, row, attempts, view.me if view.me in untried else untried[0])
+            self._send(row, view.me if view.me in untried else untried[0])
         elif attempts.tried:
             attempts.tried.clear()
             attempts.until = Usec(view.now + RETRY_USEC)
@@ -109,19 +121,44 @@ class Fencing:
             lack = "no reachable node has a fence device for it" if fencers else "it has no fence device"
             self._alarm(name, attempts, f"{lack}, and its watchdog is not armed")
 
-    def _send(self, name: NodeName, row: NodeRow, attempts: _Attempts, fencer: NodeName) -> None:
+    def open_order(self, name: NodeName) -> OpenOrder | None:
+        """Return the request for a node whose result is still expected, if there is one."""
+        attempts = self._attempts.get(name, _Attempts())
+        if attempts.fencer is None or attempts.until is None or attempts.until <= self._view.now:
+            return None
+        return OpenOrder(attempts.order, attempts.fencer, attempts.until)
+
+    def begin_manual(self, name: NodeName, receive: Callable[[NodeName, FenceDone], None]) -> None:
+        """Suspend fence() for a node until end_manual(). ``receive`` gets each result, with its sender."""
+        self._manual[name] = receive
+
+    def send_manual(self, row: NodeRow, fencer: NodeName, action: str) -> OpenOrder:
+        """Send an administrator's request, which ``fencer`` executes even if the target is connected."""
+        return self._send(row, fencer, action, is_manual=True)
+
+    def end_manual(self, name: NodeName) -> None:
+        """Let fence() act again. It begins anew, so that these attempts delay no later takeover."""
+        del self._manual[name]
+        self._attempts.pop(name, None)
+
+    def _send(
+        self, row: NodeRow, fencer: NodeName, action: str = "", *, is_manual: bool = False
+    ) -> OpenOrder:
         self._count += 1
-        attempts.order, attempts.fencer = self._count, fencer
-        attempts.until = Usec(self._view.now + request_timeout(self._view.state.nodes[fencer]))
+        name, attempts = row.name, self._attempts.setdefault(row.name, _Attempts())
+        until = Usec(self._view.now + request_timeout(self._view.state.nodes[fencer]))
+        attempts.order, attempts.fencer, attempts.until = self._count, fencer, until
         attempts.tried[fencer] = None
         order = FenceOrder(order=attempts.order, target=name, boot=row.boot)
         self._unanswered = {
             old: node for old, node in self._unanswered.items() if old.target != name or old.boot == row.boot
         } | {order: fencer}
+        order = replace(order, is_manual=is_manual, action=action)
         if fencer == self._view.me:
             self.receive_request(fencer, order)
         else:
             self._view.outbox.send(fencer, order)
+        return OpenOrder(order.order, fencer, until)
 
     def _failed(self, name: NodeName, attempts: _Attempts, text: str) -> None:
         attempts.fencer = attempts.until = None
@@ -129,6 +166,8 @@ class Fencing:
             MessageId.FENCING_FAILED, PRIORITY_ERROR, f"Fencing '{name}' failed, retrying: {text}."
         )
         row = self._view.state.nodes.get(name)
+        if row is not None and row.state is NodeState.FENCED:
+            return  # by its lease, so its units do not wait for the device
         if row is None or not row.has_watchdog or row.state is not NodeState.LOST:
             self._alarm(name, attempts, text)  # otherwise the expiry of the lease will be the proof
 
@@ -151,14 +190,19 @@ class Fencing:
         row = self._view.state.nodes.get(message.target)
         attempts = self._attempts.get(message.target)
         if message.is_confirmed and row is not None and row.boot == message.boot:
-            text = f"a fence device confirmed it ({message.text})"
-            self.proved(message.target, row, Proof.DEVICE, text)
+            self.proved_by_device(row, message.text)
         if attempts is not None and attempts.fencer is not None and attempts.order == message.order:
             if message.is_confirmed:
                 attempts.fencer = attempts.until = None
-                self._proved_off[message.target] = None
-            else:
+                self._proved_off[message.target] = message.boot
+            elif message.target not in self._manual:
                 self._failed(message.target, attempts, message.text)
+        if message.target in self._manual:
+            self._manual[message.target](peer, message)
+
+    def proved_by_device(self, row: NodeRow, text: str) -> None:
+        """Propose a device's confirmation as the proof. ``text`` is the device's result."""
+        self.proved(row.name, row, Proof.DEVICE, f"a fence device confirmed it ({text})")
 
     def proved(self, name: NodeName, row: NodeRow, proof: Proof, text: str) -> None:
         """Propose the entry which records that a node's incarnation runs nothing any more."""
@@ -180,38 +224,43 @@ class Fencing:
 
     def confirm_off(self, name: NodeName) -> None:
         """Accept an administrator's confirmation that a disconnected node is powered off."""
-        self._proved_off[name] = None
+        self._proved_off[name] = ""
 
     def is_proved_off(self, name: NodeName) -> bool:
         """Whether a node was proved to be off since it last connected.
 
-        The result of a request that was sent before that connection is ignored.
+        The result of a request that was sent before that connection is ignored. So is the proof for an
+        earlier incarnation, whose successor may use a stream that was open at the time.
         """
-        return name in self._proved_off
+        row = self._view.state.nodes.get(name)
+        return name in self._proved_off and (row is None or self._proved_off[name] in ("", row.boot))
 
     # The side of the node that has the device
 
     def receive_request(self, peer: NodeName, order: FenceOrder) -> None:
-        """Run this node's fence device, unless the target is connected or is a new incarnation."""
+        """Run this node's fence device, unless the target is a new incarnation, or was lost and is back."""
         row = self._view.state.nodes.get(order.target)
         is_back = self._view.is_in_contact(order.target) and not (row is not None and row.has_copy)
-        if row is None or row.boot != order.boot or is_back:
+        if row is None or row.boot != order.boot or (is_back and not order.is_manual):
             self._send_result(peer, order, is_confirmed=False, text="the node has returned")
             return
         self._count += 1
         self._running[self._count] = (peer, order)
-        self._view.outbox.put(Fence(order=self._count, target=order.target))
+        self._view.outbox.put(Fence(order=self._count, target=order.target, action=order.action))
 
-    def reported(self, number: int, *, is_confirmed: bool, text: str) -> None:
+    def reported(self, number: int, *, is_confirmed: bool, text: str, is_unknown: bool) -> None:
         """Send the device's result to the node that requested the fencing."""
         running = self._running.pop(number, None)
         if running is not None:
-            self._send_result(*running, is_confirmed=is_confirmed, text=text)
+            self._send_result(*running, is_confirmed=is_confirmed, text=text, is_unknown=is_unknown)
 
-    def _send_result(self, peer: NodeName, order: FenceOrder, *, is_confirmed: bool, text: str) -> None:
+    def _send_result(
+        self, peer: NodeName, order: FenceOrder, *, is_confirmed: bool, text: str, is_unknown: bool = False
+    ) -> None:
         done = FenceDone(
-            order=order.order, target=order.target, boot=order.boot, is_confirmed=is_confirmed, text=text
-        )
+            order=order.order, target=order.target, boot=order.boot, is_confirmed=is_confirmed, text=text,
+            is_unknown=is_unknown,
+        )  # fmt: skip
         if peer == self._view.me:
             self.receive_result(peer, done)
         else:

@@ -17,6 +17,8 @@ from synod.engine.protocol.messages import (
     FenceOrder,
     LeaseReply,
     LeaseRequest,
+    ManualFence,
+    ManualFenceDone,
     MeshUpdate,
     NodeReady,
     NodeRoute,
@@ -61,6 +63,8 @@ _CODEC: Final = Codec(
         54: RouteLost,
         55: RouteUpdates,
         56: Routed,
+        100: ManualFence,
+        101: ManualFenceDone,
     },
     max_bytes=MESSAGE_BYTES_MAX,
 )

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Final
 
+from synod.base.exits import ExitStatus
 from synod.base.ids import Epoch, NodeName, UnitName
 
 EXPORTS_MAX: Final = 8192
@@ -142,6 +143,9 @@ class FenceOrder:
     order: int
     target: NodeName
     boot: str
+    is_manual: bool = False
+    """Whether an administrator has asked for it, so that the target need not be lost."""
+    action: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -152,6 +156,30 @@ class FenceDone:
     target: NodeName
     boot: str
     is_confirmed: bool
+    text: str
+    is_unknown: bool = False
+    """Whether a device has given no result, as after a timeout, and so may have acted."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ManualFence:
+    """Passes the request FenceNode to the leader. ``agent`` identifies the sender's agent process."""
+
+    agent: int
+    nonce: int
+    target: NodeName
+    boot: str
+    action: str
+    is_forced: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ManualFenceDone:
+    """The reply to a ManualFence. NOT_QUORATE means that nothing was done: ask the next leader."""
+
+    agent: int
+    nonce: int
+    status: ExitStatus
     text: str
 
 
@@ -250,7 +278,10 @@ class RouteUpdates:
     """In the reply to an Attach: the units whose exports the child gets from this message on."""
 
 
-Routable = Barrier | BarrierDone | RemoteJob | RemoteJobDone | FenceOrder | FenceDone
+Routable = (
+    Barrier | BarrierDone | RemoteJob | RemoteJobDone | FenceOrder | FenceDone | ManualFence
+    | ManualFenceDone
+)  # fmt: skip
 """The messages for a single node that parents pass on."""
 
 
@@ -266,7 +297,7 @@ class Routed:
 
 Relayable = Announce | Ready | Barrier | BarrierDone | RemoteJob | RemoteJobDone | RouteUpdates
 """The messages that may be relayed through another node."""
-Safety = LeaseRequest | LeaseReply | Reachability | FenceOrder | FenceDone
+Safety = LeaseRequest | LeaseReply | Reachability | FenceOrder | FenceDone | ManualFence | ManualFenceDone
 """The messages that a takeover depends on."""
 PeerMessage = Relayable | Safety | PrefetchHint | StateChecksum | MeshUpdate | ParentStatus | Attach | Routed
 

@@ -2,6 +2,7 @@
 """Requests from local clients: the processes of the gate, await and hold units, and synodctl."""
 
 from dataclasses import dataclass
+from typing import Final
 
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import Usec
@@ -226,6 +227,19 @@ class ConfirmOff:
     node: NodeName
 
 
+FENCE_ACTIONS: Final = ("off", "reboot")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FenceNode:
+    """``synodctl fence NODE``. ``action`` is one of FENCE_ACTIONS, or empty for the device's Action=."""
+
+    node: NodeName
+    action: str = ""
+    is_forced: bool = False
+    """Whether the cluster may lose its quorum."""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AttributeRequest:
     """``synodctl set-attribute NODE NAME VALUE``; an empty value removes the attribute."""
@@ -318,6 +332,7 @@ Request = (
     | Leave
     | Remove
     | ConfirmOff
+    | FenceNode
     | AttributeRequest
     | TicketRequest
     | PauseAll

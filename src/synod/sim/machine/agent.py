@@ -97,8 +97,8 @@ class Machine(Protocol):
     """Sends a request to the external service that keeps the log, if there is one."""
     log_closed: Callable[[effects.LogClosed], None]
     """Switches this node to the next log, after the current log was closed."""
-    switch_off: Callable[[NodeName], None]
-    """Powers off the target of a working fence device."""
+    switch_off: Callable[[NodeName, str], None]
+    """Powers off the target of a working fence device. It boots again unless the action is "off"."""
     incarnation: str
     is_reexecuting: bool
     """Whether PID 1 is re-executing, so that it accepts no calls and sends no signals."""
@@ -389,8 +389,8 @@ class Agent:
                 machine.log_closed(effect)
             case effects.SetWatchdog(until=until):
                 machine.set_watchdog(until)
-            case effects.Fence(order=order, target=target):
-                self._fence(order, target)
+            case effects.Fence(order=order, target=target, action=action):
+                self._fence(order, target, action)
             case effects.WriteIncarnation(boot=boot):
                 machine.incarnation = boot
             case effects.Reply() | effects.ShowStatus() | effects.Extend():
@@ -423,13 +423,13 @@ class Agent:
         wanted |= dict.fromkeys(streams.parents, StreamKind.PARENT)
         self._network.set_wanted(me, wanted, is_idle=streams.is_idle)
 
-    def _fence(self, order: int, target: NodeName) -> None:
+    def _fence(self, order: int, target: NodeName, action: str) -> None:
         """Use the fence device for a target, if there is one. The device acts even if the agent dies."""
         behaviour = self.machine.devices.get(target, "fails")
 
         def report() -> None:
             if behaviour == "works":
-                self.machine.switch_off(target)
+                self.machine.switch_off(target, action)
             if self.is_alive:
                 text = "off" if behaviour == "works" else "the device failed"
                 self.step(events.FenceReported(order=order, is_confirmed=behaviour == "works", text=text))
