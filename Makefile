@@ -67,6 +67,18 @@ check-sid: containers setup deb ## the failover tests on Debian unstable, which 
 	@SYNOD_RELEASE=sid $(PYTEST) --durations=20 tests/nodes/fencing tests/nodes/jobs/test_start_stop.py \
 		tests/nodes/cluster/test_faults.py tests/nodes/cluster/test_without_agent.py
 
+# The directory with kube-apiserver and kubectl. Debian has no API server, so the default comes from conda-forge.
+KUBERNETES := $(BUILD)/kubernetes/bin
+.PHONY: check-kubernetes
+check-kubernetes: containers setup deb $(KUBERNETES)/kube-apiserver ## the out-of-service taint, against a real kube-apiserver
+	@tools/host-setup openssl
+	@SYNOD_KUBERNETES=$(KUBERNETES) $(PYTEST) tests/nodes/kubernetes/check_taints.py
+
+$(BUILD)/kubernetes/bin/kube-apiserver:
+	@command -v micromamba >/dev/null || \
+		{ echo "install micromamba, or set KUBERNETES= to a directory with kube-apiserver and kubectl" >&2; exit 1; }
+	micromamba create -q -y -p $(abspath $(BUILD))/kubernetes -c conda-forge kubernetes-server kubernetes-client
+
 # Fails with a one-line message if containers cannot boot.
 # For root, the programs that the probe runs are installed first.
 containers: $(if $(IS_ROOT),host)

@@ -72,6 +72,7 @@ def test_all_pages_are_there() -> None:
         "synod-corosync.7.rst", "synod-dependency.7.rst", "synod-differences.7.rst",
         "synod-event@.service.8.rst", "synod-events.7.rst", "synod-fenced.8.rst", "synod-generator.8.rst",
         "synod-groups.7.rst",
+        "synod-kubernetes.service.8.rst",
         "synod-lock.7.rst",
         "synod-operations.7.rst", "synod-scale.7.rst", "synod-security.7.rst", "synod-unit.5.rst",
         "synod.3.rst", "synod.7.rst",

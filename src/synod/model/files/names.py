@@ -15,7 +15,7 @@ QUADLET_TYPES: Final = ("container", "pod", "kube", "volume", "network", "image"
 _DROPIN: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.:@+-]{0,200}\.conf")
 _OWN: Final = re.compile(
     r"synod(?:-|-(?:mirror|bound|await|gate|hold|pending|drain|watchdog|pre|health"
-    r"|bus|fence-|fence-bus|fenced|groups|hooks|lock-|lock-holders|mount-|mount-users))?[.@]"
+    r"|bus|fence-|fence-bus|fenced|groups|hooks|kubernetes|lock-|lock-holders|mount-|mount-users))?[.@]"
 )
 """Synod's units except synod-address@ and synod-event@, and the prefixes whose drop-ins apply to them."""
 
