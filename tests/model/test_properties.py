@@ -19,7 +19,8 @@ def test_the_last_setting_counts_until_it_is_taken_back() -> None:
 
 @pytest.mark.parametrize(("name", "value", "reason"), [
     ("strategy", "minimal", "'strategy' is not a cluster property; use one of: Strategy, VoterReplaceSec, "
-                            "InhibitMaxSec, FenceLostNodes"),
+                            "InhibitMaxSec, FenceLostNodes, VotersMin"),
+    ("VotersMin", "2", "'2' is invalid for VotersMin=; use one of: 3, 1, 5, 7, 9"),
     ("FenceLostNodes", "5s", "'5s' is invalid for FenceLostNodes=; use one of: needed, always"),
     (STRATEGY, "Some", "'Some' is invalid for Strategy=; use one of: utilization, minimal, balanced, "
                        "default"),

@@ -39,7 +39,9 @@ _NUMBER = re.compile(r"-?[0-9]{1,18}(\.[0-9]{1,9})?")
 STRATEGY: Final = "Strategy"
 """The property that selects how units are distributed over equally suitable nodes, as in Pacemaker."""
 VOTER_REPLACE: Final = "VoterReplaceSec"
-"""The property that sets how long a voter may be absent before another node replaces it."""
+"""The property that sets how long a voter may be absent before it loses its vote."""
+VOTERS_MIN: Final = "VotersMin"
+"""The property that sets how far the leader may reduce the number of voters when nodes stay absent."""
 INHIBIT_MAX: Final = "InhibitMaxSec"
 """The property that sets how long a recovery inhibitor may delay a takeover."""
 FENCE_LOST: Final = "FenceLostNodes"
@@ -51,6 +53,7 @@ PROPERTIES: Final[Mapping[str, tuple[str, ...]]] = {
     VOTER_REPLACE: ("5min", "infinity"),
     INHIBIT_MAX: ("30s", "0"),
     FENCE_LOST: ("needed", "always"),
+    VOTERS_MIN: ("3", "1", "5", "7", "9"),
 }
 """The values of each cluster property, the default first. Time spans may also have other values."""
 
@@ -217,6 +220,11 @@ def value_of(said: Mapping[str, str], name: str) -> str:
 def voter_replace_usec(said: Mapping[str, str]) -> Usec | None:
     """Return the value of VoterReplaceSec=; None if voters are never replaced."""
     return _span(value_of(said, VOTER_REPLACE))
+
+
+def voters_min(said: Mapping[str, str]) -> int:
+    """Return the value of VotersMin=, an odd number."""
+    return int(value_of(said, VOTERS_MIN))
 
 
 def inhibit_max_usec(said: Mapping[str, str]) -> Usec:

@@ -24,7 +24,7 @@ from synod.engine.protocol.requests import (
 )
 from synod.log.protocol.two_node import PAIR
 from synod.model.applications.locks import LockRequest
-from synod.model.attributes import FENCE_LOST, PROPERTIES, STRATEGY, VOTER_REPLACE
+from synod.model.attributes import FENCE_LOST, PROPERTIES, STRATEGY, VOTER_REPLACE, VOTERS_MIN
 from synod.model.commands import RequestedRole, TicketVerb
 from synod.model.unit_state import AUTO_RESTART
 from synod.sim.checks.base import is_active
@@ -359,6 +359,13 @@ def _fail_parent(world: World, machine: Machine, fault: Fault) -> None:
                 world.network.cut(parent.name, peer)
 
 
+def _allow_fewer_voters(world: World, machine: Machine, fault: Fault) -> None:
+    """Let absent voters lose their votes after a second, down to three voters or to one."""
+    by = world.leader() or machine
+    world.synodctl(by.name, PropertyRequest(name=VOTER_REPLACE, value="1s"))
+    world.synodctl(by.name, PropertyRequest(name=VOTERS_MIN, value="3" if fault.amount < 300 else "1"))
+
+
 def _change_voters(world: World, machine: Machine, fault: Fault) -> None:
     """Set the role of a node that may vote, or have absent voters replaced within seconds."""
     by = world.leader() or machine
@@ -422,4 +429,5 @@ _INJECTORS: Final[dict[str, _Injector]] = {
     "strategy": _choose_strategy,
     "parent": _fail_parent,
     "voters": _change_voters,
+    "fewer-voters": _allow_fewer_voters,
 }

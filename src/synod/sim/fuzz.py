@@ -429,6 +429,15 @@ def with_failing_parents(rng: Rng, faults: list[Fault]) -> list[Fault]:
     return found
 
 
+def with_fewer_voters(rng: Rng, faults: list[Fault]) -> list[Fault]:
+    """In some runs, reduce the voters soon, and cut off a node for long enough that this happens."""
+    if not rng.chance(0.1):
+        return faults
+    allow = replace(faults[0], name="fewer-voters", after_usec=2 * USEC_PER_SEC, amount=rng.below(1000))
+    loss = replace(allow, name="cutoff")
+    return [allow, loss, replace(faults[0], after_usec=rng.between(1, 4 * USEC_PER_SEC)), *faults[1:]]
+
+
 def make_fuzz_run(seed: int, kept: Sequence[int] | None = None, *, make_node: MakeNode = Node) -> FuzzRun:
     """Draw a world and a schedule; ``kept`` selects the faults to inject by number."""
     rng = Rng("fuzz", seed)
@@ -475,6 +484,7 @@ def make_fuzz_run(seed: int, kept: Sequence[int] | None = None, *, make_node: Ma
     faults = with_paused_outage(rng.fork("paused outage"), faults)
     if len(names) > SINGLE_TIER_NODES_MAX:
         faults = with_failing_parents(rng.fork("parents"), faults)
+    faults = with_fewer_voters(rng.fork("reduction"), faults)
     maintenance = draw_maintenance(rng.fork("maintenance"), faults)
     if any(machine.devices for machine in world.machines.values()):
         faults = with_fencing(rng.fork("fencing"), faults)

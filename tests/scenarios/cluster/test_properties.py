@@ -75,4 +75,5 @@ def test_it_is_shown_and_outlives_the_leader() -> None:
     shown = status.status(node_of(world, survivor))["properties"]
     assert shown == {
         "Strategy": "minimal", "VoterReplaceSec": "5min", "InhibitMaxSec": "30s", "FenceLostNodes": "needed",
+        "VotersMin": "3",
     }  # fmt: skip

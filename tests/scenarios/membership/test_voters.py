@@ -127,6 +127,7 @@ def test_a_replacement_that_dies_does_not_end_the_quorum(
     nodes: str, lost: str, last: str, moment: str
 ) -> None:
     world = formed(nodes)
+    assert synodctl(world, "a", PropertyRequest(name="VotersMin", value="5")).status == 0
     lose(world, lost)
     world.run_until(lambda: voters(world) != last, "the first change")
     if moment == "promotion":

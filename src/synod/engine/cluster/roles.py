@@ -20,6 +20,7 @@ from synod.engine.protocol.requests import RoleRequest
 from synod.log.protocol.interface import LogCore
 from synod.log.protocol.quorum import majority
 from synod.log.protocol.timing import VOTERS_MAX
+from synod.model.attributes import voters_min
 from synod.model.commands import Command, NodeState, NoOp, RequestedRole, SetRole
 
 WAIT_USEC: Final = Usec(20 * USEC_PER_SEC)
@@ -70,7 +71,8 @@ class RoleRequests:
         if role is RequestedRole.VOTER and row.state is not NodeState.ONLINE:
             return f"'{name}' is {row.state_text}, and only an online node can become a voter; bring it back"
         nodes = self._view.state.nodes | {name: row}
-        wanted = choose_voters(nodes, voters, leader=self._log_core.leader)
+        minimum = voters_min(self._view.state.properties)
+        wanted = choose_voters(nodes, voters, leader=self._log_core.leader, minimum=minimum)
         is_last = any(nodes[one].voting_role is RequestedRole.SATELLITE for one in wanted)
         if role is RequestedRole.SATELLITE and is_last and (name in voters or not voters):
             return f"no online node can replace '{name}'; first add a node with the role voter or automatic"
@@ -104,7 +106,7 @@ class RoleRequests:
         """Reply to the clients whose role has taken effect, or whose wait has ended."""
         view, voters = self._view, self._log_core.voters
         self._check_at = Usec(view.now + CHECK_USEC)
-        wanted = choose_voters(view.state.nodes, voters)
+        wanted = choose_voters(view.state.nodes, voters, minimum=voters_min(view.state.properties))
         is_settled = {*voters} == {name for name in wanted if name in voters or self._is_online(name)}
         listed = ", ".join(voters)
         for client, (request, until) in list(self._waiting.items()):

@@ -2,8 +2,9 @@
 """Chooses the voters, replaces those that stay absent, and orders the changes (docs/safety.md, 7.4).
 
 A node is *absent* while the log does not list it as online: it is lost, fenced or shut down, or its agent
-is stopped. It is *overdue* once the leader has seen it absent for VoterReplaceSec=. The number of voters
-depends only on the members and their roles, so an overdue voter keeps its vote unless a node can replace it.
+is stopped. It is *overdue* once the leader has seen it absent for VoterReplaceSec=. Another node then
+replaces it. If there is none, the number of voters falls to the next odd number, but not below VotersMin=.
+The number rises again when nodes return. Each step is a single-server change (Raft dissertation, 4.1).
 
 If etcd keeps the log, no node votes, and the same choice yields the parents.
 """
@@ -20,7 +21,7 @@ from synod.log.protocol.membership import Operation
 from synod.log.protocol.quorum import majority
 from synod.log.protocol.timing import VOTERS_MAX
 from synod.log.protocol.two_node import PAIR
-from synod.model.attributes import VOTER_REPLACE, ZONE, value_of, voter_replace_usec
+from synod.model.attributes import VOTER_REPLACE, ZONE, value_of, voter_replace_usec, voters_min
 from synod.model.commands import NodeState, RequestedRole
 from synod.model.rows import NodeRow
 
@@ -50,12 +51,16 @@ def choose_voters(
     current: Collection[NodeName],
     overdue: Collection[NodeName] = (),
     leader: NodeName | None = None,
+    minimum: int = VOTERS_MAX,
 ) -> list[NodeName]:
     """Choose an odd number of voters, at most VOTERS_MAX. The time is linear in the number of nodes.
 
     A cluster of two nodes has a single voter, because with two voters the loss of either would end the
     quorum. The exception is a pair that can fence each other (fencing/two_node.py). The voters are never
     only witnesses. The result is empty if only witnesses and nodes that joined as satellites remain.
+
+    Unavailable nodes reduce the number, down to the odd number ``minimum``; by default they do not. With a
+    minimum of 1, the last two nodes vote as a cluster of two nodes does.
     """
 
     def rank(row: NodeRow, *, is_spare: bool = False) -> _Rank:
@@ -74,10 +79,12 @@ def choose_voters(
     witnesses = [row for row in members if row.role is RequestedRole.WITNESS]
     if not ranked:
         return []
-    if len(ranked) == PAIR and not witnesses:
-        first, second = _extend([], ranked, PAIR)
-        if first.name in second.fences and second.name in first.fences:
-            return [row.name for row in (first, second) if row.is_present] or [first.name]
+    available_workers = sum(not one.is_unavailable for one, _ in ranked)
+    available = available_workers + sum(not rank(row).is_unavailable for row in witnesses)
+    if (len(ranked) == PAIR and not witnesses) or minimum < available == available_workers == PAIR:
+        pair = _extend([], ranked, PAIR)
+        if can_fence_each_other(pair):
+            return [row.name for row in pair if row.is_present] or [pair[0].name]
     requested = sum(row.voting_role is RequestedRole.VOTER for _, row in ranked)
     workers = min(len(ranked), max(VOTERS_AUTOMATIC_MAX, requested + 1 - requested % 2))
     count = min(workers + len(witnesses), VOTERS_MAX)
@@ -85,7 +92,15 @@ def choose_voters(
     chosen = _extend([], ranked, 1)
     witnesses.sort(key=lambda row: (rank(row), row.name))
     ranked += [(rank(row, is_spare=place >= count), row) for place, row in enumerate(witnesses, workers)]
+    if available_workers:  # otherwise an absent node keeps its vote, and would weigh more among fewer voters
+        count = min(count, max(minimum, available - 1 + available % 2))
     return [row.name for row in _extend(chosen, ranked, count)]
+
+
+def can_fence_each_other(rows: Sequence[NodeRow]) -> bool:
+    """Whether each of these nodes has a fence device for all the others."""
+    names = {row.name for row in rows}
+    return all(names <= {row.name, *row.fences} for row in rows)
 
 
 def first_voters(nodes: Mapping[NodeName, NodeRow], mesh: Collection[NodeName]) -> list[NodeName]:
@@ -122,8 +137,8 @@ class VoterChoice:
         """For each learner that is to be promoted, the last applied entry when it was chosen."""
         self._reported: Sequence[NodeName] = ()
         """The voters at the last report(), and the demoted voters whose replacements do not vote yet."""
-        self._cache: dict[tuple[tuple[NodeName, ...], ...], list[NodeName]] = {}
-        """The last choice, by its current and overdue nodes. It is valid until an entry changes a node."""
+        self._cache: dict[tuple[tuple[NodeName, ...], tuple[NodeName, ...], int], list[NodeName]] = {}
+        """The last choice, by its arguments. It is valid until an entry changes a node."""
         self.note(view.state.nodes)
 
     def note(self, changed: Iterable[NodeName]) -> None:
@@ -142,7 +157,8 @@ class VoterChoice:
 
     def _overdue_at(self) -> dict[NodeName, Usec]:
         span = voter_replace_usec(self._view.state.properties)
-        if span is None or self._view.state.is_paused:
+        # During ``synodctl poweroff`` all nodes are absent, however long their units take to stop.
+        if span is None or self._view.state.is_paused or self._view.is_shutting_down:
             return {}
         return {name: Usec(since + span) for name, since in self._absent_since.items()}
 
@@ -155,13 +171,13 @@ class VoterChoice:
 
     def desired(self, current: Sequence[NodeName]) -> list[NodeName]:
         """Choose the voters. Unless this node leads, only ``current`` and the replicated state count."""
-        view = self._view
+        view, minimum = self._view, voters_min(self._view.state.properties)
         if not view.is_leading:
-            return choose_voters(view.state.nodes, current)
+            return choose_voters(view.state.nodes, current, minimum=minimum)
         overdue = self._overdue()
-        key = (tuple(current), tuple(overdue))
+        key = (tuple(current), tuple(overdue), minimum)
         if key not in self._cache:
-            self._cache = {key: choose_voters(view.state.nodes, current, overdue, view.me)}
+            self._cache = {key: choose_voters(view.state.nodes, current, overdue, view.me, minimum)}
         return list(self._cache[key])
 
     def parents(self) -> list[NodeName]:
@@ -227,13 +243,20 @@ class VoterChoice:
         return name == view.me or (name in view.connected and not has_failed)
 
     def report(self, voters: Sequence[NodeName]) -> None:
-        """Write to the journal which overdue voters were replaced since the last call."""
+        """Write to the journal which overdue voters have lost their votes since the last call."""
         added = ", ".join(f"'{name}'" for name in voters if name not in self._reported)
         overdue = self._overdue()
         demoted = [name for name in self._reported if name not in voters and name in overdue]
         self._reported = voters if added else (*voters, *demoted)
-        if added and demoted:
-            dropped = ", ".join(f"'{name}'" for name in demoted)
-            span = value_of(self._view.state.properties, VOTER_REPLACE)
+        if not demoted:
+            return
+        dropped = ", ".join(f"'{name}'" for name in demoted)
+        span = value_of(self._view.state.properties, VOTER_REPLACE)
+        if added:
             text = f"Replaced the voter {dropped} with {added} after an absence of {VOTER_REPLACE}={span}."
             self._view.outbox.report(MessageId.VOTER_REPLACED, PRIORITY_NOTICE, text)
+        elif {*voters} == {*self.desired(voters)}:
+            self._reported = voters
+            kept = ", ".join(f"'{name}'" for name in voters)
+            text = f"Reduced the voters to {kept} after an absence of {dropped} for {VOTER_REPLACE}={span}."
+            self._view.outbox.report(MessageId.VOTERS_REDUCED, PRIORITY_NOTICE, text)
