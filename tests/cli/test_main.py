@@ -77,6 +77,7 @@ QUERIES = {
     ("list-tokens",): ("list-tokens", {}, []),
     ("list-locks",): ("list-locks", {}, []),
     ("list-tickets",): ("list-tickets", {}, []),
+    ("quorum",): ("quorum", {}, {"quorate": True, "voters": []}),
     ("status",): ("status", {}, {"member": True, "quorate": True, "nodes": [], "units": [], "alarms": []}),
     ("status", "db"): ("show", {"unit": "db.service"}, {"instances": [{"node": "n", "state": "active"}]}),
     ("show", "db"): ("show", {"unit": "db.service"}, {}),
@@ -158,8 +159,8 @@ def test_every_query_that_breaks_off_is_exit_7(
     (("set-property", "Strategy"), "Invalid value for 'NAME=VALUE': write Strategy=VALUE; Strategy= resets "
                                    "it; try: synodctl set-property --help"),
     (("set-property", "Speed=9"), "Invalid value for 'NAME=VALUE': 'Speed' is not a cluster property; "
-                                  "use one of: Strategy, VoterReplaceSec, InhibitMaxSec, FenceLostNodes; "
-                                  "try: synodctl set-property --help"),
+                                  "use one of: Strategy, VoterReplaceSec, InhibitMaxSec, FenceLostNodes, "
+                                  "VotersMin; try: synodctl set-property --help"),
     (("set-property", "VoterReplaceSec=0"), "Invalid value for 'NAME=VALUE': '0' is invalid for "
                                             "VoterReplaceSec=; use a time span from 1s to 4 weeks, or "
                                             "infinity; try: synodctl set-property --help"),

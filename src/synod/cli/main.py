@@ -33,6 +33,10 @@ LATER: Final[Mapping[str, tuple[str, str]]] = {
         "synod.cli.verbs.status.problems:is_healthy",
         "Check the cluster as a monitoring plugin: exit with 0, 1 or 2.",
     ),
+    "quorum": (
+        "synod.cli.verbs.status.quorum:quorum",
+        "Show the votes, the quorum, and how many more nodes may be lost.",
+    ),
     "acknowledge": ("synod.cli.verbs.status.cleanup:acknowledge", "Acknowledge alarms."),
     "reset-failed": (
         "synod.cli.verbs.status.cleanup:reset_failed",
@@ -118,7 +122,10 @@ LATER: Final[Mapping[str, tuple[str, str]]] = {
 """The verbs that are imported on demand: verb -> ("module:attribute", summary in --help)."""
 
 GROUPS: Final = (
-    ("Inspection", ("status", "list-nodes", "list-units", "list-tickets", "show", "why", "bounds")),
+    (
+        "Inspection",
+        ("status", "list-nodes", "list-units", "list-tickets", "show", "why", "bounds", "quorum"),
+    ),
     ("Problems", ("monitor", "is-healthy", "acknowledge", "reset-failed")),
     ("Units", ("start", "stop", "restart", "move", "adopt")),
     (

@@ -4,7 +4,7 @@
 from typing import Final
 
 QUERIES: Final = (
-    "status", "list-nodes", "list-units", "list-tickets", "list-locks", "bounds", "show", "why",
+    "status", "list-nodes", "list-units", "list-tickets", "list-locks", "bounds", "show", "why", "quorum",
 )  # fmt: skip
 """Open to all users."""
 

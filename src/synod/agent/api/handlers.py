@@ -29,6 +29,7 @@ from synod.base.usec import USEC_PER_SEC, Usec, format_span
 from synod.engine import status as views
 from synod.engine.protocol import requests
 from synod.engine.protocol.events import ClientGone, RequestReceived
+from synod.engine.quorum_status import describe_quorum
 from synod.host.journal import Journal
 from synod.host.public_methods import QUERIES
 from synod.host.watchdog import hardware_timeout
@@ -275,7 +276,7 @@ class Handlers:
                 )
             case (
                 "status" | "list-nodes" | "list-units" | "list-tickets" | "list-tokens" | "show" | "why"
-                | "bounds"
+                | "bounds" | "quorum"
             ):  # fmt: skip
                 await self._view(client, self._agent.require_member(), method, params)
             case "state" | "daemon-reload" | "times":
@@ -363,6 +364,8 @@ class Handlers:
                 client.answer(0, data=views.list_tickets(node))
             case "list-tokens":
                 client.answer(0, data=views.list_tokens(node, wall_clock_usec()))
+            case "quorum":
+                client.answer(0, data=describe_quorum(node))
             case "bounds":
                 client.answer(0, data=views.list_bounds(node))
             case _:

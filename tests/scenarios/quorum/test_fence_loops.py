@@ -1,0 +1,141 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Every boot order and every partition of two to five nodes: no fence loop, and at most one quorate side.
+
+Each node runs an exclusive unit whose stop command hangs. So a node without a quorum is rebooted, by a fence
+device or by its watchdog, and comes back while the partition lasts.
+"""
+
+from collections.abc import Iterator, Sequence
+from itertools import permutations
+
+import pytest
+
+from synod.engine.fencing.fence import Fencing
+from synod.engine.protocol.requests import StartUnits
+from synod.log.protocol.two_node import partner
+from synod.log.raft.state import State
+from synod.model.commands import NodeState
+from synod.sim.world import World
+from tests.scenarios.helpers import MSEC, SEC, behave, spec, state, u, where
+from tests.scenarios.quorum.clusters import formed, quorate, split, voters
+
+CLUSTERS = ("ab", "abc", "abcd", "abcde")
+FENCING = ("device", "watchdog")
+NOTICE_USEC = 1500 * MSEC
+"""A node reports a quorum for up to an election timeout after it has lost it."""
+ROUND_USEC = 7 * SEC
+"""Longer than a round of a fence loop: a boot, and then a lease, or the fencing delay and a device."""
+
+
+def partitions(nodes: str) -> Iterator[list[str]]:
+    """Yield every way to divide the nodes into sides, including the single side."""
+    if not nodes:
+        yield []
+        return
+    for sides in partitions(nodes[:-1]):
+        yield [*sides, nodes[-1]]
+        for chosen in sides:
+            yield [side + nodes[-1] if side == chosen else side for side in sides]
+
+
+PARTITIONS = ["|".join(sides) for nodes in CLUSTERS for sides in partitions(nodes) if len(sides) > 1]
+ORDERS = ["".join(order) for nodes in CLUSTERS for order in permutations(nodes)]
+
+
+def running(case: str, fencing: str) -> World:
+    nodes = "".join(sorted(case.replace("|", "")))
+    specs = [spec(name, prefer=f"{name}:10") for name in nodes]
+    world = formed(nodes, *specs, has_devices=fencing == "device", seed=case)
+    for name in nodes:
+        behave(world, name, has_stop_command=True, stop_usec=900 * SEC)
+        world.synodctl("a", StartUnits(unit=u(name), is_waiting=False))
+    world.run_until(lambda: all(where(world, name) == name for name in nodes), "each node runs its unit")
+    assert {row.has_watchdog for row in state(world).nodes.values()} == {fencing == "watchdog"}
+    return world
+
+
+def reboots(world: World) -> dict[str, int]:
+    """Count how often each machine has gone down."""
+    return {name: machine.boots - machine.is_on for name, machine in world.machines.items()}
+
+
+def watch(world: World, usec: int, sides: Sequence[str] = ()) -> None:
+    for _ in range(usec // (50 * MSEC)):
+        world.run(50 * MSEC)
+        assert max(reboots(world).values()) <= 1, f"fence loop: {reboots(world)}"
+        winners = [side for side in sides if set(side) & set(quorate(world))]
+        assert len(winners) <= 1, f"several quorate sides: {winners}"
+
+
+def recovers(world: World, voter_count: int) -> None:
+    """Require that all nodes, votes and units come back, and that no machine goes down meanwhile."""
+    before = reboots(world)
+    for _ in range(100):
+        watch(world, 200 * MSEC)
+        is_whole = len(voters(world)) == voter_count and len(quorate(world)) == len(world.machines)
+        is_online = is_whole and all(row.state is NodeState.ONLINE for row in state(world).nodes.values())
+        if is_online and all(where(world, name) for name in world.machines):
+            break
+    else:
+        pytest.fail("the cluster has not recovered")
+    watch(world, SEC)
+    assert reboots(world) == before
+
+
+def play_partition(world: World, case: str, fencing: str) -> None:
+    sides, before = case.split("|"), voters(world)
+    majorities = [side for side in sides if 2 * len(set(side) & set(before)) > len(before)]
+    winner = "a" if before == "ab" else "".join(majorities)
+    split(world, sides)
+    watch(world, NOTICE_USEC)
+    watch(world, 2 * ROUND_USEC, sides)
+    assert quorate(world) == winner
+    is_fencing = bool(winner) or fencing == "watchdog"
+    assert reboots(world) == {name: int(is_fencing and name not in winner) for name in world.machines}
+    assert not winner or all(where(world, name) in tuple(winner) for name in world.machines)
+    world.network.heal_all()
+    recovers(world, len(before))
+
+
+def test_no_case_is_missing() -> None:
+    assert len(set(PARTITIONS)) == 1 + 4 + 14 + 51  # the Bell numbers, without the single side
+
+
+@pytest.mark.sweep(keep=4, over_all=True)
+@pytest.mark.parametrize("fencing", FENCING)
+@pytest.mark.parametrize("case", PARTITIONS)
+def test_a_partition_reboots_no_winner_and_no_node_twice(case: str, fencing: str) -> None:
+    play_partition(running(case, fencing), case, fencing)
+
+
+@pytest.mark.sweep(keep=4, over_all=True)
+@pytest.mark.parametrize("fencing", FENCING)
+@pytest.mark.parametrize("order", ORDERS)
+def test_nodes_boot_in_any_order_and_none_goes_down_again(order: str, fencing: str) -> None:
+    """The first majority has the time to fence the nodes that are still off, and to take their votes."""
+    world = running(order, fencing)
+    before = voters(world)
+    for machine in world.machines.values():
+        machine.power_cut()
+    for place, name in enumerate(order[:-1], 1):
+        world[name].power_on()
+        watch(world, 2 * SEC if quorate(world) else ROUND_USEC)
+        is_majority = 2 * len(set(order[:place]) & set(before)) > len(before)
+        assert set(quorate(world)) == set(order[:place] if is_majority else "")
+    world[order[-1]].power_on()
+    recovers(world, len(before))
+
+
+def test_a_leader_that_forgets_its_proofs_is_caught(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(Fencing, "proved", lambda *_: None)
+    with pytest.raises(AssertionError, match="fence loop"):
+        play_partition(running("ab|c", "device"), "ab|c", "device")
+
+
+def test_a_pair_without_wait_for_all_is_caught(monkeypatch: pytest.MonkeyPatch) -> None:
+    world = running("a|b", "device")
+    even_after_a_boot = property(lambda log: partner(log.name, log.views.open_after(log.commit)))
+    monkeypatch.setattr(State, "partner", even_after_a_boot)
+    monkeypatch.setattr(world, "_checkers", ())  # they would report the diverging logs first
+    with pytest.raises(AssertionError, match="several quorate sides"):
+        play_partition(world, "a|b", "device")
