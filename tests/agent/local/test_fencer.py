@@ -54,18 +54,17 @@ class Bench:
         text = f"[Device]\n{device}\n" if device else self._file.read_text()
         self.daemon.write(self._file.name, text + added)
         self.told: list[Event] = []
-        self._members: dict[NodeName, bool] = {}
+        self.members: dict[NodeName, bool] = {}
         journal = Journal(self.root / "journal")
         self.fencer = Fencer(
-            ME, self.told.append, journal, self.root, recheck_sec=0, absence_sec=absence_sec
-        )
+            ME, lambda: self.members, self.told.append, journal, self.root,
+            recheck_sec=0, absence_sec=absence_sec,
+        )  # fmt: skip
 
     async def look(self, members: dict[NodeName, bool]) -> None:
         if self.daemon.process.poll() is None:
             await ask(self.daemon.paths.fence_socket, "List", {})  # it has loaded the files
-        if members != self._members:  # as the agent does
-            self._members = members
-            self.fencer.members_are(members)
+        self.members = members
         self.fencer.tick()
         await self._settle()
 
@@ -214,8 +213,7 @@ async def test_only_the_daemon_logs_the_output_of_a_fence_agent(bench: Bench, en
 
 async def test_a_node_without_devices_does_not_contact_the_daemon(tmp_path: Path) -> None:
     told: list[Event] = []
-    fencer = Fencer(ME, told.append, Journal(tmp_path / "journal"), tmp_path)
-    fencer.members_are({A: True})
+    fencer = Fencer(ME, lambda: {A: True}, told.append, Journal(tmp_path / "journal"), tmp_path)
     fencer.tick()
     assert (told, fencer.tasks) == ([NONE], ())
 
@@ -279,3 +277,13 @@ async def test_a_daemon_that_crashes_proves_nothing(bench: Bench) -> None:
     bench.agents.make("[ $action = off ] && kill -9 $PPID; exit 0")
     reported = await bench.fence(A)
     assert (reported.is_confirmed, reported.is_unknown) == (False, True)
+
+
+async def test_a_device_that_fails_with_its_node_can_fence_it_later(bench: Bench) -> None:
+    await bench.look({A: True})
+    bench.agents.make("exit 1")
+    bench.restart()
+    for is_connected in (True, False, False):
+        await bench.look({A: is_connected})
+    bench.agents.make(HONEST)
+    assert (await bench.fence(A)).is_confirmed

@@ -50,11 +50,13 @@ class Fencer:
     """The agent's client of the fence daemon. It does not start the daemon on a node without devices."""
 
     def __init__(
-        self, me: NodeName, feed: Callable[[Event], None], journal: Journal, root: Path = Path("/"), *,
+        self, me: NodeName, others: Callable[[], Mapping[NodeName, bool]], feed: Callable[[Event], None],
+        journal: Journal, root: Path = Path("/"), *,
         recheck_sec: float = RECHECK_SEC, absence_sec: float = ABSENCE_SEC,
     ) -> None:  # fmt: skip
-        """Load the saved checks."""
+        """Load the saved checks. ``others`` maps each other member to whether it is online and connected."""
         self._me = me
+        self._others = others
         self._feed = feed
         self._journal = journal
         self._recheck_sec = recheck_sec
@@ -103,8 +105,11 @@ class Fencer:
             if problem and self._members.get(name)
         ]
 
-    def members_are(self, members: Mapping[NodeName, bool]) -> None:
-        """Record each other member, and whether it is online. Call this before the first tick()."""
+    def _read_members(self) -> None:
+        """Do not wait for a log entry: a node that has lost its quorum with a member applies none."""
+        members = self._others()
+        if members == self._members and self._passed.keys() <= members.keys():
+            return
         self._has_new_members |= members.keys() != self._members.keys()
         self._members, self._first_due = members, 0
         self._passed = {name: digests for name, digests in self._passed.items() if name in members}
@@ -112,9 +117,10 @@ class Fencer:
         self._start_saving()
 
     def tick(self) -> None:
-        """Start the work that is due. Call this every few seconds. While idle, it visits no member."""
+        """Start the work that is due. Call this every few seconds. Without devices, it visits no member."""
         # At a boot, the saved checks show that there are devices before the daemon has found them.
         if self._passed or self._levels or self._absence or self._configured.exists():
+            self._read_members()
             _start(self._background, "poll", self._poll)
         else:
             self._report()

@@ -108,7 +108,7 @@ class RunningMember:
         self.keys = KeyService(files.keys, membership, node, self._streams)
         self._gossip_service = self._make_gossip(journal)
         self._streams.watch = self._gossip_service
-        self._fencer = Fencer(membership.node, self.feed, journal)
+        self._fencer = Fencer(membership.node, self._others, self.feed, journal)
         executor = Executor(
             node=membership.node,
             boot=boot,
@@ -409,8 +409,6 @@ class RunningMember:
                 continue
             applied = self.node.state.applied
             is_changed = updated != applied  # an idle node must not visit every member
-            if is_changed:
-                self._fencer.members_are(self._others())
             self._fencer.tick()
             try:
                 if is_changed and self._update_members():
