@@ -3,13 +3,16 @@
 
 A connection carries three lines of JSON: the daemon's greeting, a request ``{"method", "params"}``, and the
 reply ``{"data"}`` or ``{"status", "error"}``. The client waits for the greeting, so that no request stays in
-the socket's queue for a later daemon. It withdraws its request by closing the connection.
+the socket's queue for a later daemon. It withdraws its request by closing the connection. If it closes only
+its sending side, it still gets the reply.
 """
 
 import asyncio
+import contextlib
 import json
 import time
 from collections.abc import Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -45,8 +48,11 @@ def boottime() -> float:
 async def ask(
     socket: Path, method: str, params: Mapping[str, object], *,
     timeout_sec: float | None = None, greeting_sec: float = GREETING_SEC,
+    withdrawn: asyncio.Future[None] | None = None,
 ) -> Any:  # fmt: skip
     """Return the data of the reply to a method of ``daemon.Daemon``. Cancelling withdraws the request.
+
+    Completing ``withdrawn`` also withdraws it, but the result of a level that has begun is then returned.
 
     Raises NoAgentError if the request was not sent. After IndefiniteError the daemon may have acted.
     """
@@ -59,6 +65,8 @@ async def ask(
                     raise NoAgentError("synod-fenced has another version; restart it and this program")
             is_sent = True
             writer.write(encode({"method": method, "params": params}))
+            if withdrawn is not None:
+                withdrawn.add_done_callback(partial(_end_sending, writer))
             reply = json.loads(await reader.readuntil())
     except (OSError, EOFError, ValueError, asyncio.LimitOverrunError) as error:
         if not is_sent:
@@ -74,3 +82,8 @@ async def ask(
     if "error" in reply:
         raise _ERRORS.get(reply["status"], SynodError)(reply["error"])
     return reply["data"]
+
+
+def _end_sending(writer: asyncio.StreamWriter, _: object) -> None:
+    with contextlib.suppress(OSError):
+        writer.write_eof()

@@ -287,3 +287,25 @@ async def test_a_device_that_fails_with_its_node_can_fence_it_later(bench: Bench
         await bench.look({A: is_connected})
     bench.agents.make(HONEST)
     assert (await bench.fence(A)).is_confirmed
+
+
+@pytest.mark.parametrize(
+    ("was_online", "status", "is_proved", "is_next_used"),
+    [(False, 1, False, False), (False, 0, True, False), (True, 1, True, True)],
+)
+async def test_no_level_begins_after_a_lost_node_has_returned(
+    bench: Bench, was_online: bool, status: int, is_proved: bool, is_next_used: bool
+) -> None:
+    held = "for _ in $(seq 600); do [ -e $0.go ] && break; sleep 0.05; done"
+    bench.agents.make(f"[ $action = off ] && {held} && [ {status} = 1 ] && exit 1\n{HONEST}", "fence_slow")
+    bench.daemon.write("slow.fence", f"[Device]\nAgent={bench.root}/fence_slow\nPortMap=a:9\n")
+    bench.daemon.write("a.topology", "[Topology]\nNodes=a\nLevel=slow\nLevel=x\n")
+    await bench.look({A: True})
+    bench.members = {A: was_online}
+    order = asyncio.ensure_future(bench.fence(A))
+    await until(lambda: "off 9" in bench.agents.asked("fence_slow"))
+    bench.members = {A: True}
+    bench.fencer.tick()
+    await ask(bench.daemon.paths.fence_socket, "List", {})  # it has seen the withdrawal
+    (bench.root / "fence_slow.go").touch()
+    assert ((await order).is_confirmed, "off a" in bench.agents.asked()) == (is_proved, is_next_used)

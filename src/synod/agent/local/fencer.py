@@ -87,6 +87,8 @@ class Fencer:
         self._background: dict[str, asyncio.Task[None]] = {}
         """The tasks that use no device: the poll of the daemon, and the saving of the checks."""
         self._orders: set[asyncio.Task[None]] = set()
+        self._returns: dict[asyncio.Future[None], NodeName] = {}
+        """For each order whose target is offline, a future that withdraws it, and that target."""
 
     @property
     def tasks(self) -> tuple[asyncio.Task[None], ...]:
@@ -108,6 +110,9 @@ class Fencer:
     def _read_members(self) -> None:
         """Do not wait for a log entry: a node that has lost its quorum with a member applies none."""
         members = self._others()
+        for returned, name in self._returns.items():
+            if members.get(name) and not returned.done():
+                returned.set_result(None)
         if members == self._members and self._passed.keys() <= members.keys():
             return
         self._has_new_members |= members.keys() != self._members.keys()
@@ -245,15 +250,24 @@ class Fencer:
     async def _fence(self, order: int, target: NodeName, action: str, expires_at: float) -> None:
         # An order may come before the first poll, because the log has the report of the previous agent.
         seconds = _timeout(self._usable(target)) / USEC_PER_SEC or UNKNOWN_DEVICE_SEC
+        # A level may take a minute to fail. The next must not switch off a node that has returned meanwhile.
+        returned: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        if not self._others().get(target):
+            self._returns[returned] = target
+        params = {
+            "node": target, "action": action, "expires_at": expires_at,
+            "passed": self._passed.get(target, []),
+            "members": [self._me, *sorted({target, *self._members, *self._passed})],
+        }  # fmt: skip
         try:
-            record = await self._ask(
-                "Fence", seconds + BEGIN_SEC, node=target, action=action, expires_at=expires_at,
-                passed=self._passed.get(target, []),
-                members=[self._me, *sorted({target, *self._members, *self._passed})],
+            record = await ask(
+                self._socket, "Fence", params, timeout_sec=seconds + BEGIN_SEC, greeting_sec=BEGIN_SEC,
+                withdrawn=returned,
             )  # fmt: skip
             outcome, text = record["outcome"], record["text"]
         except SynodError as error:
             outcome, text = Outcome.FAILED if error.is_definite else Outcome.UNKNOWN, str(error)
+        self._returns.pop(returned, None)
         is_confirmed, is_unknown = outcome == Outcome.CONFIRMED, outcome == Outcome.UNKNOWN
         self._feed(FenceReported(order=order, is_confirmed=is_confirmed, is_unknown=is_unknown, text=text))
 
