@@ -309,3 +309,14 @@ async def test_no_level_begins_after_a_lost_node_has_returned(
     await ask(bench.daemon.paths.fence_socket, "List", {})  # it has seen the withdrawal
     (bench.root / "fence_slow.go").touch()
     assert ((await order).is_confirmed, "off a" in bench.agents.asked()) == (is_proved, is_next_used)
+
+
+async def test_a_check_that_hangs_does_not_hide_the_loss_of_a_device(bench: Bench) -> None:
+    await bench.look({A: True, B: True})
+    bench.agents.make("[ $port = b ] && for _ in $(seq 600); do [ -e $0.go ] || sleep 0.1; done; exit 1")
+    device = f"[Device]\nAgent={bench.root}/fence_test\nNodes=a b\nTimeoutSec=90\nParallelActions=2\n"
+    bench.daemon.write("x.fence", device)
+    looking = asyncio.ensure_future(bench.look({A: True, B: True}))
+    await until(lambda: bench.told[-1] == NONE)
+    (bench.root / "fence_test.go").touch()
+    await looking

@@ -223,11 +223,10 @@ class Fencer:
         return [level for level in self._levels.get(name, ()) if passed.issuperset(level.digests)]
 
     def _report(self) -> None:
-        """Tell the engine which members can be fenced, once every first check has ended."""
+        """Tell the engine which members can be fenced. A report is a log entry, so it awaits new checks."""
         names = [] if self._absence else sorted(self._levels)
         online = (name for name in names if self._members[name])
-        if any(self._unchecked(name).difference(self._passed.get(name, ())) for name in online):
-            return
+        awaited = {name for name in online if self._unchecked(name).difference(self._passed.get(name, ()))}
         usable = {name: levels for name in names if (levels := self._usable(name))}
         is_auxiliary = {name: all(level.is_auxiliary for level in usable[name]) for name in usable}
         loaded = DevicesLoaded(
@@ -235,6 +234,10 @@ class Fencer:
             auxiliary=tuple(name for name in usable if is_auxiliary[name]),
             timeout_usec=max(map(_timeout, usable.values()), default=FENCE_TIMEOUT_USEC),
         )
+        # A member that has lost its device needs its watchdog now. The other checks may take minutes.
+        promised = self._reported.targets if self._reported else ()
+        if awaited and awaited.union(loaded.targets).issuperset(promised):
+            return
         if loaded != self._reported:
             self._reported = loaded
             self._feed(loaded)
