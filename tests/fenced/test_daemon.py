@@ -137,3 +137,24 @@ def test_an_invalid_request_gets_an_error(daemon: FenceDaemon) -> None:
             client.connect(str(daemon.paths.fence_socket))
             client.sendall(line)
             assert json.loads(lines.readlines()[1])["status"] == 2
+
+
+async def test_an_abandoned_query_frees_its_device(daemon: FenceDaemon, agents: Agents) -> None:
+    agents.make(f"[ $port = a ] && sleep 15 && touch $0.ended\n{HONEST}")
+    query = call(daemon, "Status", node="a")
+    await until(lambda: "status a" in agents.asked())
+    query.cancel()
+    assert (await call(daemon, "Status", node="b"))["power"] == "on"
+    assert not (agents.directory / "fence_test.ended").exists()
+
+
+@pytest.mark.slow
+async def test_a_stop_lets_a_later_request_finish(daemon: FenceDaemon, agents: Agents) -> None:
+    agents.make(f"case $action$port in offa) kill $PPID ;; offb) sleep 2 ;; esac\n{HELD}")
+    first = call(daemon, "Switch", node="a", action="off")
+    await until(lambda: "off a" in agents.asked())
+    await call(daemon, "List")
+    second = call(daemon, "Switch", node="b", action="reboot")
+    await saved(daemon, "running", "running")
+    (agents.directory / "fence_test.go").touch()
+    assert ((await first)["outcome"], (await second)["power_on"]) == ("confirmed", "confirmed")

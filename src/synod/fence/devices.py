@@ -162,7 +162,11 @@ class FenceDevices:
         number, action = next(self._numbers), action or device.check_action
         reply = self._queries[number] = asyncio.get_running_loop().create_future()
         self._step(protocol.Queried(number=number, device=device, action=action, checks_port=checks_port))
-        answer: Answer = await reply
+        try:
+            answer: Answer = await reply
+        finally:
+            if self._queries.pop(number, None) is not None:  # the caller was cancelled
+                self._step(protocol.Withdrawn(number=number, node=device.node))
         return PortReport(
             device=device.name, node=device.node, port=",".join(device.plugs), power=answer.power,
             problem=answer.problem, realtime_usec=answer.realtime_usec, digest=device.digest,

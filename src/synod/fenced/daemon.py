@@ -77,11 +77,15 @@ class Daemon:
 
     async def finish(self) -> None:
         """Prepare for the exit. Requests are still served meanwhile."""
-        if self._requests.switching:
-            await asyncio.wait(self._requests.switching, timeout=FINISH_SEC)
-        if self._connections:
-            await asyncio.wait(self._connections, timeout=FLUSH_SEC / 2)
-        await asyncio.wait([self._history.flush()], timeout=FLUSH_SEC / 2)
+        end = time.monotonic() + FINISH_SEC
+        while True:
+            if self._requests.switching:
+                await asyncio.wait(self._requests.switching, timeout=end - time.monotonic())
+            if self._connections:
+                await asyncio.wait(self._connections, timeout=FLUSH_SEC / 2)
+            await asyncio.wait([self._history.flush()], timeout=FLUSH_SEC / 2)
+            if not self._requests.switching or end <= time.monotonic():
+                return
 
     def accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Serve a connection."""
@@ -117,6 +121,9 @@ class Daemon:
         if "uid" in params:  # synod-fence-bus.service names its caller
             pid, uid = _field(params, "pid", int), _field(params, "uid", int)
         caller = Caller(program=_program(pid), uid=uid, pid=pid, gone=spawn(_until_closed(reader)))
+        if method in ("Check", "Verify", "Status") and (task := asyncio.current_task()) is not None:
+            # Abandoned queries would keep the devices busy until the cluster's checks fail.
+            caller.gone.add_done_callback(lambda _: task.cancel())
         data = await self._methods[method](caller, params)
         host = None if params.get("shows_output") else self.files.host
         return _filtered(data, host, () if method in ("Review", "Check") else ("digest", "digests"))

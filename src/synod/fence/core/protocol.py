@@ -99,7 +99,7 @@ class Requested:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Withdrawn:
-    """Event: begin no further level to switch the node off for this request."""
+    """Event: begin no further level to switch the node off for this request, or drop this query."""
 
     number: int
     node: NodeName

@@ -15,7 +15,7 @@ QUERY_WAIT_USEC: Final = Usec(300 * USEC_PER_SEC)
 
 
 class Scheduler:
-    """Decides which agents run. Every request gets one final result, and every query one reply."""
+    """Decides which agents run. A request gets one final result, and a query one reply unless withdrawn."""
 
     def __init__(self) -> None:
         self.deadline: Usec | None = None
@@ -49,6 +49,7 @@ class Scheduler:
             case Requested():
                 self._targets.setdefault(event.node, Target()).add(event, now)
             case Withdrawn():
+                self._queries.pop(event.number, None)
                 if event.node in self._targets:
                     self._targets[event.node].withdraw(event.number)
             case Queried():
