@@ -96,7 +96,7 @@ def test_empty_assignments_reset():
         (LEAST + "Verify=maybe\n", ":4: [Device] Verify=: 'maybe' is neither yes nor no"),
         (LEAST + "[Options]\naction=on\n", ":5: [Options] action=: Synod sets this option"),
         (LEAST + "[Options]\nPort=3\n", ":5: [Options] Port=: Synod sets this option"),
-        (LEAST + "[Options]\na b=3\n", ":5: [Options] a b=: the name may contain only"),
+        (LEAST + "[Options]\npassword: the-secret==\n", ":5: an option's name may contain only"),
         (LEAST + "[Options]\na=\x07\n", ":5: [Options] a=: the value must be one line of printable"),
         (LEAST + "[Options]\nthe-secret\n", ":5: expected OPTION=VALUE"),
         (LEAST + "[Dev\n", ":4: '[Dev' is not a section header"),

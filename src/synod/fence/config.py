@@ -330,7 +330,9 @@ class _Draft:
     def option(self, assignment: Assignment) -> None:
         """Apply a line of [Options] or [Credentials]. The last assignment of a key wins."""
         if _OPTION.fullmatch(assignment.key) is None:
-            raise self._mistake(assignment, "the name may contain only letters, digits, '_', '.' and '-'")
+            # Do not quote the name: in "password: c2VjcmV0==", it includes the secret.
+            message = "an option's name may contain only letters, digits, '_', '.' and '-'"
+            raise DeviceError(self._path, assignment.line, message)
         if assignment.key.lower() in RESERVED:
             raise self._mistake(assignment, "Synod sets this option; see Action=, Nodes= and PortMap=")
         if not assignment.value.isprintable():
