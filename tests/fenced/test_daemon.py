@@ -4,6 +4,7 @@
 import asyncio
 import json
 import os
+import re
 import signal
 import socket
 from functools import partial
@@ -158,3 +159,13 @@ async def test_a_stop_lets_a_later_request_finish(daemon: FenceDaemon, agents: A
     await saved(daemon, "running", "running")
     (agents.directory / "fence_test.go").touch()
     assert ((await first)["outcome"], (await second)["power_on"]) == ("confirmed", "confirmed")
+
+
+async def test_a_reload_is_harmless_during_the_start(daemon: FenceDaemon, agents: Agents) -> None:
+    unit = Path(__file__).parents[2] / "units/synod-fenced.service"
+    (name,) = re.findall(r"ExecReload=/bin/kill -(\w+)", unit.read_text())
+    daemon.process.send_signal(signal.Signals[f"SIG{name}"])
+    await call(daemon, "List")
+    agents.make(HONEST)
+    daemon.process.send_signal(signal.Signals[f"SIG{name}"])
+    await until(lambda: agents.asked() == ["metadata"] * 2)

@@ -42,7 +42,8 @@ async def _run(paths: Paths, journal: Journal) -> None:
     loop.set_exception_handler(_handle_error)
     daemon, notifier = Daemon(paths, journal), Notifier()
     loop.add_signal_handler(signal.SIGTERM, stopped.set)
-    loop.add_signal_handler(signal.SIGHUP, daemon.files.reload)
+    for number in (signal.SIGHUP, signal.SIGURG):  # see ExecReload= in the unit
+        loop.add_signal_handler(number, daemon.files.reload)
     await asyncio.start_unix_server(
         daemon.accept, sock=socket.socket(fileno=_LISTEN_FD), limit=LINE_BYTES_MAX, backlog=socket.SOMAXCONN
     )
