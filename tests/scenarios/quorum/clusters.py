@@ -18,7 +18,7 @@ def formed(nodes: str, *specs: UnitSpec, has_devices: bool = False, seed: object
     world.is_traced = False
     world.roles = {NodeName(name): RequestedRole(role) for name, role in roles.items()}
 
-    def reboot(name: NodeName) -> None:
+    def reboot(name: NodeName, _action: str) -> None:
         if world[name].is_on:  # only the test decides when a machine without power returns
             world[name].power_cut()
             world[name].power_on_later(SEC)

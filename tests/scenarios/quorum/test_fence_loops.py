@@ -16,7 +16,7 @@ from synod.log.protocol.two_node import partner
 from synod.log.raft.state import State
 from synod.model.commands import NodeState
 from synod.sim.world import World
-from tests.scenarios.helpers import MSEC, SEC, behave, spec, state, u, where
+from tests.scenarios.helpers import MSEC, SEC, behave, spec, state, state_of, u, where
 from tests.scenarios.quorum.clusters import formed, quorate, split, voters
 
 CLUSTERS = ("ab", "abc", "abcd", "abcde")
@@ -82,6 +82,10 @@ def recovers(world: World, voter_count: int) -> None:
     assert reboots(world) == before
 
 
+def wait_until_fenced(world: World, names: str) -> None:
+    world.run_until(lambda: all(state_of(world, name) is NodeState.FENCED for name in names), "fenced")
+
+
 def play_partition(world: World, case: str, fencing: str) -> None:
     sides, before = case.split("|"), voters(world)
     majorities = [side for side in sides if 2 * len(set(side) & set(before)) > len(before)]
@@ -122,6 +126,8 @@ def test_nodes_boot_in_any_order_and_none_goes_down_again(order: str, fencing: s
         watch(world, 2 * SEC if quorate(world) else ROUND_USEC)
         is_majority = 2 * len(set(order[:place]) & set(before)) > len(before)
         assert set(quorate(world)) == set(order[:place] if is_majority else "")
+        if is_majority:  # a device that is already acting would reboot the next node, once
+            wait_until_fenced(world, order[place:])
     world[order[-1]].power_on()
     recovers(world, len(before))
 
