@@ -64,6 +64,11 @@ def shell(lab: Lab, script: str, *, check: bool = True) -> subprocess.CompletedP
     return lab.exec("node1", ("sh", "-c", script), check=check, timeout=120)
 
 
+def add_device(lab: Lab) -> None:
+    text = "[Device]\nAgent=fence_synod_lab\nNodes=node2\n[Options]\nip=127.0.0.1\npassword=secret\n"
+    lab.exec("node1", ("install", "--mode=600", "/dev/stdin", DEVICE), stdin=text)
+
+
 def test_the_same_sources_make_the_same_package_anywhere_and_only_once(tmp_path: Path) -> None:
     # On copies: the working tree may change at any moment.
     folders = "src", "units", "generators", "libexec", "man", "examples", "packaging"
@@ -182,11 +187,13 @@ def test_removal_stops_the_agent_and_purge_forgets_everything(lab: Lab) -> None:
     shell(lab, "touch /var/lib/synod/something; apt-get remove --yes synod")
     for unit in ("synod.service", "synod-watchdog.service"):
         assert shell(lab, f"systemctl is-active {unit}", check=False).stdout == "inactive\n"
-    left = shell(lab, "ls /var/lib/synod; ls -d /usr/lib/synod /usr/bin/synodctl", check=False)
+    left = shell(lab, "ls /var/lib/synod; ls -d /usr/lib/synod/synodd /usr/bin/synodctl", check=False)
     assert left.stdout == "something\n"
-    shell(lab, f"touch {DEVICE} /etc/synod/synod.conf")
+    shell(lab, "touch /etc/synod/synod.conf")
+    add_device(lab)
     shell(lab, "apt-get purge --yes synod && test ! -e /var/lib/synod && test ! -e /run/synod")
     assert shell(lab, "find /etc/synod -type f; dpkg --verify synod-fence").stdout == f"{DEVICE}\n"
+    assert "rack" in shell(lab, "fencectl list").stdout
     shell(lab, "dpkg --purge synod-fence python3-synod")
     assert shell(lab, "find /etc /run /usr/lib /var/lib -maxdepth 3 -type d -name synod").stdout == ""
     assert lab.status("node1") == "running"
@@ -198,6 +205,8 @@ def test_the_fence_package_needs_neither_the_agent_nor_its_libraries(deb: Path) 
         shell(lab, "dpkg --purge python3-cryptography python3-dateutil python3-h11 python3-pyroute2")
         shell(lab, "test -d /etc/synod/fence.d && test ! -e /usr/bin/synodctl")
         shell(lab, "python3 -c 'from synod.client import *'")
+        add_device(lab)
+        assert "rack" in shell(lab, "fencectl list").stdout
         assert lab.status("node1") == "running"
 
 
