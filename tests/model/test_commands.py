@@ -98,8 +98,8 @@ GOLDEN: list[tuple[Command, str]] = [
     ),
     (
         SetNode(node=A, state=NodeState.ONLINE, boot="b1", has_watchdog=True, since=7, lease_usec=9_000_000,
-                level=2, origin=Origin(hardware="h", ended="b0")),
-        "9a04a161a66f6e6c696e65a26231c307ce008954400292a168a26230c2",
+                level=2, origin=Origin(hardware="h", ended="b0"), hardware_watchdog_usec=9_000_000),
+        "9b04a161a66f6e6c696e65a26231c307ce008954400292a168a26230c2ce00895440",
     ),
     (DrainNode(node=A, is_drained=True), "9305a161c3"),
     (SetRole(node=A, role=RequestedRole.VOTER), "933ea161a5766f746572"),
@@ -176,6 +176,11 @@ GOLDEN: list[tuple[Command, str]] = [
 ]  # fmt: skip
 
 OLDER: list[tuple[Command, str]] = [
+    (
+        SetNode(node=A, state=NodeState.ONLINE, boot="b1", has_watchdog=True, since=7, lease_usec=9_000_000,
+                level=2, origin=Origin(hardware="h", ended="b0")),
+        "9a04a161a66f6e6c696e65a26231c307ce008954400292a168a26230c2",
+    ),
     (
         ReportSpecs(node=A, reports=(SpecReport(unit=DB, spec=UnitSpec(unit=DB, after=(X,), instances=None),
                                                 is_running=True),

@@ -66,7 +66,7 @@ from synod.host.notify import Notifier
 from synod.host.paths import Paths
 from synod.host.runtime_files import GateFiles
 from synod.host.systemd.bus import Bus
-from synod.host.watchdog import WatchdogFiles
+from synod.host.watchdog import HardwareWatchdog, WatchdogFiles
 from synod.log.wal.replay import REJOIN_HINT
 from synod.model.commands import RequestedRole
 from synod.model.unit_state import DRAIN
@@ -108,6 +108,7 @@ class Daemon:
         self._gate_files = GateFiles(paths)
         self.locks = LockService(self._gate_files.locks)
         self._watchdog = WatchdogFiles(paths)
+        self._hardware = HardwareWatchdog(paths, is_wanted=settings.wait_for_hardware_watchdog == "yes")
         self._bus = Bus()
         self._unit_monitor = UnitMonitor(
             self._bus,
@@ -326,6 +327,7 @@ class Daemon:
                 is_booting=is_booting,
                 gate_files=self._gate_files,
                 watchdog=self._watchdog,
+                hardware_watchdog=self._hardware,
                 unit_monitor=self._unit_monitor,
                 installer=self._installer,
                 journal=self._journal,

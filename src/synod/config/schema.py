@@ -123,6 +123,13 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         default=DEFAULT_LEASE_USEC,
     ),
     Setting(
+        section="Cluster",
+        key="WaitForHardwareWatchdog",
+        field="wait_for_hardware_watchdog",
+        parse=_yes_or_no,
+        default="yes",
+    ),
+    Setting(
         section="Log",
         key="Log",
         field="log",
@@ -220,6 +227,7 @@ class Settings:
     address: str
     port: int
     lease_usec: Usec
+    wait_for_hardware_watchdog: str
     log: str
     heartbeat_usec: Usec
     election_timeout_usec: Usec

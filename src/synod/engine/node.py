@@ -306,6 +306,7 @@ class Node:
         self,
         event: events.DevicesLoaded
         | events.WatchdogChecked
+        | events.HardwareWatchdogRead
         | events.Forged
         | events.CopyRefused
         | events.FenceReported
@@ -321,6 +322,8 @@ class Node:
                 components.reporter.set_devices(event)
             case events.WatchdogChecked():
                 components.watchdog.checked(event)
+            case events.HardwareWatchdogRead():
+                components.reporter.set_hardware_watchdog(event.timeout_usec)
             case events.Forged(text=text):
                 components.rogues.forged(text)
             case events.CopyRefused(node=node, address=address):

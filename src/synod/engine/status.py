@@ -13,7 +13,7 @@ from synod.base.ids import UnitName
 from synod.base.links import split_addresses
 from synod.engine.cluster.link_status import LinkStatus
 from synod.engine.cluster.suspicion import KERNEL, KEY_GENERATION, OS, VERSION
-from synod.engine.fencing.takeover_time import bounds, inhibited, is_survived, tolerances
+from synod.engine.fencing.takeover_time import bounds, hardware_part, inhibited, is_survived, tolerances
 from synod.engine.node import Node
 from synod.engine.tier_status import describe_tier, lease_state, tier_warnings
 from synod.engine.unit_status import Json, describe_unit
@@ -49,6 +49,7 @@ def _node(node: Node, row: NodeRow, links: LinkStatus) -> Json:
         "proved_off": _is_proved_off(node, row),
         "leader": node.log_core.quorate and node.log_core.leader == row.name,
         "feature_level": row.level,
+        "hardware_watchdog_usec": row.hardware_watchdog_usec or None,
         "attributes": dict(sorted(row.current_attributes.items())),
         "suspected_by": [str(name) for name in node.suspicions.accusers(row.name)],
         **{name: node.suspicions.fact(row.name, name) for name in (VERSION, OS, KERNEL, KEY_GENERATION)},
@@ -359,6 +360,7 @@ def list_bounds(node: Node) -> list[Json]:
             "pause_usec": tolerated[bound.unit].pause,
             "outage_usec": tolerated[bound.unit].outage,
             "inhibit_usec": delay,
+            "hardware_wait_usec": hardware_part(node.state, bound),
         }
         for bound in found
     ]

@@ -1,11 +1,13 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The two files that the agent shares with libexec/synod-watchdog, which documents them.
+"""The two files that the agent shares with libexec/synod-watchdog, and the state of the hardware watchdog.
 
-tmpfiles.d allocates both at boot, and they are overwritten in place, so they work while /run is full.
+That program documents the files. tmpfiles.d allocates both at boot, and they are overwritten in place, so
+they work while /run is full.
 """
 
 import contextlib
 import os
+from enum import StrEnum
 from pathlib import Path
 from typing import Final
 
@@ -13,7 +15,6 @@ from synod.base.errors import StorageError
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.host.paths import Paths
 
-DEVICES: Final = Path("/sys/class/watchdog")
 WIDTH: Final = 20
 """The number of digits. It is fixed, so that a write replaces the whole previous value."""
 
@@ -59,17 +60,43 @@ def _read(path: Path) -> Usec | None:
     return (Usec(int(text)) or None) if text.isdigit() else None
 
 
-def hardware_timeout(devices: Path = DEVICES) -> Usec | None:
-    """Return the shortest timeout of the running hardware watchdogs; None if there is none.
+class HardwareUse(StrEnum):
+    """Whether the cluster relies on this machine's hardware watchdog, or why it does not."""
 
-    softdog does not count, because it needs a running kernel too. Source: the kernel's
-    Documentation/ABI/testing/sysfs-class-watchdog.
+    ACTIVE = "active"
+    IGNORED = "ignored"
+    """It runs, but WaitForHardwareWatchdog= is off."""
+    INACTIVE = "inactive"
+    """No program has started it."""
+    NONE = "none"
+
+
+class HardwareWatchdog:
+    """Reads the state of the hardware watchdogs from sysfs. Opening a device would start it.
+
+    Source: the kernel's Documentation/ABI/testing/sysfs-class-watchdog.
     """
-    timeouts = []
-    for device in devices.glob("*"):
-        with contextlib.suppress(OSError, ValueError):
-            files = (device / key for key in ("state", "identity", "timeout"))
-            state, name, seconds = (file.read_text(encoding="ascii").strip() for file in files)
-            if state == "active" and name != "Software Watchdog":
-                timeouts.append(Usec(int(seconds) * USEC_PER_SEC))
-    return min(timeouts, default=None)
+
+    def __init__(self, paths: Paths, *, is_wanted: bool) -> None:
+        self._devices = paths.root / "sys/class/watchdog"
+        self._is_container = (paths.root / "run/systemd/container").exists()  # the devices are its host's
+        self._is_wanted = is_wanted
+
+    def read(self) -> tuple[HardwareUse, Usec]:
+        """Return the use, and the timeout as the driver has rounded it. That is 0 unless the use is ACTIVE.
+
+        Of several running devices the longest timeout counts, because not each may be wired to the reset.
+        softdog does not count, because it needs a running kernel.
+        """
+        timeouts = []
+        for device in () if self._is_container else self._devices.glob("*"):
+            with contextlib.suppress(OSError, ValueError):
+                files = (device / key for key in ("state", "identity", "timeout"))
+                state, name, seconds = (file.read_text(encoding="ascii").strip() for file in files)
+                if name != "Software Watchdog":
+                    timeouts.append(int(seconds) if state == "active" else 0)
+        if not any(timeouts):
+            return HardwareUse.INACTIVE if timeouts else HardwareUse.NONE, Usec(0)
+        if not self._is_wanted:
+            return HardwareUse.IGNORED, Usec(0)
+        return HardwareUse.ACTIVE, Usec(max(timeouts) * USEC_PER_SEC)

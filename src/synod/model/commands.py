@@ -97,6 +97,8 @@ class SetNode:
     origin: Origin = Origin()
     is_shutdown: bool = False
     """Whether the node is leaving because its machine shuts down."""
+    hardware_watchdog_usec: int | None = None
+    """See ``NodeRow.hardware_watchdog_usec``. None leaves the value unchanged."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -387,6 +387,8 @@ class NodeRow:
     """The role from ``synodctl set-role``, if it differs from ``role``. It does not affect rights."""
     is_proved_off: bool = False
     """Whether the node is fenced by a device or an administrator, so that all its processes have ended."""
+    hardware_watchdog_usec: int = 0
+    """The timeout of the hardware watchdog for which a takeover waits, or 0 (docs/safety.md, 3.12)."""
 
     @property
     def voting_role(self) -> RequestedRole:
@@ -449,6 +451,8 @@ class NodeRow:
         if command.has_watchdog is not None:
             self.has_watchdog = command.has_watchdog
         self.lease_usec = max(self.lease_usec, command.lease_usec)
+        if command.hardware_watchdog_usec is not None:
+            self.hardware_watchdog_usec = max(command.hardware_watchdog_usec, 0)
         if command.level is not None:
             self.level = command.level
 

@@ -140,7 +140,12 @@ def _cut_one_way(world: World, machine: Machine, fault: Fault) -> None:
 def _freeze(world: World, machine: Machine, fault: Fault) -> None:
     leader = world.leader()
     victim = leader if leader is not None and fault.amount % 3 == 0 else machine
-    victim.freeze_agent((300, 1500, 3000, 4500, 6000, 9000, 30_000)[fault.amount % 7] * USEC_PER_MSEC)
+    span = (300, 1500, 3000, 4500, 6000, 9000, 30_000)[fault.amount % 7] * USEC_PER_MSEC
+    # Without a hardware watchdog, a hung kernel is a known limit (docs/safety.md, section 8).
+    if victim.hardware_watchdog_usec and fault.amount % 4:
+        victim.hang_kernel(span)
+    else:
+        victim.freeze_agent(span)
 
 
 def _crash_loop(world: World, machine: Machine, fault: Fault) -> None:

@@ -383,6 +383,13 @@ def draw_leases(rng: Rng, world: World) -> None:
             machine.leases = (DEFAULT_LEASE_USEC,)
 
 
+def draw_hardware_watchdogs(rng: Rng, world: World) -> None:
+    """In some clusters, give most machines a hardware watchdog. Their kernels may then hang."""
+    if rng.chance(0.1):
+        for machine in world.machines.values():
+            machine.set_hardware_watchdog(rng.pick((0, 1, 4, 4)) * USEC_PER_SEC)
+
+
 def draw_overlap(rng: Rng, world: World) -> list[Fault]:
     """Draw overlapping starts and stops of two units that are ordered but do not require each other.
 
@@ -458,6 +465,7 @@ def make_fuzz_run(seed: int, kept: Sequence[int] | None = None, *, make_node: Ma
     draw_devices(rng, world)
     draw_readings(rng.fork("reading"), world)
     draw_leases(rng.fork("lease"), world)
+    draw_hardware_watchdogs(rng.fork("hardware watchdog"), world)
     if rng.chance(0.5):
         for machine in world.machines.values():
             machine.drift(world.clock, rng.between(-DRIFT_PPM_MAX, DRIFT_PPM_MAX))

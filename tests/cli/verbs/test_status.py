@@ -33,6 +33,15 @@ def test_problems_come_first(agent: ScriptedAgent, synodctl: Synodctl) -> None:
     ]
 
 
+def test_the_nodes_without_a_hardware_watchdog_are_named(agent: ScriptedAgent, synodctl: Synodctl) -> None:
+    nodes = [{"name": "a", "hardware_watchdog_usec": 10_000_000}, {"name": "w", "role": "witness"}]
+    nodes += [{"name": name} for name in "bcdefghijk"]
+    agent.answers(final(data=WELL | {"nodes": nodes, "hardware_watchdog": "inactive"}))
+    (line,) = (line for line in synodctl("status").out.splitlines() if line.startswith("Hardware: "))
+    assert "watchdog of 10s on a; no watchdog on b, c, d, e, f, g, h, i and 2 more;" in line
+    assert "set RuntimeWatchdogSec=" in line
+
+
 def test_problems_are_red(agent: ScriptedAgent, synodctl: Synodctl, monkeypatch: pytest.MonkeyPatch) -> None:
     agent.answers(final(data=ILL))
     monkeypatch.setenv("SYSTEMD_COLORS", "1")

@@ -32,7 +32,6 @@ from synod.engine.protocol.events import ClientGone, RequestReceived
 from synod.engine.quorum_status import describe_quorum
 from synod.host.journal import Journal
 from synod.host.public_methods import QUERIES
-from synod.host.watchdog import hardware_timeout
 from synod.model.applications.state import Applications
 from synod.model.attributes import check_property
 from synod.model.commands import PreferParent, RequestedRole, TicketVerb
@@ -349,7 +348,7 @@ class Handlers:
                     "gossip": member.gossip,
                     "refused": member.refused,
                     "watchdog": node.watchdog_state,
-                    "hardware_watchdog_usec": hardware_timeout(),
+                    "hardware_watchdog": member.hardware_watchdog.read()[0].value,
                     "log": member.membership.log,
                     "log_moves": member.membership.moves,
                     "generation": member.membership.generation,

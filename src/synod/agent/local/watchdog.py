@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Tells the engine whether the watchdog's process runs (docs/safety.md, 3.3).
+"""Tells the engine whether the watchdog's process and a hardware watchdog run (docs/safety.md, 3.3, 3.12).
 
-The evidence is the process's own heartbeat, not the state of its unit: PID 1 may hang, and it reports a
+The evidence for the process is its heartbeat, not the state of its unit: PID 1 may hang, and it reports a
 process that is frozen or traced as active.
 """
 
@@ -9,8 +9,8 @@ from collections.abc import Callable
 from typing import Final
 
 from synod.base.usec import USEC_PER_SEC, Usec
-from synod.engine.protocol.events import Event, WatchdogChecked
-from synod.host.watchdog import WatchdogFiles
+from synod.engine.protocol.events import Event, HardwareWatchdogRead, WatchdogChecked
+from synod.host.watchdog import HardwareWatchdog, WatchdogFiles
 
 HEARTBEAT_AGE_USEC_MAX: Final = Usec(USEC_PER_SEC)
 """Four periods of the heartbeat."""
@@ -19,6 +19,8 @@ MISSES_MAX: Final = 3
 
 A single check is not enough: after a pause of the machine, the agent may run before the watchdog does.
 """
+HARDWARE_USEC: Final = Usec(2 * USEC_PER_SEC)
+"""The interval between two reads of sysfs, which does not signal a change."""
 
 
 class WatchdogMonitor:
@@ -38,3 +40,23 @@ class WatchdogMonitor:
         if is_running != self._is_running and (is_running or self._misses >= MISSES_MAX):
             self._is_running = is_running
             self._feed(WatchdogChecked(is_running=is_running))
+
+
+class HardwareMonitor:
+    """Feeds HardwareWatchdogRead at the first check, and whenever the timeout changes."""
+
+    def __init__(self, hardware: HardwareWatchdog, feed: Callable[[Event], None]) -> None:
+        self._hardware = hardware
+        self._feed = feed
+        self._due_at = Usec(0)
+        self._timeout: Usec | None = None
+
+    def check(self, now: Usec) -> None:
+        """Read the timeout if that is due."""
+        if now < self._due_at:
+            return
+        self._due_at = Usec(now + HARDWARE_USEC)
+        _, timeout = self._hardware.read()
+        if timeout != self._timeout:
+            self._timeout = timeout
+            self._feed(HardwareWatchdogRead(timeout_usec=timeout))

@@ -14,7 +14,7 @@ from synod.agent.local.clock import CoalescedTimer, hardware_id, wall_clock
 from synod.agent.local.fencer import Fencer
 from synod.agent.local.installer import Installer, failures
 from synod.agent.local.unit_monitor import UnitMonitor
-from synod.agent.local.watchdog import WatchdogMonitor
+from synod.agent.local.watchdog import HardwareMonitor, WatchdogMonitor
 from synod.agent.member.certificate import CertificateRenewal
 from synod.agent.member.discovery import Discovery
 from synod.agent.member.enrollment import JoinAuthorizer, choose_issuers
@@ -51,7 +51,7 @@ from synod.engine.protocol.requests import Admit, Request, Unmanage
 from synod.host.journal import Journal
 from synod.host.runtime_files import GateFiles
 from synod.host.systemd.logind import SleepInhibitor
-from synod.host.watchdog import WatchdogFiles
+from synod.host.watchdog import HardwareWatchdog, WatchdogFiles
 from synod.log.runtime.clock import now
 from synod.log.runtime.host import Host
 from synod.model.commands import NodeState, Origin
@@ -81,6 +81,7 @@ class RunningMember:
         is_booting: bool,
         gate_files: GateFiles,
         watchdog: WatchdogFiles,
+        hardware_watchdog: HardwareWatchdog,
         unit_monitor: UnitMonitor,
         installer: Installer,
         journal: Journal,
@@ -90,7 +91,7 @@ class RunningMember:
         migration: Migration,
     ) -> None:
         """Build the components. ``log`` must deliver its events to feed()."""
-        self.membership = membership
+        self.membership, self.hardware_watchdog = membership, hardware_watchdog
         self._files, self._gate_files, self._watchdog = files, gate_files, watchdog
         self._clients, self._unit_monitor, self._installer = clients, unit_monitor, installer
         self._count, self._rows_seen, self._refused_joins = 0, 0, Refusals()
@@ -362,10 +363,12 @@ class RunningMember:
     async def _keep_files(self) -> None:
         """Undo other processes' changes to the gate files. A unit that started through them is rogue.
 
-        Also check that the watchdog's process runs.
+        Also check that the watchdog's process runs, and read the hardware watchdog's timeout.
         """
         trouble, watchdog = "", WatchdogMonitor(self._watchdog, self.feed)
+        hardware = HardwareMonitor(self.hardware_watchdog, self.feed)
         while True:
+            hardware.check(now())
             watchdog.check(now())
             await self._files_timer.take()
             try:

@@ -163,15 +163,20 @@ def list_bounds(session: Session) -> None:
             span(row["lease_of_leader_usec"]),
             span(row["pause_usec"]),
             "any" if row["outage_usec"] is None else span(row["outage_usec"]),
-            str(row.get("why_never") or _inhibition(row.get("inhibit_usec"))),
+            str(row.get("why_never") or _included_waits(row)),
         )
         for row in map(an_object, data if isinstance(data, list) else [])
     ]
     session.output.table(BOUND_COLUMNS, rows, "unit")
 
 
-def _inhibition(usec: object) -> str:
-    return f"includes {span(usec)} for recovery inhibitors" if usec else NOTHING
+def _included_waits(row: Mapping[str, object]) -> str:
+    waits = {
+        "inhibit_usec": "recovery inhibitors",
+        "hardware_wait_usec": f"the hardware watchdog of {row.get('slowest')}",
+    }
+    parts = [f"{span(row[key])} for {cause}" for key, cause in waits.items() if row.get(key)]
+    return f"includes {' and '.join(parts)}" if parts else NOTHING
 
 
 def span(value: object) -> str:

@@ -103,7 +103,7 @@ class _Scan:
 
     index: int
     until: Usec | None
-    """The first expiry of a lease. A renewal can only postpone it."""
+    """The first end of a lease, or of the wait for a hardware watchdog. A renewal can only postpone it."""
     nodes: list[NodeName]
     """The nodes that are not online, are not in contact, or have an expired lease."""
 
@@ -167,7 +167,8 @@ class FailureDetector:
         for name, row in view.state.nodes.items():
             end = self._lease.expires_at(name) if view.needs_lease(name) else None
             has_expired = end is not None and end <= view.now
-            until = until if has_expired else sooner(until, end)
+            due = self._lease.proved_at(row) if has_expired else end
+            until = sooner(until, due) if due is not None and due > view.now else until
             if has_expired or row.state is not NodeState.ONLINE or not view.is_in_contact(name):
                 names.append(name)
         self._scan = _Scan(view.state.applied, until, names)
@@ -436,7 +437,8 @@ class FailureDetector:
         return False
 
     def _prove(self, name: NodeName, row: NodeRow) -> None:
-        if row.ends_with_lease and row.state is NodeState.LOST and self._lease.has_expired(name):
+        end = self._lease.proved_at(row)
+        if row.ends_with_lease and row.state is NodeState.LOST and end is not None and end <= self._view.now:
             reason = "its lease has expired, so it has stopped its exclusive units or was reset"
             if row.newcomer is not None:
                 reason = "it has booted again, and the lease of its previous boot has expired"

@@ -29,6 +29,7 @@ from the last time at which a majority can have confirmed an earlier leader, whi
 
 The log records the length of each node's lease (LeaseSec=). An entry that lengthens a lease also changes
 ``NodeRow.since``. The log then refuses a ``Fenced`` entry that relies on the expiry of the shorter lease.
+The same holds for the timeout of a hardware watchdog.
 
 A confirmation round costs a message to every node and back. To let all leases share one round, each reply
 directs the holder to send its next request just before the leader renews its own lease. That can only make
@@ -78,6 +79,21 @@ PING_USEC: Final = Usec(500 * USEC_PER_MSEC)
 RESTART_USEC: Final = Usec(2500 * USEC_PER_MSEC)
 """The time for the restart of an agent, with the age of the lease before it and the first renewal after it.
 """
+HARDWARE_TIMEOUTS: Final = 2
+"""The number of its timeouts within which a hardware watchdog resets a hung machine.
+
+Its clock is imprecise, and Intel's TCO timer may reset only at its second expiry. Pacemaker applies the same
+factor to sbd's timeout.
+"""
+
+
+def hardware_wait(node: NodeRow) -> Usec:
+    """Return for how long after the expiry of its lease a node's kernel may still hang, and then continue.
+
+    PID 1 pings the hardware watchdog regardless of the lease, and the kernel may hang just before the lease
+    ends. So the two times add up (docs/safety.md, 3.12).
+    """
+    return Usec(HARDWARE_TIMEOUTS * node.hardware_watchdog_usec)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -420,3 +436,9 @@ class Lease:
             return None
         takeover = self.usual.of(self._view.state.nodes.get(node)).takeover
         return Usec(self._replied_at.get(node, self._counted_from) + takeover)
+
+    def proved_at(self, node: NodeRow) -> Usec | None:
+        """Return when the expiry of a node's lease becomes a proof; None unless this node is the leader."""
+        end = self.expires_at(node.name)
+        has_booted_again = node.newcomer == node.hardware
+        return end if end is None or has_booted_again else Usec(end + hardware_wait(node))

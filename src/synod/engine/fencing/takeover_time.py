@@ -5,6 +5,7 @@ The bound is computed from the configuration. It excludes the start of the unit 
 
 - There is no takeover if a unit that this unit needs or follows may be lost with the node for good.
 - A slow stop adds nothing: a partitioned node is reset by its watchdog, regardless of TimeoutStopSec=.
+- A hardware watchdog adds twice its timeout, unless a fence device replaces the watchdog.
 - The present recovery inhibitors add their longest delay.
 - The loss of the leader adds an election, during which the leases keep aging.
 - If the other voters have no quorum without the node, there is no takeover.
@@ -28,7 +29,7 @@ from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC, Usec
 from synod.engine.fencing.failure_detector import SILENT_USEC
 from synod.engine.fencing.fence import request_timeout
-from synod.engine.fencing.lease import PING_USEC, LeaseTiming
+from synod.engine.fencing.lease import PING_USEC, LeaseTiming, hardware_wait
 from synod.engine.fencing.two_node import FENCING_DELAY_USEC
 from synod.log.protocol.quorum import majority
 from synod.log.protocol.timing import Timing
@@ -172,6 +173,15 @@ def inhibited(state: ClusterState) -> int:
     return table.longest(table.by_id, inhibit_max_usec(state.properties))
 
 
+def hardware_part(state: ClusterState, bound: Bound) -> Usec:
+    """Return the part of a bound for which the leader waits for the slowest node's hardware watchdog."""
+    if bound.slowest is None:
+        return NONE
+    node = state.nodes[bound.slowest]
+    has_device = any(node.name in row.fences + row.auxiliary_fences for row in state.nodes.values())
+    return hardware_wait(node) if node.has_watchdog or not has_device else NONE
+
+
 def _why_never(state: ClusterState, row: Row, hosts: list[NodeName], lacking: Lacking) -> str:
     """Return why a unit stays down after the loss of one of its ``hosts``, despite a quorum; else ""."""
     if row.is_left_alone:
@@ -213,7 +223,7 @@ def _proofs(state: ClusterState, lease: LeaseTiming, leadership: Usec) -> dict[N
     def proof(node: NodeRow) -> int:
         timing = lease.of(node)
         if node.has_watchdog or node.name not in requests:
-            return max(earliest, missed + timing.takeover)
+            return max(earliest, missed + timing.takeover + hardware_wait(node))
         wait = timing.lease if state.is_child(node.name) else timing.grace(has_watchdog=False)
         return max(earliest, missed + wait) + SILENT_USEC + requests[node.name]
 

@@ -238,6 +238,13 @@ class WatchdogChecked:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class HardwareWatchdogRead:
+    """The timeout of the hardware watchdog, or 0 if none is in use; sent at startup and after a change."""
+
+    timeout_usec: Usec
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class FenceReported:
     """A Fence effect ended. Only ``is_confirmed`` proves that the node is off."""
 
@@ -317,6 +324,7 @@ Event = (
     | GateQueued
     | JobDropped
     | WatchdogChecked
+    | HardwareWatchdogRead
     | StopPropagated
     | LockOpened
     | LockClosed

@@ -61,6 +61,8 @@ class Reporter:
         self._lease = lease
         self._devices: ReportDevices | None = None
         """Nodes that this node can fence; None until its devices have been queried."""
+        self._hardware_watchdog: Usec | None = None
+        """The timeout of the hardware watchdog; None until the host has read it."""
         self._is_registering = False
         self._is_reporting = False
         self._compared: Mapping[UnitName, UnitSpec] | None = None
@@ -97,6 +99,10 @@ class Reporter:
             timeout_usec=loaded.timeout_usec,
         )  # fmt: skip
 
+    def set_hardware_watchdog(self, timeout: Usec) -> None:
+        """Record the timeout of this machine's hardware watchdog, or 0 if none is in use."""
+        self._hardware_watchdog = timeout
+
     def register_again(self) -> None:
         """Treat the state as a replay until a new registration of this agent is applied."""
         self._view.set_registered(is_registered=False)
@@ -120,7 +126,9 @@ class Reporter:
             # The units of a node without a watchdog keep running without a quorum.
             # Announce the watchdog only while it is armed or no unit needs it; withdraw it at any time.
             has_watchdog = not view.may_withdraw_watchdog and view.is_watchdog_running is not False
-            if row.has_watchdog != has_watchdog and (view.may_announce_watchdog or not has_watchdog):
+            has_new_timeout = self._hardware_watchdog not in (None, row.hardware_watchdog_usec)
+            has_changed = row.has_watchdog != has_watchdog or has_new_timeout
+            if has_changed and (view.may_announce_watchdog or not has_watchdog):
                 self._register(has_watchdog=has_watchdog)
             self._report_specs()
             if not view.is_satellite:
@@ -156,6 +164,7 @@ class Reporter:
             origin=view.origin,
             level=view.level,
             is_shutdown=view.is_shutting_down,
+            hardware_watchdog_usec=self._hardware_watchdog,
         )
         self._proposals.put(command, settled, timeout_usec=REGISTRATION_TIMEOUT_USEC)
 

@@ -70,6 +70,7 @@ class Machine(Protocol):
     disk: Disk
     services: ServiceManager
     watchdog: Watchdog
+    hardware_watchdog_usec: Usec
     files: UnitFiles
     locks: LockClients
     run: dict[str, int]
@@ -160,6 +161,7 @@ class Agent:
         """Start the agent: listen on the network, start the log and gossip, and read the units."""
         self._network.attach(self.machine.name, self)
         self.step(events.DevicesLoaded(targets=tuple(self.machine.devices)))
+        self.step(events.HardwareWatchdogRead(timeout_usec=self.machine.hardware_watchdog_usec))
         self.step(events.WatchdogChecked(is_running=self.machine.watchdog.is_running))
         self.step(events.Tick())
         self._gossip(gossip.Tick())

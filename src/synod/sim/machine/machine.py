@@ -121,6 +121,8 @@ class Machine:
         """Powers off the target of a working fence device."""
         self.ask_service: Callable[[Ask | CancelRequests], None] = lambda _: None
         self.log_closed: Callable[[effects.LogClosed], None] = lambda _: None
+        self.hardware_watchdog_usec = Usec(0)
+        """The timeout of the hardware watchdog that PID 1 pings, or 0."""
         self.watchdog = self._new_watchdog()
         self.services = self._new_services()
 
@@ -431,6 +433,37 @@ class Machine:
         self.watchdog.set_running(is_running=is_running)
         if self.agent is not None:
             self.agent.step(events.WatchdogChecked(is_running=is_running))
+
+    def set_hardware_watchdog(self, timeout: int) -> None:
+        """Change RuntimeWatchdogSec=, in microseconds. The agent notices that immediately."""
+        self.hardware_watchdog_usec = Usec(timeout)
+        self._feed(events.HardwareWatchdogRead(timeout_usec=Usec(timeout)))
+
+    def hang_kernel(self, span: int) -> None:
+        """Run neither the agent nor the watchdog's process for ``span`` microseconds.
+
+        The units keep their processes, and jobs that have begun still end. A hardware watchdog resets the
+        machine as late as a real device may: at the second expiry of its timer.
+        """
+        agent, watchdog = self.agent, self.watchdog
+        if agent is None or agent.is_frozen or not watchdog.is_running:
+            return
+        agent.freeze()
+        watchdog.set_running(is_running=False)
+        lasts = min(span, 2 * self.hardware_watchdog_usec or span)
+
+        def end() -> None:
+            if self.watchdog is not watchdog or not self.is_on:
+                return
+            if lasts < span:
+                self.reset()
+            elif self.agent is agent:
+                watchdog.set_running(is_running=True)
+                agent.thaw()
+            else:
+                self.set_watchdog_running(is_running=True)
+
+        self.clock.after(lasts, end)
 
     def reset(self) -> None:
         """Reset the machine, as the watchdog or reboot --force --force does. It boots a second later."""

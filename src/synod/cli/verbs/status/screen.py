@@ -11,7 +11,7 @@ import click
 
 from synod.base.errors import NotConfiguredError, NotQuorateError
 from synod.base.exits import ExitStatus
-from synod.base.usec import USEC_PER_SEC, Usec, format_span
+from synod.base.usec import USEC_PER_SEC
 from synod.cli.common.client import AgentError, Answer
 from synod.cli.common.names import Unit
 from synod.cli.common.options import Session, data_options, pass_session, request_options
@@ -26,6 +26,12 @@ from synod.cli.verbs.unit import UNKNOWN, Rows, an_object, local_fallback, objec
 NODES_MAX: Final = 20
 UNITS_MAX: Final = 20
 """A longer table would scroll the problems off the screen."""
+NAMES_MAX: Final = 8
+"""The number of node names that fit into a line."""
+HARDWARE_HINTS: Final = {
+    "inactive": "set RuntimeWatchdogSec= to start this node's device",
+    "ignored": "this node has WaitForHardwareWatchdog=no",
+}
 
 
 @click.command()
@@ -139,6 +145,7 @@ def _print_summary(output: Output, data: Data, health: str, *, is_brief: bool) -
         ("Voters", data.get("voters")),
         *_tier_fields(data),
         *([("Watchdog", _watchdog(data))] if "watchdog" in data else []),
+        *([("Hardware", _hardware_watchdogs(data))] if "hardware_watchdog" in data else []),
         *an_object(data.get("properties", {})).items(),
         ("Log", f"{data.get('log')}, term {data.get('term')}, applied up to {data.get('applied_index')}"),
         ("Version", data.get("version")),
@@ -209,11 +216,22 @@ def _certificate_field(expiry_usec: object) -> list[tuple[str, str]]:
 
 
 def _watchdog(data: Mapping[str, object]) -> str:
-    state, hardware = data.get("watchdog"), data.get("hardware_watchdog_usec")
-    if state == "missing":
+    if data.get("watchdog") == "missing":
         return "missing: its process does not run; see: systemctl status synod-watchdog.service"
-    if state != "armed":
-        return str(state)
-    if isinstance(hardware, int):
-        return f"armed; a hardware watchdog ends a hung kernel after {format_span(Usec(hardware))}"
-    return "armed; no hardware watchdog, so a takeover assumes that the kernel does not hang"
+    return str(data.get("watchdog"))
+
+
+def _hardware_watchdogs(data: Data) -> str:
+    """Name the nodes with each timeout, and those without a hardware watchdog. A witness needs none."""
+    groups: dict[object, list[str]] = {}
+    for row in objects(data.get("nodes")):
+        if row.get("state") != "left" and row.get("role") != "witness":
+            groups.setdefault(row.get("hardware_watchdog_usec"), []).append(str(row.get("name")))
+    parts = []
+    for usec, names in groups.items():
+        more = f" and {len(names) - NAMES_MAX} more" if len(names) > NAMES_MAX else ""
+        kind = f"watchdog of {span(usec)}" if usec else "no watchdog"
+        parts.append(f"{kind} on {', '.join(names[:NAMES_MAX])}{more}")
+    if any(groups):
+        parts.append("for the delay of a takeover, see: synodctl bounds")
+    return "; ".join(filter(None, (*parts, HARDWARE_HINTS.get(str(data.get("hardware_watchdog"))))))
