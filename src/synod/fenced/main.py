@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The main function of synod-fenced(8). Source: sd_listen_fds(3)."""
+"""The main function of synod-fenced(8). Source: sd_listen_fds(3), sd_notify(3)."""
 
 import asyncio
 import contextlib
@@ -14,9 +14,9 @@ from synod.base.exits import ExitStatus
 from synod.fenced.daemon import Daemon
 from synod.fenced.protocol import LINE_BYTES_MAX
 from synod.host.journal import Journal, JournalHandler
-from synod.host.notify import Notifier
 from synod.host.paths import Paths
 from synod.host.priority import lock_memory, share_nice_value
+from synod.tasks import spawn
 
 TICK_SEC: Final = 2.0
 """A fifth of the unit's WatchdogSec=."""
@@ -40,7 +40,9 @@ def main() -> None:
 async def _run(paths: Paths, journal: Journal) -> None:
     loop, stopped = asyncio.get_running_loop(), asyncio.Event()
     loop.set_exception_handler(_handle_error)
-    daemon, notifier = Daemon(paths, journal), Notifier()
+    daemon = Daemon(paths, journal)
+    if address := os.environ.get("NOTIFY_SOCKET"):
+        spawn(_ping_watchdog(f"\0{address[1:]}" if address.startswith("@") else address))
     loop.add_signal_handler(signal.SIGTERM, stopped.set)
     for number in (signal.SIGHUP, signal.SIGURG):  # see ExecReload= in the unit
         loop.add_signal_handler(number, daemon.files.reload)
@@ -49,12 +51,21 @@ async def _run(paths: Paths, journal: Journal) -> None:
     )
     while daemon.is_needed and not stopped.is_set():
         daemon.tick()
-        notifier.watchdog()
         with contextlib.suppress(TimeoutError):
             await asyncio.wait_for(stopped.wait(), TICK_SEC)
     await daemon.finish()
     # An ordinary exit would wait for a thread that the disk blocks. systemd kills the fence agents.
     os._exit(ExitStatus.SUCCESS)
+
+
+async def _ping_watchdog(address: str) -> None:
+    # Not host.notify: pystemd imports lxml, and the two would take a fifth of the daemon's memory.
+    while True:
+        kind = socket.SOCK_DGRAM | socket.SOCK_NONBLOCK
+        with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX, kind) as connection:
+            connection.connect(address)
+            await asyncio.get_running_loop().sock_sendall(connection, b"WATCHDOG=1")
+        await asyncio.sleep(TICK_SEC)
 
 
 def _handle_error(_: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:

@@ -82,6 +82,7 @@ def test_beside_a_running_agent() -> None:
         assert "this node cannot fence" in cluster.ok("node1", "synodctl", "status")
         cluster.ok("node1", "systemctl", "start", *UNITS)
         cluster.wait(lambda: not cluster.armed(), "the device counts again", timeout=30)
+        assert cluster.property("node3", SERVICE, "NRestarts") == "0"  # WatchdogSec= has passed
 
         cluster.ok("node1", "kill", "-KILL", pid(cluster, "node1"))
         cluster.lab.kill("node3")
