@@ -169,3 +169,12 @@ async def test_a_reload_is_harmless_during_the_start(daemon: FenceDaemon, agents
     agents.make(HONEST)
     daemon.process.send_signal(signal.Signals[f"SIG{name}"])
     await until(lambda: agents.asked() == ["metadata"] * 2)
+
+
+def test_the_watchdog_is_pinged_repeatedly(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("NOTIFY_SOCKET", str(tmp_path / "notify"))
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
+        manager.bind(str(tmp_path / "notify"))
+        manager.settimeout(30)
+        with FenceDaemon(tmp_path):
+            assert [manager.recv(100), manager.recv(100)] == [b"WATCHDOG=1"] * 2
