@@ -11,7 +11,7 @@ from harness.cluster import NODES, Cluster, boot, join_all
 from synod.lab import fence
 from synod.lab.rootfs import package_files
 from tests.nodes.applications.conftest import ALICE, BOB, PACKAGES
-from tests.nodes.conftest import LABS, RELEASES, deb
+from tests.nodes.conftest import RELEASES, deb
 
 pytestmark = pytest.mark.system
 
@@ -37,7 +37,7 @@ def pid(cluster: Cluster, node: str) -> str:
 
 def test_two_machines_without_synodd() -> None:
     package = package_files(deb())[1]
-    with boot(f"{LABS}s{os.getpid()}", 2, release=RELEASES[-1], deb=package, packages=PACKAGES) as pair:
+    with boot(f"fs{os.getpid()}", 2, release=RELEASES[-1], deb=package, packages=PACKAGES) as pair:
         pair.ok("node1", "sh", "-c", USERS)
         for words in (("list",), ("history",), ("verify",), ("status", "a"), ("confirm", "a", "--yes")):
             refused = pair.run("node1", *BOB, "fencectl", *words)
@@ -66,7 +66,7 @@ def test_two_machines_without_synodd() -> None:
 
 
 def test_beside_a_running_agent() -> None:
-    with boot(f"{LABS}b{os.getpid()}", release=RELEASES[0], deb=deb(), on_reset="boot") as cluster:
+    with boot(f"fd{os.getpid()}", release=RELEASES[0], deb=deb(), on_reset="boot") as cluster:
         join_all(cluster)
         cluster.install(db_service=DB)
         cluster.ok("node1", "systemctl", "start", "db.service")
