@@ -13,6 +13,7 @@ from synod.base.ids import NodeName
 from synod.client import BlockingGroup, Change, Group, Message, Reason
 from synod.client.errors import LimitExceededError, MembershipEndedError, UsageError
 from synod.groups.core.backlog import BYTES_MAX, FAST_BYTES_MAX
+from synod.groups.member_socket import MemoryLimit
 from synod.groups.session import Session
 from synod.groups.streams import HANDSHAKES_MAX
 from synod.model.applications.groups import GroupView, ViewUpdate, apply_group_command, remove_daemons
@@ -26,7 +27,7 @@ LARGEST = bytes(range(256)) * (MESSAGE_BYTES_MAX // 256)
 
 
 class Daemons:
-    """Three sessions. Nothing listens on their first link."""
+    """Three sessions. Nothing listens on their first link. The node c has memory for 8 MiB of backlogs."""
 
     def __init__(self) -> None:
         self.view, self.sessions, self.ports = GroupView(), {}, {}
@@ -34,7 +35,10 @@ class Daemons:
         for node in "abc":
             listener = sockets.listen("127.0.0.1", 0)
             self.ports[node] = listener.getsockname()[1]
-            self.sessions[node] = Session(NodeName(node), listener, lambda: loop.call_soon(self._commit))
+            memory = MemoryLimit(8 << 20) if node == "c" else MemoryLimit()
+            self.sessions[node] = Session(
+                NodeName(node), listener, lambda: loop.call_soon(self._commit), memory
+            )
         self.publish(self.view)
 
     def _commit(self) -> None:
@@ -154,6 +158,21 @@ async def test_a_member_that_never_reads_is_cut_off_and_told(daemons: Daemons) -
         await sending
         with pytest.raises(MembershipEndedError, match="16 MiB unread"):
             await messages(idle, 2)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("has_left", [False, True])
+async def test_the_largest_backlog_is_dropped_when_memory_runs_out(daemons: Daemons, has_left: bool) -> None:
+    async with daemons.join("a") as a, daemons.join("c") as idle:
+        await asyncio.gather(send_all(a, [LARGEST] * 6), messages(a, 6))
+        if has_left:
+            await idle.leave()
+            assert await departure(a) is Reason.LEFT
+        async with daemons.join("c", "h") as one, daemons.join("c", "h") as two, daemons.join("c", "h") as c:
+            await asyncio.gather(send_all(c, [LARGEST] * 5), messages(c, 5))
+            assert await messages(one, 5) == await messages(two, 5) == [LARGEST] * 5
+        with pytest.raises(MembershipEndedError, match="memory ran out"):
+            await messages(idle, 6)
 
 
 @pytest.mark.slow

@@ -19,6 +19,7 @@ from synod.bus.agent_socket import AgentSocket
 from synod.bus.limits import UserLimit
 from synod.client.errors import LimitExceededError, from_status, name_of
 from synod.groups.core.machine import Phase
+from synod.groups.member_socket import MemoryLimit
 from synod.groups.session import Session, port_after
 from synod.model.applications.groups import (
     UPDATE_SEC,
@@ -35,7 +36,7 @@ from synod.tasks import spawn
 
 USER_MEMBERS_MAX: Final = 32
 MEMBERS_MAX: Final = 256
-"""The sockets of a user, and of all users of this node. Each can cost the memory of a full backlog."""
+"""The sockets of a user, and of all users of this node."""
 JOIN_SEC: Final = 15.0
 """How long a join waits for this node's admission: enough to replace a view whose daemons are all dead."""
 IDLE_SEC: Final = 60.0
@@ -59,6 +60,7 @@ class Daemon:
         """The agent's last view, or why there is none; None before the first answer."""
         self._changed = asyncio.Event()
         self._users = UserLimit("memberships of groups", USER_MEMBERS_MAX)
+        self._memory = MemoryLimit()
         self._connections: set[asyncio.Task[None]] = set()
         self._loop = asyncio.get_running_loop()
 
@@ -130,7 +132,8 @@ class Daemon:
             assert update is not None
             raise update.with_traceback(None)
         if self._session is None:
-            self._session = Session(update.node, sockets.listen("", port_after(update.port)), self._notify)
+            listener = sockets.listen("", port_after(update.port))
+            self._session = Session(update.node, listener, self._notify, self._memory)
             self._session.observe(update)
         session = self._session
         if not await self._wait(lambda: session.end or session.machine.phase is Phase.ACTIVE, JOIN_SEC):

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import Final
 
 from synod.base.codec import MalformedError
-from synod.groups.core.backlog import Backlog
+from synod.groups.core.backlog import FRAME_OVERHEAD_BYTES, TOTAL_BYTES_MAX, Backlog
 from synod.groups.core.messages import Data, Join, Leave
 from synod.log.runtime.clock import now
 from synod.net.frames import FrameDecoder
@@ -19,6 +19,8 @@ from synod.net.group_frames import SEND_FRAME_BYTES_MAX, Kind, Reason, merge_blo
 
 READ_BYTES: Final = 128 << 10
 """The messages of one read become one batch. A larger batch is cheaper, but delays the other members."""
+_CHECKS_PER_LIMIT: Final = 32
+"""Adding up the backlogs visits every socket, so it happens only after this fraction of the limit."""
 
 
 class MemberSocket:
@@ -101,3 +103,32 @@ class MemberSocket:
             pass
         except OSError:
             self.backlog = Backlog()
+
+
+class MemoryLimit:
+    """Limits the sum of all backlogs, so that readers cannot get the daemon killed for its memory.
+
+    It outlasts a Session, because the socket of an ended membership keeps its backlog until that is read.
+    """
+
+    def __init__(self, bytes_max: int = TOTAL_BYTES_MAX) -> None:
+        self.sockets: set[MemberSocket] = set()
+        self._bytes_max = bytes_max
+        self._unchecked = 0
+
+    def count(self, frame: bytes) -> list[MemberSocket]:
+        """Count a delivered frame, and return the sockets whose backlogs must be dropped: the largest."""
+        self._unchecked += len(frame) + FRAME_OVERHEAD_BYTES
+        if self._unchecked < self._bytes_max // _CHECKS_PER_LIMIT:
+            return []
+        self._unchecked = total = 0
+        ordered = sorted(self.sockets, key=lambda member: member.backlog.size)
+        sizes: dict[MemberSocket | str, int] = {}
+        for index, member in enumerate(ordered):
+            # The current members of a group share their frames, so only their largest backlog counts.
+            owner = member if member.is_finished else member.join.group
+            total += member.backlog.size - sizes.get(owner, 0)
+            sizes[owner] = member.backlog.size
+            if total > self._bytes_max:
+                return ordered[index:]
+        return []

@@ -17,7 +17,7 @@ from synod.groups.core.detector import HEARTBEAT_USEC
 from synod.groups.core.machine import Congested, Event, Machine, Observed, Phase, Send, Tick
 from synod.groups.core.messages import Join, Leave
 from synod.groups.core.table import DeliverData, Delivery
-from synod.groups.member_socket import MemberSocket
+from synod.groups.member_socket import MemberSocket, MemoryLimit
 from synod.groups.streams import Peer, Streams
 from synod.log.runtime.clock import now
 from synod.model.applications.groups import ViewUpdate
@@ -36,12 +36,14 @@ def port_after(agent_port: int) -> int:
 class Session:
     """Lasts until close(). ``propose`` is called whenever the machine has a proposal."""
 
-    def __init__(self, node: NodeName, listener: socket.socket, propose: Callable[[], None]) -> None:
+    def __init__(
+        self, node: NodeName, listener: socket.socket, propose: Callable[[], None], memory: MemoryLimit
+    ) -> None:
         self._streams = Streams(listener, self._feed)
         self.machine = Machine(node, self._streams.certificate, now())
         self.end = ""
         """Why the session was closed; empty until then."""
-        self._propose = propose
+        self._propose, self._memory = propose, memory
         self._members: dict[int, MemberSocket] = {}
         """The sockets that get deliveries, by client number."""
         self._numbers = count(1)
@@ -88,12 +90,14 @@ class Session:
         """Make a non-blocking socket a member of a group. Return when the caller can close the socket."""
         member = MemberSocket(connection, Join(next(self._numbers), group, pid, uid), self._check_backlog)
         self._members[member.join.client] = member
+        self._memory.sockets.add(member)
         self._feed(member.join)
         try:
             await self._read(member)
         except MalformedError as error:
             self._cut_off(member, Reason.INVALID_FRAME, f"the member sent invalid data: {error}")
         await member.wait_flushed()
+        self._memory.sockets.remove(member)
 
     async def _read(self, member: MemberSocket) -> None:
         leave = None
@@ -163,6 +167,9 @@ class Session:
             elif member.member_id == changed:
                 self._finish(member)
             self._check_backlog(member)
+        for member in self._memory.count(frame):
+            member.backlog.truncate()
+            self._cut_off(member, Reason.TOO_SLOW, "the member had the most unread data when memory ran out")
 
     def _check_backlog(self, member: MemberSocket) -> None:
         if not member.is_finished and member.backlog.is_overflowing(now()):
@@ -180,8 +187,9 @@ class Session:
     def _cut_off(self, member: MemberSocket, reason: Reason, text: str) -> None:
         _logger.warning("Removing process %d from group '%s': %s", member.join.pid, member.join.group, text)
         member.write(encode_end(reason, text))
-        self._finish(member)
-        self._feed(Leave(member.join.client, reason))
+        if not member.is_finished:
+            self._finish(member)
+            self._feed(Leave(member.join.client, reason))
 
     def _finish(self, member: MemberSocket) -> None:
         del self._members[member.join.client]

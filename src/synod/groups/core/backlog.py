@@ -19,6 +19,8 @@ BYTES_MAX: Final = 16 << 20
 """The backlog at which a reader below the minimum rate is cut off."""
 FAST_BYTES_MAX: Final = 4 * BYTES_MAX
 """The limit for any reader. It fits the full windows of all daemons, which arrive although senders wait."""
+TOTAL_BYTES_MAX: Final = 384 << 20
+"""The limit for all backlogs of a node: half of the MemoryMax= of synod-groups.service."""
 FRAME_OVERHEAD_BYTES: Final = 48
 """The memory that Python needs for a frame besides its bytes."""
 
@@ -36,6 +38,11 @@ class Backlog:
 
     def __bool__(self) -> bool:
         return bool(self._frames)
+
+    @property
+    def size(self) -> int:
+        """The memory of the frames, in bytes."""
+        return self._bytes
 
     def append(self, frame: bytes, now: Usec) -> None:
         """Add a frame."""
