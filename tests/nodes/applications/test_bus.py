@@ -25,7 +25,7 @@ SERVICE = "[X-Synod]\n[Service]\nExecStart=/bin/sleep infinity\nTimeoutStopSec=2
 UNITS = {
     WEB: SERVICE,
     "many@.service": SERVICE,
-    "slow.service": SERVICE + "Type=notify\n",
+    "slow.service": SERVICE + "Type=notify\n[X-Synod]\nNodes=node1\n",
     "bad.service": "[X-Synod]\nNodes=node3\n[Service]\nType=oneshot\nExecStart=/bin/false\n",
 }
 RULE = """polkit.addRule(function(action, subject) {
@@ -281,6 +281,9 @@ def test_the_service_outlasts_the_agent(apps: Cluster) -> None:
         said = expect("(?s)'State': <'no-agent'>.*'Quorate': <true>")
         assert ("UnitRemoved" in said, said.count("is owned by")) == (False, 1)
     apps.settle()
+    apps.wait(lambda: "slow" in apps.ok("node1", "systemctl", "list-jobs"), "the start continues")
+    apps.ok("node1", "synodctl", "stop", "slow.service")
+    apps.ok("node1", "systemctl", "stop", "slow.service")  # the agent would wait for its own start job
     apps.stop("slow.service")
 
 
