@@ -417,13 +417,19 @@ def test_of_two_nodes_the_second_does_not_vote(booted: Cluster) -> None:
 
 
 @ONE_RELEASE
-def test_a_join_behind_a_firewall_says_that_the_log_has_not_come(booted: Cluster) -> None:
+@pytest.mark.parametrize("can_connect", [True, False])
+def test_a_join_behind_a_firewall_says_if_the_log_has_not_come(booted: Cluster, can_connect: bool) -> None:
+    """A node that accepts no connection opens the stream itself, unless only its request to join gets out."""
+
     def nft(rules: str) -> None:
         subprocess.run(["nsenter", f"-t{booted.lab.pid('node5')}", "-n", "nft", rules], check=True)
 
     token = booted.ok("node4", "synodctl", "init", "--name", "two", "--address", "10.77.0.4").split()[-1]
     nft("table inet wall { chain calls { type filter hook input priority 0; tcp dport 8470 drop; }; }")
     try:
+        if not can_connect:
+            rule = "tcp dport 8470 tcp flags syn limit rate over 1/hour burst 1 packets drop"
+            nft(f"table inet wall {{ chain out {{ type filter hook output priority 0; {rule}; }}; }}")
         joined = booted.run("node5", "synodctl", "join", "node4", "--token", token)
     finally:
         nft("delete table inet wall")
@@ -431,7 +437,7 @@ def test_a_join_behind_a_firewall_says_that_the_log_has_not_come(booted: Cluster
     booted.ok("node5", "synodctl", "leave")
     booted.ok("node4", "synodctl", "leave")
     assert joined.returncode == 0
-    assert "has not received the cluster's log yet" in joined.stderr
+    assert ("has not received the cluster's log yet" in joined.stderr) != can_connect
 
 
 # Templates and other types
