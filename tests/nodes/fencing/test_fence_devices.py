@@ -67,6 +67,17 @@ def test_power_loss_is_proved_by_the_device(pair: Cluster) -> None:
     assert took_over(pair, victim, since) <= FENCED_SEC
 
 
+def test_a_lock_passes_on_only_when_the_device_has_confirmed(pair: Cluster) -> None:
+    victim, other = (node for node in NODES if node != holder(pair))
+    pair.ok(victim, "systemd-run", "synodctl", "lock", "-F", "job", "sleep", "603")
+    pair.wait(lambda: pair.run(victim, "pgrep", "-fx", "sleep 603").stdout, f"{victim} holds the lock")
+    fence.set_fault(pair.lab.name, fence.Fault.FAIL)
+    pair.lab.kill(victim)
+    assert pair.run(other, "synodctl", "lock", "-w", "12", "-E", "9", "job", "true").returncode == 9
+    fence.set_fault(pair.lab.name, None)
+    pair.ok(other, "synodctl", "lock", "-w", "30", "job", "true", timeout=40)
+
+
 def test_a_holder_that_is_cut_off_is_switched_off(pair: Cluster) -> None:
     victim, since = holder(pair), time.time()
     for other in NODES:

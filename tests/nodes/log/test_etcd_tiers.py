@@ -45,6 +45,19 @@ def migrate(cluster: Cluster, log: str) -> None:
     cluster.settle()
 
 
+def use_a_lock_and_a_group(cluster: Cluster, child: str) -> None:
+    """The satellite listens while it holds a lock. Both nodes reach etcd only through their parents."""
+    lock, listen = ("synodctl", "lock"), ("synodctl", "group", "listen", "chat", "--json")
+    cluster.ok(SATELLITE, "systemd-run", "--unit=listener", *lock, "job", "--", *listen)
+    cluster.wait(lambda: "joined" in cluster.journal(SATELLITE, "-u", "listener"), "the satellite joins")
+    assert cluster.run(child, *lock, "-n", "-E", "9", "job", "true").returncode == 9
+    cluster.ok(child, "synodctl", "group", "send", "chat", stdin="hello\n")
+    cluster.wait(lambda: '"left"' in cluster.journal(SATELLITE, "-u", "listener"), "the sender has left")
+    assert '"hello"' in cluster.journal(SATELLITE, "-u", "listener")
+    cluster.ok(SATELLITE, "systemctl", "stop", "listener")
+    cluster.ok(child, *lock, "-w", "20", "job", "true")
+
+
 def test_children_use_etcd_only_without_a_parent_and_follow_migrations() -> None:
     with Lab(f"{LABS}t{os.getpid()}") as lab:
         lab.up(nodes=len(NODES), release="trixie", packages=("etcd-server",), deb=deb())
@@ -68,6 +81,7 @@ def test_children_use_etcd_only_without_a_parent_and_follow_migrations() -> None
         mesh = wait_for_mesh(cluster)
 
         (child,) = set(NODES) - {*mesh, SATELLITE}
+        use_a_lock_and_a_group(cluster, child)
         for node in mesh:
             assert "Traceback" not in cluster.journal(node, "-u", "synod.service")
         at_once(lab.kill, mesh)
