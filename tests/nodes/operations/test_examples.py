@@ -13,6 +13,7 @@ from harness.witness.copies import overlaps
 from harness.witness.journal import STARTING
 from tests.nodes.conftest import deb
 from tests.nodes.operations.document import following, for_lab, read_blocks
+from tests.nodes.rack import test_standalone
 from tests.paths import ROOT
 
 pytestmark = pytest.mark.system
@@ -89,7 +90,7 @@ def fail_over(cluster: Cluster, *units: str) -> None:
 
 def test_every_example_has_a_test() -> None:
     names = [path.parent.name for path in (ROOT / "examples").glob("*/README.md")]
-    assert [name for name in names if f"test_{name}" not in globals()] == []
+    assert [name for name in names if f"test_{name}" not in globals() | vars(test_standalone)] == []
 
 
 def test_haproxy(shop: Cluster) -> None:
