@@ -11,7 +11,7 @@ import pytest
 
 from harness.cluster import Cluster, boot
 from synod.lab.rootfs import package_files
-from tests.nodes.conftest import LABS, deb
+from tests.nodes.conftest import deb
 from tests.nodes.operations.document import following, for_lab, read_blocks
 from tests.nodes.rack.power import IPMI, REDFISH, SYSTEM, Power, connected
 from tests.paths import ROOT
@@ -46,7 +46,7 @@ SUPPLY_B = SUPPLY.format("fence_redfish", "a", REDFISH) + REDFISH_OPTIONS
 @pytest.fixture(scope="module")
 def pair() -> Iterator[Cluster]:
     package = package_files(deb())[1]
-    with boot(f"{LABS}r{os.getpid()}", 2, release="trixie", packages=PACKAGES, deb=package) as pair:
+    with boot(f"rack{os.getpid()}", 2, release="trixie", packages=PACKAGES, deb=package) as pair:
         pair.wait_sec = pair.command_sec = 120
         for node in pair.members:
             assert not pair.path(node, "/usr/lib/synod/synodd").exists()
