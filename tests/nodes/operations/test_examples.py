@@ -11,6 +11,7 @@ import pytest
 from harness.cluster import NODES, Cluster, boot, clock
 from harness.witness.copies import overlaps
 from harness.witness.journal import STARTING
+from tests.nodes.applications import test_groups
 from tests.nodes.conftest import deb
 from tests.nodes.operations.document import following, for_lab, read_blocks
 from tests.nodes.rack import test_standalone
@@ -90,7 +91,11 @@ def fail_over(cluster: Cluster, *units: str) -> None:
 
 def test_every_example_has_a_test() -> None:
     names = [path.parent.name for path in (ROOT / "examples").glob("*/README.md")]
-    assert [name for name in names if f"test_{name}" not in globals() | vars(test_standalone)] == []
+    tests = globals() | {
+        "test_counter": test_groups.test_the_counter_survives_kill_and_power_loss,
+        "test_postgresql": test_standalone.test_postgresql,
+    }
+    assert [name for name in names if f"test_{name}" not in tests] == []
 
 
 def test_haproxy(shop: Cluster) -> None:
