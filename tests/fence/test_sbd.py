@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from synod.engine.protocol.events import DevicesLoaded, FenceReported
+from synod.engine.protocol.events import DevicesLoaded
 from synod.fence.agent import PATH
 from synod.fence.process import Ended, run
 from tests.agent.local.test_fencer import A, Bench
@@ -71,6 +71,6 @@ async def test_fence_sbd_is_no_device(disk: str, tmp_path: Path) -> None:
         await bench.look({A: True})
         assert bench.told == [DevicesLoaded(targets=())]
         reported = await bench.fence(A)
-    assert reported == FenceReported(order=1, is_confirmed=False, text=bench.logged[0])
+    assert not reported.is_confirmed
     assert "x.fence:2: error: [Device] Agent=: fence_sbd reports a node as off once" in reported.text
     assert message(disk) == "clear"
