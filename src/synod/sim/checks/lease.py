@@ -9,7 +9,8 @@ confirmation.
 from typing import Final
 
 from synod.base.ids import NodeName, Term
-from synod.engine.protocol.effects import Effect
+from synod.engine.protocol.effects import Effect, Send
+from synod.engine.protocol.messages import LeaseReply
 from synod.log.protocol.effects import Role
 from synod.sim.checks.base import Checker, Machines
 from synod.sim.core.clock import Clock
@@ -34,6 +35,8 @@ class LeaseChecker(Checker):
         self._elected: dict[Term, int] = {}
         self._led: dict[NodeName, Term] = {}
         """The last term in which each node led."""
+        self._granted_by: dict[tuple[NodeName, NodeName], NodeName | None] = {}
+        """By sender and receiver, the leader behind the last reply. A child may not know that leader yet."""
 
     def stepped(self, machine: Machine, effects: tuple[Effect, ...]) -> None:
         """Record lease requests and elections, and check a renewed lease."""
@@ -48,6 +51,9 @@ class LeaseChecker(Checker):
         if log_core.role is Role.LEADER:
             self._led[name] = log_core.term
             self._elected.setdefault(log_core.term, self._clock.now)
+        for effect in effects:
+            if isinstance(effect, Send) and isinstance(effect.message, LeaseReply):
+                self._granted_by[name, effect.peer] = lease.leader
         asked = self._asked[name]
         if lease.asked != self._counts[name]:
             self._counts[name] = lease.asked
@@ -60,7 +66,9 @@ class LeaseChecker(Checker):
         base = self._bases[name] = machine.clock.now - age
         if base not in asked:
             raise ViolationError(f"lease: the lease of {name} begins at a time without a request")
-        self._check_reply(name, lease.leader, asked[base])
+        sender = agent.node.view.parent or lease.leader
+        leader = None if sender is None else self._granted_by.get((sender, name), lease.leader)
+        self._check_reply(name, leader, asked[base])
 
     def _check_reply(self, name: NodeName, leader: NodeName | None, since: int) -> None:
         """Check that no leader of a later term was elected before the request was sent."""
