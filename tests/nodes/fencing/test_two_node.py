@@ -48,7 +48,8 @@ def tied(booted: Cluster) -> Cluster:
     booted.settle()
     booted.wait(lambda: voters(booted) == list(PAIR), "both vote", timeout=40)
     booted.ok("node1", "synodctl", "start", "--wait", "web.service", timeout=60)
-    assert booted.status("node1")["warnings"] == []
+    # A warning about the link to a node that was off lasts until the next round of probes.
+    booted.wait(lambda: booted.status("node1")["warnings"] == [], "no warning is left")
     return booted
 
 
