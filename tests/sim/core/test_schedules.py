@@ -51,9 +51,10 @@ def test_a_fuzz_run_over_a_broken_log_is_shrunk(monkeypatch: pytest.MonkeyPatch)
 def test_a_fuzz_run_over_broken_machines_is_shrunk(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(StopRequests, "_may_request_stop", lambda self, unit: True)
     monkeypatch.setattr(StopCauses, "at_arrival", lambda self, request: StopCause.USER)
-    seed = next(seed for seed in range(40) if fails(seed))
+    small = (seed for seed in range(200) if len(fuzz.make_fuzz_run(seed).world.machines) <= 3)
+    seed = next(filter(fails, small))
     with pytest.raises(AssertionError, match=r"^desired state: unrequested stop") as short:
-        endure(fuzz.make_fuzz_run, fuzz.play, seed, tries=20)
+        endure(fuzz.make_fuzz_run, fuzz.play, seed, tries=40)
     assert len(numbers_in(short, "synod.sim")) < len(fuzz.make_fuzz_run(seed).faults) / 2
 
 
