@@ -419,7 +419,7 @@ def test_of_two_nodes_the_second_does_not_vote(booted: Cluster) -> None:
 @ONE_RELEASE
 @pytest.mark.parametrize("can_connect", [True, False])
 def test_a_join_behind_a_firewall_says_if_the_log_has_not_come(booted: Cluster, can_connect: bool) -> None:
-    """A node that accepts no connection opens the stream itself, unless only its request to join gets out."""
+    """A node that accepts no connection opens the stream itself, if the firewall lets it."""
 
     def nft(rules: str) -> None:
         subprocess.run(["nsenter", f"-t{booted.lab.pid('node5')}", "-n", "nft", rules], check=True)
