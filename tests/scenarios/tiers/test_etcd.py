@@ -71,6 +71,7 @@ class Site:
     def write(self, node: str, count: int) -> None:
         for _ in range(count):
             assert synodctl(self.world, node, Drain(node=NodeName(node), is_drained=False)).status == 0
+            self.world.run(5 * MSEC)  # the rate checker would take faster commands for a flood
 
     def assert_undisturbed(self) -> None:
         for name, node in (("db", "h"), ("web", "g")):
