@@ -77,7 +77,7 @@ class Status:
 
     node: NodeName
     power: Power
-    """OFF if all devices of a level report that; else ON if any device reports that; else UNKNOWN."""
+    """OFF if all devices of one level report "off". Otherwise ON if any device reports "on", or UNKNOWN."""
     ports: tuple[PortReport, ...]
     problem: str
     """Why the state is unknown; otherwise empty."""
