@@ -202,3 +202,26 @@ def test_only_a_device_or_an_administrator_proves_that_a_node_is_off(cure: Any, 
         world["c"].power_on()
     becomes(world, lambda: (state_of(world, "c"), proved_off(world, "c")) == ("online", False), "c is back")
     assert targets == ([] if isinstance(cure, ConfirmOff) else ["c"])
+
+
+@pytest.mark.parametrize("is_forced", [False, True])
+def test_the_quorum_is_checked_again_before_the_next_device(is_forced: bool) -> None:
+    world = formed("a", "abcd", fencers="ad")
+    world["a"].devices["c"] = "hangs"
+    call = world.synodctl("a", FenceNode(node="c", action="off", is_forced=is_forced))
+    world.run(SEC)
+    world["b"].power_cut()
+    world.wait(call, 120 * SEC)
+    assert world["c"].is_on != is_forced
+    if not is_forced:
+        assert (call.status, "would lose its quorum" in call.answer) == (ExitStatus.OUTCOME_UNKNOWN, True)
+
+
+def test_parents_and_children_report_the_same_proof() -> None:
+    world = formed("a", "abcdefgh")
+    for target in "he":
+        assert fence(world, "a", target, action="off").status == 0
+    world.run(5 * SEC)
+    for name in "abcdfg":
+        rows = status.list_nodes(node_of(world, name))
+        assert [row["name"] for row in rows if row["proved_off"]] == ["e", "h"], name

@@ -32,6 +32,8 @@ LEADER_USEC: Final = Usec(10 * USEC_PER_SEC)
 """The longest wait for a leader, and for each commit; long enough for several elections."""
 RETRY_USEC: Final = Usec(300 * USEC_PER_MSEC)
 """The pause before a request goes to the next leader; longer than a transfer of the leadership."""
+_ASK_NEXT_LEADER: Final = ExitStatus.NOT_QUORATE
+"""The reply of a node that has switched nothing, because it does not lead or is itself the target."""
 _UNCHANGED: Final = "nothing was switched"
 
 
@@ -151,7 +153,7 @@ class ManualFencing:
         call = self._calls.get(message.nonce)
         if call is None or call.leader != peer or message.agent != self._view.agent:
             return
-        if message.status is ExitStatus.NOT_QUORATE:
+        if message.status is _ASK_NEXT_LEADER:
             call.leader, call.until = None, Usec(self._view.now + RETRY_USEC)
         else:
             self._reply(message.nonce, message.status, message.text)
@@ -184,13 +186,13 @@ class ManualFencing:
         if self._merge(peer, message):
             return
         if change is None or not view.is_leading:
-            self._answer(peer, message, ExitStatus.NOT_QUORATE, "")
+            self._answer(peer, message, _ASK_NEXT_LEADER, "")
         elif refusal := self._refusal(message):
             self._answer(peer, message, ExitStatus.REFUSED, refusal)
         elif target == view.me and self._log_core.voters != (view.me,):
             if not self._operations:
                 self._log.hand_over()
-            self._answer(peer, message, ExitStatus.NOT_QUORATE, "")
+            self._answer(peer, message, _ASK_NEXT_LEADER, "")
         else:
             text = f"Fencing '{target}', as an administrator has requested on '{peer}'."
             view.outbox.report(MessageId.FENCING_REQUESTED, PRIORITY_NOTICE, text)
@@ -225,14 +227,15 @@ class ManualFencing:
         voters, nodes = self._log_core.voters, self._view.state.nodes
         if target not in voters:
             return True
-        left = [
+        others = [
             name for name in voters
             if name != target and name not in self._operations and self._reaches(name)
             and name in nodes and nodes[name].is_present
         ]  # fmt: skip
         if len(voters) == PAIR:
-            return self._log_core.partner is not None and any(target in nodes[name].fences for name in left)
-        return len(left) >= majority(len(voters))
+            has_device = any(target in nodes[name].fences for name in others)
+            return has_device and self._log_core.partner is not None
+        return len(others) >= majority(len(voters))
 
     def _reported(self, operation: _Operation, fencer: NodeName, done: FenceDone) -> None:
         if done.is_confirmed and done.boot == operation.boot:
@@ -250,14 +253,29 @@ class ManualFencing:
             if order.until > view.now and self._reaches(order.fencer):
                 return
             operation.failures[order.fencer], operation.is_unknown = "that node has not replied", True
-        row = view.state.nodes.get(operation.target)
         fencers = filter(self._reaches, fencers_of(view.state, operation.target))
         untried = [name for name in fencers if name not in operation.failures]
-        if untried and row and row.boot == operation.boot and view.is_leading and not view.state.is_paused:
-            fencer = view.me if view.me in untried else untried[0]
-            operation.order = self._fencing.send_manual(row, fencer, operation.action)
+        if not untried:
+            self._fail(operation, "" if operation.failures else "no node with a device is reachable")
+        elif obstacle := self._obstacle(operation):
+            self._fail(operation, f"no further device was used, because {obstacle}")
         else:
-            self._fail(operation)
+            row, fencer = view.state.nodes[operation.target], view.me if view.me in untried else untried[0]
+            operation.order = self._fencing.send_manual(row, fencer, operation.action)
+
+    def _obstacle(self, operation: _Operation) -> str:
+        """Return why the next device must not be used, or "". An earlier device may have taken minutes."""
+        view, row = self._view, self._view.state.nodes.get(operation.target)
+        if row is None or row.state is NodeState.LEFT:
+            return "the node has left the cluster"
+        if row.boot != operation.boot:
+            return "the node has booted again"
+        if not view.is_leading:
+            return f"'{view.me}' is no longer the leader"
+        if view.state.is_paused:
+            return "the cluster is paused"
+        is_forced = any(message.is_forced for _, message in operation.callers)
+        return "" if is_forced or self._keeps_quorum(row.name) else "the cluster would lose its quorum"
 
     def _await_commit(self, operation: _Operation, fencer: NodeName, done: FenceDone, at: Usec) -> None:
         view, row = self._view, self._view.state.nodes.get(operation.target)
@@ -271,12 +289,12 @@ class ManualFencing:
         elif view.is_leading:  # a pending proof by lease may have kept this proof from being proposed
             self._fencing.proved_by_device(row, done.text)
 
-    def _fail(self, operation: _Operation) -> None:
+    def _fail(self, operation: _Operation, note: str) -> None:
         status, text = ExitStatus.FENCING_FAILED, f"fencing '{operation.target}' has failed"
         if operation.is_unknown:
             status, text = ExitStatus.OUTCOME_UNKNOWN, f"it is unknown whether '{operation.target}' is off"
-        reasons = "; ".join(f"from '{name}': {reason}" for name, reason in operation.failures.items())
-        text = f"{text}: {reasons or 'the cluster changed before a device was used'}"
+        reasons = [f"from '{name}': {reason}" for name, reason in operation.failures.items()]
+        text = f"{text}: {'; '.join([*reasons, note] if note else reasons)}"
         self._view.outbox.report(MessageId.FENCING_FAILED, PRIORITY_ERROR, f"synodctl fence: {text}.")
         self._end(operation, status, f"{text}; see: fencectl status {operation.target}")
 
