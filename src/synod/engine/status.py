@@ -80,6 +80,8 @@ def _node_state(node: Node, row: NodeRow) -> str:
 
 def _is_proved_off(node: Node, row: NodeRow) -> bool | None:
     """Return None if this node's log may be out of date, or if the node seems to be returning."""
+    if row.is_former:  # a recovery has dropped its proof, and the node has not joined again
+        return None
     is_returning = row.is_proved_off and node.view.is_reachable(row.name)
     return row.is_proved_off if node.log_core.quorate and node.view.is_current and not is_returning else None
 

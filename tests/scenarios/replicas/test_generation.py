@@ -5,6 +5,7 @@ import pytest
 
 from synod.base.ids import Index, Term
 from synod.engine.protocol.requests import AttributeRequest, Commit, Drain, StopUnits, TicketRequest
+from synod.engine.status import list_nodes
 from synod.log.protocol.entries import Durable, HardState
 from synod.log.protocol.membership import Configuration
 from synod.log.protocol.snapshot import Snapshot
@@ -64,6 +65,16 @@ def test_all_units_start_with_new_epochs_and_a_former_member_joins(*, has_reboot
     assert world.join("b", "a").status == 0
     becomes(world, lambda: world.is_settled(B), "b is a member")
     assert node_of(world, "b").state.nodes[B].attributes == {"rack": "7"}
+
+
+def test_it_is_unknown_whether_a_former_member_is_off() -> None:
+    """With False, synod-kubernetes.service would remove the taint of a machine that is still off."""
+    world = running()
+    for name in "bc":
+        world[name].power_cut()
+    world.run(20 * SEC)
+    recover(world)
+    assert [one["proved_off"] for one in list_nodes(node_of(world, "a"))] == [False, None, None]
 
 
 def test_a_unit_that_runs_without_a_quorum_keeps_its_grant() -> None:
