@@ -30,7 +30,7 @@ def describe_quorum(node: Node) -> dict[str, Json]:
         "expected_votes": len(voters) or None,
         "quorum": majority(len(voters)) if voters else None,
         "losses_at_once": at_once,
-        "losses_one_at_a_time": None if at_once is None else max(at_once, _losses_with_new_voters(node)),
+        "losses_one_at_a_time": None if at_once is None else max(at_once, _losses_one_at_a_time(node)),
         "voter_replace": value_of(node.state.properties, VOTER_REPLACE),
     }
 
@@ -38,7 +38,7 @@ def describe_quorum(node: Node) -> dict[str, Json]:
 def _can_vote(node: Node, name: NodeName) -> bool:
     """Whether a node is reachable and has not failed. Without a quorum, the log's failures may be old."""
     row = node.state.nodes.get(name)
-    has_failed = row is not None and row.state in (NodeState.LOST, NodeState.FENCED) and not row.is_present
+    has_failed = row is not None and row.has_failed
     return node.view.is_reachable(name) and not (has_failed and node.log_core.quorate)
 
 
@@ -50,7 +50,7 @@ def _losses_at_once(node: Node, present: list[NodeName]) -> int:
     return max(0, len(present) - majority(count))
 
 
-def _losses_with_new_voters(node: Node) -> int:
+def _losses_one_at_a_time(node: Node) -> int:
     """Count the losses that are survived in the worst order, if the leader adapts the voters before each."""
     state = node.state
     if state.is_paused or voter_replace_usec(state.properties) is None:

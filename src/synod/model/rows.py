@@ -500,6 +500,11 @@ class NodeRow:
         return self.state is NodeState.ONLINE or self.newcomer == self.hardware
 
     @property
+    def has_failed(self) -> bool:
+        """Whether the node is lost or fenced, and is not known to have booted again."""
+        return self.state in (NodeState.LOST, NodeState.FENCED) and not self.is_present
+
+    @property
     def has_copy(self) -> bool:
         """Whether another machine has connected as this node, so that a connection is no sign of life."""
         return self.newcomer not in (None, self.hardware)

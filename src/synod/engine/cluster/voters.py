@@ -42,6 +42,7 @@ class _Rank(NamedTuple):
     is_optional: bool
     """The node is no witness, and does not have the role ``voter``."""
     is_new: bool
+    """The node is not among the current voters."""
     is_absent: bool
     is_follower: bool
 
@@ -81,20 +82,28 @@ def choose_voters(
         return []
     available_workers = sum(not one.is_unavailable for one, _ in ranked)
     available = available_workers + sum(not rank(row).is_unavailable for row in witnesses)
-    if (len(ranked) == PAIR and not witnesses) or minimum < available == available_workers == PAIR:
+    is_reduced_to_pair = minimum < PAIR and available == available_workers == PAIR
+    if (len(ranked) == PAIR and not witnesses) or is_reduced_to_pair:
         pair = _extend([], ranked, PAIR)
         if can_fence_each_other(pair):
             return [row.name for row in pair if row.is_present] or [pair[0].name]
     requested = sum(row.voting_role is RequestedRole.VOTER for _, row in ranked)
-    workers = min(len(ranked), max(VOTERS_AUTOMATIC_MAX, requested + 1 - requested % 2))
-    count = min(workers + len(witnesses), VOTERS_MAX)
-    count -= 1 - count % 2
-    chosen = _extend([], ranked, 1)
+    workers = min(len(ranked), max(VOTERS_AUTOMATIC_MAX, _odd_at_least(requested)))
+    count = _odd_at_most(min(workers + len(witnesses), VOTERS_MAX))
+    chosen = _extend([], ranked, 1)  # before the witnesses are ranked, so that one voter can run units
     witnesses.sort(key=lambda row: (rank(row), row.name))
     ranked += [(rank(row, is_spare=place >= count), row) for place, row in enumerate(witnesses, workers)]
     if available_workers:  # otherwise an absent node keeps its vote, and would weigh more among fewer voters
-        count = min(count, max(minimum, available - 1 + available % 2))
+        count = min(count, max(minimum, _odd_at_most(available)))
     return [row.name for row in _extend(chosen, ranked, count)]
+
+
+def _odd_at_least(number: int) -> int:
+    return number if number % 2 else number + 1
+
+
+def _odd_at_most(number: int) -> int:
+    return number if number % 2 else number - 1
 
 
 def can_fence_each_other(rows: Sequence[NodeRow]) -> bool:
@@ -216,8 +225,8 @@ class VoterChoice:
         is_full = len(voters) >= VOTERS_MAX
         if surplus is not None:
             others = [name for name in voters if name != surplus]
-            is_first = len(voters) >= len(wanted) and (is_full or not self._works(surplus))
-            is_due = is_first if ready else len(voters) > len(wanted)
+            is_demoted_first = len(voters) >= len(wanted) and (is_full or not self._works(surplus))
+            is_due = is_demoted_first if ready else len(voters) > len(wanted)
             if is_due and sum(map(self._works, others)) >= majority(len(others)):
                 return Operation.DEMOTE, surplus
         return (Operation.PROMOTE, ready[0]) if ready and not is_full else None
@@ -239,8 +248,7 @@ class VoterChoice:
     def _works(self, name: NodeName) -> bool:
         """Whether a node can acknowledge entries. A node whose disk has failed is lost, but connected."""
         view, row = self._view, self._view.state.nodes[name]
-        has_failed = row.state in (NodeState.LOST, NodeState.FENCED) and not row.is_present
-        return name == view.me or (name in view.connected and not has_failed)
+        return name == view.me or (name in view.connected and not row.has_failed)
 
     def report(self, voters: Sequence[NodeName]) -> None:
         """Write to the journal which overdue voters have lost their votes since the last call."""
