@@ -10,6 +10,7 @@ from itertools import permutations
 
 import pytest
 
+from synod.base.ids import NodeName
 from synod.engine.fencing.fence import Fencing
 from synod.engine.protocol.requests import StartUnits
 from synod.log.protocol.two_node import partner
@@ -17,7 +18,7 @@ from synod.log.raft.state import State
 from synod.model.commands import NodeState
 from synod.sim.world import World
 from tests.scenarios.helpers import MSEC, SEC, behave, spec, state, state_of, u, where
-from tests.scenarios.quorum.clusters import formed, quorate, split, voters
+from tests.scenarios.quorum.clusters import formed, quorate, set_property, split, voters
 
 CLUSTERS = ("ab", "abc", "abcd", "abcde")
 FENCING = ("device", "watchdog")
@@ -130,6 +131,33 @@ def test_nodes_boot_in_any_order_and_none_goes_down_again(order: str, fencing: s
             wait_until_fenced(world, order[place:])
     world[order[-1]].power_on()
     recovers(world, len(before))
+
+
+@pytest.mark.sweep(over_all=True)
+@pytest.mark.parametrize("setting", ["FenceLostNodes=always", "VotersMin=1"])
+@pytest.mark.parametrize("case", ["a|b", "a|bc", "ad|bc", "ab|cde"])
+def test_the_cluster_properties_cause_no_fence_loop(case: str, setting: str) -> None:
+    world = running(case, "device")
+    set_property(world, *setting.split("="))
+    play_partition(world, case, "device")
+
+
+def test_a_node_that_boots_while_its_device_acts_is_fenced_once() -> None:
+    world = running("abc", "device")
+    for machine in world.machines.values():
+        machine.power_cut()
+    reboot = world["a"].switch_off
+
+    def boot_before_the_device_acts(name: NodeName, action: str) -> None:
+        if world[name].boots == 1:
+            world[name].power_on()
+        reboot(name, action)
+
+    for name in "ab":
+        world[name].switch_off = boot_before_the_device_acts
+        world[name].power_on()
+    world.run(3 * ROUND_USEC)
+    assert (reboots(world), quorate(world)) == ({"a": 1, "b": 1, "c": 2}, "abc")
 
 
 def test_a_leader_that_forgets_its_proofs_is_caught(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -66,6 +66,10 @@ def test_two_node_lets_either_node_continue(lost: str, left: str) -> None:
     assert quorate(world) == left
 
 
+def test_two_node_gives_both_a_vote_even_if_only_one_has_the_role_voter() -> None:
+    assert voters(formed("ab", has_devices=True, b="voter")) == "ab"
+
+
 def test_wait_for_all_holds_for_a_pair_except_for_its_last_survivor() -> None:
     world = formed("ab", has_devices=True)
     lose(world, "ab")
@@ -139,6 +143,25 @@ def test_last_man_standing_does_not_act_during_a_slow_poweroff() -> None:
     assert synodctl(world, "a", PowerOffAll()).status == 0
     world.run(6 * SEC)
     assert voters(world) == "abcde"
+
+
+def test_last_man_standing_does_not_act_while_the_cluster_is_paused() -> None:
+    world = formed("abcde")
+    assert synodctl(world, "a", PauseAll(is_paused=True)).status == 0
+    lose(world, "de")
+    assert voters(world) == "abcde"
+
+
+@pytest.mark.parametrize(("minimum", "left"), [("3", "de"), ("1", "e")])
+def test_last_man_standing_also_follows_clean_shutdowns(minimum: str, left: str) -> None:
+    world = formed("abcde", DB, has_devices=True)
+    set_property(world, "VotersMin", minimum)
+    assert systemctl(world, "a", "start", "db").status == 0
+    for name in "abcde".removesuffix(left):
+        world[name].shut_down(is_reboot=False)
+        world.run(5 * SEC)
+    assert quorate(world) == left
+    assert where(world, "db") in tuple(left)
 
 
 def test_last_man_standing_window_is_the_time_for_a_replacement() -> None:
@@ -222,6 +245,11 @@ def test_algorithm_ffsplit_chooses_the_half_with_the_witness(half: str) -> None:
     assert winner(formed("abcdw", w="witness"), half) == half
 
 
+@pytest.mark.parametrize("half", ["aw", "bw"])
+def test_algorithm_ffsplit_also_decides_between_two_nodes_with_fence_devices(half: str) -> None:
+    assert winner(formed("abw", has_devices=True, w="witness"), half) == half
+
+
 def test_algorithm_lms_leaves_one_node_and_the_witness() -> None:
     world = formed("abcdw", DB, w="witness")
     lose(world, "abc")
@@ -236,7 +264,7 @@ def test_tie_breaker_is_not_needed_if_both_halves_reach_the_witness() -> None:
     assert {row.state for row in state(world).nodes.values()} == {NodeState.ONLINE}
     assert {machine.boots for machine in world.machines.values()} == {1}
     assert systemctl(world, "c", "restart", "db").status == 0
-    assert quorate(world) == "abcdw"
+    assert (quorate(world), world.leader().name) == ("abcdw", "w")
 
 
 def test_heuristics_that_only_place_units_are_a_drain() -> None:
