@@ -98,9 +98,9 @@ def test_empty_assignments_reset():
         (LEAST + "[Options]\nPort=3\n", ":5: [Options] Port=: Synod sets this option"),
         (LEAST + "[Options]\npassword: the-secret==\n", ":5: an option's name may contain only"),
         (LEAST + "[Options]\na=\x07\n", ":5: [Options] a=: the value must be one line of printable"),
-        (LEAST + "[Options]\nthe-secret\n", ":5: expected OPTION=VALUE"),
-        (LEAST + "[Dev\n", ":4: '[Dev' is not a section header"),
-        ("Agent=fence_apc\n" + LEAST, ":1: 'Agent=' is outside of any section"),
+        (LEAST + "[Options]\nthe-secret\n", ":5: expected a header such as [Device], or NAME=VALUE"),
+        (LEAST + "[Dev\n", ":4: expected a header"),
+        ("Agent=fence_apc\n" + LEAST, ":1: expected a header"),
         (LEAST + "[Options]\na=" + "x" * OPTIONS_BYTES_MAX, "[Options] are longer than 16384 bytes"),
     ],
 )
@@ -127,8 +127,8 @@ def test_unknown_settings_are_ignored_with_a_warning():
     device, warnings = parse_device(PATH, (LEAST + "Levels=2\n[Other]\nx=y\n").encode())
     assert device.agent == "fence_apc"
     assert [(found.file, found.line, found.severity, found.message) for found in warnings] == [
-        (str(PATH), 4, "warning", "unknown setting [Device] Levels=, ignoring"),
-        (str(PATH), 6, "warning", "unknown setting [Other] x=, ignoring"),
+        (str(PATH), 4, "warning", "unknown setting, ignoring"),
+        (str(PATH), 6, "warning", "the line is not in [Device], [Options] or [Credentials], ignoring"),
     ]
 
 
@@ -177,3 +177,13 @@ def test_what_is_no_file_is_refused(tmp_path):
     (tmp_path / "etc/synod/fence.d/c.fence").symlink_to("nowhere")
     reasons = [problem.message for problem in load_fence(tmp_path).problems]
     assert reasons == ["is not a regular file", *reasons[1:2], "cannot be read: No such file or directory"]
+
+
+@pytest.mark.parametrize("name", ["a.fence", "a.topology"])
+@pytest.mark.parametrize("before", ["", LEAST, LEAST + "[options]\n", "[Topology]\nNodes=a\n"])
+def test_no_malformed_line_is_quoted(tmp_path, name, before):
+    for line in ("sesame", "[sesame", "[sesame]\na=b", "pw: sesame==", "sesame=", "Nodes=a \\\npw=sesame"):
+        write(tmp_path, name, f"{before}{line}\n")
+        config = load_fence(tmp_path)
+        assert config.problems + config.warnings
+        assert "sesame" not in str(config.problems + config.warnings)

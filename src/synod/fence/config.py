@@ -41,6 +41,7 @@ _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,63}")
 _AGENT: Final = re.compile(AGENT_NAME.pattern + r"|/[^\0]{1,255}")
 _OPTION: Final = re.compile(r"[A-Za-z][A-Za-z0-9_.-]{0,63}")
 _OPTION_SECTIONS: Final = ("Options", "Credentials")
+_UNKNOWN_SECTION: Final = "the line is not in [Device], [Options] or [Credentials], ignoring"
 _PATTERN: Final = re.compile(r"[A-Za-z0-9?*\[\]!-]{1,100}")
 
 
@@ -215,8 +216,10 @@ def parse_topology(path: Path, data: bytes) -> Topology:
     for line in file.assignments:
         try:
             topology = _with_setting(topology, line)
+        except DeviceError as error:
+            errors.append(error)
         except ValueError as error:
-            errors.append(DeviceError(path, line.line, f"[{line.section[:80]}] {line.key[:80]}=: {error}"))
+            errors.append(DeviceError(path, line.line, f"[Topology] {line.key}=: {_reason(line, error)}"))
     if not topology.nodes:
         errors.append(DeviceError(path, 0, "[Topology] names no node", "for example Nodes=node1"))
     return replace(topology, error=errors[0].finding) if errors else topology
@@ -236,7 +239,13 @@ def _with_setting(topology: Topology, line: Assignment) -> Topology:
             return replace(topology, delay_usec=_delay(value))
         case "Topology", "RandomizedDelaySec":
             return replace(topology, randomized_delay_usec=_delay(value))
-    raise ValueError("unknown setting; [Topology] takes Nodes=, Level=, DelaySec= and RandomizedDelaySec=")
+    hint = "[Topology] takes Nodes=, Level=, DelaySec= and RandomizedDelaySec="
+    raise DeviceError(topology.path, line.line, "unknown setting", hint)
+
+
+def _reason(line: Assignment, error: ValueError) -> str:
+    """Explain a bad value. It is not quoted if it includes another assignment, such as a password."""
+    return "the value is invalid; give each setting its own line" if "=" in line.value else str(error)
 
 
 def _unreadable(path: Path, error: OSError) -> Finding:
@@ -258,14 +267,14 @@ def parse_device(path: Path, data: bytes) -> tuple[FenceDevice, tuple[Finding, .
     draft = _Draft(path)
     warnings: list[Finding] = []
     for problem in file.problems:
-        # The parser's message quotes the line, which may contain a secret.
-        message = "expected OPTION=VALUE" if problem.section in _OPTION_SECTIONS else problem.message
-        raise DeviceError(path, problem.line, message)
+        # The parser's message quotes the line, which may contain a secret. So may an unknown name.
+        message = "expected a header such as [Device], or NAME=VALUE below a header, in UTF-8"
+        raise DeviceError(path, problem.line, problem.message if len(data) > FILE_BYTES_MAX else message)
     for assignment in file.assignments:
         if assignment.section in _OPTION_SECTIONS:
             draft.option(assignment)
         elif assignment.section != "Device" or not draft.setting(assignment):
-            message = f"unknown setting [{assignment.section[:80]}] {assignment.key[:80]}=, ignoring"
+            message = "unknown setting, ignoring" if assignment.section == "Device" else _UNKNOWN_SECTION
             warnings.append(finding("doubtful-fence-device", message, file=str(path), line=assignment.line))
     device = draft.device(file, hashlib.sha256(data).hexdigest())
     owners: dict[str, NodeName] = {}
@@ -300,7 +309,7 @@ class _Draft:
         try:
             return self._set(assignment)
         except ValueError as error:
-            raise self._mistake(assignment, str(error)) from error
+            raise self._mistake(assignment, _reason(assignment, error)) from error
 
     def _set(self, assignment: Assignment) -> bool:
         value = assignment.value
