@@ -143,3 +143,31 @@ def test_an_auxiliary_device_is_used_but_the_node_keeps_its_watchdog(behaviour: 
     (line,) = (text for machine in world.machines.values() for text in said(machine, MessageId.NODE_FENCED))
     assert ("a fence device confirmed it" if behaviour == "works" else "its lease has expired") in line
     assert "cannot be fenced" not in str([said(world[name], MessageId.FENCING_FAILED) for name in "abc"])
+
+
+def test_a_power_failure_of_all_nodes_raises_no_alarm_about_devices() -> None:
+    world = cluster(on("db", "a"), on("web", "b"), on("app", "c"))
+    world.run(3 * SEC)
+    for name, unit in zip("abc", ("db", "web", "app"), strict=True):
+        with_devices(world, name, "works", *"abc".replace(name, ""))
+        systemctl(world, "a", "start", unit)
+    for name in "abc":
+        world[name].power_cut()
+    for name in "ab":
+        world[name].power_on()
+    world.run(30 * SEC)
+    assert "'c' is fenced: a fence device" in str([said(world[n], MessageId.NODE_FENCED) for n in "ab"])
+    assert [text for name in "ab" for text in said(world[name], MessageId.FENCING_FAILED)] == []
+
+
+def test_the_alarm_tells_a_device_on_a_lost_node_from_no_device() -> None:
+    world = cluster(on("db", "b"), nodes="abcde")
+    world.run(3 * SEC)
+    with_devices(world, "b", "works", "c")
+    systemctl(world, "a", "start", "db")
+    for name in "bc":
+        world[name].power_cut()
+    world.run(15 * SEC)
+    alarms = str([said(world[name], MessageId.FENCING_FAILED) for name in "ade"])
+    assert "no reachable node has a fence device for it" in alarms
+    assert "it has no fence device" not in alarms

@@ -117,9 +117,18 @@ class Fencing:
         elif attempts.tried:
             attempts.tried.clear()
             attempts.until = Usec(view.now + RETRY_USEC)
-        elif not row.has_watchdog:
-            lack = "no reachable node has a fence device for it" if fencers else "it has no fence device"
-            self._alarm(name, attempts, f"{lack}, and its watchdog is not armed")
+        elif not row.ends_with_lease:
+            self._report_lack(name, attempts)
+
+    def _report_lack(self, name: NodeName, attempts: _Attempts) -> None:
+        """Raise an alarm, unless a node with a device is connected again and has yet to register."""
+        view = self._view
+        owners = [row for row in view.state.nodes.values() if name in row.fences + row.auxiliary_fences]
+        connected = [row for row in owners if row.name == view.me or view.is_in_contact(row.name)]
+        if any(row.is_present or row.state is NodeState.FENCED for row in connected):
+            return
+        lack = "no reachable node has a fence device for it" if owners else "it has no fence device"
+        self._alarm(name, attempts, f"{lack}, and its watchdog is not armed")
 
     def open_order(self, name: NodeName) -> OpenOrder | None:
         """Return the request for a node whose result is still expected, if there is one."""
