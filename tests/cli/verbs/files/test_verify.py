@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 import json
+import os
 import shutil
 from importlib import import_module
 from pathlib import Path
@@ -7,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from synod.config.verify.linter import verify
+from synod.host.paths import Paths
 from tests.cli.scripted_agent import Synodctl
 from tests.paths import ROOT
 
@@ -142,3 +144,41 @@ def test_fence_devices_are_judged_by_their_agents_metadata(root: Path, synodctl:
     draft.chmod(0o600)
     ran = synodctl("verify", str(draft))
     assert (ran.status, ran.out) == (0, "")
+
+
+def member_with_a_slow_stop(root: Path) -> Path:
+    """Return its empty directory of fence devices."""
+    write(root / "etc/systemd/system/db.service", f"{SERVICE}[X-Synod]\n")
+    write(root / "etc/synod/member", "")
+    (directory := root / "etc/synod/fence.d").mkdir()
+    return directory
+
+
+def test_hidden_devices_are_not_taken_for_missing(root: Path, synodctl: Synodctl) -> None:
+    """InaccessiblePaths= shows root an empty directory."""
+    member_with_a_slow_stop(root)
+    assert "slow-stop" in synodctl("verify").out
+    write(Paths(root=root).fence_configured, "")
+    ran = synodctl("verify")
+    assert (ran.status, ran.out) == (0, "")
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("name", ["", "a.fence"])
+def test_unreadable_devices_are_a_warning(
+    root: Path, synodctl: Synodctl, monkeypatch: pytest.MonkeyPatch, name: str
+) -> None:
+    directory = member_with_a_slow_stop(root)
+    assert "slow-stop" in synodctl("verify").out
+    write(directory / "a.fence", "")
+    for path in (root, *root.rglob("*")):
+        path.chmod(0o700 if path == directory / name else 0o755)
+    monkeypatch.chdir(root)  # its parents are only for root
+    monkeypatch.setenv("SYNOD_ROOT", "/proc/self/cwd")
+    os.seteuid(65534)
+    try:
+        ran = synodctl("verify")
+    finally:
+        os.seteuid(0)
+    assert (ran.status, ran.out.count("\n")) == (0, 1), ran
+    assert ran.out.endswith("doubtful-fence-device: cannot be read: Permission denied; check it as root\n")
