@@ -28,6 +28,7 @@ HONEST = """[ $action = off ] && touch $0.$port.off
 [ $action = status ] || exit 0
 [ -e $0.$port.off ] && exit 2
 exit 0"""
+ALWAYS_OFF = "[ $action = status ] && exit 2; exit 0"
 
 
 def metadata(name: str = "fence_test", actions: str = "on off status monitor") -> str:

@@ -19,12 +19,11 @@ from synod.engine.protocol.events import DevicesLoaded, Event, FenceReported
 from synod.fenced.protocol import ask
 from synod.host.journal import Journal
 from synod.host.paths import Paths
-from tests.fence.agents import HONEST, Agents, metadata, until
+from tests.fence.agents import ALWAYS_OFF, HONEST, Agents, metadata, until
 from tests.host.test_journal import decode
 
 A, B, ME = NodeName("a"), NodeName("b"), NodeName("me")
 NONE = DevicesLoaded(targets=())
-ALWAYS_OFF = "[ $action = status ] && exit 2; exit 0"
 
 
 class Bench:
@@ -320,3 +319,21 @@ async def test_a_check_that_hangs_does_not_hide_the_loss_of_a_device(bench: Benc
     await until(lambda: bench.told[-1] == NONE)
     (bench.root / "fence_test.go").touch()
     await looking
+
+
+@pytest.mark.parametrize(("is_online", "was_paused"), [(False, False), (True, False), (False, True)])
+async def test_no_level_begins_after_a_pause(bench: Bench, is_online: bool, was_paused: bool) -> None:
+    """An order that reaches a paused node has overtaken the entry that resumes the cluster."""
+    held = "for _ in $(seq 600); do [ -e $0.go ] && break; sleep 0.05; done"
+    bench.agents.make(f"[ $action = off ] && {held} && exit 1\n{HONEST}", "fence_slow")
+    bench.daemon.write("slow.fence", f"[Device]\nAgent={bench.root}/fence_slow\nPortMap=a:9\n")
+    bench.daemon.write("a.topology", "[Topology]\nNodes=a\nLevel=slow\nLevel=x\n")
+    await bench.look({A: True})
+    bench.members = {A: is_online}
+    bench.fencer.set_paused(is_paused=was_paused)
+    order = asyncio.ensure_future(bench.fence(A))
+    await until(lambda: "off 9" in bench.agents.asked("fence_slow"))
+    bench.fencer.set_paused(is_paused=True)
+    await ask(bench.daemon.paths.fence_socket, "List", {})  # it has seen the withdrawal
+    (bench.root / "fence_slow.go").touch()
+    assert ((await order).is_confirmed, "off a" in bench.agents.asked()) == (was_paused, was_paused)

@@ -87,8 +87,9 @@ class Fencer:
         self._background: dict[str, asyncio.Task[None]] = {}
         """The tasks that use no device: the poll of the daemon, and the saving of the checks."""
         self._orders: set[asyncio.Task[None]] = set()
-        self._returns: dict[asyncio.Future[None], NodeName] = {}
-        """For each order whose target is offline, a future that withdraws it, and that target."""
+        self._withdrawals: dict[asyncio.Future[None], NodeName | None] = {}
+        """For each order, a future that withdraws it, and its target if that was offline."""
+        self._is_paused = False
 
     @property
     def tasks(self) -> tuple[asyncio.Task[None], ...]:
@@ -110,9 +111,9 @@ class Fencer:
     def _read_members(self) -> None:
         """Do not wait for a log entry: a node that has lost its quorum with a member applies none."""
         members = self._others()
-        for returned, name in self._returns.items():
-            if members.get(name) and not returned.done():
-                returned.set_result(None)
+        for withdrawn, name in self._withdrawals.items():
+            if name is not None and members.get(name) and not withdrawn.done():
+                withdrawn.set_result(None)
         if members == self._members and self._passed.keys() <= members.keys():
             return
         self._has_new_members |= members.keys() != self._members.keys()
@@ -120,6 +121,14 @@ class Fencer:
         self._passed = {name: digests for name, digests in self._passed.items() if name in members}
         self._levels = {name: levels for name, levels in self._levels.items() if name in members}
         self._start_saving()
+
+    def set_paused(self, *, is_paused: bool) -> None:
+        """Withdraw the open orders when a pause begins. A later order shows that the leader has resumed."""
+        if is_paused and not self._is_paused:
+            for withdrawn in self._withdrawals:
+                if not withdrawn.done():
+                    withdrawn.set_result(None)
+        self._is_paused = is_paused
 
     def tick(self) -> None:
         """Start the work that is due. Call this every few seconds. Without devices, it visits no member."""
@@ -246,17 +255,18 @@ class Fencer:
         """Switch a node off; ``action`` is that of the effect Fence. FenceReported follows."""
         if (check := self._checks.get(target)) is not None:
             check.cancel()  # it would find the node off
-        task = spawn(self._fence(order, target, action or Action.FENCE, boottime() + BEGIN_SEC))
+        # A level may take a minute to fail. The next must not switch off a node that has returned meanwhile.
+        withdrawn: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._withdrawals[withdrawn] = None if self._others().get(target) else target
+        task = spawn(self._fence(order, target, action or Action.FENCE, boottime() + BEGIN_SEC, withdrawn))
         self._orders.add(task)
         task.add_done_callback(self._orders.discard)
 
-    async def _fence(self, order: int, target: NodeName, action: str, expires_at: float) -> None:
+    async def _fence(
+        self, order: int, target: NodeName, action: str, expires_at: float, withdrawn: asyncio.Future[None]
+    ) -> None:
         # An order may come before the first poll, because the log has the report of the previous agent.
         seconds = _timeout(self._usable(target)) / USEC_PER_SEC or UNKNOWN_DEVICE_SEC
-        # A level may take a minute to fail. The next must not switch off a node that has returned meanwhile.
-        returned: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        if not self._others().get(target):
-            self._returns[returned] = target
         params = {
             "node": target, "action": action, "expires_at": expires_at,
             "passed": self._passed.get(target, []),
@@ -265,12 +275,12 @@ class Fencer:
         try:
             record = await ask(
                 self._socket, "Fence", params, timeout_sec=seconds + BEGIN_SEC, greeting_sec=BEGIN_SEC,
-                withdrawn=returned,
+                withdrawn=withdrawn,
             )  # fmt: skip
             outcome, text = record["outcome"], record["text"]
         except SynodError as error:
             outcome, text = Outcome.FAILED if error.is_definite else Outcome.UNKNOWN, str(error)
-        self._returns.pop(returned, None)
+        del self._withdrawals[withdrawn]
         is_confirmed, is_unknown = outcome == Outcome.CONFIRMED, outcome == Outcome.UNKNOWN
         self._feed(FenceReported(order=order, is_confirmed=is_confirmed, is_unknown=is_unknown, text=text))
 

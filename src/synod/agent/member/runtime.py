@@ -184,6 +184,7 @@ class RunningMember:
         gossip, alive = self._gossip_service, partial(is_alive, self.node.view, self.node.suspicions)
         self._prober = LinkProber(self._streams, gossip.endpoint, alive, gossip.publish)
         self._count_links()
+        self.observe(lambda: self._fencer.set_paused(is_paused=self.node.state.is_paused))
         self._gossip_service.start("", self.membership.port, datagrams)
         self._streams.start("", self.membership.port, streams)
         work = (self._keep_members(), self._keep_files(), self._migration.run(), own_link.run())
