@@ -17,7 +17,7 @@ from harness.fence_daemon import FenceDaemon
 from synod.base.errors import IndefiniteError, RefusedError
 from synod.fenced.history import RECORDS_MAX, History, Record
 from synod.fenced.protocol import ask, boottime, encode
-from tests.fence.agents import HONEST, Agents, until
+from tests.fence.agents import ALWAYS_OFF, HONEST, Agents, until
 
 HELD = f"""[ $action = off ] && for _ in $(seq 400); do [ -e $0.go ] && break; sleep 0.05; done\n{HONEST}"""
 DELAYED = "[Topology]\nNodes=a\nDelaySec=60\n"
@@ -57,9 +57,10 @@ async def test_a_caller_that_disconnects_withdraws_its_request(daemon: FenceDaem
     daemon.write("a.topology", DELAYED)
     request = call(daemon, "Switch", node="a", action="off", wait=True)
     await saved(daemon, "running")
+    await until(lambda: "status a" in agents.asked())
     request.cancel()
     await saved(daemon, "failed")
-    assert agents.asked() == ["metadata"]
+    assert agents.asked() == ["metadata", "status a"]
 
 
 async def test_stale_requests_are_not_begun(daemon: FenceDaemon, agents: Agents) -> None:
@@ -178,3 +179,73 @@ def test_the_watchdog_is_pinged_repeatedly(tmp_path: Path, monkeypatch: pytest.M
         manager.settimeout(30)
         with FenceDaemon(tmp_path):
             assert [manager.recv(100), manager.recv(100)] == [b"WATCHDOG=1"] * 2
+
+
+async def test_metadata_that_hangs_blocks_only_its_own_level(daemon: FenceDaemon, agents: Agents) -> None:
+    ((digest, _),) = await call(daemon, "Check", node="a")
+    daemon.kill()
+    agents.make(HONEST, "fence_slow")
+    slow = agents.directory / "fence_slow"
+    held = "for _ in $(seq 300); do [ -e $0.go ] && break; sleep 0.1; done"
+    slow.write_text(slow.read_text().replace("\n", f"\n{held}\n", 1))
+    daemon.write("slow.fence", f"[Device]\nAgent={slow}\nPortMap=a:8 c:9\n")
+    daemon.write("a.topology", "[Topology]\nNodes=a\nLevel=slow\nLevel=pdu\n")
+    daemon.start()
+    waiting = call(daemon, "Switch", node="c", action="off")
+    order = {"node": "a", "action": "off", "passed": [digest], "members": ["b", "a"]}
+    assert (await call(daemon, "Fence", expires_at=boottime() + 30, **order))["level"] == 2
+    assert (await call(daemon, "Switch", node="b", action="off"))["outcome"] == "confirmed"
+    slow.with_suffix(".go").touch()
+    assert (await waiting)["outcome"] == "confirmed"
+
+
+async def test_an_agent_that_always_says_off_proves_nothing(daemon: FenceDaemon, agents: Agents) -> None:
+    agents.make(ALWAYS_OFF)
+    assert not (await call(daemon, "Verify"))["is_ok"]
+    for action in ("off", "reboot"):
+        record = await call(daemon, "Switch", node="a", action=action)
+        assert (record["outcome"], "has never reported it as on" in record["text"]) == ("failed", True)
+    assert {line.split()[0] for line in agents.asked()} == {"metadata", "status"}
+
+
+@pytest.mark.parametrize("change", ["nothing", "the device", "the saved reports"])
+async def test_a_report_of_on_counts_for_its_node_and_file(daemon: FenceDaemon, agents: Agents, change):
+    (agents.directory / "fence_test.b.off").touch()
+    await call(daemon, "Verify")
+    daemon.kill()
+    (agents.directory / "fence_test.a.off").touch()
+    if change == "the device":
+        daemon.write("pdu.fence", f"[Device]\nAgent={agents.directory}/fence_test\nNodes=a b\n")
+    elif change == "the saved reports":
+        daemon.paths.fence_seen_on.write_text("[1]")
+    daemon.start()
+    outcomes = [(await call(daemon, "Switch", node=node, action="off"))["outcome"] for node in "ab"]
+    assert outcomes == ["confirmed" if change == "nothing" else "failed", "failed"]
+
+
+async def test_a_first_use_can_be_retried_after_it_has_switched(daemon: FenceDaemon, agents: Agents) -> None:
+    agents.make(f"[ -e $0.a.off ] && mkdir $0.failed && exit 1\n{HONEST}")
+    daemon.write("pdu.fence", f"[Device]\nAgent={agents.directory}/fence_test\nNodes=a\nRetries=1\n")
+    assert (await call(daemon, "Switch", node="a", action="off"))["outcome"] == "confirmed"
+    assert agents.asked()[1:] == ["status a", *["off a", "status a"] * 2]
+
+
+@pytest.mark.slow
+async def test_the_delay_of_a_retry_begins_when_the_device_answers(daemon: FenceDaemon, agents: Agents):
+    """Otherwise it could end just when the devices of both machines come back."""
+    await call(daemon, "Verify")
+    agents.make(f"mkdir $0.failed && exit 1\ndate +%s%6N >>$0.times\n{HONEST}")
+    daemon.write("a.topology", "[Topology]\nNodes=a\nDelaySec=1\n")
+    assert (await call(daemon, "Switch", node="a", action="off", wait=True))["outcome"] == "confirmed"
+    assert agents.asked()[-4:] == ["status a", "status a", "off a", "status a"]
+    answered, switched, _ = map(int, (agents.directory / "fence_test.times").read_text().split())
+    assert switched - answered >= 1_000_000
+
+
+async def test_a_level_that_was_down_before_the_delay_is_skipped(daemon: FenceDaemon, agents: Agents):
+    agents.make(f"mkdir $0.failed && exit 1\n{HONEST}", "fence_late")
+    daemon.write("late.fence", f"[Device]\nAgent={agents.directory}/fence_late\nPortMap=a:9\n")
+    daemon.write("a.topology", "[Topology]\nNodes=a\nLevel=late\nLevel=pdu\nDelaySec=100ms\n")
+    await call(daemon, "List")
+    record = await call(daemon, "Switch", node="a", action="off", wait=True)
+    assert (record["level"], len(record["failures"]), agents.asked("fence_late")[1:]) == (2, 1, ["status 9"])

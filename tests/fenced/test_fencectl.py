@@ -11,7 +11,7 @@ from harness.fence_daemon import FenceDaemon
 from synod.cli.common.program import run_program
 from synod.cli.fencectl import dispatch, fencectl
 from synod.fenced.history import Record
-from tests.fence.agents import HONEST, Agents
+from tests.fence.agents import ALWAYS_OFF, HONEST, Agents, metadata
 from tests.test_man import bold, options, section, terms
 
 Run = Callable[[str], tuple[int, str, str]]
@@ -67,6 +67,31 @@ def test_no_failure_exits_with_0(run: Run, agents: Agents, body: str, expected: 
     agents.make(body)
     status, out, err = run("off a")
     assert (status, out, err.count("\n"), "hunter2" in err) == (expected, "", 1, False)
+
+
+@pytest.mark.parametrize(
+    ("lines", "level", "body", "reason"),
+    [
+        ("Agent=fence_nowhere", "pdu", HONEST, "pdu.fence:4: error: [Device] Agent=: cannot find the"),
+        ("[Options]\npasword=hunter2", "pdu", HONEST, "has no such option; did you mean password=?"),
+        ("PortMap=a:9", "pdu", f"echo 1,one; {ALWAYS_OFF}", "lists no port '9'"),
+        ("", "pdu2", HONEST, "there is no device 'pdu2'"),
+        ("", "pdu", ALWAYS_OFF, "has never reported it as on"),
+        ("TimeoutSec=1", "pdu", "sleep 30", "did not end within 1s"),
+        ("[Options]\npassword=hunter2", "pdu", "echo hunter2; exit 1", "exited with 1"),
+    ],
+    ids=["agent", "option", "port", "level", "lies", "hangs", "secret"],
+)
+def test_a_bad_device_gets_one_line(run: Run, daemon: FenceDaemon, lines, level, body, reason) -> None:
+    agents = Agents(daemon.paths.root)
+    agents.make(body, "fence_bad", metadata(actions="on off status list"))
+    daemon.write("pdu.fence", f"[Device]\nAgent={agents.directory}/fence_bad\nNodes=a\n{lines}\n")
+    daemon.write("a.topology", f"[Topology]\nNodes=a\nLevel={level}\n")
+    status, out, err = run("off a")
+    assert (status, out, err.count("\n"), run("verify")[0]) == (13, "", 1, 1)
+    assert reason in err
+    assert "hunter2" not in err + daemon.log.read_text()
+    assert not [line for line in agents.asked("fence_bad") if line.startswith("off")]
 
 
 def test_a_reboot_is_a_proof_although_the_node_stays_off(run: Run, agents: Agents) -> None:

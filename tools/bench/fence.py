@@ -33,7 +33,7 @@ read -r action
 case $action in
 *=metadata) echo '<resource-agent name="fence_bench"><parameters><parameter name="port"/></parameters>
     <actions><action name="off"/><action name="status"/></actions></resource-agent>' ;;
-*=status) exit 2 ;;
+*=status) [ -e "$0.on" ] || exit 2 ;;
 esac
 """
 
@@ -50,6 +50,9 @@ def _measure(daemon: FenceDaemon, rounds: int) -> dict[str, float]:
     agent.chmod(0o755)
     for number in range(NODES):
         daemon.write(f"d{number}.fence", f"[Device]\nAgent={agent}\nNodes=node{number}\n")
+    agent.with_suffix(".on").touch()
+    daemon.fencectl("verify").check_returncode()
+    agent.with_suffix(".on").unlink()
 
     def directly() -> None:
         for action in ("off", "status"):

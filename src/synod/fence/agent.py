@@ -55,11 +55,10 @@ _Outcome = Ended | Killed | str
 
 
 class Catalog:
-    """The installed agents. Metadata is kept until the program changes; a failure is not kept."""
+    """The installed agents."""
 
     def __init__(self, path: str = PATH) -> None:
         self._path = path
-        self._known: dict[str, tuple[tuple[int, int] | None, Metadata]] = {}
 
     def names(self) -> list[str]:
         """Return the sorted names of the agents in the search path."""
@@ -71,7 +70,7 @@ class Catalog:
         """Return the metadata of one of names(). Raises NoSuchObjectError, or RefusedError if it fails."""
         if name not in self.names():
             raise NoSuchObjectError(f"no fence agent {name[:80]!r} is installed; try: fencectl list-agents")
-        found = await self._read(name)
+        found = await self.read(name)
         if isinstance(found, str):
             raise RefusedError(found)
         return found
@@ -79,12 +78,10 @@ class Catalog:
     async def read_all(self, agents: Iterable[str]) -> dict[str, Metadata | str]:
         """Return the metadata of agents, given by name or path; or for each why it gives none."""
         names = list(dict.fromkeys(agents))
-        return dict(zip(names, await asyncio.gather(*map(self._read, names)), strict=True))
+        return dict(zip(names, await asyncio.gather(*map(self.read, names)), strict=True))
 
-    async def _read(self, agent: str) -> Metadata | str:
-        version = self._version(agent)
-        if agent in self._known and self._known[agent][0] == version:
-            return self._known[agent][1]
+    async def read(self, agent: str) -> Metadata | str:
+        """Return the metadata of an agent within METADATA_USEC, or why it gives none."""
         deadline = time.monotonic() + METADATA_USEC / USEC_PER_SEC
         outcome = await _run(agent, self._path, [("action", "metadata")], deadline)
         if isinstance(outcome, str):
@@ -92,12 +89,12 @@ class Catalog:
         if isinstance(outcome, Killed) or outcome.status != 0:
             return f"'metadata' of {agent} {_how(outcome, METADATA_USEC, ())}"
         try:
-            self._known[agent] = (version, parse_metadata(outcome.stdout))
+            return parse_metadata(outcome.stdout)
         except ValueError as error:
             return f"{agent} gives no metadata: {error}; is it a fence agent?"
-        return self._known[agent][1]
 
-    def _version(self, agent: str) -> tuple[int, int] | None:
+    def version(self, agent: str) -> tuple[int, int] | None:
+        """Return a value that changes with an agent's program; None if that is missing."""
         program = shutil.which(agent, path=self._path)
         try:
             status = Path(program).stat() if program else None

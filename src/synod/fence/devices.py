@@ -9,11 +9,11 @@ import itertools
 import os
 import secrets
 import time
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Hashable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_SEC, Usec
@@ -21,6 +21,7 @@ from synod.config.finding import Finding
 from synod.fence import agent
 from synod.fence.config import FenceConfig, load_fence
 from synod.fence.core import protocol
+from synod.fence.core.attempt import never_on
 from synod.fence.core.protocol import Answer, Device, Level
 from synod.fence.core.results import Action, Outcome, Power, Result
 from synod.fence.core.scheduler import Scheduler
@@ -29,6 +30,13 @@ from synod.fence.metadata import Metadata
 from synod.fence.registry import FenceRegistry
 from synod.fence.reports import DeviceInfo, NodeInfo, PortReport, Status, Verification
 from synod.tasks import spawn
+
+METADATA_WAIT_SEC: Final = 2.0
+"""How long a new agent may delay the fencing with other agents. A request of synodd expires after 3 s."""
+_POLL_SEC: Final = 0.1
+
+_Program = tuple[str, Hashable]
+"""An agent and its version."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -59,7 +67,15 @@ class FenceDevices:
         self._catalog = agent.Catalog(path)
         self._members: tuple[NodeName, ...] = ()
         self._registry = FenceRegistry(FenceConfig(), {}, ())
-        self._loading = asyncio.Lock()
+        self._config = FenceConfig()
+        self._metadata: dict[_Program, Metadata | str | None] = {}
+        """The last answer of each configured agent; None until its first run has ended."""
+        self._readings: dict[_Program, asyncio.Task[None]] = {}
+        self._waits_until = 0.0
+        self.on_loaded: Callable[[], None] = lambda: None
+        """Called when the files were judged with an answer of every agent."""
+        self.on_seen_on: Callable[[Device], None] = lambda _: None
+        """Called whenever a device reports its node as on."""
         self._scheduler = Scheduler()
         self._numbers = itertools.count(1)
         self._operations: dict[int, Operation] = {}
@@ -69,20 +85,55 @@ class FenceDevices:
 
     # The configuration
 
-    async def load(self, members: Iterable[NodeName] | None = None) -> list[Finding]:
-        """Read the files, use them for all later requests, and return the findings. It contacts no device.
+    def begin_load(self, members: Iterable[NodeName] | None = None) -> None:
+        """Read the files, and use them for all later requests. It contacts no device.
 
         ``members`` are the nodes that are known apart from those that the files name, including this
-        machine; None keeps those of the last call. A new or changed agent is asked for its metadata, for
-        at most 20 s. Until then the previous configuration serves.
+        machine; None keeps those of the last call. An agent that is new, has changed or has failed is asked
+        for its metadata, for at most 20 s. Its devices are refused until it has answered.
         """
-        async with self._loading:
-            if members is not None:
-                self._members = tuple(members)
-            config = with_credentials(load_fence(self._root), self._credentials)
-            metadata = await self._catalog.read_all(device.agent for device in config.devices)
-            self._registry = FenceRegistry(config, metadata, self._members)
-            return self.findings
+        if members is not None:
+            self._members = tuple(members)
+        self._config = with_credentials(load_fence(self._root), self._credentials)
+        names = dict.fromkeys(device.agent for device in self._config.devices)
+        programs = [(name, self._catalog.version(name)) for name in names]
+        if any(program not in self._metadata for program in programs):
+            self._waits_until = time.monotonic() + METADATA_WAIT_SEC
+        self._metadata = {program: self._metadata.get(program) for program in programs}
+        for program, found in self._metadata.items():
+            if not isinstance(found, Metadata) and program not in self._readings:
+                self._readings[program] = spawn(self._read(program))
+        self._judge()
+
+    async def load(self, members: Iterable[NodeName] | None = None) -> list[Finding]:
+        """Like begin_load(), but wait for all agents, and return the findings."""
+        self.begin_load(members)
+        if readings := [task for program, task in self._readings.items() if program in self._metadata]:
+            await asyncio.wait(readings)
+        return self.findings
+
+    async def ready(self, node: NodeName | None = None, passed: Collection[str] | None = None) -> None:
+        """Wait for the first answer of each agent; after METADATA_WAIT_SEC, only for a level of ``node``."""
+        while pending := [self._readings[one] for one, found in self._metadata.items() if found is None]:
+            if node and self._waits_until <= time.monotonic() and not self.node(node, passed).problem:
+                return
+            await asyncio.wait(pending, timeout=_POLL_SEC)
+
+    async def _read(self, program: _Program) -> None:
+        found = await self._catalog.read(program[0])
+        del self._readings[program]
+        if program in self._metadata:
+            self._metadata[program] = found
+            self._judge()
+
+    def _judge(self) -> None:
+        metadata = {
+            name: found or f"{name} has not given its metadata yet"
+            for (name, _), found in self._metadata.items()
+        }
+        self._registry = FenceRegistry(self._config, metadata, self._members)
+        if None not in self._metadata.values():
+            self.on_loaded()
 
     @property
     def findings(self) -> list[Finding]:
@@ -140,10 +191,10 @@ class FenceDevices:
             power, problem = Power.UNKNOWN, next((port.problem for port in ports if port.problem), lack)
         return Status(node=node, power=power, ports=tuple(ports), problem=problem)
 
-    async def verify(self) -> Verification:
-        """Ask each accepted device about each of its known nodes. A node may be on or off."""
+    async def verify(self, is_unseen: Callable[[Device], bool] = lambda _: False) -> Verification:
+        """Ask each accepted device about each of its known nodes. ``is_unseen`` is as in start()."""
         registry = self._registry
-        reports = await asyncio.gather(*map(self._verify, registry.ports()))
+        reports = await asyncio.gather(*(self._verify(device, is_unseen) for device in registry.ports()))
         return Verification(findings=tuple(registry.findings() + registry.unmatched()), ports=tuple(reports))
 
     async def _check(self, device: Device) -> PortReport:
@@ -153,10 +204,12 @@ class FenceDevices:
         problem = f"{device} reports '{device.node}' as off although it is running; check {device.mapping}"
         return replace(report, problem=problem)
 
-    async def _verify(self, device: Device) -> PortReport:
+    async def _verify(self, device: Device, is_unseen: Callable[[Device], bool]) -> PortReport:
         if agent.can_list(device) and (listed := await self._ask(device, "list")).problem:
             return listed
-        return await self._ask(device)
+        report = await self._ask(device)
+        is_doubtful = report.power is Power.OFF and is_unseen(device)
+        return replace(report, problem=never_on(device)) if is_doubtful else report
 
     async def _ask(self, device: Device, action: str = "", *, checks_port: bool = False) -> PortReport:
         number, action = next(self._numbers), action or device.check_action
@@ -175,11 +228,14 @@ class FenceDevices:
     # Requests
 
     def start(self, node: NodeName, action: Action, *, passed: Collection[str] | None = None,
-              is_delayed: bool = True) -> Operation:
+              is_delayed: bool = True, is_unseen: Callable[[Device], bool] = lambda _: False,
+              failed: Sequence[PortReport] = ()) -> Operation:
         """Begin to switch a node. A node that cannot be fenced gets a failed result at once.
 
         The node's delays apply unless ``is_delayed`` is false or ``passed`` is given: a cluster decides by
-        itself which node fences first (engine/fencing/two_node.py).
+        itself which node fences first (engine/fencing/two_node.py). A device for which ``is_unseen`` is
+        true must report the node as on before it may switch it off. The levels of the devices whose queries
+        have ``failed`` are skipped.
         """
         loop, number = asyncio.get_running_loop(), next(self._numbers)
         withdraw = partial(self._step, protocol.Withdrawn(number=number, node=node))
@@ -187,16 +243,19 @@ class FenceDevices:
         self._operations[number] = operation
         plan = self._registry.plan(node, passed)
         levels = _power_on_order(plan.levels) if action is Action.ON else plan.levels
+        skipped = {port.device for port in failed}
+        levels = tuple(level for level in levels if skipped.isdisjoint(one.name for one in level.devices))
         if not levels:
             goal = Power.ON if action is Action.ON else Power.OFF
-            reason = plan.info.problem or f"no fence device of '{node}' can switch it on"
-            result = Result(node=node, goal=goal, outcome=Outcome.FAILED, reason=reason)
+            lack = failed[-1].problem if failed else f"no fence device of '{node}' can switch it on"
+            result = Result(node=node, goal=goal, outcome=Outcome.FAILED, reason=plan.info.problem or lack)
             self._execute(protocol.Reported(number=number, result=result, is_final=True))
             return operation
         delay = plan.info.delay_usec + secrets.randbelow(plan.info.randomized_delay_usec + 1)
         request = protocol.Requested(
             number=number, node=node, action=action, levels=levels, is_checked=passed is not None,
             delay_usec=delay if is_delayed and passed is None else 0,
+            unseen=frozenset(filter(is_unseen, _devices_of(levels))),
         )  # fmt: skip
         self._step(request)
         return operation
@@ -205,12 +264,13 @@ class FenceDevices:
         """Kill all agents, and cancel the futures of open requests. Their outcome is unknown."""
         self._scheduler = Scheduler()
         self._step(protocol.Tick())
-        runs = list(self._runs.values())
+        runs = [*self._runs.values(), *self._readings.values()]
         results = [future for one in self._operations.values() for future in (one.proof, one.result)]
         futures: list[asyncio.Future[Any]] = [*runs, *results, *self._queries.values()]
         for future in futures:
             future.cancel()
         self._operations, self._queries, self._runs = {}, {}, {}
+        self._metadata, self._readings = {}, {}
         await asyncio.gather(*runs, return_exceptions=True)
 
     def _step(self, event: protocol.Event) -> None:
@@ -242,6 +302,8 @@ class FenceDevices:
     async def _run(self, run: protocol.Run) -> None:
         answer = await agent.call(run, self._path)
         del self._runs[run.run]
+        if answer.power is Power.ON:
+            self.on_seen_on(run.device)
         self._step(protocol.Answered(run=run.run, answer=answer))
 
 

@@ -28,6 +28,7 @@ from synod.fenced.files import DeviceFiles
 from synod.fenced.history import History
 from synod.fenced.protocol import GREETING, GREETING_SEC, boottime, encode
 from synod.fenced.requests import Caller, Requests
+from synod.fenced.seen_on import SeenOn
 from synod.host.journal import Journal, Priority
 from synod.host.paths import Paths
 from synod.tasks import spawn
@@ -52,7 +53,9 @@ class Daemon:
         self._devices = FenceDevices(paths.root)
         self.files = DeviceFiles(paths, self._devices, journal)
         self._history = History(paths.fence_history)
-        self._requests = Requests(self._devices, self._history, journal, lambda: self.files.host)
+        self._seen_on = seen_on = SeenOn(paths.fence_seen_on)
+        self._devices.on_seen_on = seen_on.add
+        self._requests = Requests(self._devices, self._history, seen_on, journal, lambda: self.files.host)
         self._instance = os.urandom(8).hex()
         self._connections: set[asyncio.Task[None]] = set()
         self._used_at = time.monotonic()
@@ -71,9 +74,10 @@ class Daemon:
         return self.files.exist or is_busy or time.monotonic() < self._used_at + IDLE_SEC
 
     def tick(self) -> None:
-        """Take up changed files, and repeat a failed write of the history. Call this every few seconds."""
+        """Take up changed files, and repeat failed writes. Call this every few seconds."""
         self.files.refresh()
         self._history.flush()
+        self._seen_on.flush()
 
     async def finish(self) -> None:
         """Prepare for the exit. Requests are still served meanwhile."""
@@ -83,7 +87,7 @@ class Daemon:
                 await asyncio.wait(self._requests.switching, timeout=end - time.monotonic())
             if self._connections:
                 await asyncio.wait(self._connections, timeout=FLUSH_SEC / 2)
-            await asyncio.wait([self._history.flush()], timeout=FLUSH_SEC / 2)
+            await asyncio.wait([self._history.flush(), self._seen_on.flush()], timeout=FLUSH_SEC / 2)
             if not self._requests.switching or end <= time.monotonic():
                 return
 
@@ -109,11 +113,15 @@ class Daemon:
 
     async def _answer(self, line: bytes, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> Any:
         method, params = self._parse(line)
-        loaded = self.files.refresh()
+        self.files.refresh()
         if method == "Review" or (method == "Fence" and not self.files.members):
-            await self.files.set_members(_field(params, "members", list))
-        if method not in ("Ping", "Confirm", "History"):
-            await asyncio.wait([loaded])
+            self.files.set_members(_field(params, "members", list))
+        if method == "Fence":
+            await self._devices.ready(_node(params), _field(params, "passed", list))
+        elif method == "Switch" and _action(params) is not Action.ON:
+            await self._devices.ready(_node(params))
+        elif method not in ("Ping", "Confirm", "History", "Verify"):
+            await self._devices.ready()
         if _is_closed(writer):
             raise RefusedError("the request was withdrawn")
         peer = writer.get_extra_info("socket").getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _UCRED.size)
@@ -183,8 +191,9 @@ class Daemon:
         }
 
     async def _verify(self, _: Caller, __: _Params) -> object:
-        await asyncio.wait([self.files.reload()])  # a fence agent may have been installed or replaced
-        found = await self._devices.verify()
+        await self._devices.load()  # a fence agent may have been installed or replaced
+        found = await self._devices.verify(self._seen_on.lacks)
+        await asyncio.wait([self._seen_on.flush()], timeout=FLUSH_SEC)
         return asdict(found) | {"is_ok": bool(found.ports) and not found.has_errors}
 
     async def _status(self, _: Caller, params: _Params) -> object:

@@ -5,7 +5,6 @@ The files' status is compared before each request. Unlike inotify(7), that follo
 no request overtake a change that was made before it.
 """
 
-import asyncio
 import contextlib
 import os
 import socket
@@ -20,7 +19,6 @@ from synod.fence.config import DIRECTORY, SUFFIX, SUFFIXES
 from synod.fence.devices import FenceDevices
 from synod.host.journal import Journal, Priority
 from synod.host.paths import Paths
-from synod.tasks import spawn
 
 METADATA_RETRY_SEC: Final = 15.0
 """How often a fence agent that gives no metadata is asked again. It may be installed after its file."""
@@ -40,7 +38,8 @@ class DeviceFiles:
         self.generation = 0
         """The number of finished loads."""
         self._versions = self._scan()
-        self._required = self._with_members = self._newest = spawn(self._load())
+        devices.on_loaded = self._loaded
+        self.reload()
 
     @property
     def host(self) -> NodeName:
@@ -52,31 +51,29 @@ class DeviceFiles:
         """Whether there is a device file, valid or not."""
         return any(name.endswith(SUFFIX) for name in self._versions)
 
-    def refresh(self) -> asyncio.Task[None]:
-        """Begin a load if one is due. When the task is done, the present files are in use."""
+    def refresh(self) -> None:
+        """Begin a load if one is due."""
         if self._versions != (versions := self._scan()):
             self._versions = versions
-            self._required = self.reload()
-        elif self._devices.lacks_metadata and self._newest.done() and self._retry_at <= time.monotonic():
+            self.reload()
+        elif self._devices.lacks_metadata and self._retry_at <= time.monotonic():
             self.reload()
         with contextlib.suppress(OSError):  # the next call tries again
             if self.exist:
                 self._paths.fence_configured.touch()
             else:
                 self._paths.fence_configured.unlink()
-        return self._required
 
-    def reload(self) -> asyncio.Task[None]:
-        """Begin a load for which no request has to wait."""
-        self._newest = spawn(self._load())
-        return self._newest
+    def reload(self) -> None:
+        """Begin a load."""
+        self._retry_at = time.monotonic() + METADATA_RETRY_SEC
+        self._devices.begin_load(self.members)
 
-    async def set_members(self, members: Sequence[NodeName]) -> None:
+    def set_members(self, members: Sequence[NodeName]) -> None:
         """Judge the files for these nodes too."""
         if members != self.members:
             self.members = members
-            self._with_members = self.reload()
-        await asyncio.wait([self._with_members])
+            self.reload()
 
     def _scan(self) -> dict[str, tuple[int, ...]]:
         versions: dict[str, tuple[int, ...]] = {}
@@ -86,10 +83,9 @@ class DeviceFiles:
                     versions[entry.name] = _version(entry)
         return versions
 
-    async def _load(self) -> None:
-        findings = await self._devices.load(self.members)
+    def _loaded(self) -> None:
+        findings = self._devices.findings
         self.generation += 1
-        self._retry_at = time.monotonic() + METADATA_RETRY_SEC
         for found in findings:
             if found in self._logged:
                 continue

@@ -4,15 +4,18 @@
 import asyncio
 import time
 from collections.abc import Callable, Collection
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from synod.base.ids import NodeName
 from synod.fence.agent import without_output
 from synod.fence.core.results import Action, Outcome, Power, Result
 from synod.fence.devices import FenceDevices, Operation
+from synod.fence.reports import PortReport
 from synod.fenced.history import RUNNING, History, Record
+from synod.fenced.seen_on import SeenOn
 from synod.host.journal import Journal, Priority
+from synod.tasks import spawn
 
 RETRY_SEC: Final = 5.0
 """The pause after a failure, for a request that waits for a proof. A cluster's leader makes the same."""
@@ -36,10 +39,12 @@ class Requests:
     """The open requests. ``host`` returns the name of this machine."""
 
     def __init__(
-        self, devices: FenceDevices, history: History, journal: Journal, host: Callable[[], NodeName]
-    ) -> None:
+        self, devices: FenceDevices, history: History, seen_on: SeenOn, journal: Journal,
+        host: Callable[[], NodeName],
+    ) -> None:  # fmt: skip
         self._devices = devices
         self._history = history
+        self._seen_on = seen_on
         self._journal = journal
         self._host = host
         self._waiting: dict[asyncio.Future[Result], NodeName] = {}
@@ -65,14 +70,22 @@ class Requests:
         if action is not Action.ON:
             self._waiting[confirmed] = node
         retries = retries and not self._devices.node(node).problem  # a misspelled name must not wait
+        must_query = retries and is_delayed and action is not Action.ON
         while True:
-            operation = self._follow(self._devices.start(node, action, is_delayed=is_delayed))
-            await _first(operation.proof, confirmed, caller.gone)
+            failed = await self._query_before_delay(node, confirmed, caller.gone) if must_query else []
+            operation = self._devices.start(
+                node, action, is_delayed=is_delayed, is_unseen=self._seen_on.lacks, failed=failed
+            )
+            await _first(self._follow(operation).proof, confirmed, caller.gone)
             operation.withdraw()
             await _first(operation.proof, confirmed)
-            if confirmed.done() or not retries or operation.proof.result().is_confirmed:
+            if confirmed.done():
                 break
-            self._note_failures(record, operation.proof.result())
+            result = operation.proof.result()
+            result = replace(result, failures=(*(port.problem for port in failed), *result.failures))
+            if not retries or result.is_confirmed:
+                break
+            self._note_failures(record, result)
             await _first(confirmed, caller.gone, seconds=RETRY_SEC)
             if confirmed.done() or caller.gone.done():
                 break
@@ -80,9 +93,28 @@ class Requests:
         if confirmed.done():
             self._close(record, confirmed.result())
         else:
-            self._close(record, operation.proof.result(), operation)
+            self._close(record, result, operation)
             await operation.result
         return record
+
+    async def _query_before_delay(self, node: NodeName, *ends: asyncio.Future[Any]) -> list[PortReport]:
+        """Return the failed queries of a node that has a delay; none if one of ``ends`` comes first.
+
+        A delay gives the other machine time to fence this one. It cannot use a time in which the devices
+        are down, so a device must answer before the delay begins.
+        """
+        info = self._devices.node(node)
+        if not info.delay_usec and not info.randomized_delay_usec:
+            return []
+        failed: list[PortReport] = []
+
+        async def query() -> None:
+            failed.extend(port for port in (await self._devices.status(node)).ports if port.problem)
+
+        task = spawn(query())
+        await _first(task, *ends)
+        task.cancel()
+        return failed
 
     def confirm(self, caller: Caller, node: NodeName) -> Record:
         """End the waiting requests of switch() with an administrator's statement that the node is off."""

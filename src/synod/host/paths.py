@@ -154,6 +154,11 @@ class Paths:
         return self.root / "run/synod-fence/configured"
 
     @property
+    def fence_seen_on(self) -> Path:
+        """Lists the devices that have reported their nodes as on, for the next fence daemon."""
+        return self.root / "var/lib/synod-fence/seen-on.json"
+
+    @property
     def fence_history(self) -> Path:
         """The fence daemon's records of requests."""
         return self.root / "var/lib/synod-fence/history.json"

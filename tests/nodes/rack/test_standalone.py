@@ -83,6 +83,7 @@ def install_supplies(pair: Cluster, levels: str) -> None:
     files = {"a.fence": SUPPLY_A, "b.fence": SUPPLY_B, "rack.topology": f"[Topology]\nNodes=node2\n{levels}"}
     for name, text in files.items():
         pair.ok("node1", "sh", "-c", f"umask 077; cat >{DEVICES}/{name}", stdin=text)
+    pair.ok("node1", "fencectl", "verify")
 
 
 def fencectl(pair: Cluster, node: str, *words: str) -> Any:

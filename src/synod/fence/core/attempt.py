@@ -10,7 +10,7 @@ from typing import Final
 
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.fence.core.calls import Call
-from synod.fence.core.protocol import Answer, Device, Level
+from synod.fence.core.protocol import Answer, Device, Level, Requested
 from synod.fence.core.results import Outcome, Power, Result
 
 RETRY_USEC: Final = Usec(USEC_PER_SEC)
@@ -23,7 +23,7 @@ class Phase(Enum):
     WAITING = auto()
     """Before the first try, and before each retry."""
     QUERYING = auto()
-    """No supply is switched off unless all devices answer. An auxiliary device must report "on"."""
+    """No supply is switched off unless all devices answer. An auxiliary or unseen one must report "on"."""
     SWITCHING = auto()
     VERIFYING = auto()
     ENDED = auto()
@@ -38,10 +38,16 @@ TRANSITIONS: Final = {
 }
 
 
+def never_on(device: Device) -> str:
+    """Explain why the "off" of a device that has never reported its node as on is no proof."""
+    claim = f"{device} reports '{device.node}' as off, but has never reported it as on with this file"
+    return f"{claim}; check {device.mapping}, and run 'fencectl verify' while the node is on"
+
+
 class Attempt:
     """The use of a level, with its retries."""
 
-    def __init__(self, level: Level, goal: Power, now: Usec, *, is_checked: bool) -> None:
+    def __init__(self, level: Level, goal: Power, now: Usec, asked: Requested) -> None:
         self.level: Final = level
         self.goal: Final = goal
         self.began_at: Final = now
@@ -53,7 +59,8 @@ class Attempt:
         """The last request that had arrived when this phase began. No later request may get its proof."""
         self.may_have_switched = False
         self._node = level.devices[0].node
-        self._is_checked = is_checked
+        self._is_checked = asked.is_checked
+        self._unseen = set(asked.unseen.intersection(level.devices))
         self._deadline = Usec(now + level.timeout_usec)
         self._retries = max(device.retries for device in level.devices)
         self._switched: dict[Device, Answer] = {}
@@ -69,6 +76,7 @@ class Attempt:
         answers = {call.device: call.answer for call in self.calls if call.answer is not None}
         if len(answers) < len(self.calls):
             return None
+        self._unseen -= {device for device in answers if answers[device].power is Power.ON}
         problems = {device: text for device in answers if (text := self._problem(device, answers[device]))}
         if self.phase is Phase.SWITCHING:
             self._switched |= {device: answers[device] for device in answers if device not in problems}
@@ -90,7 +98,7 @@ class Attempt:
         self._enter(self._last_phase, newest)
 
     def _must_query(self) -> bool:
-        is_useful = len(self.level.devices) > 1 or self.level.is_auxiliary
+        is_useful = len(self.level.devices) > 1 or self.level.is_auxiliary or bool(self._unseen)
         return is_useful and self.goal is Power.OFF and self.level.supports("status")
 
     def _move(self, phase: Phase) -> None:
@@ -119,6 +127,8 @@ class Attempt:
         if self.phase is not Phase.VERIFYING and device.is_auxiliary and answer.power is Power.OFF:
             doubt = "which it also reports of machines that can run"
             return f"{device} found '{self._node}' off already, {doubt}"
+        if self.phase is Phase.QUERYING and device in self._unseen:
+            return never_on(device)
         return ""
 
     def _fail(self, problems: dict[Device, str], now: Usec, *, is_timeout: bool) -> Result | None:

@@ -95,6 +95,8 @@ class Requested:
     delay_usec: int = 0
     is_checked: bool = False
     """Whether the devices have reported the node as on before, so that its ports are known to exist."""
+    unseen: frozenset[Device] = frozenset()
+    """The devices that have never reported the node as on. They must do so before they switch it off."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

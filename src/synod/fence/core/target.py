@@ -92,7 +92,7 @@ class Target:
                 self.attempt = None
         if self.attempt is None and (ready := due or self._wanting(Power.ON)):
             first = ready[0]
-            self.attempt = Attempt(first.levels[0], first.goal, now, is_checked=first.asked.is_checked)
+            self.attempt = Attempt(first.levels[0], first.goal, now, first.asked)
             self.attempt.advance(now, self._newest)
         reports, self._reports = self._reports, []
         return reports
