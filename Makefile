@@ -196,6 +196,11 @@ faults-tolerance: host deb ## check on real nodes that short outages, pauses and
 	@PYTHONPATH=src:tools $(PYTHON) -B -m faults.tolerance --trials $(TRIALS) --deb $(BUILD)/synod_*_all.deb \
 		--output $(BUILD)/faults-tolerance
 
+.PHONY: faults-guest
+faults-guest: containers host deb ## pause a QEMU guest that has a hardware watchdog, and hang its kernel (needs an idle amd64 CPU)
+	@tools/host-setup kmod qemu-system-x86
+	@PYTHONPATH=src:tools $(PYTHON) -B -m faults.guest --deb $(BUILD)/synod_*_all.deb --output $(BUILD)/faults-guest
+
 LOG_FAULTS := 85
 faults-log: host ## inject LOG_FAULTS faults into the log alone, built-in and etcd, and check the clients' histories (16 minutes)
 	@PYTHONPATH=src:tools $(PYTHON) -B -m faults.log --runs $(LOG_FAULTS) --output $(BUILD)/faults-log
