@@ -163,20 +163,22 @@ def list_bounds(session: Session) -> None:
             span(row["lease_of_leader_usec"]),
             span(row["pause_usec"]),
             "any" if row["outage_usec"] is None else span(row["outage_usec"]),
-            str(row.get("why_never") or _included_waits(row)),
+            _bound_reason(row),
         )
         for row in map(an_object, data if isinstance(data, list) else [])
     ]
     session.output.table(BOUND_COLUMNS, rows, "unit")
 
 
-def _included_waits(row: Mapping[str, object]) -> str:
+def _bound_reason(row: Mapping[str, object]) -> str:
+    """Name the waits that a bound includes, and why one is "never". A unit can have both."""
     waits = {
         "inhibit_usec": "recovery inhibitors",
         "hardware_wait_usec": f"the hardware watchdog of {row.get('slowest')}",
     }
     parts = [f"{span(row[key])} for {cause}" for key, cause in waits.items() if row.get(key)]
-    return f"includes {' and '.join(parts)}" if parts else NOTHING
+    included = f"includes {' and '.join(parts)}" if parts and row["lease_usec"] is not None else ""
+    return "; ".join(str(text) for text in (included, row.get("why_never")) if text) or NOTHING
 
 
 def span(value: object) -> str:
