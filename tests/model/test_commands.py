@@ -29,6 +29,7 @@ from synod.model.commands import (
     GiveUpWaiting,
     InitCluster,
     Join,
+    MirrorTicket,
     MoveUnit,
     NewGrant,
     NodeState,
@@ -65,6 +66,7 @@ from synod.model.commands import (
     StopReason,
     TicketVerb,
     UnitExited,
+    UseTicket,
 )
 from synod.model.files.aliases import Alias, ReportNames
 from synod.model.files.store import FileChange, ReportFiles, SetFiles
@@ -111,10 +113,10 @@ GOLDEN: list[tuple[Command, str]] = [
                                                 is_running=True),
                                      SpecReport(unit=WEB, spec=None)), is_complete=True,
                     adopted=b"\5", checksum=b"c"),
-        "9607a1619294aa64622e73657276696365dc0036aa64622e7365727669636591a9782e736572766963659090"
+        "9607a1619294aa64622e73657276696365dc0037aa64622e7365727669636591a9782e736572766963659090"
         "9090909090c0ce055d4a80909090010003ce23c34600c390909090909090909090c2909090909090"
         "9090c3c290c3c3a77265636f766572c200c2c2"
-        "a0ce00989680ce0098968003c3c2c3a094ab7765622e73657276696365c0c2a0c3c40105c40163",
+        "a0ce00989680ce0098968003c3c2c2c3a094ab7765622e73657276696365c0c2a0c3c40105c40163",
     ),
     (AdoptSpec(unit=DB, node=A), "9308aa64622e73657276696365a161"),
     (
@@ -154,6 +156,8 @@ GOLDEN: list[tuple[Command, str]] = [
     (StartLock(unit=DB, node=A, epoch=Epoch(9), is_over=True), "9517aa64622e73657276696365a16109c3"),
     (UnitExited(unit=DB, node=A, epoch=Epoch(9), has_failed=True), "9518aa64622e73657276696365a16109c3"),
     (SetTicket(ticket="north", verb=TicketVerb.GRANT, at_usec=7), "9419a56e6f727468a56772616e7407"),
+    (MirrorTicket(ticket="t", holder="s", tenure=2, expiry_usec=9), "997ca174a1730209c2c200c2"),
+    (UseTicket(ticket="t", node=A, is_used=True, since=7), "957da174a161c307"),
     (Pause(is_paused=True), "921ac3"),
     (ConfirmPause(node=A, index=7), "9337a16107"),
     (SetProperty(name="Strategy", value="minimal"), "931ba85374726174656779a76d696e696d616c"),
@@ -327,7 +331,8 @@ def test_a_spec_with_all_about_placement() -> None:
     assert decode_command(data) == command
     assert data.hex().endswith(
         "91a1629193a372616da23e3da236349194a47261636ba27231fba13d00f903ce23c34600c3909090909090"
-        "90909090c29090909090909090c3c290c3c3a77265636f766572c200c2c2a0ce00989680ce0098968003c3c2c2a0c2c400c400"
+        "90909090c29090909090909090c3c290c3c3a77265636f766572c200c2c2a0ce00989680ce0098968003c3c2c2"
+        "c2a0c2c400c400"
     )
     older = data.hex().replace("94a47261636ba27231fba13d", "93a47261636ba27231fb")
     assert decode_command(bytes.fromhex(older)) == command

@@ -85,6 +85,7 @@ specs = st.builds(
     has_influence=st.booleans(),
     tickets=st.lists(words, unique=True, max_size=2).map(tuple),
     stops_without_ticket=st.booleans(),
+    fences_without_ticket=st.booleans(),
     when_failed=st.sampled_from(Reaction),
     fences_when_stuck=st.booleans(),
     shutdown_wait_usec=st.none() | st.integers(0, 9),

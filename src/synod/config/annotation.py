@@ -263,6 +263,8 @@ class _Reader:
         name, parse = SCALAR_KEYS[key]
         self.scalars[key] = Mention(key=key, value=value, file=file, line=assignment.line)
         self.values.pop(name, None)
+        if key == "LossPolicy":
+            self.values["fences_without_ticket"] = value == "fence"
         if value:
             try:
                 self.values[name] = parse(value)

@@ -95,9 +95,9 @@ def parse_rogue_copy(text: str) -> bool:
 
 def parse_loss_policy(text: str) -> bool:
     """Parse LossPolicy=; return True if the unit is stopped when its ticket is revoked."""
-    if text not in ("stop", "freeze"):
-        raise ValueError("write stop or freeze")
-    return text == "stop"
+    if text not in ("stop", "fence", "freeze"):
+        raise ValueError("write stop, fence or freeze")
+    return text != "freeze"
 
 
 def parse_stop_failure(text: str) -> bool:

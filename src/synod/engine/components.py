@@ -48,6 +48,7 @@ from synod.engine.jobs.start import StartRequests
 from synod.engine.jobs.stop import StopRequests
 from synod.engine.jobs.stop_inactive import PendingStarts
 from synod.engine.request_router import RequestRouter
+from synod.engine.tickets.tenures import Tenures
 from synod.engine.units.controllers import Controllers
 from synod.engine.units.exclusive import ExclusiveController
 from synod.engine.units.gates import Gates, StartLocks
@@ -121,6 +122,7 @@ class Components:
         self.watchdog: Final = WatchdogControl(
             view, self.lease, self.lease_need, self.exclusive, watchdog_deadline
         )
+        self.tenures: Final = Tenures(view, self.proposals)
         self.pause: Final = PauseControl(view, self.proposals, lambda: self.watchdog.may_fire)
         self.stop_failures: Final = StopFailures(view, self.lease, self.proposals, lambda: log_core.voters)
         self.departure: Final = self._departure(view, log_core, log)
@@ -140,7 +142,7 @@ class Components:
             self.proposals, self.barriers, self.mirrors, self.rechecks, self.start_requests, self.moves,
             self.stop_requests, self.remote_jobs, self.departure, self.reporter, self.stop_failures,
             self.lease, self.pending_starts, self.replica, self.watchdog.forced_stops, self.pause,
-            self.request_router.roles, self.delays,
+            self.request_router.roles, self.delays, self.tenures,
         )  # fmt: skip
 
     def _controllers(

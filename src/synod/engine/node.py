@@ -372,6 +372,7 @@ class Node:
         components.departure.reconcile()
         components.watchdog.reconcile()
         components.locks.reconcile()
+        components.tenures.reconcile()
         if components.watchdog.recover_from_fencing():
             components.reporter.register_again()
             self._peer_router.greet_again()

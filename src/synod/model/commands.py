@@ -24,6 +24,8 @@ from synod.model.members.commands import RequestedRole as RequestedRole
 from synod.model.members.commands import RevokeToken as RevokeToken
 from synod.model.members.commands import RotateKeys as RotateKeys
 from synod.model.members.commands import SetRole as SetRole
+from synod.model.sites.ticket_commands import MirrorTicket as MirrorTicket
+from synod.model.sites.ticket_commands import UseTicket as UseTicket
 from synod.model.spec import UnitSpec
 
 COMMAND_BYTES_MAX: Final = 1 << 20
@@ -543,6 +545,8 @@ Command = (
     | StartLock
     | UnitExited
     | SetTicket
+    | MirrorTicket
+    | UseTicket
     | Pause
     | ConfirmPause
     | SetProperty

@@ -143,6 +143,8 @@ class Row:
     """The nodes where the unit has been up since a stop reached it, each with the unit that was stopped."""
     errors: dict[NodeName, str] = field(default_factory=dict)
     """The nodes in ``reports`` where an error in the unit's files keeps it from starting, with the error."""
+    must_yield: bool = False
+    """Whether the unit must stop for a shared ticket. That overrides Manage=no and a pause."""
 
     def copy(self) -> "Row":
         """Return a copy that shares no mutable part with this row."""
@@ -204,7 +206,7 @@ class Row:
     @property
     def is_left_alone(self) -> bool:
         """Whether only administrators start, stop and move the unit (Manage=no, or a pause)."""
-        return self.spec is not None and (self.is_paused or not self.spec.is_managed)
+        return self.spec is not None and (self.is_paused or not self.spec.is_managed) and not self.must_yield
 
     @property
     def ends_when_failed(self) -> bool:

@@ -145,6 +145,8 @@ class UnitSpec:
     """Whether the processes that keep the cluster from unmounting the unit are killed."""
     retries_after_expiry: bool = False
     """Whether a unit that has reached its failure limit on all nodes waits for a fail count to expire."""
+    fences_without_ticket: bool = False
+    """Whether the unit's node is reset when a ticket expires, even after a clean stop (LossPolicy=fence)."""
 
     def __post_init__(self) -> None:
         if not is_unit_name(self.unit):

@@ -38,6 +38,7 @@ from synod.model.commands import (
     GiveUpWaiting,
     InitCluster,
     Join,
+    MirrorTicket,
     MoveUnit,
     NodeState,
     NoOp,
@@ -67,6 +68,7 @@ from synod.model.commands import (
     StartLock,
     StopReason,
     UnitExited,
+    UseTicket,
 )
 from synod.model.commands import Change as Change
 from synod.model.files.aliases import ReportNames
@@ -85,12 +87,16 @@ from synod.model.recovery import (
 )
 from synod.model.rows import NodeRow, Row, barred
 from synod.model.spec_index import Edges, SpecIndex
-from synod.model.tickets import Ticket, apply_set_ticket
+from synod.model.tickets import Ticket, apply_set_ticket, apply_shared_ticket
 from synod.model.tiers import parents
 from synod.model.transaction import Transaction, is_needed
 
 _MOVING = "the cluster's log is being migrated; try again in a moment"
 _NoInputOfPlans = Observe | Alarm | AddToken | RevokeToken | NoOp | ApplicationCommand | InhibitorCommand
+
+
+def _change_of(unit: UnitName, refusal: str) -> Change:
+    return Change(refusal=refusal, units=() if refusal else (unit,))
 
 
 @dataclass(slots=True, kw_only=True)
@@ -217,20 +223,20 @@ class ClusterState:
             case SetAttribute() | SetRole():
                 return self._configure_node(command)
             case ForgetFailures():
-                refusal = forget(self.rows.get(command.unit), command)
-                return Change(refusal=refusal, units=() if refusal else (command.unit,))
+                return _change_of(command.unit, forget(self.rows.get(command.unit), command))
             case GiveUpWaiting():
                 units = [row for row in self.rows.values() if row.unit == command.unit]
                 return Change(units=tuple(give_up_waiting(units, command.node)))
             case StartLock():
-                refusal = take_or_end(self.rows, self.edges, command)
-                return Change(refusal=refusal, units=() if refusal else (command.unit,))
+                return _change_of(command.unit, take_or_end(self.rows, self.edges, command))
             case UnitExited():
                 return self._interrupt(command, index)
             case SetTicket() | Pause() | ConfirmPause() | SetProperty() | CloseLog() | NoOp() | RotateKeys():
                 return Change(units=self._apply_cluster_command(command, index))
             case SetMesh() | PreferParent():
                 return self._change_tiers(command, index)
+            case MirrorTicket() | UseTicket():
+                return apply_shared_ticket(self.tickets, self.rows, self.nodes, command, index)
             case _:
                 return self._change_applications(command, index)
 

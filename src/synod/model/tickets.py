@@ -5,16 +5,18 @@ Invariant 1: a unit that needs a ticket which is not granted, or is on standby, 
     start.
 Invariant 2: only an operation on a ticket stops a running unit. Adding a ticket to an annotation does not
     (docs/safety.md, 7.1).
+Invariant 3: a node opens the gate of a unit with a shared ticket only while it is among the ticket's
+    *users*, and it becomes a user only while the ticket is granted (docs/safety.md, 3.14).
 
-Synod does not decide which cluster gets a ticket. An administrator or a tool such as booth does.
+An administrator sets a *local* ticket. A *shared* ticket is a copy from the ticket registry of the sites.
 """
 
 from collections.abc import Mapping, MutableMapping
 from dataclasses import dataclass, replace
 
-from synod.base.ids import UnitName
-from synod.model.commands import Desired, SetTicket, TicketVerb
-from synod.model.rows import Row
+from synod.base.ids import NodeName, UnitName
+from synod.model.commands import Change, Desired, MirrorTicket, SetTicket, TicketVerb, UseTicket
+from synod.model.rows import NodeRow, Row
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -25,6 +27,20 @@ class Ticket:
     is_standby: bool = False
     since_usec: int = 0
     """The time of the last change, in microseconds since 1970."""
+    is_shared: bool = False
+    """Whether the ticket registry decides. It is then granted while this site holds it and keeps it."""
+    holder: str = ""
+    """The site that holds the ticket, or ""."""
+    tenure: int = 0
+    """The number of the latest tenure at any site."""
+    expiry_usec: int = 0
+    """For how long a renewal is valid; 0 for a local or a manual ticket."""
+    users: tuple[NodeName, ...] = ()
+    """The nodes that may run units of this shared ticket."""
+
+    def mirrors(self, command: MirrorTicket) -> bool:
+        """Whether the command would change nothing."""
+        return self == _mirrored(self, command)
 
     @property
     def state(self) -> str:
@@ -55,12 +71,78 @@ def apply_set_ticket(
             new = replace(known, is_standby=command.verb is TicketVerb.STANDBY)
     if new != known or name not in tickets:
         tickets[name] = replace(new, since_usec=command.at_usec)
-    found = [row for row in rows.values() if row.spec is not None and name in row.spec.tickets]
+    return _update_units(name, tickets, rows, index)
+
+
+def apply_shared_ticket(
+    tickets: Tickets, rows: Mapping[UnitName, Row], nodes: Mapping[NodeName, NodeRow],
+    command: MirrorTicket | UseTicket, index: int,
+) -> Change:  # fmt: skip
+    """Apply a command about a shared ticket."""
+    name, known = command.ticket, tickets.get(command.ticket, Ticket())
+    if isinstance(command, UseTicket):
+        return Change(refusal=_use(tickets, nodes.get(command.node), command))
+    if command.tenure < known.tenure and not command.is_deleted:
+        return Change(refusal=f"the ticket '{name}' already has tenure {known.tenure}")
+    if known.mirrors(command):
+        return Change()
+    new = tickets[name] = replace(_mirrored(known, command), since_usec=command.at_usec)
+    # The creation of a ticket stops no unit that already runs, but its grant to another site does.
+    if new.state != known.state or (new.wanting and new.tenure > known.tenure):
+        return Change(units=_update_units(name, tickets, rows, index))
+    return Change(units=tuple(row.unit for row in rows_of(name, rows)))
+
+
+def _mirrored(known: Ticket, command: MirrorTicket) -> Ticket:
+    if command.is_deleted:
+        return Ticket(since_usec=known.since_usec)
+    return replace(
+        known, is_shared=True, holder=command.holder, tenure=command.tenure, expiry_usec=command.expiry_usec,
+        is_granted=command.is_granted, is_standby=command.is_standby,
+    )  # fmt: skip
+
+
+def _use(tickets: Tickets, node: NodeRow | None, command: UseTicket) -> str:
+    """Add or remove a user. Return the reason for a refusal, or ""."""
+    known = tickets.get(command.ticket, Ticket())
+    if not known.is_shared or (command.is_used and (known.wanting or node is None)):
+        return f"'{command.node}' may not use the ticket '{command.ticket}'"
+    if node is not None and node.since != command.since:
+        return f"'{command.node}' became {node.state} by a later log entry"
+    others = tuple(name for name in known.users if name != command.node)
+    tickets[command.ticket] = replace(known, users=(*others, command.node) if command.is_used else others)
+    return ""
+
+
+def rows_of(name: str, rows: Mapping[UnitName, Row]) -> list[Row]:
+    """List the units whose adopted annotation needs a ticket."""
+    return [row for row in rows.values() if row.spec is not None and name in row.spec.tickets]
+
+
+def blockers(name: str, tickets: Tickets, rows: Mapping[UnitName, Row]) -> list[NodeName]:
+    """List the nodes that may run a unit of a shared ticket, except for units that LossPolicy= freezes."""
+    nodes = set(tickets.get(name, Ticket()).users)
+    for row in rows_of(name, rows):
+        if row.lacks.get(name, True):
+            nodes.update(row.found, [grant.node for grant in row.grants.values()])
+    return sorted(nodes)
+
+
+def is_unused(name: str, tickets: Tickets, rows: Mapping[UnitName, Row]) -> bool:
+    """Whether the log proves that the units of a shared ticket are down, and cannot start."""
+    return bool(tickets.get(name, Ticket()).wanting) and not blockers(name, tickets, rows)
+
+
+def _update_units(
+    name: str, tickets: Tickets, rows: Mapping[UnitName, Row], index: int
+) -> tuple[UnitName, ...]:
+    ticket, found = tickets[name], rows_of(name, rows)
+    # Standby always requests a clean stop, whatever LossPolicy= is.
+    may_freeze = not (ticket.is_granted or ticket.expiry_usec)
     for row in found:
+        if row.spec is not None:
+            row.lacks[name] = row.spec.stops_without_ticket or not may_freeze
         note_lacks(row, tickets)
-        if name in row.lacks and row.spec is not None:
-            # Standby always requests a clean stop, whatever LossPolicy= is.
-            row.lacks[name] = row.spec.stops_without_ticket or new.is_granted
         if row.is_per_node:
             _tell_all(row, index, is_lost=name in row.lacks)
     return tuple(row.unit for row in found)
@@ -70,6 +152,7 @@ def note_lacks(row: Row, tickets: Tickets) -> None:
     """Update ``row.lacks`` after a change of the unit's spec or of a ticket."""
     needed = row.spec.tickets if row.spec is not None else ()
     row.lacks = {name: row.lacks.get(name, False) for name in needed if tickets.get(name, Ticket()).wanting}
+    row.must_yield = any(stops and tickets[name].is_shared for name, stops in row.lacks.items())
 
 
 def _tell_all(row: Row, index: int, *, is_lost: bool) -> None:
@@ -90,7 +173,10 @@ def lack(row: Row, tickets: Tickets) -> str:
     if not row.lacks:
         return ""
     name = next(iter(row.lacks))
-    is_granted = tickets.get(name, Ticket()).is_granted
+    ticket = tickets.get(name, Ticket())
+    is_granted = ticket.is_granted
+    if ticket.holder and not is_granted:
+        return f"the ticket '{name}', which the site '{ticket.holder}' holds; see: synodctl list-tickets"
     state, cure = ("on standby", "activate it") if is_granted else ("not granted", "grant it")
     verb = TicketVerb.ACTIVATE if is_granted else TicketVerb.GRANT
     return f"the ticket '{name}', which is {state}; {cure} with: synodctl ticket {verb} {name}"

@@ -35,7 +35,7 @@ class Right(Enum):
 
 def required(command: Command, sender: NodeName) -> Right:  # noqa: C901 (a table, one case per kind)
     """Return the right that ``sender`` needs to propose a command. mypy checks that none is missing."""
-    if isinstance(command, ExpireDelay):
+    if isinstance(command, ExpireDelay | commands.MirrorTicket):
         return Right.LEADER
     if isinstance(command, ApplicationCommand | InhibitorCommand):
         return Right.MEMBER if command.node == sender else Right.NOBODY
@@ -69,6 +69,8 @@ def required(command: Command, sender: NodeName) -> Right:  # noqa: C901 (a tabl
         case commands.Alarm():
             # One of two voters reports that it cannot fence the other, and may not lead at that time.
             return Right.MEMBER if command.node == sender else Right.VOTER
+        case commands.UseTicket():
+            return Right.MEMBER if command.node == sender else Right.LEADER
         case commands.AddToken():
             return Right.ADMINISTRATOR if command.node == sender else Right.NOBODY
         case commands.DrainNode() | commands.SetAttribute():

@@ -125,6 +125,25 @@ class LeaseReply:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class TicketLeaseRequest:
+    """Ask the leader how much remains of this site's tenure of a ticket."""
+
+    ticket: str
+    boot: str
+    sent_at: int
+    """The sender's CLOCK_BOOTTIME in microseconds."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TicketLeaseReply:
+    """The tenure lasts for at least ``remaining_usec`` from the sending of the request."""
+
+    request: TicketLeaseRequest
+    tenure: int
+    remaining_usec: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Reachability:
     """Whether the sender is connected to ``node``.
 

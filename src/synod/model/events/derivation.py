@@ -18,6 +18,7 @@ from synod.model.commands import (
     AlarmKind,
     Command,
     Fenced,
+    MirrorTicket,
     NodeState,
     Observe,
     Plan,
@@ -75,7 +76,7 @@ def apply_with_events(state: ClusterState, command: Command, index: int) -> tupl
     for old in nodes:
         events += _state_events(old, _node(state, old.name))
     events += _move_events(state, sources, index)
-    if isinstance(command, SetTicket) and (word := _ticket_state(state, command)) != ticket:
+    if isinstance(command, SetTicket | MirrorTicket) and (word := _ticket_state(state, command)) != ticket:
         text = f"the ticket '{command.ticket}' is {'on standby' if word == 'standby' else word}"
         events.append(Event(kind=EventKind.TICKET_CHANGED, ticket=command.ticket, reason=word, text=text))
     if alarms != state.alarms:
@@ -188,7 +189,9 @@ def _move_events(
 
 
 def _ticket_state(state: ClusterState, command: Command) -> str:
-    return state.tickets.get(command.ticket, Ticket()).state if isinstance(command, SetTicket) else ""
+    if not isinstance(command, SetTicket | MirrorTicket):
+        return ""
+    return state.tickets.get(command.ticket, Ticket()).state
 
 
 def _alarm_events(old: Alarms, new: Alarms, index: int) -> Iterator[Event]:

@@ -68,6 +68,8 @@ COMMANDS: Final = Codec(
         87: groups.ReportGroupView,
         88: groups.EndGroupView,
         93: ChangeLocks,
+        124: commands.MirrorTicket,
+        125: commands.UseTicket,
         # Parts of the above.
         64: commands.SpecReport,
         65: UnitSpec,

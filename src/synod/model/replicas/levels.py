@@ -43,6 +43,7 @@ COMMAND_LEVELS: Final[dict[type, int]] = {
     commands.GiveUpWaiting: 1,
     commands.InitCluster: 1,
     commands.Join: 1,
+    commands.MirrorTicket: 1,
     commands.MoveUnit: 1,
     commands.NoOp: 1,
     commands.Observe: 1,
@@ -73,6 +74,7 @@ COMMAND_LEVELS: Final[dict[type, int]] = {
     commands.SetTicket: 1,
     commands.StartLock: 1,
     commands.UnitExited: 1,
+    commands.UseTicket: 1,
 }
 """The level of every command, in alphabetical order."""
 
