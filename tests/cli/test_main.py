@@ -46,6 +46,14 @@ CHANGES = {
     ("set-attribute", "--runtime", "node2", "lag", "3"): (
         "set-attribute", {"node": "node2", "name": "lag", "value": "3", "runtime": True}),
     ("ticket", "grant", "booth:north"): ("ticket", {"ticket": "booth:north", "verb": "grant"}),
+    ("ticket", "grant", "db", "--force"): ("force-ticket", {"ticket": "db", "verb": "grant"}),
+    ("ticket", "move", "db", "south"): ("ticket", {"ticket": "db", "verb": "move", "site": "south"}),
+    ("ticket", "set", "db", "--prefer=", "--acquire-after=0"): (
+        "set-ticket",
+        {"ticket": "db", "preferred": [""], "conditions": [], "pause_usec": 0, "expiry_usec": None},
+    ),
+    ("site", "remove", "south"): ("site-remove", {"site": "south"}),
+    ("site", "leave"): ("site-leave", {"force": False}),
     ("ticket", "standby", "north"): ("ticket", {"ticket": "north", "verb": "standby"}),
     ("reset-failed",): ("reset-failed", {"units": []}),
     ("reset-failed", "db", "a.mount"): ("reset-failed", {"units": ["db.service", "a.mount"]}),
@@ -76,6 +84,7 @@ QUERIES = {
     ("list-nodes",): ("list-nodes", {}, []),
     ("list-tokens",): ("list-tokens", {}, []),
     ("list-locks",): ("list-locks", {}, []),
+    ("list-sites",): ("list-sites", {}, []),
     ("list-tickets",): ("list-tickets", {}, []),
     ("quorum",): ("quorum", {}, {"quorate": True, "voters": []}),
     ("status",): ("status", {}, {"member": True, "quorate": True, "nodes": [], "units": [], "alarms": []}),
@@ -155,7 +164,7 @@ def test_every_query_that_breaks_off_is_exit_7(
     (("move", "db", "n.a"), "Invalid value for '[NODE]': 'n.a' is not a node name (a host name without its "
                             "domain); try: synodctl move --help"),
     (("ticket", "grant", "a b"), "Invalid value for 'TICKET': 'a b' is not a ticket name (up to 63 "
-                                 "letters, digits and _.:-); try: synodctl ticket --help"),
+                                 "letters, digits and _.:-); try: synodctl ticket grant --help"),
     (("set-property", "Strategy"), "Invalid value for 'NAME=VALUE': write Strategy=VALUE; Strategy= resets "
                                    "it; try: synodctl set-property --help"),
     (("set-property", "Speed=9"), "Invalid value for 'NAME=VALUE': 'Speed' is not a cluster property; "

@@ -61,8 +61,8 @@ LATER: Final[Mapping[str, tuple[str, str]]] = {
     ),
     "revert": ("synod.cli.verbs.files.edit:revert", "Revert units to their vendor versions on all nodes."),
     "ticket": (
-        "synod.cli.verbs.ticket:ticket",
-        "Grant or revoke a ticket, which units with Ticket= need in order to run.",
+        "synod.cli.verbs.sites.ticket:ticket",
+        "Grant, revoke or move a ticket, which units with Ticket= need in order to run.",
     ),
     "set-property": (
         "synod.cli.verbs.property:set_property",
@@ -72,7 +72,18 @@ LATER: Final[Mapping[str, tuple[str, str]]] = {
         "synod.cli.verbs.parent:set_parent",
         "Move children to a parent, or all children off a parent.",
     ),
-    "list-tickets": ("synod.cli.verbs.ticket:list_tickets", "List the tickets, and which units need them."),
+    "list-tickets": (
+        "synod.cli.verbs.sites.ticket:list_tickets",
+        "List the tickets, and which units need them.",
+    ),
+    "site": (
+        "synod.cli.verbs.sites.site:site",
+        "Link this cluster to other clusters, so that tickets fail over between them.",
+    ),
+    "list-sites": (
+        "synod.cli.verbs.sites.listing:list_sites",
+        "List the sites, and the tickets that they hold.",
+    ),
     "lock": (
         "synod.cli.verbs.applications.lock:lock",
         "Run a command while holding a lock of the whole cluster.",
@@ -133,7 +144,8 @@ GROUPS: Final = (
         ("drain", "undrain", "set-role", "set-attribute", "get-attribute", "fence", "confirm-off", "remove"),
     ),
     ("Membership", ("init", "token", "list-tokens", "revoke-token", "rotate-keys", "join", "leave")),
-    ("Cluster", ("ticket", "pause", "resume", "poweroff", "set-property", "set-parent", "log")),
+    ("Sites and tickets", ("site", "list-sites", "ticket")),
+    ("Cluster", ("pause", "resume", "poweroff", "set-property", "set-parent", "log")),
     ("Applications", ("group", "lock", "list-locks")),
     ("Backup and recovery", ("backup", "restore", "recover")),
     (

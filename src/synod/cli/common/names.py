@@ -93,6 +93,24 @@ class Ticket(click.ParamType):
         return _offer("list-tickets", "ticket", incomplete)
 
 
+class Site(click.ParamType):
+    """The name of a site. In an option, an empty name means the default."""
+
+    name = "site"
+
+    def convert(self, value: str, param: click.Parameter | None, ctx: click.Context | None) -> str:
+        """Return the name unchanged, if it is valid."""
+        if not is_node_name(value) and (value or not isinstance(param, click.Option)):
+            self.fail(f"'{value[:80]}' is not a site name (up to 63 letters, digits and -)", param, ctx)
+        return value
+
+    def shell_complete(
+        self, ctx: click.Context, param: click.Parameter, incomplete: str
+    ) -> list[CompletionItem]:
+        """Offer the sites."""
+        return _offer("list-sites", "site", incomplete)
+
+
 class Address(click.ParamType):
     """``HOST``, ``HOST:PORT``, an IPv6 address or ``[IPv6]:PORT``, converted to (host, port or None)."""
 
@@ -111,9 +129,12 @@ class Address(click.ParamType):
 
 
 class Span(click.ParamType):
-    """A positive time span of systemd.time(7), converted to microseconds."""
+    """A time span of systemd.time(7), converted to microseconds."""
 
     name = "span"
+
+    def __init__(self, *, may_be_zero: bool = False) -> None:
+        self._shortest = 0 if may_be_zero else 1
 
     def convert(self, value: str | int, param: click.Parameter | None, ctx: click.Context | None) -> Usec:
         """Return the span."""
@@ -123,7 +144,7 @@ class Span(click.ParamType):
             span = parse_span(value)
         except ValueError as error:
             self.fail(str(error), param, ctx)
-        if not 0 < span <= TIMEOUT_MAX:
+        if not self._shortest <= span <= TIMEOUT_MAX:
             self.fail(f"'{value}' is not a time span above 0 and up to 4 weeks", param, ctx)
         return span
 

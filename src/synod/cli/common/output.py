@@ -25,7 +25,7 @@ _COLOURS: Final = {
     **dict.fromkeys(("active", "online", "started", "ok"), "green"),
     **dict.fromkeys(("failed", "lost", "fenced", "error", "conflict", "critical"), "red"),
     **dict.fromkeys(("suspect", "leaving", "unmanaged", "drained", "activating", "deactivating",
-                     "auto-restart", "warning", "unknown"), "yellow"),
+                     "auto-restart", "warning", "unknown", "unreachable"), "yellow"),
 }  # fmt: skip
 _SWITCHED_OFF: Final = ("0", "no", "n", "false", "f", "off")
 

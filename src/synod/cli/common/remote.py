@@ -21,7 +21,7 @@ from synod.host.public_methods import QUERIES
 
 SSH_FAILED: Final = 255
 _HOST: Final = re.compile(r"(\w[\w.@$-]*@)?(?:(\w[\w.-]*)|\[([\w:][\w:.%-]*)\])(?::(\d{1,5}))?", re.ASCII)
-_READS_INPUT: Final = ("join", "group", "lock", "lab")
+_READS_INPUT: Final = ("join", "site", "group", "lock", "lab")
 """For other verbs, ssh must not consume the input of the script that has called synodctl."""
 _CHANGES_NOTHING: Final = (
     *QUERIES, "monitor", "get-attribute", "list-tokens", "plan", "cat", "cat-config", "verify",

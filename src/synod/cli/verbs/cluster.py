@@ -26,7 +26,22 @@ TOKEN_LINE_BYTES_MAX = 256
 _address_option = click.option(
     "--address", type=Address(), metavar="ADDR", multiple=True,
     help="IP address at which other nodes reach this node; repeat it for each link. Detected by default.")
+token_file_option = click.option(
+    "--token-file", type=click.File("rb"), metavar="FILE",
+    help="Read the token from FILE, or from standard input if FILE is -, to hide it from ps.")
 Addresses = tuple[tuple[str, int | None], ...]
+
+
+def read_token(text: str | None, file: BinaryIO | None, verb: str) -> str:
+    """Return the token of --token or --token-file, which ``verb`` has printed. Raises UsageError."""
+    if (text is None) == (file is None):
+        hint = f"'synodctl {verb}' on a member prints a token"
+        raise UsageError(f"give either --token or --token-file; {hint}")
+    if file is not None:
+        text = file.readline(TOKEN_LINE_BYTES_MAX).decode(errors="replace").strip()
+        if not text:
+            raise UsageError(f"the first line of '{file.name}' is empty, and must be the token")
+    return text or ""
 
 
 def _address_list(addresses: Addresses) -> tuple[str | None, int | None]:
@@ -80,8 +95,7 @@ def token(session: Session, role: str | None, ttl: int | None) -> None:
 @click.command()
 @click.argument("member", type=Address(), metavar="ADDR")
 @click.option("--token", "join_token", metavar="TOKEN", help="Token from 'synodctl token'.")
-@click.option("--token-file", type=click.File("rb"), metavar="FILE",
-              help="Read the token from FILE, or from standard input if FILE is -, to hide it from ps.")
+@token_file_option
 @click.option("--role", type=click.Choice(ROLES), default="automatic", show_default=True,
               help="Whether this node votes; a witness votes and runs no units.")
 @_address_option
@@ -90,12 +104,7 @@ def token(session: Session, role: str | None, ttl: int | None) -> None:
 def join(session: Session, member: tuple[str, int | None], join_token: str | None,
          token_file: BinaryIO | None, role: str, address: Addresses) -> None:
     """Join the cluster that has a member at ADDR."""
-    if (join_token is None) == (token_file is None):
-        raise UsageError("give either --token or --token-file; 'synodctl token' on a member prints a token")
-    if token_file is not None:
-        join_token = token_file.readline(TOKEN_LINE_BYTES_MAX).decode(errors="replace").strip()
-        if not join_token:
-            raise UsageError(f"the first line of '{token_file.name}' is empty, and must be the token")
+    join_token = read_token(join_token, token_file, "token")
     host, port = member
     own_address, own_port = _address_list(address)
     if own_port is not None:

@@ -18,6 +18,7 @@ from synod.cli.common.options import Session, data_options, pass_session, reques
 from synod.cli.common.output import Output
 from synod.cli.common.reasons import without_subject
 from synod.cli.verbs.cluster import print_nodes
+from synod.cli.verbs.sites.listing import print_sites
 from synod.cli.verbs.status import problems
 from synod.cli.verbs.status.problems import Data, Problem
 from synod.cli.verbs.status.watch import watch
@@ -71,6 +72,9 @@ def _show_cluster(session: Session, *, is_brief: bool = False) -> Answer:
         _print_problems(output, found, has_alarms=_has_new_alarms(data))
         _print_summary(output, data, problems.worst(found).word, is_brief=is_brief)
         _print_some_nodes(output, objects(data.get("nodes")), data.get("node"))
+        if sites := objects(data.get("sites", [])):
+            output.line("")
+            print_sites(output, sites, "")
         _print_some_units(output, objects(data.get("units")))
         _print_some_inhibitors(output, objects(data.get("inhibitors", [])))
     return answer

@@ -1,0 +1,159 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Verbs for tickets, the rights that units with Ticket= need in order to run."""
+
+from collections.abc import Mapping
+
+import click
+
+from synod.base.usec import USEC_PER_SEC
+from synod.cli.common.names import Site, Span, Ticket
+from synod.cli.common.options import Command, Session, data_options, pass_session, request_options
+from synod.cli.common.output import NOTHING, Output
+from synod.cli.verbs.unit import Rows, objects, span
+from synod.log.wal.times import show
+
+_name = click.argument("name", type=Ticket(), metavar="TICKET")
+_site = click.argument("site", type=Site(), required=False)
+_force = click.option("--force", is_flag=True,
+                      help="Confirm that no other site runs the units of this manual ticket.")
+
+
+def _settings(command: Command) -> Command:
+    for option in (
+        click.option("--condition", "conditions", multiple=True, metavar="CONDITION",
+                     help="A site needs an online node that meets this condition, such as replica=current."),
+        click.option("--prefer", "preferred", multiple=True, type=Site(), metavar="SITE",
+                     help="This site gets the ticket first; repeat it for the next choice."),
+        click.option("--acquire-after", "pause_usec", type=Span(may_be_zero=True), metavar="SPAN",
+                     help="An additional wait before another site acquires the expired ticket."),
+        click.option("--expiry", "expiry_usec", type=Span(), metavar="SPAN",
+                     help="How long the ticket is valid without a renewal. One minute by default."),
+    ):
+        command = option(command)
+    return command
+
+
+@click.group()
+def ticket() -> None:
+    """Grant, revoke or move a ticket, which units with Ticket= need in order to run."""
+
+
+@ticket.command()
+@_name
+@_settings
+@click.option("--manual", is_flag=True, help="The ticket never expires: only an administrator moves it.")
+@request_options
+@pass_session
+def create(session: Session, /, name: str, **settings: object) -> None:
+    """Create a ticket that all sites share. No site holds it until you grant it."""
+    session.change("create-ticket", {"ticket": name, **settings})
+
+
+@ticket.command("set")
+@_name
+@_settings
+@request_options
+@pass_session
+def set_settings(session: Session, /, name: str, **settings: object) -> None:
+    """Change the settings of a shared ticket. An empty value clears a list."""
+    session.change("set-ticket", {"ticket": name, **settings})
+
+
+@ticket.command()
+@_name
+@request_options
+@pass_session
+def delete(session: Session, name: str) -> None:
+    """Delete a shared ticket that no site holds."""
+    session.change("delete-ticket", {"ticket": name})
+
+
+@ticket.command()
+@_name
+@_site
+@_force
+@request_options
+@pass_session
+def grant(session: Session, name: str, site: str | None, force: bool) -> None:
+    """Grant a ticket to this cluster, or a shared ticket to SITE."""
+    params = {"ticket": name, "verb": "grant", **({"site": site} if site else {})}
+    session.change("force-ticket" if force else "ticket", params)
+
+
+@ticket.command()
+@_name
+@_force
+@request_options
+@pass_session
+def revoke(session: Session, name: str, force: bool) -> None:
+    """Revoke a ticket, and stop the units that need it."""
+    method = "force-ticket" if force else "ticket"
+    session.change(method, {"ticket": name, "verb": "revoke"}, waits_for_units=True)
+
+
+@ticket.command()
+@_name
+@_site
+@request_options
+@pass_session
+def move(session: Session, name: str, site: str | None) -> None:
+    """Stop the units of a shared ticket, and then grant it to SITE or to the best other site."""
+    session.change("ticket", {"ticket": name, "verb": "move", "site": site or None}, waits_for_units=True)
+
+
+@ticket.command()
+@_name
+@request_options
+@pass_session
+def standby(session: Session, name: str) -> None:
+    """Stop the ticket's units in this cluster, but keep the ticket."""
+    session.change("ticket", {"ticket": name, "verb": "standby"})
+
+
+@ticket.command()
+@_name
+@request_options
+@pass_session
+def activate(session: Session, name: str) -> None:
+    """End the standby of a ticket in this cluster."""
+    session.change("ticket", {"ticket": name, "verb": "activate"})
+
+
+@click.command("list-tickets")
+@request_options
+@data_options
+@pass_session
+def list_tickets(session: Session) -> None:
+    """List the tickets, and which units need them."""
+    data = session.query("list-tickets")
+    if session.output.is_json:
+        session.output.data(data)
+    else:
+        _print_tickets(session.output, objects(data))
+
+
+def _print_tickets(output: Output, rows: Rows) -> None:
+    """Print the columns of shared tickets only if some ticket has a value for them."""
+    cells = [_shared_cells(row) if "manual" in row else {} for row in rows]
+    more = [title for title in _shared_cells({}) if any(one.get(title) for one in cells)]
+    output.table(("TICKET", "STATE", *more, "SINCE", "UNITS"), [
+        (row.get("ticket"), row.get("state"), *map(one.get, more), _since(row), row.get("units"))
+        for row, one in zip(rows, cells, strict=True)
+    ], "ticket")
+
+
+def _shared_cells(row: Mapping[str, object]) -> dict[str, object]:
+    holder = row.get("holder") or NOTHING
+    return {
+        "HOLDER": f"{holder}->{row.get('target') or 'none'}" if row.get("releasing") else holder,
+        "TENURE": row.get("tenure") or NOTHING,
+        "EXPIRY": "manual" if row.get("manual") else span(row.get("expiry")),
+        "ACQUIRE-AFTER": span(row.get("pause")) if row.get("pause") else None,
+        "PREFER": row.get("preferred"),
+        "CONDITIONS": row.get("conditions"),
+    }
+
+
+def _since(row: Mapping[str, object]) -> str:
+    usec = row.get("since")
+    return show(usec / USEC_PER_SEC) if isinstance(usec, int) else NOTHING
