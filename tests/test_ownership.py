@@ -16,7 +16,7 @@ MUTATORS = {
     "add", "append", "clear", "discard", "extend", "insert", "pop", "popitem", "remove", "reverse",
     "setdefault", "sort", "update",
 }  # fmt: skip
-PROPERTY_SETTERS = {"self.log_core.avoids_leading"}
+PROPERTY_SETTERS = {"self.log_core.avoids_leading", "self._raft.avoids_leading"}
 """Exceptions: these assignments call a setter in the interface of the log."""
 
 

@@ -71,6 +71,7 @@ from synod.model.commands import (
 from synod.model.files.aliases import Alias, ReportNames
 from synod.model.files.store import FileChange, ReportFiles, SetFiles
 from synod.model.replicas.encoding import COMMANDS, decode_command, encode_command
+from synod.model.sites import commands as sites
 from synod.model.spec import UnitSpec
 
 A, B = NodeName("a"), NodeName("b")
@@ -166,6 +167,10 @@ GOLDEN: list[tuple[Command, str]] = [
     (PowerOff(nodes=(A,)), "922091a161"),
     (SetMesh(nodes=(A,)), "923891a161"),
     (PreferParent(nodes=(A,), parent="b", is_avoided=True), "943991a161a162c3"),
+    (sites.SetSite(name="s", registry=b"r", at_usec=1), "9474a173c4017201"),
+    (sites.AskRegistry(operation=b"o"), "9275c4016f"),
+    (sites.ClaimMember(owner=1), "927601"),
+    (sites.SaveMember(owner=1, sequence=2, writes=(b"w",)), "9a77010291c40177c2c40090909000"),
     (inhibitors.AddInhibitor(node=A, boot="b", id="i", uid=1, who="w", why="y", delay_usec=2),
      "9850a161a162a16901a177a17902"),
     (inhibitors.RemoveInhibitor(node=A, id="i"), "9351a161a169"),

@@ -48,6 +48,7 @@ from synod.engine.jobs.start import StartRequests
 from synod.engine.jobs.stop import StopRequests
 from synod.engine.jobs.stop_inactive import PendingStarts
 from synod.engine.request_router import RequestRouter
+from synod.engine.sites.owner import SiteOwner
 from synod.engine.tickets.tenures import Tenures
 from synod.engine.units.controllers import Controllers
 from synod.engine.units.exclusive import ExclusiveController
@@ -107,9 +108,7 @@ class Components:
             view, self.readiness, self.start_check, self.stop_causes, self.exclusive, self.per_node,
             self.mirrors, self.proposals, self.prefetch, kept,
         )  # fmt: skip
-        self.pending_starts: Final = PendingStarts(
-            view, self.barriers, self.stop_causes, self.controllers, self.proposals, kept
-        )
+        self.pending_starts: Final = self._pending_starts(view, kept)
         self.stop_requests: Final = StopRequests(
             view, self.barriers, self.stop_causes, self.exclusive, self.proposals, kept,
             self.start_requests.restarts, self.exit_reporter, self.pending_starts, restart_deps,
@@ -123,6 +122,7 @@ class Components:
             view, self.lease, self.lease_need, self.exclusive, watchdog_deadline
         )
         self.tenures: Final = Tenures(view, self.proposals)
+        self.site: Final = SiteOwner(view, self.proposals, self.tenures)
         self.pause: Final = PauseControl(view, self.proposals, lambda: self.watchdog.may_fire)
         self.stop_failures: Final = StopFailures(view, self.lease, self.proposals, lambda: log_core.voters)
         self.departure: Final = self._departure(view, log_core, log)
@@ -155,6 +155,9 @@ class Components:
             open_gates, saved,
         )  # fmt: skip
         return Controllers(view, exclusive, per_node, publisher, self.barriers, self.start_check, saved)
+
+    def _pending_starts(self, view: NodeView, saved: SavedStates) -> PendingStarts:
+        return PendingStarts(view, self.barriers, self.stop_causes, self.controllers, self.proposals, saved)
 
     def _failure_detector(self, view: NodeView, log_core: LogCore, log: LogAdapter) -> FailureDetector:
         return FailureDetector(
@@ -192,6 +195,7 @@ class Components:
         """The earliest deadline of any component."""
         first = sooner(self.leader_tasks.deadline, self.locks.deadline)
         first = sooner(first, self.manual_fencing.deadline)
+        first = sooner(first, sooner(self.site.deadline, self.request_router.sites.deadline))
         for component in self.ticking:
             if (deadline := component.deadline) is not None:
                 first = sooner(first, deadline)

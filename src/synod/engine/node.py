@@ -45,6 +45,7 @@ from synod.engine.peer_router import PeerRouter
 from synod.engine.protocol import events
 from synod.engine.protocol.effects import Effect, LogClosed
 from synod.engine.protocol.messages import LeaseReply
+from synod.engine.sites.member import Member
 from synod.engine.unit_router import UnitRouter
 from synod.engine.units.exclusive_state import RunState
 from synod.engine.units.reset import reset_local_units
@@ -67,6 +68,7 @@ from synod.model.commands import (
 )
 from synod.model.replicas.levels import SUPPORTED_LEVEL
 from synod.model.saved_state import SavedState
+from synod.model.sites.commands import AskRegistry, SaveMember
 from synod.model.snapshot import encode_state
 from synod.model.state import Change, ClusterState
 
@@ -183,6 +185,11 @@ class Node:
         return self._components.replica
 
     @property
+    def site_member(self) -> Member | None:
+        """This site's member of the ticket registry, if this node runs it."""
+        return self._components.site.member
+
+    @property
     def state(self) -> ClusterState:
         """This node's copy of the replicated state."""
         return self.view.state
@@ -267,6 +274,8 @@ class Node:
                 self._unit_router.handle(event)
             case events.LockOpened() | events.LockClosed():
                 self._components.locks.handle(event)
+            case events.SiteReceived() | events.SiteLinkLost():
+                self._components.site.handle(event)
             case events.GateQueued(unit=unit):
                 self._components.prefetch.gate_queued(unit)
             case events.JobDropped(unit=unit, is_late=is_late):
@@ -366,6 +375,7 @@ class Node:
             self._reconcile()
             return True
         components = self._components
+        components.site.reconcile()
         components.barriers.recheck()
         components.start_requests.reconcile()
         components.stop_requests.reconcile()
@@ -468,6 +478,10 @@ class Node:
         if isinstance(command, ResetFailed):
             reset_local_units(self.view, change.units)
             self._components.health.reset(command.units)
+        elif isinstance(command, AskRegistry) and not change.refusal:
+            self._components.site.asked(command)
+        elif isinstance(command, SaveMember) and not change.refusal:
+            self._components.request_router.sites.answered(command.answers)
         elif isinstance(command, PreferParent):
             self.tiers.attachment.reconsider()
         elif isinstance(command, CloseLog) and not change.refusal:

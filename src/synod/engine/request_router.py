@@ -58,11 +58,13 @@ from synod.engine.protocol.requests import (
     ResetFailures,
     RestartUnits,
     RoleRequest,
+    SiteRequest,
     StartUnits,
     StopUnits,
     TicketRequest,
     Unmanage,
 )
+from synod.engine.sites.clients import SiteClients
 from synod.engine.units.health import HealthFailures
 from synod.engine.units.reset import failed_stops
 from synod.log.protocol.interface import LogCore
@@ -131,6 +133,7 @@ class RequestRouter:
         self._log_core = log_core
         self.roles: Final = RoleRequests(view, log_core, self._propose)
         self.admission: Final = Admission(view, read, self._commit, is_following)
+        self.sites: Final = SiteClients(view, proposals)
         self._confirming: dict[int, ConfirmOff] = {}
         """confirm-off requests for the other of two voters. They wait for the resulting quorum."""
 
@@ -173,6 +176,8 @@ class RequestRouter:
                 if not self._is_quorate():
                     text = "no quorum: this node cannot reach a majority of the voters; nothing was changed"
                     self._reply(client, ExitStatus.NOT_QUORATE, text)
+                elif isinstance(request, SiteRequest):
+                    self.sites.handle(client, request)
                 elif isinstance(request, FenceNode):
                     self._manual_fencing.handle(client, request)
                 else:
@@ -239,6 +244,8 @@ class RequestRouter:
                 self._power_off(client, request)
             case AttributeRequest():
                 self._set_attribute(client, request)
+            case TicketRequest() if (shared := self.sites.redirected(request)) is not None:
+                self.sites.handle(client, shared)
             case TicketRequest() | PauseAll() | PropertyRequest() | MoveLog():
                 self._commit(client, _command_for(request))
             case _:
@@ -365,6 +372,7 @@ class RequestRouter:
         self._moves.reconcile()
         self._remote_jobs.reconcile()
         self.admission.reconcile()
+        self.sites.reconcile()
         for client, request in list(self._confirming.items()):
             row = self._view.state.nodes.get(request.node)
             is_connected = self._view.is_in_contact(request.node)

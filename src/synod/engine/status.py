@@ -15,6 +15,7 @@ from synod.engine.cluster.link_status import LinkStatus
 from synod.engine.cluster.suspicion import KERNEL, KEY_GENERATION, OS, VERSION
 from synod.engine.fencing.takeover_time import bounds, hardware_part, inhibited, is_survived, tolerances
 from synod.engine.node import Node
+from synod.engine.site_status import describe_ticket
 from synod.engine.tier_status import describe_tier, lease_state, tier_warnings
 from synod.engine.unit_status import Json, describe_unit
 from synod.log.protocol.effects import Role
@@ -98,10 +99,13 @@ def list_tickets(node: Node) -> list[Json]:
     for unit, row in sorted(node.state.rows.items()):
         for name in row.spec.tickets if row.spec is not None else ():
             users.setdefault(name, []).append(unit)
-    return [_ticket(name, node.state.tickets.get(name, Ticket()), users[name]) for name in sorted(users)]
+    return [
+        _ticket(name, node.state.tickets.get(name, Ticket()), units) | describe_ticket(node.state, name)
+        for name, units in sorted(users.items())
+    ]
 
 
-def _ticket(name: str, ticket: Ticket, units: list[Json]) -> Json:
+def _ticket(name: str, ticket: Ticket, units: list[Json]) -> dict[str, Json]:
     return {"ticket": name, "state": ticket.state, "since": ticket.since_usec or None, "units": units}
 
 

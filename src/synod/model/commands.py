@@ -24,6 +24,7 @@ from synod.model.members.commands import RequestedRole as RequestedRole
 from synod.model.members.commands import RevokeToken as RevokeToken
 from synod.model.members.commands import RotateKeys as RotateKeys
 from synod.model.members.commands import SetRole as SetRole
+from synod.model.sites.commands import SiteCommand
 from synod.model.sites.ticket_commands import MirrorTicket as MirrorTicket
 from synod.model.sites.ticket_commands import UseTicket as UseTicket
 from synod.model.spec import UnitSpec
@@ -445,6 +446,11 @@ class TicketVerb(StrEnum):
     """Treat the ticket as revoked, although the cluster keeps it."""
     ACTIVATE = "activate"
 
+    @property
+    def changes_holder(self) -> bool:
+        """Whether the ticket registry decides about this operation if the ticket is shared."""
+        return self in (TicketVerb.GRANT, TicketVerb.REVOKE)
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SetTicket:
@@ -555,6 +561,7 @@ Command = (
     | PowerOff
     | SetMesh
     | PreferParent
+    | SiteCommand
     | InhibitorCommand
     | ApplicationCommand
 )

@@ -44,6 +44,7 @@ from synod.model.commands import (
 )
 from synod.model.files.aliases import Alias, ReportNames
 from synod.model.files.store import FileStore, NodeFiles, ReportFiles
+from synod.model.local_site.table import SiteTable, decode_site_table
 from synod.model.placement import Affinity, Share, Spread, Use
 from synod.model.rows import FailCount, Failure, Grant, NodeRow, Row
 from synod.model.spec import AFFINITY_FIELDS, Reaction, UnitSpec
@@ -57,7 +58,7 @@ FORMAT: Final = 1
 _FACTS: Final = (
     "cluster", "cluster_id", "applied", "revision", "rotation", "tokens", "successor", "tickets",
     "is_paused", "properties", "level", "poweroff", "files", "pause_index", "mesh", "mesh_index",
-    "applications",
+    "applications", "sites",
 )  # fmt: skip
 """The fields of the state other than its rows, nodes and alarms."""
 
@@ -91,6 +92,7 @@ _VALUES: Final[dict[type, Callable[[Any], Any]]] = {
     record: values_getter(record, names) for record, names in _FIELDS.items()
 }
 _VALUES[Applications] = Applications.encode
+_VALUES[SiteTable] = SiteTable.encode
 _FACT_VALUES: Final = values_getter(ClusterState, _FACTS)
 _OBSERVED: Final = _FIELDS[Row].index("observed")
 _Record = TypeVar("_Record")
@@ -185,6 +187,8 @@ def _state(head: Any, rows: Any, known: Mapping[str, UnitSpec]) -> ClusterState:
     named["mesh"] = tuple(named.get("mesh", ()))
     if "applications" in named:
         named["applications"] = decode_applications(named["applications"])
+    if "sites" in named:
+        named["sites"] = decode_site_table(named["sites"])
     state = ClusterState(**named)
     state.nodes = {node.name: node for node in map(_node_in, nodes)}
     state.alarms = [(index, _alarm_in(alarm)) for index, alarm in alarms]

@@ -74,6 +74,7 @@ from synod.model.commands import Change as Change
 from synod.model.files.aliases import ReportNames
 from synod.model.files.store import FilesCommand, FileStore, ReportFiles, SetFiles
 from synod.model.grants import carry_out, give, observe, record_move, release, take_or_end, void
+from synod.model.local_site.table import SiteTable
 from synod.model.members import joining
 from synod.model.problems.alarms import ALARM_LENGTH_MAX, apply_alarm_command, uncured
 from synod.model.problems.failures import reset_failed
@@ -86,6 +87,7 @@ from synod.model.recovery import (
     pause,
 )
 from synod.model.rows import NodeRow, Row, barred
+from synod.model.sites.commands import SiteCommand
 from synod.model.spec_index import Edges, SpecIndex
 from synod.model.tickets import Ticket, apply_set_ticket, apply_shared_ticket
 from synod.model.tiers import parents
@@ -132,6 +134,7 @@ class ClusterState:
     alarms: list[tuple[int, Alarm]] = field(default_factory=list)
     files: FileStore = field(default_factory=FileStore)
     applications: Applications = field(default_factory=Applications)
+    sites: SiteTable = field(default_factory=SiteTable)
     specs: SpecIndex = field(default_factory=SpecIndex)
     edges: Edges = field(default_factory=Edges)
 
@@ -140,7 +143,8 @@ class ClusterState:
         refusal = _MOVING if self.successor else self._inconsistency(command)
         change = Change(refusal=refusal) if refusal else self._dispatch(command, index)
         self.applied = index
-        if not change.refusal and not isinstance(command, _NoInputOfPlans):
+        is_routine = isinstance(command, SiteCommand) and not change.units
+        if not change.refusal and not is_routine and not isinstance(command, _NoInputOfPlans):
             self.revision = index
         if self.alarms and not change.refusal:
             self.alarms = uncured(self.alarms, self.rows, self.nodes, self.specs)
@@ -161,6 +165,8 @@ class ClusterState:
                 return f"'{command.node}' is not a node of this cluster"
             case SetNode():
                 return self._level_refusal(command)
+            case SetTicket() if command.verb.changes_holder and self.sites.registry.ticket(command.ticket):
+                return f"the sites now share the ticket '{command.ticket}'; repeat the command"
             case Alarm() if max(map(len, (command.node, command.unit, command.text))) > ALARM_LENGTH_MAX:
                 return "the alarm is too long"
             case ReportSpecs() if any(one.spec and one.spec.unit != one.unit for one in command.reports):
@@ -238,9 +244,13 @@ class ClusterState:
             case MirrorTicket() | UseTicket():
                 return apply_shared_ticket(self.tickets, self.rows, self.nodes, command, index)
             case _:
-                return self._change_applications(command, index)
+                return self._change_tables(command, index)
 
-    def _change_applications(self, command: ApplicationCommand | InhibitorCommand, index: int) -> Change:
+    def _change_tables(
+        self, command: ApplicationCommand | InhibitorCommand | SiteCommand, index: int
+    ) -> Change:
+        if isinstance(command, SiteCommand):
+            return self.sites.apply(command, self.tickets, self.rows, index)
         if not isinstance(command, InhibitorCommand):
             return Change(refusal=self.applications.apply(command, self.nodes, index))
         table = self.applications.inhibitors

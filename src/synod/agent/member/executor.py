@@ -92,6 +92,8 @@ class Executor:
                 self._jobs.run(effect)
             case effects.KillUnit(unit=unit):
                 self._jobs.kill(unit)
+            case effects.SendToSite():
+                pass  # there is no link
             case effects.KillLockHolders():
                 self._jobs.kill_lock_holders()
             case effects.ResetFailedUnit(unit=unit):

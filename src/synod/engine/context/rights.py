@@ -16,6 +16,7 @@ from synod.model.applications.state import ApplicationCommand
 from synod.model.commands import Command, NodeState, Proof, RequestedRole
 from synod.model.files.aliases import ReportNames
 from synod.model.files.store import ReportFiles, SetFiles
+from synod.model.sites.commands import AskRegistry, ClaimMember, SaveMember, SetSite
 
 
 class Right(Enum):
@@ -35,7 +36,7 @@ class Right(Enum):
 
 def required(command: Command, sender: NodeName) -> Right:  # noqa: C901 (a table, one case per kind)
     """Return the right that ``sender`` needs to propose a command. mypy checks that none is missing."""
-    if isinstance(command, ExpireDelay | commands.MirrorTicket):
+    if isinstance(command, ExpireDelay | ClaimMember | SaveMember | commands.MirrorTicket):
         return Right.LEADER
     if isinstance(command, ApplicationCommand | InhibitorCommand):
         return Right.MEMBER if command.node == sender else Right.NOBODY
@@ -83,7 +84,7 @@ def required(command: Command, sender: NodeName) -> Right:  # noqa: C901 (a tabl
             | commands.RemoveNode()
             | commands.RestoreDesired()
             | commands.AdoptSpec()
-            | SetFiles()
+            | SetFiles() | SetSite() | AskRegistry()
             | commands.AcknowledgeAlarms()
             | commands.ResetFailed()
             | commands.MoveUnit() | commands.SetTicket() | commands.Pause() | commands.PowerOff()

@@ -317,6 +317,14 @@ class KillLockHolders:
     """Kill the processes that have the descriptor of an OVERDUE lock. It is repeated until LockClosed."""
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SendToSite:
+    """Send a message to the leader of another site, or drop it when there is no link."""
+
+    site: str
+    data: bytes
+
+
 Effect = (
     Persist
     | Ask
@@ -354,4 +362,5 @@ Effect = (
     | LogClosed
     | UpdateLock
     | KillLockHolders
+    | SendToSite
 )

@@ -294,6 +294,21 @@ class LockClosed:
     id: int
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SiteReceived:
+    """A message has arrived on the authenticated link of another site. The engine decodes it."""
+
+    site: str
+    data: bytes
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SiteLinkLost:
+    """The link to another site has ended. Messages in either direction may be lost."""
+
+    site: str
+
+
 Event = (
     Tick
     | Received
@@ -328,6 +343,8 @@ Event = (
     | StopPropagated
     | LockOpened
     | LockClosed
+    | SiteReceived
+    | SiteLinkLost
 )
 
 

@@ -7,6 +7,8 @@ from typing import Final
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import Usec
 from synod.model.commands import Command, RequestedRole, TicketVerb
+from synod.model.sites.operations import Requested
+from synod.model.sites.registry import Site
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -307,6 +309,38 @@ class MoveLog:
     successor: str
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class InitSites:
+    """``synodctl site init``: create a ticket registry with this cluster as its first site."""
+
+    site: Site
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class JoinSites:
+    """``synodctl site join``. The reply comes when this site votes."""
+
+    name: str
+    registry: bytes
+    """The encoded registry of the site whose AddSite has just admitted this one. Use it only once."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LeaveSites:
+    """``synodctl site leave``. With ``is_forced`` the other sites are not told."""
+
+    is_forced: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RegistryRequest:
+    """An operation on the ticket registry. With ``is_waiting`` a move, revocation or removal is awaited."""
+
+    operation: Requested
+    is_waiting: bool = True
+
+
+SiteRequest = InitSites | JoinSites | LeaveSites | RegistryRequest
 Request = (
     GateRequest
     | AwaitRequest
@@ -340,4 +374,5 @@ Request = (
     | PropertyRequest
     | RoleRequest
     | MoveLog
+    | SiteRequest
 )

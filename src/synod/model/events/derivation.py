@@ -18,7 +18,6 @@ from synod.model.commands import (
     AlarmKind,
     Command,
     Fenced,
-    MirrorTicket,
     NodeState,
     Observe,
     Plan,
@@ -28,7 +27,6 @@ from synod.model.commands import (
     RemoveNode,
     SetDesired,
     SetNode,
-    SetTicket,
     StopReason,
 )
 from synod.model.events.records import Event, EventKind
@@ -64,7 +62,7 @@ def apply_with_events(state: ClusterState, command: Command, index: int) -> tupl
     """Like ``state.apply()``, and also return the entry's events, which have no time and no cursor yet."""
     nodes = [_node(state, name) for name in _named_nodes(command)]
     instances = {(unit, node): _active(state, unit, node) for unit, node in _instances(state, command)}
-    sources, ticket, alarms = _sources(state, command), _ticket_state(state, command), list(state.alarms)
+    sources, tickets, alarms = _sources(state, command), dict(state.tickets), list(state.alarms)
     change = state.apply(command, index)
     if change.refusal:
         return change, []
@@ -76,9 +74,7 @@ def apply_with_events(state: ClusterState, command: Command, index: int) -> tupl
     for old in nodes:
         events += _state_events(old, _node(state, old.name))
     events += _move_events(state, sources, index)
-    if isinstance(command, SetTicket | MirrorTicket) and (word := _ticket_state(state, command)) != ticket:
-        text = f"the ticket '{command.ticket}' is {'on standby' if word == 'standby' else word}"
-        events.append(Event(kind=EventKind.TICKET_CHANGED, ticket=command.ticket, reason=word, text=text))
+    events += _ticket_events(tickets, state.tickets)
     if alarms != state.alarms:
         events += _alarm_events(alarms, state.alarms, index)
     return change, [replace(event, index=index) for event in events]
@@ -188,10 +184,11 @@ def _move_events(
 # Tickets and alarms
 
 
-def _ticket_state(state: ClusterState, command: Command) -> str:
-    if not isinstance(command, SetTicket | MirrorTicket):
-        return ""
-    return state.tickets.get(command.ticket, Ticket()).state
+def _ticket_events(old: dict[str, Ticket], new: dict[str, Ticket]) -> Iterator[Event]:
+    for name, ticket in new.items():
+        if ticket is not old.get(name) and ticket.state != old.get(name, Ticket()).state:
+            text = f"the ticket '{name}' is {'on standby' if ticket.state == 'standby' else ticket.state}"
+            yield Event(kind=EventKind.TICKET_CHANGED, ticket=name, reason=ticket.state, text=text)
 
 
 def _alarm_events(old: Alarms, new: Alarms, index: int) -> Iterator[Event]:

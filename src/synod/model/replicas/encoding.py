@@ -10,6 +10,7 @@ from synod.model.applications.locks import ChangeLocks
 from synod.model.commands import COMMAND_BYTES_MAX, Command
 from synod.model.files.aliases import ReportNames
 from synod.model.files.store import ReportFiles, SetFiles
+from synod.model.sites import commands as sites
 from synod.model.spec import UnitSpec
 
 APPLICATION_TAGS: Final = range(85, 100)
@@ -68,6 +69,10 @@ COMMANDS: Final = Codec(
         87: groups.ReportGroupView,
         88: groups.EndGroupView,
         93: ChangeLocks,
+        116: sites.SetSite,
+        117: sites.AskRegistry,
+        118: sites.ClaimMember,
+        119: sites.SaveMember,
         124: commands.MirrorTicket,
         125: commands.UseTicket,
         # Parts of the above.

@@ -39,10 +39,13 @@ def begin_generation(state: ClusterState, founder: NodeRow, index: int, *, runni
     have taken those over, so it keeps its grants. Otherwise it is fenced too: the lost part of the log may
     have later grants for its units, which must not start again with their old epochs.
 
-    All tickets are revoked, because the lost part of the log may have given them up to another site.
+    All tickets are revoked, because the lost part of the log may have given them up to another site. For
+    the same reason the cluster is no longer a site: it may have voted in the ticket registry.
     """
     state.successor, state.poweroff, state.tokens = "", 0, {}
     state.mesh, state.mesh_index = (), 0
+    state.sites.leave()
+    state.sites.mirror(state.tickets, state.rows, index, index)
     for name in list(state.tickets):
         state.apply(SetTicket(ticket=name, verb=TicketVerb.REVOKE, at_usec=index), index)
     own = state.nodes.get(founder.name)

@@ -17,6 +17,7 @@ from synod.model import commands
 from synod.model.applications import groups, inhibitors, locks
 from synod.model.commands import NodeState
 from synod.model.files import aliases, store
+from synod.model.sites import commands as sites
 from synod.model.state import ClusterState
 
 SUPPORTED_LEVEL: Final = 1
@@ -30,7 +31,9 @@ COMMAND_LEVELS: Final[dict[type, int]] = {
     commands.AddToken: 1,
     commands.AdoptSpec: 1,
     commands.Alarm: 1,
+    sites.AskRegistry: 1,
     locks.ChangeLocks: 1,
+    sites.ClaimMember: 1,
     commands.ClearAlarm: 1,
     commands.CloseLog: 1,
     commands.ConfirmPause: 1,
@@ -64,6 +67,7 @@ COMMAND_LEVELS: Final[dict[type, int]] = {
     commands.RestoreDesired: 1,
     commands.RevokeToken: 1,
     commands.RotateKeys: 1,
+    sites.SaveMember: 1,
     commands.SetAddress: 1,
     commands.SetAttribute: 1,
     commands.SetDesired: 1,
@@ -71,6 +75,7 @@ COMMAND_LEVELS: Final[dict[type, int]] = {
     commands.SetMesh: 1,
     commands.SetNode: 1,
     commands.SetProperty: 1,
+    sites.SetSite: 1,
     commands.SetTicket: 1,
     commands.StartLock: 1,
     commands.UnitExited: 1,

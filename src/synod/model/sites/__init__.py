@@ -1,2 +1,2 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Sites: the ticket registry that several clusters share, and what each cluster stores of it."""
+"""Sites: the ticket registry that several clusters share."""

@@ -373,6 +373,8 @@ class Agent:
                 self.bus.run(effect)
             case effects.KillUnit(unit=unit):
                 self.bus.kill(unit)
+            case effects.SendToSite():
+                pass  # there is no link
             case effects.KillLockHolders():
                 machine.locks.kill_overdue()
             case effects.ResetFailedUnit(unit=unit):

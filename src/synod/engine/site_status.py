@@ -1,0 +1,41 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Describes the sites and the shared tickets, as this cluster's leader has last saved them."""
+
+from synod.engine.unit_status import Json
+from synod.model.sites.registry import Stage
+from synod.model.state import ClusterState
+
+
+def list_sites(state: ClusterState) -> list[Json]:
+    """Describe every site, sorted by name. The list is empty if the cluster is no site."""
+    table = state.sites
+    return [
+        {
+            "site": site.name,
+            "role": "arbitrator" if site.is_arbitrator else "site",
+            "state": site.state.value,
+            "local": site.name == table.name,
+            "reachable": site.name == table.name or site.name in table.reachable,
+            "tickets": [one.name for one in table.registry.tickets if table.holder(one.name) == site.name],
+        }
+        for site in table.registry.sites
+    ]
+
+
+def describe_ticket(state: ClusterState, name: str) -> dict[str, Json]:
+    """Return the tenure and the settings of a shared ticket, in microseconds; nothing for a local ticket."""
+    ticket, tenure = state.sites.registry.ticket(name), state.sites.tenure(name)
+    if ticket is None:
+        return {}
+    settings = ticket.settings
+    return {
+        "holder": tenure.holder or None,
+        "tenure": tenure.number or None,
+        "releasing": tenure.stage is Stage.RELEASING,
+        "target": tenure.target or None,
+        "manual": settings.is_manual,
+        "expiry": None if settings.is_manual else settings.expiry_usec,
+        "pause": settings.pause_usec,
+        "preferred": list(settings.preferred),
+        "conditions": [str(condition) for condition in settings.conditions],
+    }
