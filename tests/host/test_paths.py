@@ -22,6 +22,7 @@ def test_these_names_are_what_units_and_the_generator_use():
         "booted": "/run/synod/booted",
         "starts": "/run/synod/starts",
         "diverged": "/var/lib/synod/log/diverged",
+        "watchdog_ticket_deadline": "/run/synod/watchdog-ticket-deadline",
         "watchdog_deadline": "/run/synod/watchdog-deadline",
         "watchdog_heartbeat": "/run/synod/watchdog-heartbeat",
         "last_generated": "/run/synod/generated",

@@ -49,6 +49,9 @@ from synod.engine.jobs.stop import StopRequests
 from synod.engine.jobs.stop_inactive import PendingStarts
 from synod.engine.request_router import RequestRouter
 from synod.engine.sites.owner import SiteOwner
+from synod.engine.tickets.agent_stop import AgentStop
+from synod.engine.tickets.deadman import Deadman
+from synod.engine.tickets.leases import TicketLeases
 from synod.engine.tickets.tenures import Tenures
 from synod.engine.units.controllers import Controllers
 from synod.engine.units.exclusive import ExclusiveController
@@ -121,11 +124,11 @@ class Components:
         self.watchdog: Final = WatchdogControl(
             view, self.lease, self.lease_need, self.exclusive, watchdog_deadline
         )
-        self.tenures: Final = Tenures(view, self.proposals)
-        self.site: Final = SiteOwner(view, self.proposals, self.tenures)
         self.pause: Final = PauseControl(view, self.proposals, lambda: self.watchdog.may_fire)
         self.stop_failures: Final = StopFailures(view, self.lease, self.proposals, lambda: log_core.voters)
         self.departure: Final = self._departure(view, log_core, log)
+        self.tenures, self.ticket_leases, self.deadman, self.agent_stop = self._tickets(view, log_core, kept)
+        self.site: Final = SiteOwner(view, self.proposals, self.tenures)
         self.locks: Final = self._locks(view, lambda: log_core.quorate)
         self.alarms: Final = LocalAlarms(view, self.proposals, self.stop_failures, self.drift)
         self.fencing: Final = Fencing(view, self.proposals, self.authorization)
@@ -142,7 +145,8 @@ class Components:
             self.proposals, self.barriers, self.mirrors, self.rechecks, self.start_requests, self.moves,
             self.stop_requests, self.remote_jobs, self.departure, self.reporter, self.stop_failures,
             self.lease, self.pending_starts, self.replica, self.watchdog.forced_stops, self.pause,
-            self.request_router.roles, self.delays, self.tenures,
+            self.request_router.roles, self.delays, self.tenures, self.ticket_leases, self.deadman,
+            self.agent_stop,
         )  # fmt: skip
 
     def _controllers(
@@ -178,6 +182,14 @@ class Components:
             stop_problem=self.stop_failures.problem,
         )
 
+    def _tickets(
+        self, view: NodeView, log_core: LogCore, saved: SavedStates
+    ) -> tuple[Tenures, TicketLeases, Deadman, AgentStop]:
+        tenures = Tenures(view, self.proposals)
+        leases = TicketLeases(view, self.proposals, tenures, lambda: log_core.leader)
+        deadman = Deadman(view, leases, self.watchdog.forced_stops, saved)
+        return tenures, leases, deadman, AgentStop(view, self.proposals, self.departure)
+
     def _locks(self, view: NodeView, is_quorate: Callable[[], bool]) -> Locks:
         forced_stops = self.watchdog.forced_stops
         return Locks(view, self.proposals, self.lease, forced_stops, self.departure, is_quorate)
@@ -186,7 +198,7 @@ class Components:
         return RequestRouter(
             view, self.proposals, self.moves, self.start_requests, self.stop_requests,
             self.remote_jobs, self.health, self.stop_failures.busy_mounts, self.departure, self.pause,
-            self.fencing, self.manual_fencing, self.tiebreak, log_core,
+            self.agent_stop, self.fencing, self.manual_fencing, self.tiebreak, log_core,
             lambda name: name in log_core.voters or name in log_core.learners, log.confirm,
         )  # fmt: skip
 

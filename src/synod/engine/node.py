@@ -167,7 +167,7 @@ class Node:
         """The state of this node's watchdog for ``synodctl status``: armed, disarmed or missing."""
         if self.view.is_watchdog_running is False:
             return "missing"
-        return "armed" if self._components.watchdog.may_fire else "disarmed"
+        return "armed" if self._components.watchdog.may_fire or self.view.ticket_deadlines else "disarmed"
 
     @property
     def suspicions(self) -> Suspicions:
@@ -199,13 +199,14 @@ class Node:
         """The units that the host must watch until they stop, even if their local annotation is removed.
 
         These are the units that have a grant or a pre-existing instance on this node, or that this node has
-        announced as up.
+        announced as up, or that have the deadline of a ticket.
         """
         me, exported = self.view.me, self._components.readiness.exported
-        return tuple(
+        listed = (
             unit for unit, row in self.state.rows.items()
             if row.grant_on(me) is not None or me in row.found or exported(unit)
         )  # fmt: skip
+        return tuple(dict.fromkeys([*listed, *self.view.ticket_deadlines]))
 
     @property
     def may_run_exclusive(self) -> bool:
@@ -379,6 +380,8 @@ class Node:
         components.barriers.recheck()
         components.start_requests.reconcile()
         components.stop_requests.reconcile()
+        components.deadman.reconcile()
+        components.agent_stop.reconcile()
         components.departure.reconcile()
         components.watchdog.reconcile()
         components.locks.reconcile()
@@ -405,6 +408,7 @@ class Node:
         touched = self.view.outbox.take_work()
         edges, components = self.state.edges, self._components
         components.lease_need.note(touched)
+        components.deadman.note(touched)
         self.tiers.subscription.note(touched)
         components.start_requests.note_changed(touched)
         around = dict(touched)
@@ -434,6 +438,7 @@ class Node:
         elif self.view.must_stop_exclusive and self.view.are_units_read and components.watchdog.may_fire:
             for unit in around:
                 components.exclusive.stop_for_lease(unit)
+        components.controllers.stop_lapsed(around)
 
     # Effects of the log (the Consumer protocol of cluster/log_adapter.py)
 

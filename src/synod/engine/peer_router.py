@@ -40,6 +40,8 @@ from synod.engine.protocol.messages import (
     RouteUpdates,
     Safety,
     StateChecksum,
+    TicketLeaseReply,
+    TicketLeaseRequest,
 )
 from synod.engine.tiers.dispatcher import Tiers
 from synod.log.protocol import events
@@ -208,6 +210,8 @@ class PeerRouter:
             case LeaseReply():
                 if peer == (self._view.parent or components.lease.leader):
                     self.renewed(message)
+            case TicketLeaseRequest() | TicketLeaseReply():
+                components.ticket_leases.receive(peer, message)
             case Reachability():
                 if peer in self._view.connected:
                     components.failure_detector.receive(peer, message)

@@ -65,6 +65,7 @@ from synod.engine.protocol.requests import (
     Unmanage,
 )
 from synod.engine.sites.clients import SiteClients
+from synod.engine.tickets.agent_stop import AgentStop
 from synod.engine.units.health import HealthFailures
 from synod.engine.units.reset import failed_stops
 from synod.log.protocol.interface import LogCore
@@ -110,6 +111,7 @@ class RequestRouter:
         busy_mounts: BusyMounts,
         departure: Departure,
         pause: PauseControl,
+        agent_stop: AgentStop,
         fencing: Fencing,
         manual_fencing: ManualFencing,
         tiebreak: TieBreak,
@@ -126,6 +128,7 @@ class RequestRouter:
         self._health = health
         self._busy_mounts = busy_mounts
         self._departure = departure
+        self._agent_stop = agent_stop
         self._pause = pause
         self._fencing = fencing
         self._manual_fencing = manual_fencing
@@ -153,7 +156,7 @@ class RequestRouter:
             case LeaveForShutdown():
                 self._departure.shut_down(client)
             case Unmanage():
-                self._departure.unmanage(client)
+                self._agent_stop.handle(client, is_final=request.is_final)
             case Leave():
                 is_forced = request.is_forced and not self._is_quorate()
                 self._departure.leave(client, is_forced=is_forced, is_trial=request.is_trial)

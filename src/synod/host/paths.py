@@ -69,6 +69,11 @@ class Paths:
         return self.runtime / "watchdog-deadline"
 
     @property
+    def watchdog_ticket_deadline(self) -> Path:
+        """The time at which the watchdog resets this machine because a ticket expires."""
+        return self.runtime / "watchdog-ticket-deadline"
+
+    @property
     def watchdog_heartbeat(self) -> Path:
         """The time at which the watchdog's process last read the deadline."""
         return self.runtime / "watchdog-heartbeat"

@@ -47,6 +47,8 @@ class Grant:
     """The node's incarnation at the time of the grant. A grant of another incarnation is void."""
     source: str = ""
     """In a start-first move, the node on which the unit keeps running until it is up here."""
+    tenures: tuple[int, ...] = ()
+    """The tenure of each shared ticket of the unit."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,6 +89,8 @@ class GateFiles:
         """Let the unit start here: write its environment with the fencing token, then its grant file."""
         _check_incarnation(grant.incarnation)
         environment = f"SYNOD_EPOCH={grant.epoch}\nSYNOD_INSTANCE={grant.instance}\n"
+        if grant.tenures:
+            environment += f"SYNOD_TENURE={' '.join(map(str, grant.tenures))}\n"
         if grant.source:
             environment += f"{_SOURCE}{grant.source}\n"
         self._write(_entry(self._paths.environments, grant.unit), environment)
@@ -137,6 +141,10 @@ class GateFiles:
         """Return the saved state by file name, without the files that cannot be read or parsed."""
         files = _list(self._paths.saved_states).items()
         return {unit: record for unit, path in files if (record := parse_saved_state(_text(path) or ""))}
+
+    def remove_saved_state(self, unit: UnitName) -> None:
+        """Remove a saved state. That also works while /run is full."""
+        self._remove(_entry(self._paths.saved_states, unit))
 
     def remove_saved_states(self) -> None:
         """Remove all saved states, because their revisions are not valid in another cluster."""

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The two files that the agent shares with libexec/synod-watchdog, and the state of the hardware watchdog.
+"""The files that the agent shares with libexec/synod-watchdog, and the state of the hardware watchdog.
 
-That program documents the files. tmpfiles.d allocates both at boot, and they are overwritten in place, so
+That program documents the files. tmpfiles.d allocates them at boot, and they are overwritten in place, so
 they work while /run is full.
 """
 
@@ -24,6 +24,7 @@ class WatchdogFiles:
 
     def __init__(self, paths: Paths) -> None:
         self._deadline = paths.watchdog_deadline
+        self._ticket_deadline = paths.watchdog_ticket_deadline
         self._heartbeat = paths.watchdog_heartbeat
 
     @property
@@ -32,20 +33,33 @@ class WatchdogFiles:
         return _read(self._deadline)
 
     @property
+    def ticket_deadline(self) -> Usec | None:
+        """When the watchdog resets the machine because a ticket expires, or None."""
+        return _read(self._ticket_deadline)
+
+    @property
     def heartbeat(self) -> Usec | None:
         """When the watchdog's process last read the deadline; None if it was stopped or has never run."""
         return _read(self._heartbeat)
 
     def set_deadline(self, until: Usec | None) -> None:
         """Arm the watchdog or move its deadline; None disarms it. Raises StorageError."""
+        _write(self._deadline, until)
+
+    def set_ticket_deadline(self, until: Usec | None) -> None:
+        """Do the same for the ticket leases. Raises StorageError."""
+        _write(self._ticket_deadline, until)
+
+
+def _write(path: Path, until: Usec | None) -> None:
+    try:
+        descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW, 0o644)
         try:
-            descriptor = os.open(self._deadline, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW, 0o644)
-            try:
-                os.write(descriptor, b"%0*d\n" % (WIDTH, until or 0))
-            finally:
-                os.close(descriptor)
-        except OSError as error:
-            raise StorageError(f"cannot write '{self._deadline}': {error.strerror}") from error
+            os.write(descriptor, b"%0*d\n" % (WIDTH, until or 0))
+        finally:
+            os.close(descriptor)
+    except OSError as error:
+        raise StorageError(f"cannot write '{path}': {error.strerror}") from error
 
 
 def _read(path: Path) -> Usec | None:

@@ -2,11 +2,11 @@
 """Saved state: facts that an agent passes to the next agent of the same boot, through files in /run.
 
 Neither the log nor PID 1 knows these facts. An annotated unit may have a file for itself, its gate, its
-hold, its bound target and its pending target. Each kind of file has its own record type. A record whose
-fields all have their defaults is equivalent to no file.
+hold, its bound target, its pending target and its tickets. Each kind of file has its own record type. A
+record whose fields all have their defaults is equivalent to no file.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, fields
 from typing import Final
 
@@ -15,8 +15,10 @@ from synod.base.ids import Epoch, UnitName, is_unit_name
 from synod.base.usec import NEVER, Usec
 from synod.model.commands import Release
 from synod.model.replicas.encoding import decode_command, encode_command
+from synod.model.unit_state import subject_of
 
 _NO_EPOCH: Final = Epoch(0)
+_NO_TIME: Final = Usec(0)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -98,8 +100,21 @@ class SavedPendingTarget:
     """The grant under which the start is pending; 0 for an Instances=all unit."""
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SavedDeadline:
+    """When a unit must end unless its ticket leases are renewed, on CLOCK_BOOTTIME."""
+
+    stop_at: Usec = _NO_TIME
+    kill_at: Usec = _NO_TIME
+    reset_at: Usec = _NO_TIME
+    was_running: bool = False
+    """Whether the unit ran after ``stop_at``."""
+    needs_reset: bool = False
+    """Whether the watchdog stays armed although the unit may be down."""
+
+
 SavedRun = SavedExclusiveRun | SavedPerNodeRun
-SavedState = SavedRun | SavedGate | SavedHold | SavedBoundTarget | SavedPendingTarget
+SavedState = SavedRun | SavedGate | SavedHold | SavedBoundTarget | SavedPendingTarget | SavedDeadline
 
 _KINDS: Final[dict[str, type[SavedState]]] = {
     "exclusive-run": SavedExclusiveRun,
@@ -108,8 +123,15 @@ _KINDS: Final[dict[str, type[SavedState]]] = {
     "hold": SavedHold,
     "bound-target": SavedBoundTarget,
     "pending-target": SavedPendingTarget,
+    "deadline": SavedDeadline,
 }
 _KIND_NAMES: Final = {kind: name for name, kind in _KINDS.items()}
+
+
+def deadlines_in(records: Mapping[UnitName, SavedState]) -> dict[UnitName, SavedDeadline]:
+    """Return the deadlines by unit, from the records by file name."""
+    found = {subject_of(name): one for name, one in records.items() if isinstance(one, SavedDeadline)}
+    return {unit: one for unit, one in found.items() if one.reset_at}
 
 
 def non_default_fields(record: SavedState) -> dict[str, object]:

@@ -26,6 +26,7 @@ DRAIN: Final = UnitName("synod-drain.service")
 _UNCLEAR: Final = "unknown"
 _TEMPLATES: Final = (
     "synod-hold@", "synod-mirror@", "synod-bound@", "synod-gate@", "synod-await@", "synod-pending@",
+    "synod-ticket@",
 )  # fmt: skip
 
 
@@ -159,6 +160,11 @@ def hold_of(unit: UnitName) -> UnitName:
 def pending_of(unit: UnitName) -> UnitName:
     """Return the name of the pending target, which reveals a stop job while the unit's start is pending."""
     return UnitName(f"synod-pending@{unit}.target")
+
+
+def deadline_of(unit: UnitName) -> UnitName:
+    """Return the name of the saved state with the deadline of a unit's tickets. PID 1 has no such unit."""
+    return UnitName(f"synod-ticket@{unit}.target")
 
 
 def subject_of(unit: UnitName) -> UnitName:

@@ -209,7 +209,11 @@ class Handlers:
             case "drain":
                 return requests.LeaveForShutdown()
             case _:
-                return requests.Unmanage()
+                view = member.node.view
+                if not (view.ticket_deadlines or any(one.is_shared for one in view.state.tickets.values())):
+                    return requests.Unmanage()
+                seen = await self._agent.jobs.read(UnitName("synod.service"))
+                return requests.Unmanage(is_final=seen.job == "stop")
 
     # synodctl
 

@@ -13,16 +13,27 @@ Invariant 2: if the watchdog is armed, exclusive units are stopped in order befo
     units of a copy, always stop. As in engine/fencing/forced_stop.py, units and their parts are killed
     shortly before the deadline, and the watchdog stays armed if a required stop command has not succeeded.
     The holders of enforced locks count as exclusive units.
+Invariant 3: the units of expiring tickets always stop in that way, because nothing renews their leases.
 """
 
 import asyncio
 import logging
+from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import replace
 from typing import Final
 
 from synod.agent.local.control_socket import Client
 from synod.agent.local.jobs import RECHECK_SEC, JobRunner
-from synod.base.errors import CopyError, LostError, RefusedError, SupersededError, SynodError, TimedOutError
+from synod.base.errors import (
+    CopyError,
+    LostError,
+    RefusedError,
+    StorageError,
+    SupersededError,
+    SynodError,
+    TimedOutError,
+)
 from synod.base.exits import ExitStatus
 from synod.base.ids import UnitName
 from synod.base.messages import MessageId
@@ -35,7 +46,8 @@ from synod.host.systemd.manager import Manager
 from synod.host.watchdog import WatchdogFiles
 from synod.log.runtime.clock import now
 from synod.model.applications.local_locks import LockRefusal, LockState
-from synod.model.saved_state import SavedExclusiveRun
+from synod.model.saved_state import SavedExclusiveRun, SavedPerNodeRun, SavedState, deadlines_in
+from synod.model.unit_state import deadline_of
 
 STOP_SEC: Final = 300.0
 """How long units may take to stop before ``leave`` gives up. A working member has the same limit."""
@@ -70,8 +82,8 @@ class DegradedMode:
         self._manager = manager
         self._jobs = jobs
         self._exclusive: dict[UnitName, bool] = {}
-        self._incomplete: dict[UnitName, None] = {}
-        """The units that have stopped without the success of a required stop command."""
+        self._incomplete: dict[UnitName, UnitName] = {}
+        """The units and parts whose required stop command has not succeeded, each with its unit."""
         self._has_read = asyncio.Event()
         self._had_lease_file = gate_files.remove_lease()
         """If False, an earlier agent may have begun the stops, so a unit that is already down counts too."""
@@ -95,6 +107,8 @@ class DegradedMode:
         try:
             if self._watchdog.deadline is None and has_valid_grants:
                 self._revoke_locks(kill_at=None)
+                await self._yield_tickets()
+                self._require_tickets_ended()
             else:
                 await self.clear()
         except SynodError as error:
@@ -117,13 +131,42 @@ class DegradedMode:
         try:
             async with asyncio.timeout(STOP_SEC), asyncio.TaskGroup() as tasks:
                 tasks.create_task(self._await_lock_holders(kill_at))
+                tasks.create_task(self._yield_tickets())
                 for unit in [unit for unit, is_exclusive in units.items() if is_exclusive]:
-                    tasks.create_task(self._stop(unit))
+                    tasks.create_task(self._stop(unit, lambda: self._watchdog.deadline))
         except TimeoutError:
             raise TimedOutError("this node's units did not stop in time; see: systemctl list-jobs") from None
         if self._incomplete and self._watchdog.deadline is not None:
             raise RefusedError(f"a stop command of {', '.join(self._incomplete)} has not succeeded")
         self._watchdog.set_deadline(None)
+        self._require_tickets_ended()
+
+    async def _yield_tickets(self) -> None:
+        """Stop the units that have the deadline of a ticket, and remove that deadline if they are down."""
+        files, saved = self._gate_files, self._gate_files.saved_states()
+        deadlines = deadlines_in(saved)
+        if not deadlines:
+            return
+        await self._has_read.wait()
+        async with asyncio.TaskGroup() as tasks:
+            for unit in deadlines:
+                tasks.create_task(self._stop_for_ticket(unit, saved.get(unit, SavedPerNodeRun())))
+        failed = self._incomplete.values()
+        if not any(times.needs_reset or unit in failed for unit, times in deadlines.items()):
+            self._watchdog.set_ticket_deadline(None)
+            for unit in deadlines:
+                files.remove_saved_state(deadline_of(unit))
+
+    async def _stop_for_ticket(self, unit: UnitName, run: SavedState) -> None:
+        is_per_node = self._exclusive.get(unit) is False
+        if is_per_node and isinstance(run, SavedPerNodeRun) and (await self._jobs.read_retrying(unit)).is_up:
+            with suppress(StorageError):  # a full /run must not prevent the stop
+                self._gate_files.write_saved_state(unit, replace(run, is_start_pending=True))
+        await self._stop(unit, lambda: self._watchdog.ticket_deadline)
+
+    def _require_tickets_ended(self) -> None:
+        if self._watchdog.ticket_deadline is not None:
+            raise RefusedError("a unit of a ticket has not stopped cleanly, or has LossPolicy=fence")
 
     def _revoke_locks(self, kill_at: int | None) -> None:
         """Refuse the waiting requests and tell the holders. Without ``kill_at``, enforced locks stay."""
@@ -144,13 +187,13 @@ class DegradedMode:
                 self._jobs.kill_lock_holders()
             await asyncio.sleep(REPEAT_USEC / USEC_PER_SEC)
 
-    async def _stop(self, unit: UnitName) -> None:
+    async def _stop(self, unit: UnitName, reset_at: Callable[[], Usec | None]) -> None:
         """Close the gate, then stop the unit until it has no job and no process (docs/safety.md, 2.2)."""
         self._gate_files.remove_grant(unit)
         seen = await self._jobs.read_retrying(unit)
         live = [one.unit for one in (seen, *seen.parts) if not one.is_still]
         async with asyncio.TaskGroup() as tasks:
-            killing = tasks.create_task(self._kill_when_overdue(live or [unit]))
+            killing = tasks.create_task(self._kill_when_overdue(live or [unit], reset_at))
             while not seen.is_gone:
                 if not seen.is_still:
                     with suppress(SynodError):  # the unit is read again, whatever the job's result
@@ -161,10 +204,10 @@ class DegradedMode:
         for one in (seen, *seen.parts):
             was_stopped_for_lease = one.unit in live or not self._had_lease_file
             if one.has_failed_teardown or (one.is_stop_incomplete and was_stopped_for_lease):
-                self._incomplete[one.unit] = None
+                self._incomplete[one.unit] = unit
 
-    async def _kill_when_overdue(self, units: list[UnitName]) -> None:
-        while (deadline := self._watchdog.deadline) is not None:
+    async def _kill_when_overdue(self, units: list[UnitName], reset_at: Callable[[], Usec | None]) -> None:
+        while (deadline := reset_at()) is not None:
             await asyncio.sleep(max(deadline - KILL_USEC - now(), REPEAT_USEC) / USEC_PER_SEC)
             for unit in units:
                 self._jobs.kill(unit)

@@ -120,6 +120,8 @@ class Executor:
                 self._log_closed(effect)
             case effects.SetWatchdog(until=until):
                 self._watchdog.set_deadline(until)
+            case effects.SetTicketWatchdog(until=until):
+                self._watchdog.set_ticket_deadline(until)
             case effects.Fence(order=order, target=target, action=action):
                 self._fencer.fence(order, target, action)
             case _:
@@ -142,8 +144,9 @@ class Executor:
         match effect:
             case effects.WriteGrant(unit=unit, instance=instance, epoch=epoch, source=source):
                 grant = Grant(
-                    unit=unit, instance=instance, epoch=epoch, incarnation=self._boot, source=source
-                )
+                    unit=unit, instance=instance, epoch=epoch, incarnation=self._boot, source=source,
+                    tenures=effect.tenures,
+                )  # fmt: skip
                 self._gate_files.write_grant(grant)
             case effects.RemoveGrant(unit=unit):
                 self._gate_files.remove_grant(unit)

@@ -104,7 +104,7 @@ class Authorization:
                 | messages.Announce() | messages.Ready() | messages.Barrier() | messages.BarrierDone()
                 | messages.RemoteJob() | messages.RemoteJobDone() | messages.PrefetchHint()
                 | messages.Reachability() | messages.FenceDone() | messages.StateChecksum()
-                | messages.ManualFenceDone()
+                | messages.ManualFenceDone() | messages.TicketLeaseRequest() | messages.TicketLeaseReply()
             ):  # fmt: skip
                 right = Right.MEMBER
             case messages.FenceOrder():

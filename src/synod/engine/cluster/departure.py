@@ -207,7 +207,9 @@ class Departure:
 
     @property
     def _has_claims(self) -> bool:
-        return bool(self._view.state.applications.locks.claims_of(self._view.me))
+        state, me = self._view.state, self._view.me
+        is_user = any(me in ticket.users for ticket in state.tickets.values())
+        return is_user or bool(state.applications.locks.claims_of(me))
 
     def reconcile(self) -> None:
         """Reply to the clients whose condition now holds, and advance a leave."""
@@ -305,7 +307,7 @@ class Departure:
             return True  # it is not registered, and there is nothing to protect
         row = view.state.nodes.get(view.me)
         if view.is_registered and (row is None or row.state is NodeState.UNMANAGED):
-            return not self._is_awaited()
+            return not self._is_awaited() and (self._proposals.is_idle or not view.is_agent_ending)
         # With an expiring lease, a disarmed watchdog means that all exclusive units have stopped.
         return view.must_stop_exclusive or (view.is_quorum_ending and not self._is_quorate())
 
@@ -474,7 +476,7 @@ class Departure:
             is_waiting = seen.active == "deactivating" or seen.job or unit in view.stop_failed
             if spec.is_exclusive and not seen.is_down and not is_waiting:
                 view.jobs.stop(unit)
-        if not self._may_run_any() and not self._may_watchdog_fire():
+        if not (self._may_run_any() or self._may_watchdog_fire() or view.ticket_deadlines):
             self._finish_leave(DepartureInput.UNITS_STOPPED)
 
     def _left_settled(self, change: Change | None) -> None:
@@ -545,7 +547,7 @@ class Departure:
         """Return what a leave waits for, to follow "waiting for"."""
         if not self._is_forced and not self._is_quorate():
             return "a quorum; to leave without it, run: synodctl leave --force"
-        units = self._units_to_stop(is_forced=self._is_forced)
+        units = self._units_to_stop(is_forced=self._is_forced) or list(self._view.lapsed)
         if self._view.enforced_locks and not units:
             return "the holders of locks; see: synodctl list-locks"
         if units or self._is_forced:

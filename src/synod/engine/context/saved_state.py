@@ -13,6 +13,7 @@ from synod.engine.context.view import NodeView
 from synod.engine.protocol.effects import WriteSavedState
 from synod.model.saved_state import (
     SavedBoundTarget,
+    SavedDeadline,
     SavedExclusiveRun,
     SavedGate,
     SavedHold,
@@ -20,11 +21,13 @@ from synod.model.saved_state import (
     SavedPerNodeRun,
     SavedRun,
     SavedState,
+    deadlines_in,
     non_default_fields,
 )
-from synod.model.unit_state import bound_of, gate_of, hold_of, pending_of, subject_of
+from synod.model.unit_state import bound_of, deadline_of, gate_of, hold_of, pending_of, subject_of
 
 NO_GATE: Final = SavedGate()
+NO_DEADLINE: Final = SavedDeadline()
 NO_HOLD: Final = SavedHold()
 NO_BOUND_TARGET: Final = SavedBoundTarget()
 NO_PENDING_TARGET: Final = SavedPendingTarget()
@@ -56,6 +59,11 @@ class SavedStates:
         """The units whose hold is still waiting although the stop request is committed."""
         holds = (name for name, record in self._records.items() if isinstance(record, SavedHold))
         return [unit for unit in map(subject_of, holds) if self.hold(unit).is_committed]
+
+    @property
+    def deadlines(self) -> dict[UnitName, SavedDeadline]:
+        """The deadlines of the units with expiring tickets."""
+        return deadlines_in(self._records)
 
     def run(self, unit: UnitName) -> SavedRun:
         """Return a unit's own record. Its kind (exclusive or per-node) is outdated if Instances= changed."""
@@ -102,4 +110,6 @@ class SavedStates:
             return bound_of(unit), self.bound_target(unit)
         if isinstance(record, SavedPendingTarget):
             return pending_of(unit), self.pending_target(unit)
+        if isinstance(record, SavedDeadline):
+            return deadline_of(unit), self._records.get(deadline_of(unit), NO_DEADLINE)
         return unit, self.run(unit)

@@ -54,7 +54,6 @@ class NodeView:
         """The feature level that this agent supports."""
         self.outbox: Final = Outbox(me)
         self.jobs: Final = JobTracker(self.outbox, stops, lambda: self.now, self.observed)
-
         self.now = Usec(0)
         self.state = ClusterState()
         self._fencers: Final[dict[NodeName, None]] = {}
@@ -80,14 +79,13 @@ class NodeView:
         """The observed units that have a stop job."""
 
         # The setters and share methods below describe these fields and name their owners.
-        self.is_registered = self.is_announcing_watchdog = False
+        self.is_registered = self.is_announcing_watchdog = self.is_agent_ending = self.is_child = False
         self.lease_state = LeaseState.NONE
         self.may_announce_watchdog = True
         self.is_watchdog_running: bool | None = None
         self.is_self_fencing = self.is_shutting_down = self.is_leaving = self.is_quorum_ending = False
         self.connected: Mapping[NodeName, None] = {}
         self.detours: Mapping[NodeName, Mapping[NodeName, None]] = {}
-        self.is_child = False
         self.parent: NodeName | None = None
         self.children: Mapping[NodeName, object] = {}
         self.relayed: Mapping[NodeName, NodeRoute] = {}
@@ -95,6 +93,9 @@ class NodeView:
         self.stop_failed: Mapping[UnitName, None] = {}
         self.enforced_locks: Mapping[int, None] = {}
         self.overdue: Mapping[UnitName, None] = {}
+        self.ticket_deadlines: Mapping[UnitName, object] = {}
+        self.unleased: Mapping[UnitName, None] = {}
+        self.lapsed: Mapping[UnitName, None] = {}
         self.open_gates: Mapping[UnitName, Epoch] = {}
         self.past_gate: Mapping[UnitName, object] = {}
         self.releasing_claims: Mapping[UnitName, None] = {}
@@ -184,6 +185,19 @@ class NodeView:
     def share_overdue(self, units: Mapping[UnitName, None]) -> None:
         """Publish the units that had not stopped at the lease's kill age, and have not stopped since."""
         self.overdue = units
+
+    # The next two methods belong to deadman.py and agent_stop.py in tickets/
+
+    def share_ticket_units(
+        self, deadlines: Mapping[UnitName, object], unleased: Mapping[UnitName, None],
+        lapsed: Mapping[UnitName, None],
+    ) -> None:  # fmt: skip
+        """Publish the units for which ticket leases arm the watchdog, prevent a start, or require a stop."""
+        self.ticket_deadlines, self.unleased, self.lapsed = deadlines, unleased, lapsed
+
+    def set_agent_ending(self) -> None:
+        """Record that no agent will renew this node's ticket leases, because synod.service is stopping."""
+        self.is_agent_ending = True
 
     # Owned by applications/locks.py
 
@@ -382,6 +396,16 @@ class NodeView:
         own, spec = self.specs.get(unit), self.spec(unit)
         return (spec is not None and spec.is_exclusive) or (own is not None and own.is_exclusive)
 
+    def tickets_of(self, unit: UnitName) -> tuple[str, ...]:
+        """Return the tickets of the adopted and of this node's annotation, with duplicates."""
+        own, row = self.specs.get(unit), self.state.rows.get(unit)
+        return (row.spec.tickets if row and row.spec else ()) + (own.tickets if own else ())
+
+    def shared_tickets_of(self, unit: UnitName) -> list[str]:
+        """List those of them that the ticket registry decides, in the order of Ticket=."""
+        names, known = dict.fromkeys(self.tickets_of(unit)), self.state.tickets
+        return [name for name in names if name in known and known[name].is_shared]
+
     @property
     def has_outdated_files(self) -> bool:
         """Whether this node has yet to install files that were distributed while it was absent."""
@@ -407,9 +431,9 @@ class NodeView:
         That is the case if other nodes may take over this node's exclusive units, or if the unit has
         OnQuorumLoss=stop and the cluster is not paused. The first case does not check the unit, so the
         result is then also true for a per-node unit, which the lease does not stop. An overdue unit must
-        stop even after a renewal.
+        stop even after a renewal. The end of a ticket lease stops units of both kinds.
         """
-        if unit in self.overdue:
+        if unit in self.overdue or unit in self.lapsed:
             return True
         if self.lease_state is not LeaseState.EXPIRING:
             return self.lease_state is LeaseState.EXPIRING_MUST_STOP

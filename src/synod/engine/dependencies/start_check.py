@@ -140,7 +140,7 @@ class StartCheck:
         spec = self._view.spec(unit)
         if spec is None or self._view.is_leaving or self._view.is_shutting_down or unit in self._unprepared:
             return False
-        if spec.is_exclusive and self._view.must_stop_for_lease(unit):
+        if unit in self._view.unleased or (spec.is_exclusive and self._view.must_stop_for_lease(unit)):
             return False
         if self._view.row(unit).lacks and not self._view.is_without_hold(unit):
             return False

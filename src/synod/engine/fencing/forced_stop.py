@@ -75,14 +75,19 @@ class ForcedStops:
         view = self._view
         self._repeat_at = Usec(view.now + REPEAT_USEC)
         for unit in self._left():
-            view.outbox.put(KillUnit(unit=unit))
-            if unit not in self._overdue and unit not in view.stop_failed:
-                self._overdue[unit] = None
-                text = (
-                    f"'{unit}' has not stopped, and the lease is about to end: killing its processes, "
-                    "unless it has a stop command that must succeed."
-                )
-                view.outbox.report(MessageId.STOP_OVERDUE, PRIORITY_WARNING, text, unit)
+            self.kill(unit)
+
+    def kill(self, unit: UnitName) -> None:
+        """Kill a unit at the kill age of this node's lease or of a ticket lease."""
+        view = self._view
+        view.outbox.put(KillUnit(unit=unit))
+        if unit not in self._overdue and unit not in view.stop_failed:
+            self._overdue[unit] = None
+            text = (
+                f"'{unit}' has not stopped, and the lease is about to end: killing its processes, "
+                "unless it has a stop command that must succeed."
+            )
+            view.outbox.report(MessageId.STOP_OVERDUE, PRIORITY_WARNING, text, unit)
 
     def reconcile(self) -> None:
         """Compare the units with their observed states. Call this before the watchdog is reconciled."""

@@ -96,7 +96,8 @@ class StopRequests:
     def handle(self, client: int, request: HoldRequest) -> None:
         """Accept a hold's request."""
         cause = self._causes.at_arrival(request)
-        is_urgent = cause is not None and self._view.must_stop_exclusive and self._view.are_units_read
+        must_stop = self._view.must_stop_exclusive or bool(self._view.lapsed)
+        is_urgent = cause is not None and must_stop and self._view.are_units_read
         if self._view.can_classify_stops or is_urgent:
             self._classify(client, request, cause)
         else:

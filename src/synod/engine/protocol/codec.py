@@ -34,6 +34,8 @@ from synod.engine.protocol.messages import (
     RouteLost,
     RouteUpdates,
     StateChecksum,
+    TicketLeaseReply,
+    TicketLeaseRequest,
 )
 from synod.log.protocol.codec import MESSAGE_BYTES_MAX, TAGS
 from synod.log.protocol.messages import Message
@@ -65,6 +67,8 @@ _CODEC: Final = Codec(
         56: Routed,
         100: ManualFence,
         101: ManualFenceDone,
+        126: TicketLeaseRequest,
+        127: TicketLeaseReply,
     },
     max_bytes=MESSAGE_BYTES_MAX,
 )

@@ -141,6 +141,8 @@ class WriteGrant:
     epoch: Epoch
     source: str = ""
     """The node of the instance that this instance replaces, and which runs until this instance is up."""
+    tenures: tuple[int, ...] = ()
+    """The tenure of each shared ticket of the unit."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -260,6 +262,13 @@ class SetWatchdog:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class SetTicketWatchdog:
+    """As SetWatchdog, for the deadline of the ticket leases. The earlier of the two deadlines applies."""
+
+    until: Usec | None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class WriteIncarnation:
     """Save this node's incarnation until the next boot."""
 
@@ -355,6 +364,7 @@ Effect = (
     | Extend
     | Report
     | SetWatchdog
+    | SetTicketWatchdog
     | WriteIncarnation
     | Fence
     | PowerOffMachine

@@ -299,7 +299,7 @@ class RouteUpdates:
 
 Routable = (
     Barrier | BarrierDone | RemoteJob | RemoteJobDone | FenceOrder | FenceDone | ManualFence
-    | ManualFenceDone
+    | ManualFenceDone | TicketLeaseRequest | TicketLeaseReply
 )  # fmt: skip
 """The messages for a single node that parents pass on."""
 
@@ -316,7 +316,10 @@ class Routed:
 
 Relayable = Announce | Ready | Barrier | BarrierDone | RemoteJob | RemoteJobDone | RouteUpdates
 """The messages that may be relayed through another node."""
-Safety = LeaseRequest | LeaseReply | Reachability | FenceOrder | FenceDone | ManualFence | ManualFenceDone
+Safety = (
+    LeaseRequest | LeaseReply | Reachability | FenceOrder | FenceDone | ManualFence | ManualFenceDone
+    | TicketLeaseRequest | TicketLeaseReply
+)  # fmt: skip
 """The messages that a takeover depends on."""
 PeerMessage = Relayable | Safety | PrefetchHint | StateChecksum | MeshUpdate | ParentStatus | Attach | Routed
 

@@ -87,6 +87,9 @@ class LeaveForShutdown:
 class Unmanage:
     """synod.service is stopping. The units keep running, unless the machine is shutting down."""
 
+    is_final: bool = False
+    """Whether this is no restart, so that the units of expiring tickets must stop."""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class InitRequest:

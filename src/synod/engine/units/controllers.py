@@ -72,6 +72,16 @@ class Controllers:
             self.per_node.reconcile(unit)
         self._publisher.reconcile(unit)
 
+    def stop_lapsed(self, units: dict[UnitName, None]) -> None:
+        """Stop those of the units whose ticket lease is ending, whether or not the log is current."""
+        for unit in self._view.lapsed:
+            if unit not in units or not self._view.are_units_read:
+                continue
+            if unit in self.exclusive.granted():
+                self.exclusive.stop_for_lease(unit)
+            else:
+                self.per_node.stop_for_ticket(unit)
+
     def _runs_again(self, unit: UnitName) -> bool:
         """Whether a unit that was stopped with its provider is running again, however it was started."""
         observed, provider = self._view.observed(unit), self._barriers.stopped_by[unit]

@@ -32,10 +32,10 @@ class Gates:
         self._proposals = proposals
         self._open = dict(found_open)
         view.share_open_gates(self._open)
-        self._sources: dict[UnitName, str] = {}
-        """The ``WriteGrant.source`` last written for each open gate.
+        self._values: dict[UnitName, tuple[str, tuple[int, ...]]] = {}
+        """The source and the tenures last written for each open gate.
 
-        The file is rewritten when the source changes, because a later start must not read an outdated value.
+        The file is rewritten when they change, because a later start must not read an outdated value.
         """
 
     def set(self, unit: UnitName, grant: Grant, *, is_open: bool) -> None:
@@ -49,11 +49,12 @@ class Gates:
             self.close(unit)
             return
         source = self._view.row(unit).source_of(grant)
-        if self._open.get(unit) != grant.epoch or self._sources.get(unit, "") != source:
-            self._open[unit], self._sources[unit] = grant.epoch, source
-            self._view.outbox.put(
-                WriteGrant(unit=unit, instance=grant.instance, epoch=grant.epoch, source=source)
-            )
+        tenures = tuple(self._view.state.tickets[name].tenure for name in self._view.shared_tickets_of(unit))
+        if self._open.get(unit) != grant.epoch or self._values.get(unit, ("", ())) != (source, tenures):
+            self._open[unit], self._values[unit] = grant.epoch, (source, tenures)
+            self._view.outbox.put(WriteGrant(
+                unit=unit, instance=grant.instance, epoch=grant.epoch, source=source, tenures=tenures
+            ))  # fmt: skip
 
     def close(self, unit: UnitName) -> None:
         """Close a gate, and mark its unit as stale, so that its state is read again.
@@ -61,7 +62,7 @@ class Gates:
         If a start has passed the gate, every later reading of the unit shows that, because PID 1 checks the
         conditions and changes the unit's state in a single step.
         """
-        self._sources.pop(unit, None)
+        self._values.pop(unit, None)
         if self._open.pop(unit, None) is not None:
             self._view.outbox.put(RemoveGrant(unit=unit))
             self._view.jobs.invalidate(unit)

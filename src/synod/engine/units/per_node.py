@@ -315,6 +315,17 @@ class PerNodeController:
         if is_requested:
             self._requested_stops[unit] = None
 
+    def stop_for_ticket(self, unit: UnitName) -> None:
+        """Stop an instance that has no grant. A per-node instance starts again under a new ticket lease."""
+        view, seen = self._view, self._view.observed(unit)
+        self._gates.close(unit)
+        is_stopping = seen.job == "stop" or view.jobs.is_being_stopped(unit) or view.is_shutting_down
+        is_due = not (seen.is_down or seen.is_unclear or is_stopping or unit in view.stop_failed)
+        if is_due and self._barriers.is_clear(unit):
+            if not view.is_exclusive(unit):
+                self.wanted_at_boot(unit)
+            view.jobs.stop(unit)
+
     def _propagate_stop(self, unit: UnitName, seen: LocalUnit) -> None:
         """Stop an instance when the log begins to record that it stopped with another unit.
 

@@ -151,7 +151,7 @@ class OrderChecker(Checker):
         if machine.agent is not None and not machine.agent.node.log_core.quorate:
             self._alone[machine.name] = self._clock.now
         view = machine.agent.node.view if machine.agent is not None else None
-        is_short_of_time = view is not None and bool(view.is_lease_expiring or view.overdue)
+        is_short_of_time = view is not None and bool(view.is_lease_expiring or view.overdue or view.lapsed)
         if view is not None and is_short_of_time and any(map(view.must_stop_for_lease, machine.specs)):
             for other in self._machines:
                 if other != machine.name and (not view.is_in_contact(other) or view.overdue):

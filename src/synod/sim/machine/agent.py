@@ -70,6 +70,7 @@ class Machine(Protocol):
     disk: Disk
     services: ServiceManager
     watchdog: Watchdog
+    ticket_watchdog: Watchdog
     hardware_watchdog_usec: Usec
     files: UnitFiles
     locks: LockClients
@@ -343,10 +344,10 @@ class Agent:
         for waiter, exited in unread.items():
             self.serve(waiter, exited)
 
-    def stop(self, done: Callable[[], None]) -> None:
+    def stop(self, done: Callable[[], None], *, is_final: bool = False) -> None:
         """Request an orderly stop of the agent, which leaves the units running."""
         self._stop_client = self._enter(lambda _status, _text: done())
-        self.step(events.RequestReceived(client=self._stop_client, request=Unmanage()))
+        self.step(events.RequestReceived(client=self._stop_client, request=Unmanage(is_final=is_final)))
 
     # Effects
 
@@ -393,6 +394,8 @@ class Agent:
                 machine.log_closed(effect)
             case effects.SetWatchdog(until=until):
                 machine.set_watchdog(until)
+            case effects.SetTicketWatchdog(until=until):
+                machine.ticket_watchdog.set_deadline(until)
             case effects.Fence(order=order, target=target, action=action):
                 self._fence(order, target, action)
             case effects.WriteIncarnation(boot=boot):

@@ -124,6 +124,8 @@ class Machine:
         self.hardware_watchdog_usec = Usec(0)
         """The timeout of the hardware watchdog that PID 1 pings, or 0."""
         self.watchdog = self._new_watchdog()
+        self.ticket_watchdog = self._new_watchdog()
+        """The second deadline of the same process."""
         self.services = self._new_services()
 
     def drift(self, clock: Clock, ppm: int) -> None:
@@ -152,6 +154,7 @@ class Machine:
         self._agents = 0
         self.run.clear()
         self.services, self.watchdog = self._new_services(), self._new_watchdog()
+        self.ticket_watchdog = self._new_watchdog()
         self.is_agent_wanted, self.is_going_down, self.is_reexecuting = True, False, False
         services, delay = self.services, self.rng.between(20, 300) * USEC_PER_MSEC
         self.start_agent_later(delay)
@@ -319,12 +322,12 @@ class Machine:
 
         self.clock.after(min(span, hang), go_on)
 
-    def stop_agent(self, done: Callable[[], None] = lambda: None) -> None:
-        """Stop the agent as systemctl does. The units keep running."""
+    def stop_agent(self, done: Callable[[], None] = lambda: None, *, is_restart: bool = False) -> None:
+        """Stop or restart the agent as systemctl does."""
         agent = self.agent
         if agent is None:
             return
-        self.is_agent_wanted = False
+        self.is_agent_wanted = is_restart
 
         def stopped() -> None:
             if self.agent is agent:
@@ -332,7 +335,7 @@ class Machine:
                 self.start_agent_later(RETRY_USEC)  # a waiter may have requested it meanwhile
             done()
 
-        agent.stop(stopped)
+        agent.stop(stopped, is_final=not is_restart)
 
     def _end_agent(self, *, is_silent: bool) -> None:
         agent, self.agent = self.agent, None
@@ -430,9 +433,13 @@ class Machine:
 
     def set_watchdog_running(self, *, is_running: bool) -> None:
         """Freeze the watchdog's process, or let it continue. The agent notices that immediately."""
-        self.watchdog.set_running(is_running=is_running)
+        self._set_watchdog_process(is_running=is_running)
         if self.agent is not None:
             self.agent.step(events.WatchdogChecked(is_running=is_running))
+
+    def _set_watchdog_process(self, *, is_running: bool) -> None:
+        self.watchdog.set_running(is_running=is_running)
+        self.ticket_watchdog.set_running(is_running=is_running)
 
     def set_hardware_watchdog(self, timeout: int) -> None:
         """Change RuntimeWatchdogSec=, in microseconds. The agent notices that immediately."""
@@ -449,7 +456,7 @@ class Machine:
         if agent is None or agent.is_frozen or not watchdog.is_running:
             return
         agent.freeze()
-        watchdog.set_running(is_running=False)
+        self._set_watchdog_process(is_running=False)
         lasts = min(span, 2 * self.hardware_watchdog_usec or span)
 
         def end() -> None:
@@ -458,7 +465,7 @@ class Machine:
             if lasts < span:
                 self.reset()
             elif self.agent is agent:
-                watchdog.set_running(is_running=True)
+                self._set_watchdog_process(is_running=True)
                 agent.thaw()
             else:
                 self.set_watchdog_running(is_running=True)

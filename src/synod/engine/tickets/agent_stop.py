@@ -1,0 +1,78 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""``systemctl stop synod`` on a node that runs units of an expiring ticket (docs/safety.md, 3.15).
+
+Nothing will renew their ticket leases, and no entry in this cluster's log makes another site wait. So these
+units stop before the agent commits ``unmanaged``. Their grants are released after that entry, because the
+leader would otherwise return them to this node.
+"""
+
+from typing import Final
+
+from synod.base.exits import ExitStatus
+from synod.base.ids import UnitName
+from synod.base.usec import Usec
+from synod.engine.cluster.departure import CHECK_USEC, EXTENSION_USEC, LEAVE_USEC, Departure
+from synod.engine.context.proposals import Proposals
+from synod.engine.context.view import NodeView
+from synod.engine.protocol.effects import Extend, Reply
+from synod.model.commands import NodeState, Release, StopReason
+
+
+class AgentStop:
+    """Delays the stop of the agent. Owns the view's ``is_agent_ending``, which deadman.py obeys."""
+
+    def __init__(self, view: NodeView, proposals: Proposals, departure: Departure) -> None:
+        self._view = view
+        self._proposals = proposals
+        self._departure = departure
+        self._clients: Final[dict[int, Usec]] = {}
+        self._stopped: list[UnitName] = []
+        self._check_at = Usec(0)
+
+    @property
+    def deadline(self) -> Usec | None:
+        """When the timeout of synod.service is extended again."""
+        return self._check_at if self._clients else None
+
+    def handle(self, client: int, *, is_final: bool) -> None:
+        """Reply when the agent may exit. ``is_final`` is False for a restart, which stops no unit."""
+        view = self._view
+        has_expiry = view.ticket_deadlines or any(one.expiry_usec for one in view.state.tickets.values())
+        if not (is_final and has_expiry) or view.is_shutting_down:
+            self._departure.unmanage(client)
+            return
+        view.set_agent_ending()
+        self._stopped += view.ticket_deadlines
+        self._clients[client], self._check_at = Usec(view.now + LEAVE_USEC), view.now
+
+    def tick(self) -> None:
+        """Extend the timeout of synod.service, or give up."""
+        view = self._view
+        self._check_at = Usec(view.now + CHECK_USEC)
+        for client, until in list(self._clients.items()):
+            if until > view.now:
+                view.outbox.put(Extend(client=client, span=EXTENSION_USEC))
+                continue
+            del self._clients[client]
+            text = f"{', '.join(view.ticket_deadlines)} did not stop: the watchdog will reset this node"
+            view.outbox.put(Reply(client=client, status=ExitStatus.FAILURE, text=text))
+
+    def reconcile(self) -> None:
+        """Continue when the units are down. Call this before the departure is reconciled."""
+        view = self._view
+        if not view.is_agent_ending or view.ticket_deadlines:
+            return
+        while self._clients:
+            self._departure.unmanage(self._clients.popitem()[0])
+        node = view.state.nodes.get(view.me)
+        if not view.is_registered or node is None or node.state is not NodeState.UNMANAGED:
+            return
+        while self._stopped:
+            row = view.row(self._stopped.pop())
+            grant, is_down = row.grant_on(view.me), view.observed(row.unit).is_still
+            if grant is not None and is_down and not (row.is_left_alone or view.may_be_starting(row.unit)):
+                release = Release(
+                    unit=row.unit, node=view.me, epoch=grant.epoch, ending=StopReason.STOPPED,
+                    reason="the agent was stopped", was_up=row.has_been_up,
+                )  # fmt: skip
+                self._proposals.put(release, lambda _: None)
