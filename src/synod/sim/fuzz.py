@@ -24,7 +24,7 @@ from synod.model.placement import Affinity, Share, Use
 from synod.model.rows import DEFAULT_LEASE_USEC
 from synod.model.spec import Reaction, UnitSpec
 from synod.sim.convergence import agree, converge, repair_all
-from synod.sim.core.clock import Rng
+from synod.sim.core.clock import DRIFT_PPM_MAX, Rng
 from synod.sim.core.linearizability import UndecidedError
 from synod.sim.core.schedules import choose, name_fuzz_run
 from synod.sim.core.violation import StuckError, ViolationError
@@ -44,9 +44,6 @@ MAINTENANCE_CHANCE: Final = 0.1
 """The fraction of fuzz runs that get each kind of paused outage. These outlast a lease, and so are slow."""
 TWO_TIERS_EVERY: Final = 8
 """The last of each eight seeds has parents and children. Such runs have more nodes, and are slower."""
-DRIFT_PPM_MAX: Final = 4900
-"""Two clocks differ by less than 1 % in speed."""
-
 SHORT_REST_USEC: Final = 2 * USEC_PER_SEC
 LONG_REST_USEC: Final = 12 * USEC_PER_SEC
 """Longer than a mirror lingers; most seeds skip this wait to leave time for other runs."""

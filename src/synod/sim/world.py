@@ -65,9 +65,12 @@ class World:
         specs: Iterable[UnitSpec] = (),
         *,
         make_node: MakeNode = Node,
+        clock: Clock | None = None,
+        checkers: Iterable[Checker] = (),
     ) -> None:
+        """Several worlds that are sites share a ``clock``, and additional ``checkers``."""
         self.seed = seed
-        self.clock = Clock()
+        self.clock = clock or Clock()
         self.rng = Rng("world", seed)
         self.network = Network(self.clock, self.rng.fork("network"))
         self.machines: dict[NodeName, Machine] = {}
@@ -104,6 +107,7 @@ class World:
             self.locks,
             self.floods,
             self.maintenance,
+            *checkers,
         )
         for name in map(NodeName, nodes):
             rng = self.rng.fork("machine", name)
@@ -304,7 +308,7 @@ class World:
 
     def _trace_event(self, machine: Machine, event: events.Event) -> None:
         # Most events are ticks, messages and log writes. The trace records only their type.
-        if isinstance(event, events.Tick | events.Received | events.Persisted):
+        if isinstance(event, events.Tick | events.Received | events.Persisted | events.SiteReceived):
             self._trace.add(self.clock.now, machine.name, type(event))
         else:
             self._note("{} <- {}", machine.name, event)
@@ -315,7 +319,7 @@ class World:
                 # Omit the contents: only a new agent's use of the saved state is behaviour, not its format.
                 self._trace.add(self.clock.now, machine.name, type(effect), effect.unit)
                 self._say("{} -> {}", machine.name, effect)
-            elif not isinstance(effect, effects.Send | Persist):
+            elif not isinstance(effect, effects.Send | Persist | effects.SendToSite):
                 self._note("{} -> {}", machine.name, effect)
 
     def moved(self, machine: Machine, unit: UnitName, old: str, new: str) -> None:

@@ -14,6 +14,8 @@ from typing import Final, Protocol, TypeVar
 from synod.base.usec import Usec
 
 PPM: Final = 1_000_000
+DRIFT_PPM_MAX: Final = 4900
+"""Two clocks differ by less than 1 % in speed."""
 Choice = TypeVar("Choice")
 TICKS_MAX: Final = 200
 """The most consecutive alarms at the same time. More indicate a bug in a state machine's deadline."""
@@ -90,19 +92,20 @@ class Clock:
 class DriftingClock:
     """One machine's clock, which runs at nearly the speed of the world's."""
 
-    def __init__(self, world: Clock, ppm: int) -> None:
-        """Run ``ppm`` parts per million faster than the world."""
+    def __init__(self, world: Clock, ppm: int, offset_usec: int = 0) -> None:
+        """Run ``ppm`` parts per million faster than the world, and begin ``offset_usec`` ahead of it."""
         self._world = world
         self._ppm = ppm
+        self._offset_usec = offset_usec
 
     @property
     def now(self) -> Usec:
         """The current time on this machine's clock."""
-        return Usec(self._world.now * (PPM + self._ppm) // PPM)
+        return Usec(self._world.now * (PPM + self._ppm) // PPM + self._offset_usec)
 
     def after(self, delay: int, action: Callable[[], None]) -> None:
         """Schedule an action ``delay`` microseconds from now on this clock; earlier times run first."""
-        due = self.now + max(0, delay)
+        due = self.now - self._offset_usec + max(0, delay)
         self._world.after(-(-due * PPM // (PPM + self._ppm)) - self._world.now, action)
 
 

@@ -97,6 +97,7 @@ class Machine(Protocol):
 
     ask_service: Callable[[Ask | CancelRequests], None]
     """Sends a request to the external service that keeps the log, if there is one."""
+    send_to_site: Callable[[effects.SendToSite], None]
     log_closed: Callable[[effects.LogClosed], None]
     """Switches this node to the next log, after the current log was closed."""
     switch_off: Callable[[NodeName, str], None]
@@ -375,7 +376,7 @@ class Agent:
             case effects.KillUnit(unit=unit):
                 self.bus.kill(unit)
             case effects.SendToSite():
-                pass  # there is no link
+                machine.send_to_site(effect)
             case effects.KillLockHolders():
                 machine.locks.kill_overdue()
             case effects.ResetFailedUnit(unit=unit):

@@ -120,6 +120,7 @@ class Machine:
         self.switch_off: Callable[[NodeName, str], None] = lambda _, __: None
         """Powers off the target of a working fence device."""
         self.ask_service: Callable[[Ask | CancelRequests], None] = lambda _: None
+        self.send_to_site: Callable[[effects.SendToSite], None] = lambda _: None
         self.log_closed: Callable[[effects.LogClosed], None] = lambda _: None
         self.hardware_watchdog_usec = Usec(0)
         """The timeout of the hardware watchdog that PID 1 pings, or 0."""
@@ -128,9 +129,9 @@ class Machine:
         """The second deadline of the same process."""
         self.services = self._new_services()
 
-    def drift(self, clock: Clock, ppm: int) -> None:
+    def drift(self, clock: Clock, ppm: int, offset_usec: int = 0) -> None:
         """Let the machine's clock run faster or slower than the world's, before it is switched on."""
-        self.clock = DriftingClock(clock, ppm)
+        self.clock = DriftingClock(clock, ppm, offset_usec)
         self.disk = Disk(self.clock, self.rng)
 
     @property
