@@ -12,6 +12,7 @@ from typing import Any, Final
 
 from fuzz.values import NODES, UNITS, Builder, apply_commands, cluster, command_for
 from synod.agent.member.inquiry import REPORTS, Report
+from synod.agent.sites import wire as sites
 from synod.base.codec import MalformedError
 from synod.base.errors import ConfigError, LostError, PeerError, RefusedError, UsageError
 from synod.base.ids import Index, Term
@@ -180,6 +181,7 @@ TARGETS: Final = {
         lambda data: merge_blocks([data, data]), (MalformedError,), lambda: [encode_block([b"", b"x"])]
     ),
     "inquiry": _codec(REPORTS.decode, REPORTS.encode, Report),
+    "site-links": _codec(sites.MESSAGES.decode, sites.MESSAGES.encode, sites.Message),
     "join-request": _codec(join.NODE_CODEC.decode, join.NODE_CODEC.encode, join.JoinRequest),
     "join-reply": _codec(
         join.MEMBER_CODEC.decode, join.MEMBER_CODEC.encode, join.Greeting | join.JoinReply | join.JoinRefusal

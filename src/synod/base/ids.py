@@ -28,6 +28,8 @@ UNIT_TYPES: Final = (
     "service", "socket", "target", "mount", "automount", "swap", "timer", "path", "slice", "scope", "device",
 )  # fmt: skip
 UNIT_NAME_LENGTH_MAX: Final = 255
+SITE_TOKEN_PREFIX: Final = "site-"  # noqa: S105 (no secret)
+"""Begins a token with which a whole cluster joins the sites, and the id of that token."""
 
 _UNIT = re.compile(r"[A-Za-z0-9:_.\\@-]+\.(?:" + "|".join(UNIT_TYPES) + ")")
 _TICKET = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.:-]{0,62}")

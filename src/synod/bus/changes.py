@@ -25,19 +25,21 @@ def _list(is_valid: Check) -> Check:
     return lambda value: isinstance(value, list) and len(value) <= ITEMS_MAX and all(map(is_valid, value))
 
 
+_TICKET_VERBS: Final = ("grant", "revoke", "move", "standby", "activate")
 _PARAMETERS: Final[dict[str, tuple[str, Check]]] = {
     "unit": ("a unit name with its suffix", _text(is_unit_name)),
     "units": (f"a list of up to {ITEMS_MAX} unit names", _list(_text(is_unit_name))),
     "node": ("a node name", _text(is_node_name)),
     "ticket": ("a ticket name", _text(is_ticket_name)),
-    "verb": ("a ticket operation", lambda value: value in ("grant", "revoke", "standby", "activate")),
+    "verb": ("a ticket operation", lambda value: value in _TICKET_VERBS),
+    "site": ("a site name", _text(is_node_name)),
     "name": ("the name of an attribute", _text(str.isprintable)),
     "value": ("the value of an attribute", _text(str.isprintable)),
     "ids": (f"a list of up to {ITEMS_MAX} alarm IDs", _list(lambda value: type(value) is int)),
     "wait": ("a boolean", lambda value: isinstance(value, bool)),
     "runtime": ("a boolean", lambda value: isinstance(value, bool)),
 }
-_DETAILS: Final = {"unit": "unit", "node": "node", "ticket": "ticket", "verb": "verb", "name": "attribute"}
+_DETAILS: Final = {name: name for name in ("unit", "node", "ticket", "site", "verb")} | {"name": "attribute"}
 """The names under which polkit's rules see the parameters."""
 
 

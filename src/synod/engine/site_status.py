@@ -2,11 +2,11 @@
 """Describes the sites and the shared tickets, as this cluster's leader has last saved them."""
 
 from synod.engine.unit_status import Json
-from synod.model.sites.registry import Stage
+from synod.model.sites.registry import SiteState, Stage
 from synod.model.state import ClusterState
 
 
-def list_sites(state: ClusterState) -> list[Json]:
+def list_sites(state: ClusterState, *, is_quorate: bool = True) -> list[Json]:
     """Describe every site, sorted by name. The list is empty if the cluster is no site."""
     table = state.sites
     return [
@@ -15,11 +15,22 @@ def list_sites(state: ClusterState) -> list[Json]:
             "role": "arbitrator" if site.is_arbitrator else "site",
             "state": site.state.value,
             "local": site.name == table.name,
-            "reachable": site.name == table.name or site.name in table.reachable,
+            "reachable": site.name == table.name or (site.name in table.reachable if is_quorate else None),
             "tickets": [one.name for one in table.registry.tickets if table.holder(one.name) == site.name],
         }
         for site in table.registry.sites
     ]
+
+
+def site_warnings(state: ClusterState) -> list[str]:
+    """Describe the unreachable sites. The result is outdated while this cluster has no quorum."""
+    table, sites = state.sites, state.sites.registry.sites
+    absent = [site for site in sites if site.name != table.name and site.name not in table.reachable]
+    voters = [site for site in sites if site.state is not SiteState.JOINING]
+    found = [f"the site '{site.name}' is unreachable" for site in absent]
+    if absent and 2 * sum(site in absent for site in voters) >= len(voters):
+        found.append("this site reaches no majority of the sites, and cannot renew or acquire tickets")
+    return found
 
 
 def describe_ticket(state: ClusterState, name: str) -> dict[str, Json]:

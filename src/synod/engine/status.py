@@ -9,13 +9,14 @@ from dataclasses import fields
 from typing import Final
 
 from synod.base.exits import ExitStatus
-from synod.base.ids import UnitName
+from synod.base.ids import SITE_TOKEN_PREFIX, UnitName
 from synod.base.links import split_addresses
 from synod.engine.cluster.link_status import LinkStatus
 from synod.engine.cluster.suspicion import KERNEL, KEY_GENERATION, OS, VERSION
 from synod.engine.fencing.takeover_time import bounds, hardware_part, inhibited, is_survived, tolerances
 from synod.engine.node import Node
-from synod.engine.site_status import describe_ticket
+from synod.engine.site_status import describe_ticket, site_warnings
+from synod.engine.site_status import list_sites as describe_sites
 from synod.engine.tier_status import describe_tier, lease_state, tier_warnings
 from synod.engine.unit_status import Json, describe_unit
 from synod.log.protocol.effects import Role
@@ -109,12 +110,23 @@ def _ticket(name: str, ticket: Ticket, units: list[Json]) -> dict[str, Json]:
     return {"ticket": name, "state": ticket.state, "since": ticket.since_usec or None, "units": units}
 
 
+def list_sites(node: Node) -> list[Json]:
+    """Describe every site, sorted by name."""
+    return describe_sites(node.state, is_quorate=node.log_core.quorate)
+
+
+def _token_role(name: str, role: RequestedRole) -> str:
+    if name.startswith(SITE_TOKEN_PREFIX):
+        return "site"
+    return "any" if role is RequestedRole.AUTOMATIC else role.value
+
+
 def list_tokens(node: Node, now_usec: int) -> list[Json]:
     """Describe the join tokens that are valid at a time in microseconds since 1970, oldest first."""
     return [
         {
             "id": token.token,
-            "role": "any" if token.role is RequestedRole.AUTOMATIC else token.role.value,
+            "role": _token_role(token.token, token.role),
             "expires": token.expires_usec,
             "node": token.node,
         }
@@ -192,6 +204,7 @@ def status(node: Node, *troubles: str) -> dict[str, Json]:
     voters: list[Json] = list(node.log_core.voters)
     troubles += tuple(LinkStatus(node.view, node.suspicions).warnings)
     troubles += (*_failed_teardowns(node), *tier_warnings(node), *_retained_locks(node))
+    troubles += tuple(site_warnings(node.state)) if node.log_core.quorate else ()
     return {
         "cluster": node.state.cluster,
         "cluster_id": node.state.cluster_id,
@@ -206,6 +219,7 @@ def status(node: Node, *troubles: str) -> dict[str, Json]:
         "voters": voters,
         "lease": lease_state(node),
         "nodes": list_nodes(node),
+        "sites": list_sites(node),
         "units": list_units(node),
         "alarms": _alarms(node),
         "inhibitors": _inhibitors(node),

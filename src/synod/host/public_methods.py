@@ -5,6 +5,7 @@ from typing import Final
 
 QUERIES: Final = (
     "status", "list-nodes", "list-units", "list-tickets", "list-locks", "bounds", "show", "why", "quorum",
+    "list-sites",
 )  # fmt: skip
 """Open to all users."""
 
@@ -21,7 +22,7 @@ CHANGES: Final[dict[str, tuple[str, tuple[str, ...]]]] = {
     "drain": (_NODES, ("node", "wait")),
     "undrain": (_NODES, ("node",)),
     "set-attribute": (_NODES, ("node", "name", "value", "runtime")),
-    "ticket": ("org.synod1.manage-tickets", ("ticket", "verb")),
+    "ticket": ("org.synod1.manage-tickets", ("ticket", "verb", "site")),
     "pause": (_CLUSTER, ()),
     "resume": (_CLUSTER, ()),
     "acknowledge": (_CLUSTER, ("ids",)),

@@ -174,6 +174,11 @@ _REASONS: Final[dict[int, type[SynodError]]] = {
 }  # fmt: skip
 
 
+def error_of(exit_status: int, text: str) -> SynodError:
+    """Return the error that another machine has reported with this status."""
+    return _REASONS.get(exit_status, RefusedError)(text)
+
+
 class _BusyError(SynodError):
     """A member accepted the connection, but closed it or did not greet in time. The secret was not sent."""
 
@@ -285,7 +290,7 @@ class _Attempt:
         if isinstance(answer, Greeting):
             answer = await self._follow(answer.issuers, f"{host} port {port}")
         if isinstance(answer, JoinRefusal):
-            raise _REASONS.get(answer.exit_status, RefusedError)(answer.text)
+            raise error_of(answer.exit_status, answer.text)
         return answer
 
     async def _follow(self, issuers: tuple[Issuer, ...], place: str) -> JoinReply | JoinRefusal:

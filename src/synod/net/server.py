@@ -130,8 +130,8 @@ class StreamServer:
         self._settings = settings
         self.handlers: dict[str, Handler] = {ALPN_JOIN: serve_join} if serve_join is not None else {}
         """The handler of each protocol other than that of streams, by its ALPN name."""
-        self._authority_pem = identity.authority_pem
-        self._context = server_context(identity)
+        self._foreign: tuple[bytes, ...] = ()
+        self.replace_identity(identity)
         self._socket: socket.socket | None = None
         self._welcoming: set[asyncio.Task[None]] = set()
         self._turns = asyncio.Semaphore(settings.handshakes_max)
@@ -144,8 +144,14 @@ class StreamServer:
 
     def replace_identity(self, identity: TlsIdentity) -> None:
         """Use another certificate for new connections. Raise PeerError if the identity is invalid."""
-        self._context = server_context(identity)
-        self._authority_pem = identity.authority_pem
+        self._context = server_context(identity, self._foreign)
+        self._identity, self._authority_pem = identity, identity.authority_pem
+
+    def trust(self, foreign: tuple[bytes, ...]) -> None:
+        """Let the nodes of other sites, which have these authorities, reach ``handlers``."""
+        if foreign != self._foreign:
+            self._foreign = foreign
+            self.replace_identity(self._identity)
 
     def start(self, address: str, port: int, bound: socket.socket | None = None) -> None:
         """Listen, on ``bound`` if it is given; "" means all addresses. Raise SynodError on failure."""

@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The TLS 1.3 contexts. Both ends authenticate with a node certificate, except for a joining node.
 
-Three protocols share a port, and ALPN (RFC 7301) selects between them: ``synod/1`` between members,
-``synod-inquiry/1`` between nodes that have no stream (agent/member/inquiry.py), and
+Four protocols share a port, and ALPN (RFC 7301) selects between them: ``synod/1`` between members,
+``synod-inquiry/1`` between nodes that have no stream (agent/member/inquiry.py),
+``synod-site/1`` between the nodes of different clusters (agent/sites/), and
 ``synod-join/1`` for a node that has no certificate yet. Python's ssl cannot require a certificate for only
 some of them. So the server makes the certificate optional, and OpenSSL verifies any certificate that is
 presented. ``peer_of`` then refuses a member's stream without a certificate before any data is read. The
@@ -23,6 +24,7 @@ from synod.net.keys import TlsIdentity
 ALPN_PEER: Final = "synod/1"
 ALPN_JOIN: Final = "synod-join/1"
 ALPN_INQUIRY: Final = "synod-inquiry/1"
+ALPN_SITE: Final = "synod-site/1"
 
 SERVER_NAME: Final = "synod"
 """The server name (RFC 6066). It is sent unencrypted, so it does not reveal the node's name."""
@@ -31,14 +33,21 @@ _NO_CHECK_TIME: Final = 0x200000
 """OpenSSL's X509_V_FLAG_NO_CHECK_TIME, for which Python has no name. authority.py has the reason."""
 
 
-def server_context(identity: TlsIdentity) -> ssl.SSLContext:
-    """Return the server's context. Raise PeerError if the key and the certificates do not match."""
+def server_context(identity: TlsIdentity, foreign: Iterable[bytes] = ()) -> ssl.SSLContext:
+    """Return the server's context. Raise PeerError if the key and the certificates do not match.
+
+    ``foreign`` has the authorities of other sites. Their nodes pass the handshake, but not ``peer_of`` with
+    this cluster's authority. An invalid one is ignored.
+    """
     context = _context(ssl.PROTOCOL_TLS_SERVER, identity)
+    for authority in foreign:
+        with contextlib.suppress(ssl.SSLError, PeerError):
+            context.load_verify_locations(cadata=single_pem(authority).decode())
     context.verify_mode = ssl.CERT_OPTIONAL
     # A session ticket would let a removed node back in without presenting its certificate. Its two records
     # could also arrive at a peer that has already closed the connection.
     context.num_tickets = 0
-    context.set_alpn_protocols([ALPN_PEER, ALPN_JOIN, ALPN_INQUIRY])
+    context.set_alpn_protocols([ALPN_PEER, ALPN_JOIN, ALPN_INQUIRY, ALPN_SITE])
     return context
 
 
@@ -49,7 +58,7 @@ def client_context(identity: TlsIdentity, protocol: str = ALPN_PEER) -> ssl.SSLC
     return context
 
 
-def joining_context() -> ssl.SSLContext:
+def joining_context(protocol: str = ALPN_JOIN) -> ssl.SSLContext:
     """Return the context of a node without certificate.
 
     It verifies nothing: the caller must check the server's certificate against the token's fingerprint
@@ -59,7 +68,7 @@ def joining_context() -> ssl.SSLContext:
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
-    context.set_alpn_protocols([ALPN_JOIN])
+    context.set_alpn_protocols([protocol])
     return context
 
 

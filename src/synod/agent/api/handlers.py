@@ -11,6 +11,7 @@ from synod import __version__
 from synod.agent.api import files
 from synod.agent.api.gate_first import GateFirst
 from synod.agent.api.long_waits import LongWaits
+from synod.agent.api.sites import SITE_METHODS, serve_sites
 from synod.agent.api.snapshots import ChangeWaits, snapshot
 from synod.agent.applications.groups import GROUP_METHODS, GroupService
 from synod.agent.applications.locks import LOCK_METHODS, LockService
@@ -24,7 +25,7 @@ from synod.agent.member.runtime import RunningMember
 from synod.agent.recovery.verbs import Recovery
 from synod.base.errors import NoSuchObjectError, NotConfiguredError, NotQuorateError, SynodError, UsageError
 from synod.base.exits import ExitStatus
-from synod.base.ids import NodeName, UnitName, is_node_name, is_ticket_name, is_unit_name
+from synod.base.ids import SITE_TOKEN_PREFIX, NodeName, UnitName, is_node_name, is_unit_name
 from synod.base.usec import USEC_PER_SEC, Usec, format_span
 from synod.engine import status as views
 from synod.engine.protocol import requests
@@ -34,7 +35,7 @@ from synod.host.journal import Journal
 from synod.host.public_methods import QUERIES
 from synod.model.applications.state import Applications
 from synod.model.attributes import check_property
-from synod.model.commands import PreferParent, RequestedRole, TicketVerb
+from synod.model.commands import PreferParent, RequestedRole
 from synod.model.files.store import FileStore
 from synod.model.snapshot import encode_state
 from synod.model.state import ClusterState
@@ -43,6 +44,10 @@ from synod.net.tokens import LIFETIME_USEC, LIFETIME_USEC_MAX, is_token_id
 
 Params = Mapping[str, Json]
 WAITER_VERBS: Final = ("place", "want", "release", "reload", "drain", "unmanaged")
+_LISTS: Final = {
+    "list-nodes": views.list_nodes, "list-units": views.list_units, "list-tickets": views.list_tickets,
+    "list-sites": views.list_sites,
+}  # fmt: skip
 
 
 class Agent(Protocol):
@@ -230,6 +235,8 @@ class Handlers:
                 self._agent.require_member()
                 await self._agent.events.serve(client, method, params)
                 return
+            elif method in SITE_METHODS:
+                await serve_sites(self._agent.require_member(), client, method, params)
             else:
                 # Introducing a template's instance adds a row to the log, which not every user may cause.
                 is_read_only = method in ("state", "times") or (client.is_restricted and method in QUERIES)
@@ -269,8 +276,8 @@ class Handlers:
                     _optional(params, "own_address"),
                 )
                 client.answer(0, data=data)
-            case "token":
-                client.answer(0, data={"token": await self._agent.token(*_token_limits(params))})
+            case "token" | "site-token":
+                client.answer(0, data={"token": await self._token(method, *_token_limits(params))})
             case "status" if self._agent.member is None:
                 client.answer(
                     NotConfiguredError.exit_status,
@@ -279,7 +286,7 @@ class Handlers:
                 )
             case (
                 "status" | "list-nodes" | "list-units" | "list-tickets" | "list-tokens" | "show" | "why"
-                | "bounds" | "quorum"
+                | "bounds" | "quorum" | "list-sites"
             ):  # fmt: skip
                 await self._view(client, self._agent.require_member(), method, params)
             case "state" | "daemon-reload" | "times":
@@ -312,6 +319,11 @@ class Handlers:
                 elif method == "leave":
                     self._leaving[client.number] = None
                 member.feed(RequestReceived(client=client.number, request=_request(method, params)))
+
+    async def _token(self, method: str, role: RequestedRole, lifetime_usec: int) -> str:
+        if method == "site-token":
+            return await self._agent.require_member().sites.token(lifetime_usec)
+        return await self._agent.token(role, lifetime_usec)
 
     async def _serve_recovery(self, client: Client, method: str, params: Params) -> Json:
         agent, recovery, is_confirmed = self._agent, self._agent.recovery, params.get("confirmed") is True
@@ -359,12 +371,8 @@ class Handlers:
                 }
                 report = views.status(node, *troubles, *member.warnings)
                 client.answer(views.exit_of_health(node), data=report | more)
-            case "list-nodes":
-                client.answer(0, data=views.list_nodes(node))
-            case "list-units":
-                client.answer(0, data=views.list_units(node))
-            case "list-tickets":
-                client.answer(0, data=views.list_tickets(node))
+            case _ if method in _LISTS:
+                client.answer(0, data=_LISTS[method](node))
             case "list-tokens":
                 client.answer(0, data=views.list_tokens(node, wall_clock_usec()))
             case "quorum":
@@ -429,9 +437,6 @@ def _request(method: str, params: Params) -> requests.Request:  # noqa: C901 (a 
             return requests.PowerOffAll(is_forced=params.get("force") is True)
         case "set-property":
             return _property(_text(params, "name"), _optional(params, "value") or "")
-        case "ticket":
-            now_usec = wall_clock_usec()
-            return requests.TicketRequest(ticket=_ticket(params), verb=_verb(params), at_usec=now_usec)
         case "health-check-failed":
             return requests.HealthCheckFailed(unit=_unit(params), reason=f"{_text(params, 'reason'):.80}")
         case "mount-busy":
@@ -523,20 +528,6 @@ def _alarm_ids(params: Params) -> tuple[int, ...]:
 
 def _token_id(params: Params) -> str:
     text = _text(params, "id")
-    if not is_token_id(text):
+    if not is_token_id(text.removeprefix(SITE_TOKEN_PREFIX)):
         raise UsageError(f"'{text:.80}' is not the ID of a token; see: synodctl list-tokens")
     return text
-
-
-def _ticket(params: Params) -> str:
-    text = _text(params, "ticket")
-    if not is_ticket_name(text):
-        raise UsageError(f"'{text}' is not a ticket name")
-    return text
-
-
-def _verb(params: Params) -> TicketVerb:
-    text = _text(params, "verb")
-    if text not in tuple(TicketVerb):
-        raise UsageError(f"'{text}' is not a ticket operation")
-    return TicketVerb(text)

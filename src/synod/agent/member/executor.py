@@ -10,6 +10,7 @@ from synod.agent.local.jobs import JobRunner
 from synod.agent.member.gossip import GossipService
 from synod.agent.member.log_backend import Log
 from synod.agent.member.streams import Streams
+from synod.agent.sites.links import Links
 from synod.base.ids import NodeName
 from synod.base.usec import Usec
 from synod.engine.protocol import effects
@@ -42,6 +43,7 @@ class Executor:
         boot: str,
         log: Log,
         streams: Streams,
+        site_links: Links,
         gossip: GossipService,
         jobs: JobRunner,
         gate_files: GateFiles,
@@ -58,6 +60,7 @@ class Executor:
         self._boot = boot
         self._log = log
         self._streams = streams
+        self._site_links = site_links
         self._gossip = gossip
         self._jobs = jobs
         self._gate_files = gate_files
@@ -92,8 +95,8 @@ class Executor:
                 self._jobs.run(effect)
             case effects.KillUnit(unit=unit):
                 self._jobs.kill(unit)
-            case effects.SendToSite():
-                pass  # there is no link
+            case effects.SendToSite(site=site, data=data):
+                self._site_links.send(site, data)
             case effects.KillLockHolders():
                 self._jobs.kill_lock_holders()
             case effects.ResetFailedUnit(unit=unit):

@@ -28,6 +28,7 @@ from synod.agent.member.log_migration import Migration
 from synod.agent.member.membership import Member, Membership, MembershipFiles, is_save_due
 from synod.agent.member.streams import Streams, log_refusal
 from synod.agent.member.unit_names import UnitNames
+from synod.agent.sites.service import SiteService
 from synod.base.errors import (
     IndefiniteError,
     LostError,
@@ -102,19 +103,21 @@ class RunningMember:
         boot = gate_files.incarnation(boot)
         self._log, self._migration = log, migration
         self.node = node = self._make_node(boot, gate_files, is_booting=is_booting)
-        join = self._join_service()
+        authorizer = JoinAuthorizer(files, membership, self)
+        join = JoinService(authorizer.greet, authorizer.authorize, self._refused_join)
         others = tuple(member for member in membership.members if member.name != membership.node)
         self._streams = Streams(identity, others, join, self.feed, lambda: not node.view.is_registered)
         self.certificate = CertificateRenewal(files.keys, identity, self._streams)
         self.keys = KeyService(files.keys, membership, node, self._streams)
-        self._gossip_service = self._make_gossip(journal)
-        self._streams.watch = self._gossip_service
+        self.sites = SiteService(node, identity, self._streams.pool, authorizer.greet, self.feed, self.ask)
+        self._streams.watch = self._gossip_service = self._make_gossip(journal)
         self._fencer = Fencer(membership.node, self._others, self.feed, journal)
         executor = Executor(
             node=membership.node,
             boot=boot,
             log=log,
             streams=self._streams,
+            site_links=self.sites.links,
             gossip=self._gossip_service,
             jobs=unit_monitor.jobs,
             gate_files=gate_files,
@@ -185,6 +188,7 @@ class RunningMember:
         self._prober = LinkProber(self._streams, gossip.endpoint, alive, gossip.publish)
         self._count_links()
         self.observe(lambda: self._fencer.set_paused(is_paused=self.node.state.is_paused))
+        self.observe(self.sites.notice)
         self._gossip_service.start("", self.membership.port, datagrams)
         self._streams.start("", self.membership.port, streams)
         work = (self._keep_members(), self._keep_files(), self._migration.run(), own_link.run())
@@ -215,6 +219,7 @@ class RunningMember:
     async def stop(self) -> None:
         """Stop, after finishing the queued writes and sending the queued messages."""
         self._host.close()
+        self.sites.stop()
         self._gossip_service.stop()
         self._sleep.set(is_wanted=False)
         for task in (*self._tasks, *self._fencer.tasks):
@@ -330,12 +335,8 @@ class RunningMember:
 
     # Admission of nodes
 
-    def _join_service(self) -> JoinService:
-        def refused(address: str, reason: str) -> None:
-            log_refusal(self._refused_joins, address, f"Refused a join from {address}: {reason}")
-
-        authorizer = JoinAuthorizer(self._files, self.membership, self)
-        return JoinService(authorizer.greet, authorizer.authorize, refused)
+    def _refused_join(self, address: str, reason: str) -> None:
+        log_refusal(self._refused_joins, address, f"Refused a join from {address}: {reason}")
 
     async def admit(self, request: Admit) -> None:
         """Check or commit the admission of a node. Raises SynodError with the reason if that fails."""

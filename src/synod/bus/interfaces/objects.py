@@ -165,13 +165,20 @@ class Ticket(Listed):
 
     NAME = "org.synod1.Ticket"
     NOUN = "ticket"
-    PROPERTIES = {"Id": "s", "State": "s", "Timestamp": "t", "Units": "as"}
+    PROPERTIES = {"Id": "s", "State": "s", "Timestamp": "t", "Units": "as", "Holder": "s", "Tenure": "t"}
     WITHOUT_AGENT = {"State": UNKNOWN}
 
     def describe(self, row: Row) -> Row:
         """Return the properties for a row of ``list-tickets``."""
-        since = max(row["since"] or 0, 0)
-        return {"Id": row["ticket"], "State": row["state"], "Timestamp": since, "Units": row["units"]}
+        return {
+            "Id": row["ticket"], "State": row["state"], "Timestamp": max(row["since"] or 0, 0),
+            "Units": row["units"], "Holder": row.get("holder") or "", "Tenure": row.get("tenure") or 0,
+        }  # fmt: skip
+
+    @method("s site")
+    async def move(self, call: Call, site: str) -> None:
+        """See ``synodctl ticket move``."""
+        await change(self.service, call, "ticket", ticket=self._name(call), verb="move", site=site or None)
 
     @method()
     async def grant(self, call: Call) -> None:

@@ -3,6 +3,9 @@
 <!-- SPDX-License-Identifier: LGPL-2.1-or-later -->
 <node>
  <interface name="org.synod1.Ticket">
+  <method name="Move">
+   <arg name="site" type="s" direction="in"/>
+  </method>
   <method name="Grant">
   </method>
   <method name="Revoke">
@@ -15,5 +18,7 @@
   <property name="State" type="s" access="read"/>
   <property name="Timestamp" type="t" access="read"/>
   <property name="Units" type="as" access="read"/>
+  <property name="Holder" type="s" access="read"/>
+  <property name="Tenure" type="t" access="read"/>
  </interface>
 </node>
