@@ -170,7 +170,7 @@ GOLDEN: list[tuple[Command, str]] = [
     (sites.SetSite(name="s", registry=b"r", at_usec=1), "9474a173c4017201"),
     (sites.AskRegistry(operation=b"o"), "9275c4016f"),
     (sites.ClaimMember(owner=1), "927601"),
-    (sites.SaveMember(owner=1, sequence=2, writes=(b"w",)), "9a77010291c40177c2c40090909000"),
+    (sites.SaveMember(owner=1, sequence=2, writes=(b"w",)), "9b77010291c40177c2c40090909000c2"),
     (inhibitors.AddInhibitor(node=A, boot="b", id="i", uid=1, who="w", why="y", delay_usec=2),
      "9850a161a162a16901a177a17902"),
     (inhibitors.RemoveInhibitor(node=A, id="i"), "9351a161a169"),

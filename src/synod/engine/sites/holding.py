@@ -31,7 +31,8 @@ def site_report(state: ClusterState, registry: Registry) -> SiteReport:
     """Return what this site tells the others in its heartbeats."""
     tickets = tuple(Eligibility(ticket=one.name, obstacle=_obstacle(state, one)) for one in registry.tickets)
     local = tuple(name for name, one in state.tickets.items() if one.is_granted and not one.is_shared)
-    return SiteReport(revision=registry.revision, tickets=tickets, local_tickets=local)
+    forced = bool(state.sites.forced)
+    return SiteReport(revision=registry.revision, tickets=tickets, local_tickets=local, has_forced=forced)
 
 
 def _obstacle(state: ClusterState, ticket: SharedTicket) -> str:

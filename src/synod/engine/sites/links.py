@@ -26,6 +26,8 @@ RELAY_USEC: Final = 800 * USEC_PER_MSEC
 """The silence of a link after which messages are relayed: one missed heartbeat, less than an election."""
 SILENCE_USEC: Final = 3 * USEC_PER_SEC
 """The silence after which a site is unreachable: longer than an election within its cluster."""
+CATCH_UP_USEC: Final = 10 * USEC_PER_SEC
+"""How long a new leader waits for the other sites before it trusts its own manual tickets."""
 OWNER_SHIFT: Final = 32
 """The counters of an owner begin at its number, shifted by this many bits, so they grow across owners."""
 
@@ -46,6 +48,8 @@ class SiteReport:
     tickets: tuple[Eligibility, ...] = ()
     local_tickets: tuple[str, ...] = ()
     """The tickets that an administrator has granted within that cluster."""
+    has_forced: bool = False
+    """Whether it has a forced tenure that the registry lacks."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -99,6 +103,15 @@ class Links:
     def is_new(self) -> bool:
         """Whether this leader has listened too briefly to call a site unreachable."""
         return self._view.now < self._started + SILENCE_USEC
+
+    @property
+    def is_informed(self) -> bool:
+        """Whether no site that may hold tickets knows more than this site, or the wait for that is over."""
+        if self._started + CATCH_UP_USEC <= self._view.now:
+            return True
+        sites, revision = self._view.state.sites.registry.sites, self._report.revision
+        reports = [self.report(site.name) for site in sites if not site.is_arbitrator]
+        return all(one is not None and one.revision <= revision and not one.has_forced for one in reports)
 
     def report(self, name: str, probe: int = 0) -> SiteReport | None:
         """Return a site's report. None if it is unreachable, or has not answered the given probe()."""

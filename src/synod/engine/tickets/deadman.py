@@ -112,6 +112,8 @@ class Deadman:
         times = self._update_deadline(unit, fresh, may_run=may_run)
         is_present = times is not None or (bool(names) and (may_run or is_wanted))
         is_leased = all(map(self._leases.is_user, names)) and (fresh is not None or not expiring)
+        if is_wanted and names != expiring and unit not in view.open_gates:  # docs/safety.md, 10.6
+            is_leased = is_leased and view.state.sites.is_informed_for(view.state.nodes[view.me])
         is_stopping = is_departing or (unit in self._lapsed and unit not in view.stop_failed)
         is_lapsed = (times is not None and times.stop_at <= view.now) or (may_run and is_stopping)
         self._put(self._present, unit, is_in=is_present)

@@ -13,7 +13,7 @@ from typing import Any, Final
 from synod.base.codec import MalformedError
 from synod.base.ids import NodeName, UnitName
 from synod.model.commands import Change
-from synod.model.rows import Row
+from synod.model.rows import NodeRow, Row
 from synod.model.sites.commands import ClaimMember, SaveMember, SetSite, SiteCommand
 from synod.model.sites.encoding import decode_operation, decode_registry, encode_operation, encode_registry
 from synod.model.sites.operations import ForceTenure
@@ -41,6 +41,8 @@ class SiteTable:
     """The sites from which the leader gets heartbeats."""
     last_tenure: int = 0
     """The highest tenure number that this cluster has seen, in any registry."""
+    informed: int = 0
+    """The index of the last SaveMember with ``is_informed``."""
     owner: int = 0
     sequence: int = 0
     writes: tuple[bytes, ...] = ()
@@ -60,6 +62,10 @@ class SiteTable:
         """Return the site that holds a ticket, or ""."""
         return self.tenure(name).holder
 
+    def is_informed_for(self, node: NodeRow) -> bool:
+        """Whether a node may start units of manual tickets, which may have moved while the site was off."""
+        return not self.name or self.informed > node.since
+
     def apply(self, command: SiteCommand, tickets: Tickets, rows: Rows, index: int) -> Change:
         """Apply the entry at ``index``, also to the cluster's tickets and their units."""
         name = self.name
@@ -69,6 +75,8 @@ class SiteTable:
             refusal = f"the ticket registry cannot be read ({error}); use the same version at all sites"
         if refusal or not isinstance(command, SetSite | SaveMember):
             return Change(refusal=refusal)
+        if isinstance(command, SaveMember) and command.is_informed:
+            self.informed = index
         if isinstance(command, SaveMember) and not (command.registry or command.forced):
             return Change()
         units = self.mirror(tickets, rows, index, command.at_usec)
@@ -148,16 +156,17 @@ class SiteTable:
         """Return the table as values that MessagePack can encode, for a snapshot."""
         registry = encode_registry(self.registry) if self.name else b""
         forced = [encode_operation(ForceTenure(ticket=key, tenure=one)) for key, one in self.forced.items()]
-        counters = self.last_tenure, self.owner, self.sequence
+        counters = self.last_tenure, self.informed, self.owner, self.sequence
         return self.name, registry, forced, self.reachable, counters, self.writes
 
 
 def decode_site_table(values: Any) -> SiteTable:
     """Decode the result of ``SiteTable.encode()``. Raises ValueError or TypeError."""
-    name, registry, forced, reachable, (last_tenure, owner, sequence), writes = values
+    name, registry, forced, reachable, (last_tenure, informed, owner, sequence), writes = values
     return SiteTable(
         name=name, registry=decode_registry(registry) if name else Registry(), forced=_decode_forced(forced),
         reachable=reachable, last_tenure=last_tenure, owner=owner, sequence=sequence, writes=writes,
+        informed=informed,
     )  # fmt: skip
 
 

@@ -63,6 +63,8 @@ class SaveMember:
     answers: tuple[Answer, ...] = ()
     at_usec: int = 0
     """The time in microseconds since 1970. For display only."""
+    is_informed: bool = False
+    """Whether the owner has caught up with the other sites, or has given up waiting for them."""
 
 
 SiteCommand: TypeAlias = SetSite | AskRegistry | ClaimMember | SaveMember
