@@ -23,6 +23,7 @@ from synod.config.keys import KEYS
 from synod.config.specifiers import Host
 from synod.engine.protocol.codec import decode_message, encode_message
 from synod.engine.protocol.messages import PeerMessage, Relay
+from synod.engine.sites.links import Envelope, decode_envelope, encode_envelope
 from synod.fence.config import parse_device, parse_topology
 from synod.gossip import messages as gossip
 from synod.gossip.codec import decode_gossip, encode_gossip
@@ -39,6 +40,9 @@ from synod.log.wal.replay import read_log
 from synod.model.commands import Command
 from synod.model.replicas.encoding import decode_command, encode_command
 from synod.model.saved_state import SavedState, format_saved_state, parse_saved_state
+from synod.model.sites.encoding import decode_operation, decode_registry, encode_operation, encode_registry
+from synod.model.sites.operations import Operation
+from synod.model.sites.registry import Registry
 from synod.model.snapshot import decode_state, encode_state
 from synod.net import authority, join
 from synod.net.frames import FrameDecoder, encode_frame
@@ -197,6 +201,9 @@ TARGETS: Final = {
     "certificate-request": Target(
         lambda data: authority.issue(_AUTHORITY, NODES[0], data), (RefusedError,), lambda: [_REQUEST]
     ),
+    "site-message": _codec(decode_envelope, encode_envelope, Envelope),
+    "registry": _codec(decode_registry, encode_registry, Registry),
+    "registry-operation": _codec(decode_operation, encode_operation, Operation),
     "commands": _codec(decode_command, encode_command, Command),
     "apply": Target(_apply, (), lambda: [random.Random(seed).randbytes(640) for seed in range(4)]),
     "state": Target(decode_state, (MalformedError,), _states),

@@ -77,6 +77,11 @@ def _codec() -> Codec:
     return Codec({1: Envelope}, max_bytes=MESSAGE_BYTES_MAX)
 
 
+def encode_envelope(envelope: Envelope) -> bytes:
+    """Encode a message for another site."""
+    return _codec().encode(envelope)
+
+
 def decode_envelope(data: bytes) -> Envelope:
     """Decode a message from another site. Raises MalformedError."""
     envelope = _codec().decode(data)
@@ -191,7 +196,7 @@ class Links:
 
     def _send(self, member: NodeName, body: Heartbeat | bytes) -> None:
         envelope = Envelope(registry=self._registry_id, source=self._me, target=member, body=body)
-        data, target = _codec().encode(envelope), site_of(member)
+        data, target = encode_envelope(envelope), site_of(member)
         working = [site for site, at in self._direct.items() if self._view.now < at + RELAY_USEC]
         for site in [target] if target in working else [target, *working]:
             self._view.outbox.put(SendToSite(site=site, data=data))
