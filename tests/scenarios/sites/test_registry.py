@@ -18,6 +18,8 @@ from synod.engine.protocol.requests import (
     StartUnits,
     TicketRequest,
 )
+from synod.log.protocol.entries import ReqId
+from synod.log.protocol.events import Propose
 from synod.model.commands import TicketVerb
 from synod.model.sites import operations as ops
 from synod.model.sites.registry import Settings
@@ -159,6 +161,23 @@ def test_a_site_that_was_away_for_long_gets_a_snapshot_and_can_take_over() -> No
     world["south"]["d"].kill_agent()
     world.power_cut("north")
     runs_at(world, "south")
+
+
+def test_a_failover_works_with_round_trips_of_half_a_second() -> None:
+    world = sites()
+    world.network.delay_usec = 230 * MSEC
+    stays_at(world, ["north"], 10 * SEC)
+    assert failover_usec(world, "north") < 12 * SEC
+    runs_at(world, "south", SEC)
+
+
+def test_a_holder_that_cannot_read_an_entry_lets_its_ticket_expire() -> None:
+    world = sites()
+    newer = Propose(req=ReqId(client=NodeName("newer"), boot="", seq=1), payload=b"\x91\x63")
+    node_of(world["south"], "d").site_member.post(newer)
+    world.run(10 * SEC)
+    assert len(said(world["north"]["a"], MessageId.REGISTRY_UNREADABLE)) == 1
+    assert not world.active(u("db"))
 
 
 # Requests

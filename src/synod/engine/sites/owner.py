@@ -166,14 +166,15 @@ class SiteOwner:
             self._save(run)
 
     def _save(self, run: _Run) -> None:
-        state, table, registry, links = self._view.state, self._view.state.sites, run.member.registry, run.links
+        table, registry, links = self._view.state.sites, run.member.registry, run.links
+        nodes = self._view.state.nodes.values()
         writes, (answers, forced) = run.member.take_writes(), run.decisions.take_results()
         reachable = tuple(
             site.name for site in registry.sites
             if links.report(site.name) is not None or (links.is_new and site.name in table.reachable)
         )  # fmt: skip
         has_changed = registry.revision != table.registry.revision
-        is_awaited = links.is_informed and not all(map(table.is_informed_for, state.nodes.values()))
+        is_awaited = links.is_informed and not all(map(table.is_informed_for, nodes))
         if not (writes or answers or has_changed or is_awaited or reachable != table.reachable):
             return
         encoded, is_compacted = encode_writes(table.writes, writes)
