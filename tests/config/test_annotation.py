@@ -490,3 +490,10 @@ def test_an_annotation_must_fit_into_an_entry_of_the_log():
 def test_an_unexpected_error_is_a_finding():
     annotation = read("[X-Synod]\n", host=Host(defaults={"no_such_field": 1}))
     assert (annotation.spec, [found.code for found in annotation.findings]) == (None, ["internal"])
+
+
+def test_the_last_loss_policy_applies():
+    assert spec("LossPolicy=freeze", "LossPolicy=fence") == UnitSpec(
+        unit="web.service", fences_without_ticket=True
+    )
+    assert spec("LossPolicy=fence", "LossPolicy=") == spec()

@@ -296,3 +296,13 @@ def test_saved_states_are_read_by_the_next_agent_until_the_node_leaves(files, pa
 def test_damaged_saved_state_is_ignored_or_read_as_defaults(files, paths, text, record):
     (paths.saved_states / "web.service").write_text(text)
     assert files.saved_states() == ({"web.service": record} if record else {})
+
+
+def test_the_tenures_outlast_a_restart_of_the_agent(tmp_path):
+    paths, unit = Paths(root=tmp_path), "db.service"
+    made = GateFiles(paths)
+    made.prepare()
+    grant = Grant(unit=unit, instance=0, epoch=1, incarnation="b", source="a", tenures=(7, 3))
+    made.write_grant(grant)
+    made.take_over()
+    assert (paths.environments / unit).read_text().endswith("SYNOD_TENURE=7 3\n")

@@ -86,6 +86,16 @@ def test_a_deadline_that_was_removed_or_moved_does_not_fire(host: Host, later: U
     assert host.files.heartbeat is None
 
 
+@pytest.mark.parametrize(("lease_sec", "ticket_sec"), [(0, 1), (999, 1), (1, 999)])
+def test_the_earlier_of_its_two_deadlines_applies(host: Host, lease_sec: int, ticket_sec: int) -> None:
+    child = host.start()
+    host.await_heartbeat(0)
+    if lease_sec:
+        host.arm(lease_sec)
+    host.files.set_ticket_deadline(Usec(now() + ticket_sec * USEC_PER_SEC))
+    assert has_fired(child)
+
+
 def test_it_fires_after_sigstop(host: Host) -> None:
     child = host.start()
     host.await_heartbeat(0)

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Describes the sites and the shared tickets, as this cluster's leader has last saved them."""
 
+from synod.engine.tickets.timing import kill_age, reset_age, stop_age, takeover_usec
 from synod.engine.unit_status import Json
 from synod.model.sites.registry import SiteState, Stage
 from synod.model.state import ClusterState
@@ -49,4 +50,19 @@ def describe_ticket(state: ClusterState, name: str) -> dict[str, Json]:
         "pause": settings.pause_usec,
         "preferred": list(settings.preferred),
         "conditions": [str(condition) for condition in settings.conditions],
+        "bounds": _bounds(state, name, settings.pause_usec),
+    }
+
+
+def _bounds(state: ClusterState, name: str, pause_usec: int) -> Json:
+    """Return the times from the holder's last renewal, in microseconds; None for a manual ticket."""
+    ticket = state.tickets.get(name)
+    if ticket is None or not ticket.expiry_usec:
+        return None
+    expiry, holder = ticket.expiry_usec, state.sites.registry.site(ticket.holder)
+    return {
+        "stop_usec": stop_age(expiry),
+        "kill_usec": kill_age(expiry),
+        "reset_usec": reset_age(expiry),
+        "takeover_usec": takeover_usec(expiry, holder.hardware_wait_usec if holder else 0) + pause_usec,
     }

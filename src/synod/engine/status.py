@@ -17,6 +17,7 @@ from synod.engine.fencing.takeover_time import bounds, hardware_part, inhibited,
 from synod.engine.node import Node
 from synod.engine.site_status import describe_ticket, site_warnings
 from synod.engine.site_status import list_sites as describe_sites
+from synod.engine.tickets.timing import tolerance
 from synod.engine.tier_status import describe_tier, lease_state, tier_warnings
 from synod.engine.unit_status import Json, describe_unit
 from synod.log.protocol.effects import Role
@@ -377,13 +378,20 @@ def list_bounds(node: Node) -> list[Json]:
             "lease_of_leader_usec": bound.worst_of_leader,
             "slowest": bound.slowest,
             "why_never": bound.why_never,
-            "pause_usec": tolerated[bound.unit].pause,
-            "outage_usec": tolerated[bound.unit].outage,
+            "pause_usec": _within_tickets(node, bound.unit, tolerated[bound.unit].pause),
+            "outage_usec": _within_tickets(node, bound.unit, tolerated[bound.unit].outage),
             "inhibit_usec": delay,
             "hardware_wait_usec": hardware_part(node.state, bound),
         }
         for bound in found
     ]
+
+
+def _within_tickets(node: Node, unit: UnitName, usec: int | None) -> int | None:
+    """Limit the time for which a unit outlasts a fault by its expiring tickets. None means any time."""
+    expiries = [node.state.tickets[name].expiry_usec for name in node.view.shared_tickets_of(unit)]
+    limits: list[int] = [tolerance(expiry) for expiry in expiries if expiry]
+    return min(limits if usec is None else [usec, *limits], default=None)
 
 
 def exit_of_health(node: Node) -> ExitStatus:

@@ -8,6 +8,7 @@ from synod.base.health import Health
 from synod.base.ids import NodeName
 from synod.engine.dependencies.start_check import CheckResult, Outlook
 from synod.engine.node import Node
+from synod.log.protocol.quorum import majority
 from synod.model import adoption
 from synod.model.commands import AlarmKind, Desired, NodeState
 from synod.model.problems.failures import has_failures, is_failed, is_job
@@ -122,7 +123,30 @@ def _defects(node: Node, row: Row, states: States) -> list[str]:
         have = "have" if len(others) > 1 else "has"
         drift = f"{', '.join(others)} {have} a different annotation and cannot start the unit"
         found.append(f"{drift}; to use that annotation: synodctl adopt {row.unit} --from {others[0]}")
+    return found + _ticket_defects(node, row)
+
+
+def _ticket_defects(node: Node, row: Row) -> list[str]:
+    view, found = node.view, []
+    for name in view.shared_tickets_of(row.unit):
+        ticket = node.state.tickets[name]
+        if row.lacks.get(name) is False and ticket.holder and row.is_seen_alive:
+            found.append(f"it runs without the ticket '{name}', and may also run at '{ticket.holder}'")
+        if not ticket.expiry_usec:
+            continue
+        if row.spec is not None and not row.spec.stops_without_ticket:
+            found.append(f"LossPolicy=freeze means stop, because the ticket '{name}' expires")
+        if row.is_due and row.unit in view.unleased:
+            hint = "synodctl list-sites" if view.is_watchdog_running else "systemctl status synod-watchdog"
+            found.append(f"{view.me} has no lease of the ticket '{name}'; see: {hint}")
+        elif row.is_due and not row.is_seen_alive and not _reaches_sites(node):
+            found.append(f"the ticket '{name}' needs a majority of the sites; see: synodctl list-sites")
     return found
+
+
+def _reaches_sites(node: Node) -> bool:
+    table = node.state.sites
+    return len({table.name, *table.reachable}) >= majority(len(table.registry.sites))
 
 
 def _missing_instances(node: Node, row: Row) -> str:

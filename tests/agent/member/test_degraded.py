@@ -20,9 +20,9 @@ from synod.host.watchdog import WatchdogFiles
 from synod.log.runtime.clock import now
 from synod.model.applications.local_locks import LocalLock
 from synod.model.applications.locks import LockRequest
-from synod.model.saved_state import SavedExclusiveRun
+from synod.model.saved_state import SavedDeadline, SavedExclusiveRun, SavedPerNodeRun
 from synod.model.spec import UnitSpec
-from synod.model.unit_state import LocalUnit
+from synod.model.unit_state import LocalUnit, deadline_of
 
 DB, OLD, ALL = (UnitName(f"{name}.service") for name in ("db", "old", "all"))
 
@@ -171,3 +171,19 @@ async def test_the_watchdog_stays_armed_until_a_lock_is_closed(files: GateFiles,
     degraded_mode, pid1 = stand_by(files, tmp_path, now(), KillingPid1)
     await degraded_mode.yield_lease()
     assert (was_armed, pid1.watchdog.deadline) == ([True], None)
+
+
+@pytest.mark.parametrize("is_incomplete", [False, True])
+async def test_units_of_tickets_stop_without_the_nodes_watchdog(
+    files: GateFiles, tmp_path: Path, is_incomplete: bool
+) -> None:
+    degraded_mode, pid1 = stand_by(files, tmp_path, None)
+    until = Usec(now() + 10**9)
+    files.write_saved_state(deadline_of(ALL), SavedDeadline(reset_at=until))
+    pid1.watchdog.set_ticket_deadline(until)
+    pid1.units[ALL] = replace(pid1.units[ALL], is_stop_incomplete=is_incomplete)
+    await degraded_mode.yield_lease()
+    assert pid1.said == [(ALL, False), (ALL, False)]
+    assert pid1.watchdog.ticket_deadline == (until if is_incomplete else None)
+    assert (deadline_of(ALL) in files.saved_states()) is is_incomplete
+    assert files.saved_states()[ALL] == SavedPerNodeRun(is_start_pending=True)

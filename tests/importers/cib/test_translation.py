@@ -123,7 +123,8 @@ def test_optional_colocations(cib: Path) -> None:
 @pytest.mark.parametrize(("more", "keys", "losses"), [
     ('rsc="web" ticket="south" loss-policy="freeze"', ["LossPolicy=freeze", "Ticket=south"], []),
     ('rsc="web" ticket="south" loss-policy="demote" rsc-role="Started"', ["Ticket=south"], []),
-    ('rsc="web" ticket="south" loss-policy="fence"', ["Ticket=south"], ["ticket t1: loss-policy=fence"]),
+    ('rsc="web" ticket="south" loss-policy="fence"', ["LossPolicy=fence", "Ticket=south"],
+     ["ticket t1: loss-policy=fence"]),
     ('rsc="web" ticket="south" rsc-role="Promoted"', [], ["ticket t1"]),
     ('rsc="web" ticket="no/name"', [], ["ticket t1"]),
 ])  # fmt: skip

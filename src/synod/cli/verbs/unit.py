@@ -168,6 +168,20 @@ def list_bounds(session: Session) -> None:
         for row in map(an_object, data if isinstance(data, list) else [])
     ]
     session.output.table(BOUND_COLUMNS, rows, "unit")
+    if session.output.has_legend:  # without headers, a script could not tell two tables apart
+        _show_ticket_bounds(session)
+
+
+def _show_ticket_bounds(session: Session) -> None:
+    data, steps = session.query("list-tickets"), ("stop", "kill", "reset", "takeover")
+    rows = [
+        (row["ticket"], *(span(an_object(row["bounds"])[f"{step}_usec"]) for step in steps))
+        for row in map(an_object, data if isinstance(data, list) else [])
+        if row.get("bounds")
+    ]
+    if rows:
+        session.output.line("")
+        session.output.table(("TICKET", *(f"{step.upper()}-AFTER" for step in steps)), rows, "ticket")
 
 
 def _bound_reason(row: Mapping[str, object]) -> str:

@@ -42,7 +42,7 @@ def everywhere(state: ClusterState, unit: UnitName) -> Iterator[Ways]:
             yield (suggestions.ask_for(row),)
         for name in row.lacks:
             ticket = state.tickets.get(name, Ticket())
-            yield from ((suggestions.set_ticket(name, verb),) for verb in ticket.wanting)
+            yield from ((suggestions.set_ticket(state, name, verb),) for verb in ticket.wanting)
         held = [state.nodes[grant.node] for grant in row.grants.values()]
         missing = sorted(node.name for node in held if node.state is not NodeState.ONLINE)
         if missing and len(held) >= (adoption.limit(row, state.nodes, state.specs) or 0):

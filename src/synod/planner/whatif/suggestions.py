@@ -16,6 +16,7 @@ from synod.model.commands import (
     Desired,
     DrainNode,
     Fenced,
+    MirrorTicket,
     MoveUnit,
     NodeState,
     Proof,
@@ -124,15 +125,34 @@ def undrain(node: NodeName) -> Suggestion:
     )
 
 
-def set_ticket(ticket: str, verb: TicketVerb) -> Suggestion:
+def set_ticket(state: ClusterState, ticket: str, verb: TicketVerb) -> Suggestion:
     """Suggest granting a ticket, or ending its standby."""
     is_loss = verb is TicketVerb.GRANT
+    if is_loss and ticket in state.tickets and state.tickets[ticket].is_shared:
+        return _get_shared_ticket(ticket, state.tickets[ticket].holder, state.sites.name)
     return Suggestion(
         text=f"the ticket '{ticket}' is {'not granted' if is_loss else 'on standby'}",
         otherwise=f"the ticket '{ticket}' were {'granted' if is_loss else 'not on standby'}",
         effort=Effort.WORD,
         verb=f"synodctl ticket {verb} {ticket}",
         commands=lambda _: [SetTicket(ticket=ticket, verb=verb, at_usec=0)],
+    )
+
+
+def _get_shared_ticket(ticket: str, holder: str, site: str) -> Suggestion:
+    def commands(state: ClusterState) -> list[Command]:
+        known = state.tickets[ticket]
+        return [MirrorTicket(
+            ticket=ticket, holder=site, tenure=known.tenure + 1, is_granted=True, is_standby=known.is_standby
+        )]  # fmt: skip
+
+    where = "being released" if holder == site else f"at the site '{holder}'" if holder else "not granted"
+    return Suggestion(
+        text=f"the ticket '{ticket}' is {where}",
+        otherwise=f"this site held the ticket '{ticket}'",
+        effort=Effort.WORD,
+        verb=f"synodctl ticket {'move' if holder else 'grant'} {ticket} {site}",
+        commands=commands,
     )
 
 

@@ -112,7 +112,7 @@ def _need_ticket(loaded: Loaded, element: Element, result: Translation) -> None:
         losses = [tickets.require(result.units[unit], needed) for unit in needed.units]
         hint = "the units are stopped"
         if needed.policy == "fence":
-            hint += ", and a node that fails to stop them is reset"
+            hint += "; their nodes are reset only if the ticket expires or a stop fails"
             for unit in needed.units:
                 result.say(unit, "OnStopFailure", "fence")
         if lost := next(filter(None, losses), ""):

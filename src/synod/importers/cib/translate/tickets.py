@@ -34,17 +34,18 @@ def read(constraints: Constraints, element: Element, units: Mapping[str, list[st
 def require(keys: dict[str, list[str]], needed: Needed) -> str:
     """Add a ticket to a unit's keys; return the loss-policy that could not be kept, or "".
 
-    A unit has a single policy for all its tickets. If the policies differ, the unit is stopped.
+    A unit has a single policy for all its tickets. If the policies differ, the strictest applies.
     """
     had_ticket, policy = "Ticket" in keys, keys.get("LossPolicy", ["stop"])[0]
     keys.setdefault("Ticket", []).append(needed.ticket)
-    if needed.policy == "freeze" and not had_ticket:
-        keys["LossPolicy"] = ["freeze"]
-        return ""
-    if policy == "freeze" and needed.policy != "freeze":
+    asked = [policy, needed.policy] if had_ticket else [needed.policy]
+    kept = "fence" if "fence" in asked else "freeze" if set(asked) == {"freeze"} else "stop"
+    keys["LossPolicy"] = [kept]
+    if kept == "stop":
         del keys["LossPolicy"]
-        return "loss-policy=freeze"
-    return "" if needed.policy == policy else f"loss-policy={needed.policy}"
+    # Pacemaker also fences after a revocation by hand, so "fence" is kept only in part.
+    lost = [one for one in asked if one != kept or one == "fence"]
+    return f"loss-policy={lost[-1]}" if lost else ""
 
 
 def commands(constraints: Constraints) -> Iterator[str]:
