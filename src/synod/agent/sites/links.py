@@ -153,7 +153,10 @@ class Links:
     def _close(self, site: str, reason: str) -> None:
         if (link := self._links.pop(site, None)) is not None:
             link.reading.cancel()
-            link.channel.close()
+            if site in self._directory.sites:
+                link.channel.close()
+            else:
+                link.channel.writer.close()  # sends the queue, from which the site learns of its removal
             if reason:
                 _logger.info("Link to the site '%s' ended: %s", site, reason)
             self._feed(SiteLinkLost(site=site))

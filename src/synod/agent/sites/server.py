@@ -7,6 +7,7 @@ net/server.py has for strangers, and it can send only two small frames.
 
 import asyncio
 import contextlib
+import logging
 from collections.abc import Awaitable, Callable
 from typing import Final, Protocol
 
@@ -27,7 +28,7 @@ from synod.agent.sites.wire import (
     decode,
 )
 from synod.base.codec import MalformedError
-from synod.base.errors import PeerError, RefusedError, SynodError
+from synod.base.errors import IndefiniteError, PeerError, RefusedError, SynodError
 from synod.net.join import Greeting
 from synod.net.sockets import plain_address
 from synod.tasks import spawn
@@ -37,6 +38,8 @@ CALLS_MAX: Final = 8
 
 Method = Callable[[str, bytes], Awaitable[bytes]]
 """Gets the calling site and the payload. Returns the result's payload, or raises SynodError."""
+
+_logger = logging.getLogger(__name__)
 
 
 class LocalSite(Protocol):
@@ -133,3 +136,6 @@ async def _result(work: Awaitable[bytes]) -> Result:
         return Result(payload=await work)
     except SynodError as error:
         return Result(status=int(error.exit_status), text=str(error))
+    except Exception:  # another site's request must not end the agent
+        _logger.exception("Internal error in a request of another site")
+        return Result(status=int(IndefiniteError.exit_status), text="internal error at the other site")

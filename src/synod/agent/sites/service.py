@@ -29,7 +29,7 @@ from synod.model.local_site.table import NO_SITE
 from synod.model.rows import NodeRow
 from synod.model.sites.encoding import encode_registry
 from synod.model.sites.operations import AddSite, DescribeSite
-from synod.model.sites.registry import Site
+from synod.model.sites.registry import Site, SiteState
 from synod.model.sites.rules import apply_operation
 from synod.net.authority import cluster_of, fingerprint
 from synod.net.join import Greeting, error_of
@@ -145,7 +145,12 @@ class SiteService:
             raise UsageError("invalid site token; copy the whole output of: synodctl site token") from None
         if table.name:
             own, others = table.registry.site(table.name), self._directory.sites.values()
-            is_same = own is not None and (own.name, own.is_arbitrator) == (site.name, site.is_arbitrator)
+            if own is None or own.state is not SiteState.VOTING:
+                raise RefusedError(
+                    f"this cluster is the site '{table.name}', but does not vote; check that the sites "
+                    "reach each other, or begin again with: synodctl site leave --force"
+                )
+            is_same = (own.name, own.is_arbitrator) == (site.name, site.is_arbitrator)
             if is_same and any(token.is_for(fingerprint(other.ca)) for other in others):
                 return None
             raise RefusedError(f"this cluster is the site '{table.name}'; first run: synodctl site leave")
