@@ -69,6 +69,7 @@ from synod.model.commands import (
     UseTicket,
 )
 from synod.model.files.aliases import Alias, ReportNames
+from synod.model.files.pushes import PushedTicket, RecordPush, Subscribe
 from synod.model.files.store import FileChange, ReportFiles, SetFiles
 from synod.model.replicas.encoding import COMMANDS, decode_command, encode_command
 from synod.model.sites import commands as sites
@@ -91,6 +92,10 @@ GOLDEN: list[tuple[Command, str]] = [
     (RotateKeys(), "913c"),
     (SetFiles(changes=(FileChange(name="a", content=b"x"), FileChange(name="b", content=None))),
      "92279292a161c4017892a162c0"),
+    (Subscribe(site="a", authority="b", tickets=("c",)), "94cc83a161a16291a163"),
+    (RecordPush(publisher="a", serial=1, revision=3,
+                tickets=(PushedTicket(name="b", tenure=2, versions=(b"x",)),)),
+     "96cc84a161019193a1620291c401780390"),
     (ReportFiles(node=A, revision=3, differing=("b",), error="e"), "9628a1610391a162a165c2"),
     (ReportNames(node=A, aliases=(Alias(name="b", unit="c"),), templates=("d",)),
      "9429a1619192a162a16391a164"),

@@ -17,6 +17,7 @@ from synod.base.codec import MalformedError
 from synod.base.errors import ConfigError, LostError, PeerError, RefusedError, UsageError
 from synod.base.ids import Index, Term
 from synod.base.links import parse_findings
+from synod.cli.verbs.push.message import PUSHES, Push
 from synod.config import ini
 from synod.config.annotation import parse_annotation
 from synod.config.keys import KEYS
@@ -186,6 +187,7 @@ TARGETS: Final = {
     ),
     "inquiry": _codec(REPORTS.decode, REPORTS.encode, Report),
     "site-links": _codec(sites.MESSAGES.decode, sites.MESSAGES.encode, sites.Message),
+    "site-push": _codec(PUSHES.decode, PUSHES.encode, Push),
     "join-request": _codec(join.NODE_CODEC.decode, join.NODE_CODEC.encode, join.JoinRequest),
     "join-reply": _codec(
         join.MEMBER_CODEC.decode, join.MEMBER_CODEC.encode, join.Greeting | join.JoinReply | join.JoinRefusal

@@ -99,6 +99,11 @@ class Paths:
         return self.runtime / "starts"
 
     @property
+    def push_trigger(self) -> Path:
+        """Written when this site may have something new to push. synod-push@.path watches it."""
+        return self.runtime / "push-trigger"
+
+    @property
     def inhibitors(self) -> Path:
         """A socket for each recovery inhibitor of this node. synod-bus.service owns the directory."""
         return self.root / "run/synod-inhibitors"
@@ -127,6 +132,11 @@ class Paths:
     def state(self) -> Path:
         """Persistent state: the log, snapshots and keys."""
         return self.root / "var/lib/synod"
+
+    @property
+    def keys(self) -> Path:
+        """The directory of this node's keys and certificates."""
+        return self.state / "tls"
 
     @property
     def log(self) -> Path:

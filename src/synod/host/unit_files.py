@@ -17,7 +17,7 @@ from typing import Final
 
 from synod.base.errors import RefusedError, StorageError
 from synod.host.paths import Paths
-from synod.model.files.names import is_quadlet, name_problem
+from synod.model.files.names import SITE_VARIABLES, is_quadlet, name_problem
 from synod.model.files.store import Files
 from synod.net.files import remove_file, sync_directory, write_file
 
@@ -29,6 +29,8 @@ def path_of(paths: Paths, name: str) -> Path:
     """Return where a file is installed. Raises RefusedError for an invalid name (model/files/names.py)."""
     if problem := name_problem(name):
         raise RefusedError(problem)
+    if name == SITE_VARIABLES:
+        return paths.configuration / name
     return (paths.quadlets if is_quadlet(name) else paths.local_units) / name
 
 

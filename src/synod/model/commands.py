@@ -15,6 +15,7 @@ from synod.base.usec import USEC_PER_SEC, Usec
 from synod.model.applications.inhibitors import InhibitorCommand
 from synod.model.applications.state import ApplicationCommand
 from synod.model.files.aliases import ReportNames
+from synod.model.files.pushes import PushCommand
 from synod.model.files.store import ReportFiles, SetFiles
 from synod.model.members.commands import AddToken as AddToken
 from synod.model.members.commands import InitCluster as InitCluster
@@ -523,6 +524,7 @@ Command = (
     | RevokeToken
     | RotateKeys
     | SetFiles
+    | PushCommand
     | ReportFiles
     | ReportNames
     | Join

@@ -72,6 +72,7 @@ from synod.model.commands import (
 )
 from synod.model.commands import Change as Change
 from synod.model.files.aliases import ReportNames
+from synod.model.files.pushes import PushCommand, RecordPush, Subscribe, apply_push
 from synod.model.files.store import FilesCommand, FileStore, ReportFiles, SetFiles
 from synod.model.grants import carry_out, give, observe, record_move, release, take_or_end, void
 from synod.model.local_site.table import SiteTable
@@ -89,12 +90,14 @@ from synod.model.recovery import (
 from synod.model.rows import NodeRow, Row, barred
 from synod.model.sites.commands import SiteCommand
 from synod.model.spec_index import Edges, SpecIndex
-from synod.model.tickets import Ticket, apply_set_ticket, apply_shared_ticket
+from synod.model.tickets import Ticket, apply_set_ticket, apply_shared_ticket, holders
 from synod.model.tiers import parents
 from synod.model.transaction import Transaction, is_needed
 
 _MOVING = "the cluster's log is being migrated; try again in a moment"
-_NoInputOfPlans = Observe | Alarm | AddToken | RevokeToken | NoOp | ApplicationCommand | InhibitorCommand
+_NoInputOfPlans = (
+    Observe | Alarm | AddToken | RevokeToken | NoOp | ApplicationCommand | InhibitorCommand | PushCommand
+)
 
 
 def _change_of(unit: UnitName, refusal: str) -> Change:
@@ -199,7 +202,7 @@ class ClusterState:
                 return Change(units=observe(self.rows, self.nodes, self._transaction(index), command))
             case ReportSpecs() | AdoptSpec():
                 return self._annotations.apply(command, index)
-            case SetFiles() | ReportFiles() | ReportNames():
+            case SetFiles() | ReportFiles() | ReportNames() | Subscribe() | RecordPush():
                 return self._change_files(command, index)
             case MoveUnit():
                 return self._move(command, index)
@@ -449,8 +452,12 @@ class ClusterState:
 
     # Specs
 
-    def _change_files(self, command: FilesCommand, index: int) -> Change:
-        refusal = self.files.apply(command, [n for n, row in self.nodes.items() if row.is_worker], index)
+    def _change_files(self, command: FilesCommand | PushCommand, index: int) -> Change:
+        workers = [name for name, row in self.nodes.items() if row.is_worker]
+        if isinstance(command, PushCommand):
+            refusal = apply_push(self.files, command, self.sites.name, holders(self.tickets), workers, index)
+        else:
+            refusal = self.files.apply(command, workers, index)
         nodes = (command.node,) if isinstance(command, ReportFiles) and not refusal else ()
         return Change(refusal=refusal, nodes=nodes)
 

@@ -74,6 +74,11 @@ def apply_set_ticket(
     return _update_units(name, tickets, rows, index)
 
 
+def holders(tickets: Tickets) -> dict[str, tuple[str, int]]:
+    """Return the site and the tenure of each shared ticket that has a holder."""
+    return {name: (one.holder, one.tenure) for name, one in tickets.items() if one.is_shared and one.holder}
+
+
 def apply_shared_ticket(
     tickets: Tickets, rows: Mapping[UnitName, Row], nodes: Mapping[NodeName, NodeRow],
     command: MirrorTicket | UseTicket, index: int,

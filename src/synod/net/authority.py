@@ -46,6 +46,8 @@ _CLUSTER_NAME = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9_-]{0,38}[A-Za-z0-9])?")
 _CLUSTER_ID = re.compile(r"[0-9a-f]{16}")
 _HOST_NAME = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9.-]{0,251}[A-Za-z0-9])?")
 _CURVE: Final = ec.SECP256R1()
+_PUSH_CONTEXT: Final = b"synod push 1\0"
+"""Precedes a signed push, so that its signature is valid for nothing else that the authority signs."""
 _UNREADABLE: Final = (
     ValueError, TypeError, KeyError, UnsupportedAlgorithm, x509.InvalidVersion, x509.DuplicateExtension,
     x509.UnsupportedGeneralNameType, InternalError,
@@ -182,6 +184,21 @@ def verify_issuer(proof: bytes, certificate: bytes, authority_certificate: bytes
 def _issuer_claim(certificate: bytes) -> bytes:
     """Return the signed bytes. They are not DER, so no signature of a certificate is valid for them."""
     return b"synod issuer 1\0" + fingerprint(certificate).encode()
+
+
+def sign_push(authority: Authority, push: bytes) -> bytes:
+    """Return the authority's signature of an encoded push to another site."""
+    return _private_key(authority.key_pem).sign(_PUSH_CONTEXT + push, ec.ECDSA(hashes.SHA256()))
+
+
+def is_push_signed(push: bytes, signature: bytes, authority_certificate: bytes) -> bool:
+    """Return whether a signature is from sign_push(). Raises PeerError if the certificate is invalid."""
+    key = _public_key(load_certificate(authority_certificate))
+    try:
+        key.verify(signature, _PUSH_CONTEXT + push, ec.ECDSA(hashes.SHA256()))
+    except InvalidSignature:
+        return False
+    return True
 
 
 def load_certificate(data: bytes) -> x509.Certificate:

@@ -20,6 +20,7 @@ from synod.log.protocol.entries import ReqId
 from synod.log.protocol.timing import PENDING_PROPOSALS_MAX
 from synod.model import commands
 from synod.model.commands import Desired, NodeState, Proof, RequestedRole, StopReason
+from synod.model.files.pushes import RecordPush, Subscribe
 from synod.model.files.store import FileChange, ReportFiles, SetFiles
 from synod.model.replicas.encoding import encode_command
 from synod.model.state import Change
@@ -153,6 +154,8 @@ def test_the_leader_keeps_a_satellite_from_administering() -> None:
         commands.RotateKeys(),
         commands.RevokeToken(token="t"),
         SetFiles(changes=(FileChange(name="a.service", content=b"[Unit]"),)),
+        Subscribe(site="a", authority="b", tickets=("c",)),
+        RecordPush(publisher="a", serial=1, tickets=(), revision=0),
         ReportFiles(node=W, revision=0),
         commands.RestoreDesired(started=(), stopped=()),
         commands.Join(

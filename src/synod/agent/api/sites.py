@@ -8,6 +8,7 @@ from typing import Final
 from synod.agent.local.clock import wall_clock
 from synod.agent.local.control_socket import Client, Json
 from synod.agent.member.runtime import RunningMember
+from synod.agent.sites import pushes
 from synod.base.errors import UsageError
 from synod.base.ids import is_node_name, is_ticket_name
 from synod.config.terms import parse_condition
@@ -21,7 +22,7 @@ from synod.model.sites.registry import Settings
 Params = Mapping[str, Json]
 
 SITE_METHODS: Final = (
-    "site-init", "site-join", "site-leave", "site-remove",
+    "site-init", "site-join", "site-leave", "site-remove", "push-send", "push-commit",
     "ticket", "force-ticket", "create-ticket", "set-ticket", "delete-ticket",
 )  # fmt: skip
 """``force-ticket`` is a method of its own, because only root may claim that another site runs nothing."""
@@ -38,6 +39,11 @@ async def serve_sites(member: RunningMember, client: Client, method: str, params
             site = sites.describe(name, is_arbitrator=params.get("arbitrator") is True)
             port = _number(params, "port") or member.membership.port
             request = await sites.apply(str(params.get("address")), port, str(params.get("token")), site)
+        case "push-send":
+            client.answer(0, data=await pushes.send(sites.call, params))
+            return
+        case "push-commit":
+            request = pushes.request(params)
         case "site-leave":
             request = requests.LeaveSites(is_forced=params.get("force") is True)
         case "site-remove":

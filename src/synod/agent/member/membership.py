@@ -87,7 +87,7 @@ class MembershipFiles:
 
     def __init__(self, paths: Paths) -> None:
         self.marker: Final = paths.configuration / "member"
-        self.keys: Final = paths.state / "tls"
+        self.keys: Final = paths.keys
         self.log: Final = paths.log
         self.record: Final = paths.record
         self.recovery: Final = paths.state / "recovery"

@@ -15,6 +15,7 @@ from synod.agent.local.clock import wall_clock
 from synod.agent.sites import calls
 from synod.agent.sites.directory import Directory
 from synod.agent.sites.links import Links
+from synod.agent.sites.pushes import PushReceiver, announce_changes
 from synod.agent.sites.server import Method, SiteServer
 from synod.agent.sites.wire import Application, Call, Endpoint
 from synod.base.errors import NotConfiguredError, NotQuorateError, RefusedError, UsageError
@@ -58,12 +59,13 @@ class SiteService:
         self._authority = identity.authority_pem
         self._directory = Directory(identity)
         self.links: Final = Links(self._directory, feed)
-        self.methods: dict[str, Method] = {}
+        self.methods: dict[str, Method] = {"push": PushReceiver(node.view).receive}
         """The handlers of the calls of other sites, by name."""
         self._server = SiteServer(self._directory, self.links, self)
         self._seen: tuple[str, int, tuple[Site, ...]] = ("", 0, ())
         self._hosts: list[str] = []
         self._describing: asyncio.Task[None] | None = None
+        self._announcing: asyncio.Task[None] | None = None
 
     def notice(self) -> None:
         """Follow a change of the sites or of this cluster's leader. Called after every step."""
@@ -90,8 +92,9 @@ class SiteService:
             server.handlers[ALPN_SITE] = self._server.serve
         else:
             server.handlers.pop(ALPN_SITE, None)
-        if self._describing is not None:
-            self._describing.cancel()
+        for task in filter(None, (self._describing, self._announcing)):
+            task.cancel()
+        self._announcing = spawn(announce_changes(self._node.view)) if name else None
         self._describing = spawn(self._keep_described(name)) if term else None
         self.links.update(name, term, changed)
 

@@ -15,6 +15,7 @@ from synod.model.applications.inhibitors import ExpireDelay, InhibitorCommand
 from synod.model.applications.state import ApplicationCommand
 from synod.model.commands import Command, NodeState, Proof, RequestedRole
 from synod.model.files.aliases import ReportNames
+from synod.model.files.pushes import RecordPush, Subscribe
 from synod.model.files.store import ReportFiles, SetFiles
 from synod.model.sites.commands import AskRegistry, ClaimMember, SaveMember, SetSite
 
@@ -84,7 +85,7 @@ def required(command: Command, sender: NodeName) -> Right:  # noqa: C901 (a tabl
             | commands.RemoveNode()
             | commands.RestoreDesired()
             | commands.AdoptSpec()
-            | SetFiles() | SetSite() | AskRegistry()
+            | SetFiles() | Subscribe() | RecordPush() | SetSite() | AskRegistry()
             | commands.AcknowledgeAlarms()
             | commands.ResetFailed()
             | commands.MoveUnit() | commands.SetTicket() | commands.Pause() | commands.PowerOff()

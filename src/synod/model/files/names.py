@@ -11,13 +11,15 @@ from typing import Final
 from synod.base.ids import is_unit_name
 
 QUADLET_TYPES: Final = ("container", "pod", "kube", "volume", "network", "image", "build")
+SITE_VARIABLES: Final = "site.env"
+"""The only distributed file that belongs to no unit: a site's own variables (synod-sites(7))."""
 
 _DROPIN: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.:@+-]{0,200}\.conf")
 _OWN: Final = re.compile(
     r"synod(?:-|-(?:mirror|bound|await|gate|hold|pending|drain|watchdog|pre|health"
     r"|bus|fence-|fence-bus|fenced|groups|hooks|kubernetes|lock-|lock-holders|mount-|mount-users))?[.@]"
 )
-"""Synod's units except synod-address@ and synod-event@, and the prefixes whose drop-ins apply to them."""
+"""Synod's units except synod-address@, -event@ and -push@, and the prefixes whose drop-ins apply to them."""
 
 
 def stem_of(name: str) -> str:
@@ -32,8 +34,15 @@ def is_quadlet(name: str) -> bool:
     return suffix in QUADLET_TYPES and is_unit_name(f"{prefix}.service")
 
 
+def is_site_file(name: str) -> bool:
+    """Whether a file has a site's own values, so that no push sends, changes or removes it."""
+    return name == SITE_VARIABLES or name.endswith(("/site.conf", "-site.conf"))
+
+
 def name_problem(name: str) -> str:
     """Return why no file may be installed under a name, as one line; "" if the name is valid."""
+    if name == SITE_VARIABLES:
+        return ""
     directory, slash, dropin = name.partition("/")
     is_shaped = not slash or (directory.endswith(".d") and _DROPIN.fullmatch(dropin) is not None)
     if not is_shaped or name.startswith(".") or not (is_unit_name(stem_of(name)) or is_quadlet(name)):

@@ -92,6 +92,12 @@ class FileStore:
     nodes: dict[NodeName, NodeFiles] = field(default_factory=dict)
     names: Mapping[NodeName, ReportNames] = field(default_factory=dict)
     """Each node's aliases and templates. A change replaces the mapping, so that the agent notices it."""
+    subscriptions: dict[str, tuple[str, tuple[str, ...]]] = field(default_factory=dict)
+    """Site -> the authority and the tickets of its Subscribe. pushes.py owns this and the next fields."""
+    last_pushes: dict[str, tuple[str, int, int]] = field(default_factory=dict)
+    """Ticket -> the publisher, the tenure and the serial number of its last RecordPush."""
+    versions: dict[str, tuple[bytes, ...]] = field(default_factory=dict)
+    """Ticket -> the file versions of that command."""
 
     def on(self, node: NodeName) -> NodeFiles:
         """Return the progress of a node."""

@@ -9,6 +9,7 @@ from synod.model.applications import groups, inhibitors
 from synod.model.applications.locks import ChangeLocks
 from synod.model.commands import COMMAND_BYTES_MAX, Command
 from synod.model.files.aliases import ReportNames
+from synod.model.files.pushes import RecordPush, Subscribe
 from synod.model.files.store import ReportFiles, SetFiles
 from synod.model.sites import commands as sites
 from synod.model.spec import UnitSpec
@@ -75,6 +76,8 @@ COMMANDS: Final = Codec(
         119: sites.SaveMember,
         124: commands.MirrorTicket,
         125: commands.UseTicket,
+        131: Subscribe,
+        132: RecordPush,
         # Parts of the above.
         64: commands.SpecReport,
         65: UnitSpec,

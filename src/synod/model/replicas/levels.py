@@ -16,7 +16,7 @@ from synod.base.codec import LEVEL
 from synod.model import commands
 from synod.model.applications import groups, inhibitors, locks
 from synod.model.commands import NodeState
-from synod.model.files import aliases, store
+from synod.model.files import aliases, pushes, store
 from synod.model.sites import commands as sites
 from synod.model.state import ClusterState
 
@@ -54,6 +54,7 @@ COMMAND_LEVELS: Final[dict[type, int]] = {
     commands.Plan: 1,
     commands.PowerOff: 1,
     commands.PreferParent: 1,
+    pushes.RecordPush: 1,
     commands.Release: 1,
     groups.RemoveGroupDaemon: 1,
     inhibitors.RemoveInhibitor: 1,
@@ -78,6 +79,7 @@ COMMAND_LEVELS: Final[dict[type, int]] = {
     sites.SetSite: 1,
     commands.SetTicket: 1,
     commands.StartLock: 1,
+    pushes.Subscribe: 1,
     commands.UnitExited: 1,
     commands.UseTicket: 1,
 }

@@ -21,7 +21,7 @@ from synod.config.edits import subject
 from synod.config.finding import Severity
 from synod.config.verify.linter import SAMPLE_INSTANCE, verify
 from synod.host.paths import Paths
-from synod.model.files.names import is_quadlet, name_problem, stem_of
+from synod.model.files.names import SITE_VARIABLES, is_quadlet, name_problem, stem_of
 
 QUADLET: Final = "usr/lib/systemd/system-generators/podman-system-generator"
 PROGRAM_SEC: Final = 90
@@ -49,9 +49,10 @@ def read(files: Sequence[Path]) -> dict[str, bytes]:
 
 
 @contextmanager
-def unit_files(files: Sequence[Path]) -> Iterator[list[Path]]:
-    """Yield the files, with the generated service in place of each Quadlet file. Raises ConfigError."""
-    paths = Paths.from_environment()
+def unit_files(files: Sequence[Path], paths: Paths | None = None) -> Iterator[list[Path]]:
+    """Yield the units' files, with the service in place of each Quadlet file. Raises ConfigError."""
+    paths = paths or Paths.from_environment()
+    files = [path for path in files if path.name != SITE_VARIABLES]
     quadlets = [path for path in files if is_quadlet(name_of(path))]
     if not quadlets:
         yield list(files)
@@ -82,26 +83,26 @@ def _source_of(service: Path) -> str:
     return next((Path(line.value).name for line in lines if line.key == "SourcePath"), "")
 
 
-def lint(files: Sequence[Path]) -> list[str]:
+def lint(files: Sequence[Path], paths: Paths | None = None) -> list[str]:
     """Return the warnings of ``synodctl verify`` for unit files. Raises ConfigError with the first error."""
     for path in files:
         if not path.stat().st_size and path.suffix != ".conf":
             raise ConfigError(f"{path}: an empty file would mask the unit; nothing was installed")
         for problem in ini.parse(path.read_bytes(), str(path)).problems:
             raise ConfigError(f"{path}:{problem.line}: {problem.message}; nothing was installed")
-    findings = verify(Paths.from_environment().root, files)
+    findings = verify((paths or Paths.from_environment()).root, files)
     for found in findings:
         if found.severity is Severity.ERROR:
             raise ConfigError(f"{found}; nothing was installed")
     return [str(found) for found in findings if found.severity is Severity.WARNING]
 
 
-def load(files: Sequence[Path]) -> list[str]:
+def load(files: Sequence[Path], paths: Paths | None = None) -> list[str]:
     """Return systemd's warnings about lines of unit files. Raises ConfigError if it cannot load a unit.
 
     The exit status of systemd-analyze is not used: it also fails for a program that only other nodes have.
     """
-    root = Paths.from_environment().root
+    root = (paths or Paths.from_environment()).root
     stems = {subject(path).replace("@.", f"@{SAMPLE_INSTANCE}."): path for path in files}
     units = [name for name in stems if not is_prefix_name(name)]
     with copies(read(files)) as staged:

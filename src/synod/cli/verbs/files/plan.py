@@ -51,9 +51,14 @@ class Proposal:
         return found.hexdigest()[:16]
 
 
-def propose(session: Session, contents: Mapping[str, bytes], files: Sequence[Path]) -> Proposal:
-    """Query the agent for the replicated state. ``files`` is the result of checks.unit_files()."""
-    answer = an_object(session.query("state", {"units": list(dict.fromkeys(map(subject, files)))}))
+def propose(
+    session: Session, contents: Mapping[str, bytes], files: Sequence[Path], units: Sequence[str] = ()
+) -> Proposal:
+    """Query the agent for the replicated state. ``files`` is the result of checks.unit_files().
+
+    ``Proposal.active`` covers the units of these files, and ``units``.
+    """
+    answer = an_object(session.query("state", {"units": [*dict.fromkeys(map(subject, files)), *units]}))
     image, here, active = answer.get("image"), answer.get("node"), answer.get("active")
     if not isinstance(image, str) or not isinstance(here, str) or not isinstance(active, list):
         raise BadReplyError(BAD_REPLY)

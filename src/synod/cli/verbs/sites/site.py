@@ -8,13 +8,14 @@ import click
 from synod.cli.common.names import Address, Site, Span
 from synod.cli.common.options import Session, json_option, pass_session, request_options
 from synod.cli.verbs.cluster import read_token, token_file_option
+from synod.cli.verbs.push.commands import PUSH_COMMANDS
 from synod.cli.verbs.unit import an_object
 
 _name = click.option("--name", type=Site(), metavar="SITE",
                      help="Name of this site. By default, the name of the cluster.")
 
 
-@click.group()
+@click.group(commands=PUSH_COMMANDS)
 def site() -> None:
     """Link this cluster to other clusters, so that tickets fail over between them."""
 
