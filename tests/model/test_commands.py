@@ -119,10 +119,10 @@ GOLDEN: list[tuple[Command, str]] = [
                                                 is_running=True),
                                      SpecReport(unit=WEB, spec=None)), is_complete=True,
                     adopted=b"\5", checksum=b"c"),
-        "9607a1619294aa64622e73657276696365dc0037aa64622e7365727669636591a9782e736572766963659090"
+        "9607a1619294aa64622e73657276696365dc0038aa64622e7365727669636591a9782e736572766963659090"
         "9090909090c0ce055d4a80909090010003ce23c34600c390909090909090909090c2909090909090"
         "9090c3c290c3c3a77265636f766572c200c2c2"
-        "a0ce00989680ce0098968003c3c2c2c3a094ab7765622e73657276696365c0c2a0c3c40105c40163",
+        "a0ce00989680ce0098968003c3c2c290c3a094ab7765622e73657276696365c0c2a0c3c40105c40163",
     ),
     (AdoptSpec(unit=DB, node=A), "9308aa64622e73657276696365a161"),
     (
@@ -340,11 +340,11 @@ def test_a_spec_with_all_about_placement() -> None:
     data = encode_command(command)
     assert decode_command(data) == command
     assert data.hex().endswith(
-        "91a1629193a372616da23e3da236349194a47261636ba27231fba13d00f903ce23c34600c3909090909090"
+        "91a1629193a372616da23e3da236349195a47261636ba27231fba13d9000f903ce23c34600c3909090909090"
         "90909090c29090909090909090c3c290c3c3a77265636f766572c200c2c2a0ce00989680ce0098968003c3c2c2"
-        "c2a0c2c400c400"
+        "90c2a0c2c400c400"
     )
-    older = data.hex().replace("94a47261636ba27231fba13d", "93a47261636ba27231fb")
+    older = data.hex().replace("95a47261636ba27231fba13d90", "93a47261636ba27231fb")
     assert decode_command(bytes.fromhex(older)) == command
 
 

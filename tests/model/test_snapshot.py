@@ -251,7 +251,7 @@ def test_preferences_that_knew_no_comparison_are_read() -> None:
     state = founded()
     report = commands.SpecReport(unit=UNITS[0], spec=UnitSpec(unit=UNITS[0], prefer=(request,)))
     state.apply(commands.ReportSpecs(node=next(iter(state.nodes)), reports=(report,)), 9)
-    now, before = map(msgpack.packb, (["rack", "r1", 7, "="], ["rack", "r1", 7]))
+    now, before = map(msgpack.packb, (["rack", "r1", 7, "=", []], ["rack", "r1", 7]))
     data = encode_state(state)
     assert now in data
     assert decode_state(data.replace(now, before)) == state

@@ -83,6 +83,7 @@ specs = st.builds(
     is_managed=st.booleans(),
     fails_back=st.booleans(),
     has_influence=st.booleans(),
+    absent_tickets=st.lists(words, unique=True, max_size=2).map(tuple),
     tickets=st.lists(words, unique=True, max_size=2).map(tuple),
     stops_without_ticket=st.booleans(),
     fences_without_ticket=st.booleans(),
@@ -101,6 +102,7 @@ specs = st.builds(
 OTHERS = {
     "where": Condition(attribute="zzzz", operator=Operator.LESS, value="1"),
     "tickets": "zzzz",
+    "absent_tickets": "zzzz",
     "prefer": Preference(attribute="zzzz", value="x", score=1),
     "uses": Use(attribute="zzzz", amount=1),
     "spread": Spread(attribute="zzzz"),

@@ -36,7 +36,7 @@ from synod.config.values import parse_boolean, words
 from synod.model.attributes import Preference
 from synod.model.commands import COMMAND_BYTES_MAX
 from synod.model.placement import Affinity, Share, Spread, Use
-from synod.model.spec import NAMES_MAX, UnitSpec
+from synod.model.spec import NAMES_MAX, NEGATION, UnitSpec
 
 SECTION: Final = "X-Synod"
 
@@ -341,6 +341,9 @@ class _Reader:
             fields[name] = tuple(mention.value for mention in mentions if mention.key == key)
         for key, (name, _) in TERM_KEYS.items():
             fields[name] = tuple(self.terms.get(key, {}).values())
+        tickets = fields["tickets"]
+        fields["tickets"] = tuple(word for word in tickets if not word.startswith(NEGATION))
+        fields["absent_tickets"] = tuple(word[1:] for word in tickets if word.startswith(NEGATION))
         fields |= self.values
         return UnitSpec(unit=self.unit, **fields)
 

@@ -7,6 +7,7 @@ the keys to these parsers. Source: synod-unit(5).
 
 import re
 import shlex
+from dataclasses import replace
 from typing import Final
 
 from synod.base.ids import UnitName, is_node_name, is_ticket_name
@@ -14,9 +15,11 @@ from synod.config.specifiers import Host, expand
 from synod.config.values import parse_boolean, parse_timeout
 from synod.model.attributes import INFINITY, MEASURE, NAME, Condition, Operator, Preference
 from synod.model.placement import AMOUNT_MAX, MOST_MAX, Affinity, Share, Spread, Use
-from synod.model.spec import FAILURE_LIMIT_MAX, HEALTH_CHECK_LENGTH_MAX, INSTANCES_MAX, Reaction
+from synod.model.spec import FAILURE_LIMIT_MAX, HEALTH_CHECK_LENGTH_MAX, INSTANCES_MAX, NEGATION, Reaction
 
 _SHOWN_MAX: Final = 80
+_PROVIDED_MAX: Final = 3
+"""Enough for a site, a ticket and an attribute."""
 _CONDITION = re.compile(r"([^=!<>]*)(!=|<=|>=|=|<|>)(.*)", re.DOTALL)
 _INTEGER = re.compile(r"[+-]?[0-9]{1,7}")
 _INFINITE: Final = {"INFINITY": INFINITY, "+INFINITY": INFINITY, "-INFINITY": -INFINITY}
@@ -139,8 +142,8 @@ def parse_reaction(text: str) -> Reaction:
 
 
 def ticket_problem(name: str) -> str:
-    """Return why the name is not a valid ticket name, or an empty string."""
-    is_valid = is_ticket_name(name)
+    """Return why a word of Ticket= is not a ticket name or its negation, or an empty string."""
+    is_valid = is_ticket_name(name.removeprefix(NEGATION))
     problem = f"'{name[:_SHOWN_MAX]}' is not a ticket name (up to 63 letters, digits and _.:-)"
     return "" if is_valid else problem
 
@@ -177,7 +180,14 @@ def parse_yes_no(text: str) -> bool:
 
 
 def parse_preference(text: str) -> Preference:
-    """Parse ``NODE:SCORE``, ``CONDITION:SCORE`` or ``@ATTRIBUTE:SCORE``."""
+    """Parse ``NODE:SCORE``, ``CONDITION:SCORE`` or ``@ATTRIBUTE:SCORE``, after any ``CONDITION&``."""
+    *conditions, rest = text.split("&")
+    if len(conditions) > _PROVIDED_MAX:
+        raise ValueError(f"write at most {_PROVIDED_MAX} conditions before a preference")
+    return replace(_parse_plain_preference(rest), provided=tuple(map(parse_condition, conditions)))
+
+
+def _parse_plain_preference(text: str) -> Preference:
     term, colon, score = text.rpartition(":")
     if not colon:
         raise ValueError("write NODE:SCORE, ATTRIBUTE=VALUE:SCORE or @ATTRIBUTE:SCORE")

@@ -9,12 +9,13 @@ versions must apply an entry identically; a node validates a property only when 
 """
 
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from decimal import Decimal
 from enum import StrEnum
 from typing import Final
 
+from synod.base.ids import is_ticket_name
 from synod.base.usec import USEC_PER_SEC, Usec, parse_span
 
 INFINITY: Final = 1_000_000
@@ -24,6 +25,11 @@ NAME: Final = "name"
 ROLE: Final = "role"
 BUILT_IN: Final = (NAME, ROLE)
 """The attributes that every node has and that cannot be set."""
+SITE: Final = "site"
+"""The attribute that has the name of the cluster's site, on the nodes where it is not set."""
+TICKET_PREFIX: Final = "ticket."
+"""With the name of a ticket: the built-in attribute that has the ticket's state in this cluster."""
+TICKET_STATES: Final = ("granted", "standby", "revoked")
 ZONE: Final = "zone"
 """The attribute that names a group of nodes that may fail together, such as a rack."""
 
@@ -77,6 +83,16 @@ class Operator(StrEnum):
 def is_attribute_name(text: str) -> bool:
     """Return whether the text can name an attribute: a letter, then up to 62 letters, digits and ``_.-``."""
     return _NAME.fullmatch(text) is not None
+
+
+def is_built_in(name: str) -> bool:
+    """Return whether every node has this attribute, so that it cannot be set."""
+    return name in BUILT_IN or name.startswith(TICKET_PREFIX)
+
+
+def is_of_cluster(name: str) -> bool:
+    """Return whether the nodes get this attribute from their cluster."""
+    return name == SITE or name.startswith(TICKET_PREFIX)
 
 
 def is_attribute_value(text: str) -> bool:
@@ -148,6 +164,8 @@ class Preference:
     value: str
     score: int
     operator: Operator = Operator.EQUAL
+    provided: tuple[Condition, ...] = ()
+    """Further conditions that a node must meet to get the points."""
 
     def __post_init__(self) -> None:
         _ = self.condition  # the constructor validates the fields
@@ -170,10 +188,18 @@ class Preference:
     @property
     def term(self) -> str:
         """The preference without its score, formatted as in Prefer=."""
+        prefix = "".join(f"{one}&" for one in self.provided)
         if self.is_measure:
-            return f"@{self.attribute}"
+            return f"{prefix}@{self.attribute}"
         is_node = self.attribute == NAME and self.operator is Operator.EQUAL
-        return self.value if is_node else f"{self.attribute}{self.operator}{self.value}"
+        return prefix + (self.value if is_node else f"{self.attribute}{self.operator}{self.value}")
+
+    def points_on(self, attribute: Callable[[str], str | None]) -> int | None:
+        """Return the points for a node with these attributes; None if it does not meet all conditions."""
+        for one in self.provided:
+            if not one.holds(attribute(one.attribute)):
+                return None
+        return self.points(attribute(self.attribute))
 
     def points(self, found: str | None) -> int | None:
         """Return the points for a node's attribute value; None if the value does not meet the condition.
@@ -205,7 +231,10 @@ def format_score(score: int) -> str:
 
 
 def _check(attribute: str, value: str) -> None:
-    if not is_attribute_name(attribute):
+    if attribute.startswith(TICKET_PREFIX) and is_ticket_name(attribute.removeprefix(TICKET_PREFIX)):
+        if value not in TICKET_STATES:
+            raise ValueError(f"the state of a ticket is one of: {', '.join(TICKET_STATES)}")
+    elif not is_attribute_name(attribute):
         raise ValueError(f"'{attribute[:80]}' is not a valid attribute name")
     if not is_attribute_value(value):
         raise ValueError(f"'{value[:80]}' is not a valid attribute value")

@@ -11,11 +11,12 @@ from synod.base.node_map import NodeMap
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.model.attributes import (
     ATTRIBUTES_MAX,
-    BUILT_IN,
     NAME,
     ROLE,
+    TICKET_PREFIX,
     is_attribute_name,
     is_attribute_value,
+    is_built_in,
 )
 from synod.model.commands import (
     FENCE_TIMEOUT_USEC,
@@ -130,7 +131,7 @@ class Row:
     may_fail_back: bool = False
     """Whether a node has returned since the unit was last placed or its spec changed (Failback=yes)."""
     lacks: dict[str, bool] = field(default_factory=dict)
-    """The required tickets that are not granted or on standby, each with whether that stops the unit."""
+    """The words of Ticket= that are not met, each with whether that stops the unit."""
     is_paused: bool = False
     """Whether the cluster is paused."""
     awaited: NodeName | None = None
@@ -391,6 +392,8 @@ class NodeRow:
     """Whether the node is fenced by a device or an administrator, so that all its processes have ended."""
     hardware_watchdog_usec: int = 0
     """The timeout of the hardware watchdog for which a takeover waits, or 0 (docs/safety.md, 3.12)."""
+    cluster_attributes: dict[str, str] = field(default_factory=dict)
+    """Derived by local_site/attributes.py, and not part of snapshots. Do not modify the dictionary."""
 
     @property
     def voting_role(self) -> RequestedRole:
@@ -535,7 +538,8 @@ class NodeRow:
         """Return the value of a set or built-in attribute; None if the node does not have it."""
         if name == NAME:
             return self.name
-        return self.role.value if name == ROLE else self.current_attributes.get(name)
+        inherited = self.cluster_attributes.get(name, "revoked" if name.startswith(TICKET_PREFIX) else None)
+        return self.role.value if name == ROLE else self.current_attributes.get(name, inherited)
 
     def set_attribute(self, name: str, value: str, incarnation: str = "") -> str:
         """Set an attribute, or remove it if the value is empty. Return the reason for a refusal, or "".
@@ -543,7 +547,7 @@ class NodeRow:
         With an incarnation, only the runtime value of its boot changes. Without one, the runtime value is
         removed too, so that the change takes effect.
         """
-        if name in BUILT_IN:
+        if is_built_in(name):
             return f"the attribute '{name}' is built in"
         if not is_attribute_name(name) or (value and not is_attribute_value(value)):
             return f"'{name}={value}' has an invalid attribute name or value"

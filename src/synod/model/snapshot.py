@@ -44,6 +44,7 @@ from synod.model.commands import (
 )
 from synod.model.files.aliases import Alias, ReportNames
 from synod.model.files.store import FileStore, NodeFiles, ReportFiles
+from synod.model.local_site.attributes import spread_attributes
 from synod.model.local_site.table import SiteTable, decode_site_table
 from synod.model.placement import Affinity, Share, Spread, Use
 from synod.model.rows import FailCount, Failure, Grant, NodeRow, Row
@@ -63,7 +64,7 @@ _FACTS: Final = (
 """The fields of the state other than its rows, nodes and alarms."""
 
 _FIELDS: Final[dict[type, tuple[str, ...]]] = {
-    record: tuple(field.name for field in fields(record))
+    record: tuple(field.name for field in fields(record) if field.name != "cluster_attributes")
     for record in (
         AddToken,
         Alarm,
@@ -191,6 +192,7 @@ def _state(head: Any, rows: Any, known: Mapping[str, UnitSpec]) -> ClusterState:
         named["sites"] = decode_site_table(named["sites"])
     state = ClusterState(**named)
     state.nodes = {node.name: node for node in map(_node_in, nodes)}
+    spread_attributes(state.sites.name, state.tickets, state.nodes)
     state.alarms = [(index, _alarm_in(alarm)) for index, alarm in alarms]
     node_set = cache(lambda bitmap: frozenset(from_bitmap(state.nodes, bitmap)))
     for reported, *values in rows:
@@ -248,15 +250,19 @@ def _spec_in(values: Any) -> UnitSpec:
     named["shares"] = tuple(
         _make(Share, share, where=_conditions_in(share[2])) for share in named.get("shares", ())
     )
-    named["prefer"] = tuple(
-        _make(Preference, one, operator=Operator((*one, Operator.EQUAL)[3])) for one in named["prefer"]
-    )
+    named["prefer"] = tuple(map(_preference_in, named["prefer"]))
     named["uses"] = tuple(_make(Use, use) for use in named.get("uses", ()))
     named["spread"] = tuple(_make(Spread, spread) for spread in named.get("spread", ()))
     named["when_failed"] = Reaction(named.get("when_failed", Reaction.RECOVER))
     for field in AFFINITY_FIELDS:
         named[field] = tuple(_make(Affinity, one) for one in named.get(field, ()))
     return UnitSpec(**named)
+
+
+def _preference_in(values: Any) -> Preference:
+    named = _named(_FIELDS[Preference], values)
+    operator, provided = named.get("operator", Operator.EQUAL), named.get("provided", ())
+    return _make(Preference, values, operator=Operator(operator), provided=_conditions_in(provided))
 
 
 def _conditions_in(values: Any) -> tuple[Condition, ...]:

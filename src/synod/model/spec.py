@@ -32,6 +32,8 @@ HEALTH_CHECK_LENGTH_MAX: Final = 4096
 """In characters. A longer command belongs in a script, because every node keeps a copy."""
 STICKINESS_DEFAULT: Final = 1
 """Keeps a unit in place when nothing else matters, and is smaller than any preference."""
+NEGATION: Final = "!"
+"""Precedes a ticket that must not be granted, in Ticket= and in ``Row.lacks``."""
 INSTANCES_MAX: Final = 1024
 NAMES_MAX: Final = 1024
 """The maximum length of a list. A longer list is a mistake, and would be copied to every node."""
@@ -147,6 +149,8 @@ class UnitSpec:
     """Whether a unit that has reached its failure limit on all nodes waits for a fail count to expire."""
     fences_without_ticket: bool = False
     """Whether the unit's node is reset when a ticket expires, even after a clean stop (LossPolicy=fence)."""
+    absent_tickets: tuple[str, ...] = ()
+    """The tickets that stop the unit while they are granted and not on standby (Ticket=!NAME)."""
 
     def __post_init__(self) -> None:
         if not is_unit_name(self.unit):
@@ -156,6 +160,7 @@ class UnitSpec:
         for name in NODE_LISTS:
             _check_names(name, getattr(self, name), is_valid=is_node_name)
         _check_names("tickets", self.tickets, is_valid=is_ticket_name)
+        _check_names("absent_tickets", self.absent_tickets, is_valid=is_ticket_name)
         for name in AFFINITY_FIELDS:
             _check_names(name, tuple(one.unit for one in getattr(self, name)), is_valid=is_unit_name)
         _check_unique("where", self.where)

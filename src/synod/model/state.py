@@ -75,6 +75,7 @@ from synod.model.files.aliases import ReportNames
 from synod.model.files.pushes import PushCommand, RecordPush, Subscribe, apply_push
 from synod.model.files.store import FilesCommand, FileStore, ReportFiles, SetFiles
 from synod.model.grants import carry_out, give, observe, record_move, release, take_or_end, void
+from synod.model.local_site.attributes import spread_attributes, with_nodes
 from synod.model.local_site.table import SiteTable
 from synod.model.members import joining
 from synod.model.problems.alarms import ALARM_LENGTH_MAX, apply_alarm_command, uncured
@@ -146,7 +147,10 @@ class ClusterState:
         refusal = _MOVING if self.successor else self._inconsistency(command)
         change = Change(refusal=refusal) if refusal else self._dispatch(command, index)
         self.applied = index
-        is_routine = isinstance(command, SiteCommand) and not change.units
+        if isinstance(command, SetTicket | MirrorTicket | Join | InitCluster | SiteCommand):
+            nodes = spread_attributes(self.sites.name, self.tickets, self.nodes)
+            change = with_nodes(change, nodes, self.rows)
+        is_routine = isinstance(command, SiteCommand) and not (change.units or change.nodes)
         if not change.refusal and not is_routine and not isinstance(command, _NoInputOfPlans):
             self.revision = index
         if self.alarms and not change.refusal:

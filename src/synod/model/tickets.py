@@ -2,7 +2,7 @@
 """Tickets: named rights that a cluster has or lacks, such as the right to be the active site.
 
 Invariant 1: a unit that needs a ticket which is not granted, or is on standby, stays wanted but does not
-    start.
+    start. With Ticket=!NAME, that holds while the ticket is granted and not on standby.
 Invariant 2: only an operation on a ticket stops a running unit. Adding a ticket to an annotation does not
     (docs/safety.md, 7.1).
 Invariant 3: a node opens the gate of a unit with a shared ticket only while it is among the ticket's
@@ -17,6 +17,7 @@ from dataclasses import dataclass, replace
 from synod.base.ids import NodeName, UnitName
 from synod.model.commands import Change, Desired, MirrorTicket, SetTicket, TicketVerb, UseTicket
 from synod.model.rows import NodeRow, Row
+from synod.model.spec import NEGATION
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -150,14 +151,34 @@ def _update_units(
         note_lacks(row, tickets)
         if row.is_per_node:
             _tell_all(row, index, is_lost=name in row.lacks)
+    for row in rows.values():
+        word = NEGATION + name
+        if row.spec and name in row.spec.absent_tickets and (word in row.lacks or not ticket.wanting):
+            found.append(row)
+            row.lacks[word] = True
+            note_lacks(row, tickets)
+            if row.is_per_node:
+                _tell_all(row, index, is_lost=word in row.lacks)
     return tuple(row.unit for row in found)
 
 
 def note_lacks(row: Row, tickets: Tickets) -> None:
     """Update ``row.lacks`` after a change of the unit's spec or of a ticket."""
     needed = row.spec.tickets if row.spec is not None else ()
-    row.lacks = {name: row.lacks.get(name, False) for name in needed if tickets.get(name, Ticket()).wanting}
+    absent, before = row.spec.absent_tickets if row.spec is not None else (), row.lacks
+    row.lacks = {name: before.get(name, False) for name in needed if tickets.get(name, Ticket()).wanting}
     row.must_yield = any(stops and tickets[name].is_shared for name, stops in row.lacks.items())
+    for name in absent:
+        if not tickets.get(name, Ticket()).wanting:
+            row.lacks[NEGATION + name] = before.get(NEGATION + name, False)
+
+
+def gives_way(row: Row, other: Row) -> bool:
+    """Whether a unit is stopped by the state of a ticket that the other unit asks for."""
+    if not row.lacks or row.is_left_alone or other.spec is None:
+        return False
+    opposites = [*other.spec.absent_tickets, *(NEGATION + name for name in other.spec.tickets)]
+    return any(row.lacks.get(word) for word in opposites)
 
 
 def _tell_all(row: Row, index: int, *, is_lost: bool) -> None:
@@ -178,6 +199,8 @@ def lack(row: Row, tickets: Tickets) -> str:
     if not row.lacks:
         return ""
     name = next(iter(row.lacks))
+    if name.startswith(NEGATION):
+        return f"a site without the ticket '{name[1:]}', which is granted here; see: synodctl list-tickets"
     ticket = tickets.get(name, Ticket())
     is_granted = ticket.is_granted
     if ticket.holder and not is_granted:

@@ -14,6 +14,7 @@ from synod.config.annotation import Annotation, Mention
 from synod.config.finding import Finding
 from synod.config.keys import PULLING
 from synod.config.load import LoadedUnit
+from synod.config.verify.tickets import ticket_rules
 from synod.config.verify.view import View, at_mention, demands, eligible, rules_out_a_value
 from synod.model.attributes import INFINITY, NAME, Condition, Operator
 from synod.model.spec import Reaction, UnitSpec
@@ -43,6 +44,7 @@ def placement(view: View, unit: LoadedUnit, annotation: Annotation) -> Iterator[
     if spec is None:
         return
     yield from _impossible(unit, annotation, spec)
+    yield from ticket_rules(view, unit, annotation, spec)
     if spec.is_exclusive:
         yield from _colocations(view, unit, company, spec)
         yield from _too_close(view, unit, annotation, spec)
@@ -201,7 +203,7 @@ def _useless_affinities(
 def _idle_keys(spec: UnitSpec) -> Iterator[tuple[str, str]]:
     """Yield (key, reason) for the keys that have no effect because of another setting."""
     if not spec.tickets:
-        yield "LossPolicy", "without Ticket="
+        yield "LossPolicy", "for a negated ticket" if spec.absent_tickets else "without Ticket="
     if not (spec.colocate_with or spec.prefer_with or spec.prefer_apart):
         yield "Influence", "without ColocateWith=, PreferWith= or PreferApart="
     if spec.is_exclusive and spec.instances != 1:

@@ -74,7 +74,7 @@ class View:
 
 def rules_out_a_value(preference: Preference) -> bool:
     """Return whether a preference means that an attribute must not have one value."""
-    return preference.score == -INFINITY and preference.operator is Operator.EQUAL
+    return (preference.score, preference.operator, preference.provided) == (-INFINITY, Operator.EQUAL, ())
 
 
 def demands(spec: UnitSpec) -> tuple[Condition, ...]:

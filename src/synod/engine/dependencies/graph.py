@@ -24,7 +24,8 @@ from synod.model.adoption import UNHEARD
 from synod.model.commands import Desired, NodeState
 from synod.model.problems.alarms import ALARMS_MAX
 from synod.model.rows import NodeRow, Row, barred
-from synod.model.unit_state import DOWN_JOBS
+from synod.model.tickets import gives_way
+from synod.model.unit_state import DOWN_JOBS, MOVING_STATES, UP_STATES
 
 SHUTDOWN_JOB_USEC: Final = Usec(2 * USEC_PER_SEC)
 """How long a barrier waits, during a shutdown, for a unit that has no stop job.
@@ -139,9 +140,11 @@ def pending_stop(view: NodeView, unit: UnitName) -> UnitName | None:
     """
     edges, nodes = view.state.edges, view.state.nodes
     for row in map(view.row, (*edges.after.get(unit, ()), *edges.before.get(unit, ()))):
-        if row.desired is Desired.STOPPED and row.unit != unit:
+        is_replaced = gives_way(row, view.row(unit))
+        if (row.desired is Desired.STOPPED or is_replaced) and row.unit != unit:
+            states = UP_STATES + MOVING_STATES if is_replaced else ("deactivating",)
             hosts = [grant.node for grant in row.grants.values()]
-            hosts += [name for name, state in row.observed.items() if state == "deactivating"]
+            hosts += [name for name, state in row.observed.items() if state in states]
             is_online = any(nodes[name].state is NodeState.ONLINE for name in hosts)
             if is_online and not _may_be_stuck(view, row):
                 return row.unit

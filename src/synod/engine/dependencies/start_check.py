@@ -31,6 +31,7 @@ from synod.model.grants import start_lock_holder
 from synod.model.rows import Row
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
+from synod.model.tickets import gives_way
 from synod.model.unit_state import AUTO_RESTART, MOVING_STATES
 from synod.planner.units.constraints import awaited, stands_in_the_way
 
@@ -194,10 +195,11 @@ class StartCheck:
             found |= dict.fromkeys(index.get(unit, ()))
         found |= dict.fromkeys(edges.followed_by.get(unit, ()))
         found |= {name: None for name, cause in self._barriers.stopped_by.items() if cause == unit}
-        if self._view.row(unit).desired is Desired.STOPPED:
-            found |= {
-                name: None for name in edges.after.get(unit, ()) if not self._view.open_gates.get(name)
-            }
+        row = self._view.row(unit)
+        for name in edges.after.get(unit, ()) if row.desired is Desired.STOPPED or row.lacks else ():
+            is_awaited = row.desired is Desired.STOPPED or gives_way(row, self._view.row(name))
+            if is_awaited and not self._view.open_gates.get(name):
+                found[name] = None
         return found
 
     def _matters(self, provider: UnitName, unit: UnitName) -> bool:

@@ -50,14 +50,14 @@ def lasting(spec: UnitSpec, node: NodeRow) -> Iterator[Reason]:
             yield Reason(-INFINITY, text)
     for preference in spec.prefer:
         value = node.attribute(preference.attribute)
-        points = preference.points(value)
+        points = preference.points_on(node.attribute)
         if points is not None:
             yield Reason(points, f"Prefer={preference}{_measured(value) if preference.is_measure else ''}")
 
 
 def preference_score(spec: UnitSpec, node: NodeRow) -> int:
     """Return the sum of the Prefer= scores of a node."""
-    return sum(one.points(node.attribute(one.attribute)) or 0 for one in spec.prefer)
+    return sum(one.points_on(node.attribute) or 0 for one in spec.prefer)
 
 
 def _measured(value: str | None) -> str:

@@ -15,7 +15,7 @@ from synod.model.attributes import INFINITY
 from synod.model.commands import NodeState, RequestedRole
 from synod.model.placement import Use
 from synod.model.rows import NodeRow, Row
-from synod.model.spec import UnitSpec
+from synod.model.spec import NEGATION, UnitSpec
 from synod.model.state import ClusterState
 from synod.model.tickets import Ticket
 from synod.model.transaction import stopping_cause
@@ -41,6 +41,9 @@ def everywhere(state: ClusterState, unit: UnitName) -> Iterator[Ways]:
         if not is_asked_for(state, row):
             yield (suggestions.ask_for(row),)
         for name in row.lacks:
+            if name.startswith(NEGATION):
+                yield (suggestions.give_up_ticket(state, name.removeprefix(NEGATION)),)
+                continue
             ticket = state.tickets.get(name, Ticket())
             yield from ((suggestions.set_ticket(state, name, verb),) for verb in ticket.wanting)
         held = [state.nodes[grant.node] for grant in row.grants.values()]
@@ -146,7 +149,7 @@ def _annotation(spec: UnitSpec, node: NodeRow) -> Iterator[Ways]:
         if not condition.holds(node.attribute(condition.attribute)):
             yield (_without(unit, "Where", "where", condition),)
     for preference in spec.prefer if spec.is_exclusive else ():
-        if preference.points(node.attribute(preference.attribute)) == -INFINITY:
+        if preference.points_on(node.attribute) == -INFINITY:
             yield (_without(unit, "Prefer", "prefer", preference),)
 
 

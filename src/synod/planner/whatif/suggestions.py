@@ -156,6 +156,17 @@ def _get_shared_ticket(ticket: str, holder: str, site: str) -> Suggestion:
     )
 
 
+def give_up_ticket(state: ClusterState, ticket: str) -> Suggestion:
+    """Suggest ending the grant of a ticket. The trial uses a standby, which needs no other site."""
+    return Suggestion(
+        text=f"the ticket '{ticket}' is granted here",
+        otherwise=f"the ticket '{ticket}' were not granted here",
+        effort=Effort.LOSS,
+        verb=f"synodctl ticket {'move' if state.tickets[ticket].is_shared else 'revoke'} {ticket}",
+        commands=lambda _: [SetTicket(ticket=ticket, verb=TicketVerb.STANDBY, at_usec=0)],
+    )
+
+
 def bring_back(node: NodeRow) -> Suggestion:
     """Suggest bringing a node online. A lost or unmanaged node keeps its incarnation."""
     is_there = node.state in (NodeState.LOST, NodeState.UNMANAGED)
