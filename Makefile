@@ -92,10 +92,15 @@ soak: setup ## fuzz runs with 100,000 seeds in the simulator (two hours); stops 
 	@PYTHONPATH=src:tools $(VENV)/bin/python -B -m soak.soak --from $(FROM) --seeds $(SEEDS) --compiled $(BUILD)/soak \
 		$(if $(findstring k,$(firstword -$(MAKEFLAGS))),--keep-going)
 
+# make soak-sites SITE_SEEDS=50 FROM=1000 plays the seeds 1000 to 1049.
+SITE_SEEDS := 500
+soak-sites: setup ## fuzz runs of several sites with 500 seeds in the simulator (a few seconds each)
+	@SYNOD_SITE_SEEDS=$(SITE_SEEDS) SYNOD_FIRST_SEED=$(FROM) $(PYTEST) --tb=short tests/sim/sites/test_fuzz.py
+
 # make soak-scale SIZE="1005 300 --shared" simulates 1,000 satellites that share one replica of the state.
 # With "--compiled build/soak" in SIZE, it runs the copy that mypyc compiles for make soak.
 SIZE := 100 300
-.PHONY: soak-scale
+.PHONY: soak-scale soak-sites
 soak-scale: setup ## simulate 100 nodes with 300 units, and the loss of a parent, the leader and ten nodes (2 minutes)
 	@PYTHONPATH=src:tools $(VENV)/bin/python -B -m soak.scale $(SIZE)
 
