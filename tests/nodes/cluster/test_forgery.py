@@ -190,7 +190,8 @@ def test_a_modified_satellite_proves_nothing(satellite: Cluster) -> None:
 
 @ONE_RELEASE
 def test_a_join_without_a_valid_token_writes_nothing(cluster: Cluster) -> None:
-    brief, revoked = (cluster.ok("node1", "synodctl", "token", "--ttl", ttl) for ttl in ("1s", "1d"))
+    # The brief token comes last, because a new token drops those that have expired.
+    revoked, brief = (cluster.ok("node1", "synodctl", "token", "--ttl", ttl) for ttl in ("1d", "1s"))
     name, _, authority = revoked.split(".")
     assert f"{name} any " in " ".join(cluster.ok("node1", "synodctl", "list-tokens").split())
     cluster.ok("node2", "synodctl", "revoke-token", name)
