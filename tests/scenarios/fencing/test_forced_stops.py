@@ -3,11 +3,12 @@
 
 import pytest
 
-from synod.base.ids import NodeName
+from synod.base.ids import NodeName, UnitName
 from synod.base.messages import MessageId
 from synod.model.commands import NodeState
 from synod.model.saved_state import SavedExclusiveRun, non_default_fields
 from synod.model.spec import UnitSpec
+from synod.model.unit_state import hold_of
 from synod.sim.machine.unit_files import saved_states_of
 from synod.sim.world import World
 from tests.scenarios.helpers import (
@@ -239,3 +240,20 @@ def test_an_armed_watchdog_stops_the_units_although_it_is_not_announced() -> Non
     assert (world["b"].boots, world["b"].is_on, where(world, "db")) == (1, True, "")
     world.network.heal_all()
     becomes(world, lambda: where(world, "db") == "b", "db runs again")
+
+
+def test_a_stop_for_the_lease_continues_if_the_agent_dies_after_its_reply_to_the_hold() -> None:
+    """b cannot reach the dependent's node, so the checker of I3 must accept that db stops first."""
+    world = running(DB, on("web", "a", requires="db", after="db"))
+    machine, moved = world["b"], world["b"].moved
+
+    def kill_after_the_hold(unit: UnitName, old: str, new: str) -> None:
+        moved(unit, old, new)
+        if (unit, new) == (hold_of(u("db")), "inactive"):
+            machine.kill_agent()
+
+    machine.moved = kill_after_the_hold  # type: ignore[method-assign]
+    cut_off(world)
+    world.run_until(lambda: not where(world, "db"), "db stops")
+    assert machine.agent is None
+    assert where(world, "web") == "a"

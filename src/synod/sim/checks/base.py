@@ -165,17 +165,18 @@ class OrderChecker(Checker):
         The node does not know the grants made since it was cut off. The check uses the time of the hold's
         reply, because the unit may then have waited for other units that stop before it.
         """
+        was_apart = self._apart.get((machine.name, other.name), -ANSWER_USEC)
+        if was_apart + ANSWER_USEC > self._answered[machine.name, unit]:
+            return True  # also if the agent has ended since its reply
         node = machine.agent.node if machine.agent is not None else None
         if node is None:
             return False
         spec, row = other.specs[dependent], node.state.rows.get(dependent)
         is_known = row is not None and (not spec.is_exclusive or row.grant_on(other.name) is not None)
-        was_apart = self._apart.get((machine.name, other.name), -ANSWER_USEC)
         place = node.state.nodes.get(other.name)
         if not spec.is_exclusive and place is not None and place.state is NodeState.FENCED:
             return True  # the node's lease has expired, but per-node units may keep running there
-        could_not_wait = was_apart + ANSWER_USEC > self._answered[machine.name, unit]
-        return could_not_wait or (node.view.must_stop_for_lease(unit) and not is_known)
+        return node.view.must_stop_for_lease(unit) and not is_known
 
     def populated(self, machine: Machine, unit: UnitName, *, is_populated: bool) -> None:
         """Check the providers of a starting unit, and record crashes."""
