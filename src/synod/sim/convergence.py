@@ -16,7 +16,7 @@ from synod.model.rows import Row
 from synod.model.snapshot import encode_state
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
-from synod.model.transaction import Transaction, stopping_cause
+from synod.model.transaction import Transaction, pulled_in, stopping_cause
 from synod.model.unit_state import UP_STATES
 from synod.sim.checks.base import has_share, is_active
 from synod.sim.core.violation import StuckError, ViolationError
@@ -217,7 +217,7 @@ def _hangs(world: World, node: Node, unit: UnitName, seen: tuple[UnitName, ...] 
     if any(_is_short(world, node, row.spec, share) for share in row.spec.shares):
         return True
     choice = row.spec.requires_any
-    if choice and all(_is_out(world, node, name, (*seen, unit)) for name in choice):
+    if choice and all(_is_out(world, node, row, name, (*seen, unit)) for name in choice):
         return True
     names = (*row.spec.needed, *row.spec.colocate_with)
     # A unit does not follow a provider that is stopped in the cluster and was started on one node only. A
@@ -229,13 +229,18 @@ def _hangs(world: World, node: Node, unit: UnitName, seen: tuple[UnitName, ...] 
     return any(_hangs(world, node, name, (*seen, unit)) for name in names)
 
 
-def _is_out(world: World, node: Node, unit: UnitName, seen: tuple[UnitName, ...]) -> bool:
-    """Whether an alternative provider cannot come up, or was not started because its start is refused."""
+def _is_out(world: World, node: Node, user: Row, unit: UnitName, seen: tuple[UnitName, ...]) -> bool:
+    """Whether an alternative provider cannot come up, or could not be started together with ``user``."""
     if node.start_check.evaluate(unit).outlook is Outlook.UNSATISFIABLE or _hangs(world, node, unit, seen):
         return True
+    if node.view.row(unit).is_wanted:
+        return False
     state = world.log.replay()  # a copy, on which the start is tried
-    is_unasked = not node.view.row(unit).is_wanted
-    return is_unasked and bool(Transaction(state.rows, state.edges, state.applied).start(unit))
+    trial = Transaction(state.rows, state.edges, state.applied)
+    together = [row.unit for row in state.rows.values() if row.is_wanted and row.revision == user.revision]
+    origins = [name for name in together if user.unit in pulled_in(state.rows, name)]
+    is_left_out = any(trial.leaves_out(name, unit) for name in origins)
+    return is_left_out or _came_late(world, node, user, unit) or bool(trial.start(unit))
 
 
 def _is_short(world: World, node: Node, spec: UnitSpec, share: Share) -> bool:
