@@ -16,7 +16,7 @@ LEAST = "[Device]\nAgent=fence_apc\nNodes=node1\n"
 
 
 def read(text: str):
-    return parse_device(PATH, text.encode())[0]
+    return parse_device(PATH, text.encode())
 
 
 def write(root: Path, name: str, text: str = LEAST, mode: int = 0o600) -> Path:
@@ -90,6 +90,10 @@ def test_empty_assignments_reset():
         (LEAST + "PortMap=a:3+4 b:4\n[Options]\nplug_separator=+\n", ":4: [Device] PortMap=: port '4' is"),
         (LEAST + "PortMap=a:node1\n", ":4: [Device] PortMap=: port 'node1' is given to both 'node1' and"),
         (LEAST + "PortMap=a:3,\n", ":4: [Device] PortMap=: 'a:3,' is not NODE:PORT"),
+        (LEAST + "PortMap=s1:1;s2:2\n", ":4: [Device] PortMap=: separate the NODE:PORT pairs by spaces"),
+        (LEAST + "Require=b\n", ":4: unknown setting in [Device]; did you mean Requires=?"),
+        (LEAST + "[device]\nRequires=b\n", ":5: this is not in [Device]"),
+        (LEAST + "[Options]\npcmk_host_list=a\n", "of Pacemaker; use Nodes= in [Device]"),
         (LEAST + "TimeoutSec=soon\n", ":4: [Device] TimeoutSec=: 'soon' is not a time span"),
         (LEAST + "TimeoutSec=0\n", ":4: [Device] TimeoutSec=: write a time span above 0"),
         (LEAST + "Action=kill\n", ":4: [Device] Action=: 'kill' is not one of off, reboot"),
@@ -117,19 +121,15 @@ def test_mistakes_are_named(text, reason):
 def test_any_bytes_give_a_device_or_one_line(data):
     for tail in (data, b"[Device]\n" + data, LEAST.encode() + b"[Options]\n" + data):
         try:
-            shown = parse_device(PATH, tail)[0].name
+            shown = parse_device(PATH, tail).name
         except ConfigError as error:
             shown = str(error)
         assert shown.isprintable() or "\n" not in shown
 
 
-def test_unknown_settings_are_ignored_with_a_warning():
-    device, warnings = parse_device(PATH, (LEAST + "Levels=2\n[Other]\nx=y\n").encode())
-    assert device.agent == "fence_apc"
-    assert [(found.file, found.line, found.severity, found.message) for found in warnings] == [
-        (str(PATH), 4, "warning", "unknown setting, ignoring"),
-        (str(PATH), 6, "warning", "the line is not in [Device], [Options] or [Credentials], ignoring"),
-    ]
+def test_a_file_with_another_suffix_gets_a_warning(tmp_path):
+    path = write(tmp_path, "x.conf")
+    assert [(one.file, one.severity) for one in load_fence(tmp_path).warnings] == [(str(path), "warning")]
 
 
 def test_no_directory_is_no_device(tmp_path):

@@ -65,14 +65,14 @@ def verdict(agent: str, argv: list[str]) -> str:
     required = f"{REQUIRED_OPTIONS[agent][0]}=x" if agent in REQUIRED_OPTIONS else ""
     text = f"[Device]\nAgent={agent}\nNodes=a\nVerify={'status' in metadata.actions}\n[Options]\n{required}"
     try:
-        usage = judge(parse_device(Path("x.fence"), text.encode())[0], metadata)
+        usage = judge(parse_device(Path("x.fence"), text.encode()), metadata)
     except DeviceError as error:
         return "refused: " + error.finding.message.partition(f"{agent} ")[2]
     every = "".join(
         f"{name}={name}\n" for name, one in metadata.parameters.items()
         if one.kind == "string" and one.name not in ("action", "port", "plug", "nodename", "uuid", "domain")
     )  # fmt: skip
-    secrets = judge(parse_device(Path("x.fence"), f"{text}\n{every}".encode())[0], metadata).secrets
+    secrets = judge(parse_device(Path("x.fence"), f"{text}\n{every}".encode()), metadata).secrets
     blanked = [name for name in secrets if metadata.parameters[name].name == name and "_script" not in name]
     kind = "auxiliary" if usage.is_auxiliary else "full"
     facts = f"{kind:10}{usage.node_option or 'one node':10}{usage.check_action:14}"

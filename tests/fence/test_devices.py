@@ -51,7 +51,7 @@ async def test_no_missing_or_broken_files_leave_a_level_of_one_supply(rack):
         ("Level=d0 d9", "there is no device 'd9'"),
         ("Level=d0", "device 'd0' requires 'd1', which this level lacks"),
         ("Level=d2", "device 'd2' does not name 'node1'"),
-        ("Level=d0,d1", "'d0,d1' is not a device name"),
+        ("Level=d0;d1", "'d0;d1' is not a device name"),
         ("Levels=d0 d1", "unknown setting"),
         ("DelaySec=soon", "'soon' is not a time span"),
         ("RandomizedDelaySec=9w", "write a time span"),

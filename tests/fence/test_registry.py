@@ -23,7 +23,7 @@ async def test_no_device_is_found_before_it_was_judged(agents, rack):
 
 
 async def test_a_node_without_a_device_is_not_fenced(rack):
-    (problem,) = await rack.load(f"{TEST}Nodes=b/d")
+    (problem,) = await rack.load(TEST)
     assert rack.refusal(NODE3) == (
         "no fence device is configured for 'node3': add a file to /etc/synod/fence.d/, see synod.fence(5);"
         f" {problem}"
@@ -74,3 +74,40 @@ async def test_an_agent_without_metadata_is_refused_and_asked_again(agents, rack
     assert await rack.load() == []
     assert not rack.refusal(NODE1)
     assert not rack.devices.lacks_metadata
+
+
+@pytest.mark.parametrize("topology", ["", "Nodes=node1\nLevel=d0"])
+@pytest.mark.parametrize(
+    "fault", ["", "Timeout=5", "Agent=?", "PortMap=a:1;b:2", "[Options]\nx", "[Credentials]\npassword=none"]
+)
+async def test_a_rejected_file_does_not_make_another_sufficient(agents, rack, fault, topology):
+    agents.make(HONEST)
+    rack.write("b.fence", f"{TEST}PortMap=node1:2\nRequires={'d0' if topology else ''}\n{fault}")
+    (rack.directory / "b.fence").chmod(0o600 if fault else 0o644)
+    await rack.load(f"{TEST}Nodes=node1 node2", topology=topology)
+    result = await rack.switch(NODE1)
+    assert (result.is_confirmed, "b.fence" in result.reason, agents.asked()) == (False, True, ["metadata"])
+    assert not rack.refusal(NODE2)
+
+
+@pytest.mark.parametrize("lines", ["", "Node=node1", "Nodes=a\nNodes node1", "Nodes=a\nPortmap=node*"])
+async def test_a_file_with_doubtful_nodes_leaves_only_explicit_levels(agents, rack, lines):
+    agents.make(HONEST)
+    await rack.load(f"{TEST}Nodes=node1 node2", TEST + lines, topology="Nodes=node2\nLevel=d1\nLevel=d0")
+    assert "d1.fence" in rack.refusal(NODE1)
+    assert not rack.refusal(NODE2)
+
+
+async def test_a_refusal_names_only_the_file_of_its_node(rack):
+    rack.write("mode.fence", f"{TEST}Nodes=node2")
+    (rack.directory / "mode.fence").chmod(0o644)
+    _, mode = await rack.load(f"{TEST}Nodes=node1\nRequire=x")
+    assert rack.refusal(NODE2) == str(mode)
+    assert rack.refusal(NODE3).endswith("see synod.fence(5)")
+
+
+async def test_a_level_may_be_written_as_fencectl_lists_it(agents, rack):
+    agents.make(HONEST)
+    files = (f"{TEST}PortMap=node1:{number}\nRequires=d{number}" for number in (1, 0))
+    await rack.load(*files, topology="Nodes=node1\nLevel=d0,d1")
+    assert (await rack.switch(NODE1)).devices == ("d0", "d1")

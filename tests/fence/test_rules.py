@@ -22,7 +22,7 @@ def installed(agent: str) -> Metadata:
 def usage(agent: str, settings: str = "", options: str = "") -> Usage:
     """Judge a file in which Agent= is line 2, the settings are line 4, and the options begin at line 6."""
     text = f"[Device]\nAgent=fence_{agent}\nNodes=node1\n{settings}\n[Options]\n{options}\n"
-    return judge(parse_device(Path("x.fence"), text.encode())[0], installed(agent))
+    return judge(parse_device(Path("x.fence"), text.encode()), installed(agent))
 
 
 @pytest.mark.parametrize(

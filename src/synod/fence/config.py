@@ -5,6 +5,7 @@ A file with an error defines no device, because incomplete settings could switch
 rules that need the fence agent's metadata are in rules.py, and those that span files in registry.py.
 """
 
+import difflib
 import hashlib
 import os
 import re
@@ -41,7 +42,16 @@ _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,63}")
 _AGENT: Final = re.compile(AGENT_NAME.pattern + r"|/[^\0]{1,255}")
 _OPTION: Final = re.compile(r"[A-Za-z][A-Za-z0-9_.-]{0,63}")
 _OPTION_SECTIONS: Final = ("Options", "Credentials")
-_UNKNOWN_SECTION: Final = "the line is not in [Device], [Options] or [Credentials], ignoring"
+_NODE_KEYS: Final = ("Nodes", "PortMap")
+_KEYS: Final = (
+    *_NODE_KEYS, "Agent", "TimeoutSec", "Action", "Verify", "Requires", "Retries", "ParallelActions",
+)  # fmt: skip
+_PACEMAKER_KEYS: Final = {
+    "pcmk_host_list": "Nodes= in [Device]",
+    "pcmk_host_map": "PortMap= in [Device]",
+    "pcmk_delay_base": "DelaySec= in a .topology file",
+    "pcmk_delay_max": "RandomizedDelaySec= in a .topology file",
+}
 _PATTERN: Final = re.compile(r"[A-Za-z0-9?*\[\]!-]{1,100}")
 
 
@@ -122,6 +132,20 @@ class FenceDevice:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class RejectedDevice:
+    """What a rejected file may have meant. It only disables levels. Its words may include a password."""
+
+    path: Path
+    nodes: tuple[str, ...] = field(default=(), repr=False)
+    """Names or shell patterns; empty if they cannot be read."""
+    requires: tuple[str, ...] = field(default=(), repr=False)
+
+    def covers(self, node: NodeName) -> bool:
+        """Return whether the file names the node."""
+        return any(fnmatchcase(node, pattern) for pattern in self.nodes)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Topology:
     """The levels and delays of some nodes. The defaults apply to a node without such a file."""
 
@@ -150,6 +174,7 @@ class FenceConfig:
     """All devices below a root. ``problems`` describe rejected files, and ``warnings`` what is ignored."""
 
     devices: tuple[FenceDevice, ...] = ()
+    rejected: tuple[RejectedDevice, ...] = ()
     topologies: tuple[Topology, ...] = ()
     problems: tuple[Finding, ...] = ()
     warnings: tuple[Finding, ...] = ()
@@ -175,12 +200,18 @@ def plain_plug(plug: str) -> str:
 def load_fence(root: Path = Path("/")) -> FenceConfig:
     """Read the fence devices below a root. Errors are returned in ``FenceConfig.problems``, not raised."""
     try:
-        paths = sorted((root / DIRECTORY).iterdir())
+        paths = sorted(path for path in (root / DIRECTORY).iterdir() if not path.name.startswith("."))
     except FileNotFoundError:
         return FenceConfig()
     except OSError as error:
         return FenceConfig(problems=(_unreadable(root / DIRECTORY, error),))
-    return read_devices(path for path in paths if path.suffix in SUFFIXES and not path.name.startswith("."))
+    message = f"the name ends neither in {SUFFIX} nor in {TOPOLOGY_SUFFIX}, ignoring"
+    warnings = tuple(
+        finding("doubtful-fence-device", message, file=str(path), hint="rename or remove the file")
+        for path in paths
+        if not any(suffix.rstrip("~") in SUFFIXES for suffix in path.suffixes)  # a.fence.bak is deliberate
+    )
+    return replace(read_devices(path for path in paths if path.suffix in SUFFIXES), warnings=warnings)
 
 
 def read_devices(paths: Iterable[Path]) -> FenceConfig:
@@ -188,24 +219,41 @@ def read_devices(paths: Iterable[Path]) -> FenceConfig:
     devices: list[FenceDevice] = []
     topologies: list[Topology] = []
     problems: list[Finding] = []
-    warnings: list[Finding] = []
+    rejected: list[RejectedDevice] = []
     for path in paths:
+        data = b""
         try:
+            data, status = _read(path)
+            _check_access(path, status)
             if path.suffix == TOPOLOGY_SUFFIX:
-                topologies.append(parse_topology(path, _read(path)))
+                topologies.append(parse_topology(path, data))
             else:
-                device, passed_over = parse_device(path, _read(path))
-                devices.append(device)
-                warnings += passed_over
+                devices.append(parse_device(path, data))
         except (DeviceError, OSError) as error:
             problem = error.finding if isinstance(error, DeviceError) else _unreadable(path, error)
             if path.suffix == TOPOLOGY_SUFFIX:
                 topologies.append(Topology(path=path, error=problem))
             else:
                 problems.append(problem)
+                rejected.append(_rejected(path, data))
     problems += [topology.error for topology in topologies if topology.error]
     return FenceConfig(devices=tuple(devices), topologies=tuple(topologies), problems=tuple(problems),
-                       warnings=tuple(warnings))  # fmt: skip
+                       rejected=tuple(rejected))  # fmt: skip
+
+
+def _rejected(path: Path, data: bytes) -> RejectedDevice:
+    """Find the names in an invalid file. An unknown key may be a misspelled Nodes= or Requires=."""
+    file = parse(data, str(path))
+    lines = file.assignments
+    unknown = [one.value for one in lines if one.section not in _OPTION_SECTIONS and one.key not in _KEYS]
+    nodes = [one.value for one in lines if one.key in _NODE_KEYS and one.value]
+    requires = [one.value for one in lines if one.key == "Requires"]
+    is_malformed = any(bad.is_fatal or bad.section not in _OPTION_SECTIONS for bad in file.problems)
+    return RejectedDevice(
+        path=path,
+        nodes=tuple(_PATTERN.findall(" ".join(nodes + unknown))) if nodes and not is_malformed else (),
+        requires=tuple(name.removesuffix(SUFFIX) for name in _NAME.findall(" ".join(requires + unknown))),
+    )
 
 
 def parse_topology(path: Path, data: bytes) -> Topology:
@@ -231,10 +279,10 @@ def _with_setting(topology: Topology, line: Assignment) -> Topology:
         case "Topology", "Nodes":
             return replace(topology, nodes=(*topology.nodes, *map(_pattern, words(value))) if value else ())
         case "Topology", "Level":
-            for word in words(value):
-                _device_name(word.replace("%n", "NODE"))
-            level = (line.line, tuple(words(value)))
-            return replace(topology, levels=(*topology.levels, level) if words(value) else ())
+            names = tuple(words(value.replace(",", " ")))
+            for name in names or words(value):  # a comma alone must not reset the list
+                _device_name(name.replace("%n", "NODE"))
+            return replace(topology, levels=(*topology.levels, (line.line, names)) if names else ())
         case "Topology", "DelaySec":
             return replace(topology, delay_usec=_delay(value))
         case "Topology", "RandomizedDelaySec":
@@ -255,8 +303,8 @@ def _unreadable(path: Path, error: OSError) -> Finding:
     return DeviceError(path, 0, message).finding
 
 
-def parse_device(path: Path, data: bytes) -> tuple[FenceDevice, tuple[Finding, ...]]:
-    """Parse the contents of a file, and return the device and the warnings about ignored lines.
+def parse_device(path: Path, data: bytes) -> FenceDevice:
+    """Parse the contents of a device file.
 
     Raises DeviceError, with the position and the reason, if the file is invalid.
     """
@@ -265,17 +313,12 @@ def parse_device(path: Path, data: bytes) -> tuple[FenceDevice, tuple[Finding, .
         raise DeviceError(path, 0, f"'{path.stem}' is not a valid device name", hint)
     file = parse(data, str(path))
     draft = _Draft(path)
-    warnings: list[Finding] = []
     for problem in file.problems:
         # The parser's message quotes the line, which may contain a secret. So may an unknown name.
         message = "expected a header such as [Device], or NAME=VALUE below a header, in UTF-8"
         raise DeviceError(path, problem.line, problem.message if len(data) > FILE_BYTES_MAX else message)
     for assignment in file.assignments:
-        if assignment.section in _OPTION_SECTIONS:
-            draft.option(assignment)
-        elif assignment.section != "Device" or not draft.setting(assignment):
-            message = "unknown setting, ignoring" if assignment.section == "Device" else _UNKNOWN_SECTION
-            warnings.append(finding("doubtful-fence-device", message, file=str(path), line=assignment.line))
+        draft.apply(assignment)
     device = draft.device(file, hashlib.sha256(data).hexdigest())
     owners: dict[str, NodeName] = {}
     for node in device.named:
@@ -284,7 +327,7 @@ def parse_device(path: Path, data: bytes) -> tuple[FenceDevice, tuple[Finding, .
                 both = f"both '{owners[plug]}' and '{node}'"
                 message = f"[Device] PortMap=: port '{plug[:80]}' is given to {both}"
                 raise DeviceError(path, device.lines.get("Device.PortMap", 0), message)
-    return device, tuple(warnings)
+    return device
 
 
 class _Draft:
@@ -303,6 +346,22 @@ class _Draft:
         self._requires: list[str] = []
         self._retries = 0
         self._parallel_actions = 1
+
+    def apply(self, assignment: Assignment) -> None:
+        """Apply a line of any section. Raises DeviceError if it is invalid or unknown."""
+        path = self._path
+        if assignment.key in _PACEMAKER_KEYS:
+            message = f"{assignment.key}= is a setting of Pacemaker"
+            raise DeviceError(path, assignment.line, message, f"use {_PACEMAKER_KEYS[assignment.key]}")
+        if assignment.section in _OPTION_SECTIONS:
+            self.option(assignment)
+        elif assignment.section != "Device":
+            raise DeviceError(path, assignment.line, "this is not in [Device], [Options] or [Credentials]")
+        elif not self.setting(assignment):
+            # Not a warning as in a unit file: a misspelled Requires= would leave a power supply on.
+            similar = difflib.get_close_matches(assignment.key, _KEYS, n=1)
+            hint = f"did you mean {similar[0]}=?" if similar else "the agent's options belong in [Options]"
+            raise DeviceError(path, assignment.line, "unknown setting in [Device]", hint)
 
     def setting(self, assignment: Assignment) -> bool:
         """Apply a line of [Device]; return False if the key is unknown."""
@@ -375,6 +434,8 @@ class _Draft:
         if not value:
             self._ports.clear()
         for word in words(value):
+            if ";" in word:
+                raise ValueError("separate the NODE:PORT pairs by spaces, not by ';'")
             node, colon, port = word.partition(":")
             if not colon or not all(port.split(",")) or not port.isprintable() or not is_node_name(node):
                 raise ValueError(f"'{word[:80]}' is not NODE:PORT")
@@ -386,16 +447,19 @@ class _Draft:
         return DeviceError(self._path, assignment.line, message)
 
 
-def _read(path: Path) -> bytes:
+def _read(path: Path) -> tuple[bytes, os.stat_result]:
     with open(path, "rb", opener=_opener) as file:
         status = os.fstat(file.fileno())
         if not stat.S_ISREG(status.st_mode):
             raise DeviceError(path, 0, "is not a regular file")
-        mask, risk = (0o077, "access the passwords in") if path.suffix == SUFFIX else (0o022, "change")
-        if status.st_mode & mask or status.st_uid not in (0, os.geteuid()):
-            hint = f"try: chown root {path}; chmod 600 {path}"
-            raise DeviceError(path, 0, f"other users can {risk} this file", hint)
-        return file.read(FILE_BYTES_MAX + 1)
+        return file.read(FILE_BYTES_MAX + 1), status
+
+
+def _check_access(path: Path, status: os.stat_result) -> None:
+    mask, risk = (0o077, "access the passwords in") if path.suffix == SUFFIX else (0o022, "change")
+    if status.st_mode & mask or status.st_uid not in (0, os.geteuid()):
+        hint = f"try: chown root {path}; chmod 600 {path}"
+        raise DeviceError(path, 0, f"other users can {risk} this file", hint)
 
 
 def _opener(path: str, flags: int) -> int:

@@ -7,20 +7,22 @@ Source: systemd.exec(5), "Credentials". systemd decrypts them, so encrypted cred
 from dataclasses import replace
 from pathlib import Path
 
-from synod.fence.config import OPTIONS_BYTES_MAX, DeviceError, FenceConfig, FenceDevice
+from synod.fence.config import OPTIONS_BYTES_MAX, DeviceError, FenceConfig, FenceDevice, RejectedDevice
 
 
 def with_credentials(config: FenceConfig, directory: Path | None) -> FenceConfig:
     """Fill in the options that come from credentials. A device with an unusable credential is rejected."""
-    devices, problems = [], list(config.problems)
+    devices, problems, rejected = [], list(config.problems), list(config.rejected)
     for device in config.devices:
         try:
             values = {option: _read(device, option, directory) for option in device.credentials}
         except DeviceError as error:
             problems.append(error.finding)
+            nodes = (*device.nodes, *device.ports)
+            rejected.append(RejectedDevice(path=device.path, nodes=nodes, requires=device.requires))
         else:
             devices.append(replace(device, options=tuple((dict(device.options) | values).items())))
-    return replace(config, devices=tuple(devices), problems=tuple(problems))
+    return replace(config, devices=tuple(devices), problems=tuple(problems), rejected=tuple(rejected))
 
 
 def _read(device: FenceDevice, option: str, directory: Path | None) -> str:

@@ -22,6 +22,8 @@ class Parameter:
     default: str
     is_required: bool = False
     summary: str = ""
+    choices: tuple[str, ...] = ()
+    """The values of an option of the type "select"."""
 
     @property
     def is_on_by_default(self) -> bool:
@@ -68,6 +70,7 @@ def parse_metadata(text: str) -> Metadata:
         parameters[name] = Parameter(
             name=successors.get(name, name), kind=facts.get("type", ""), default=facts.get("default", ""),
             is_required=element.get("required") == "1", summary=_line(element.findtext("shortdesc", "")),
+            choices=tuple(option.get("value", "") for option in element.findall("content/option")),
         )  # fmt: skip
     return Metadata(
         name=root.get("name", ""),

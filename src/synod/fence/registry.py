@@ -5,7 +5,8 @@ The daemon and ``synodctl verify`` both get their findings here. There is no oth
 device is used before its agent's metadata was judged.
 
 A level is used completely or not at all. Each of its devices names the others in Requires=, so no set of
-missing or rejected files leaves a level with only one of two power supplies.
+missing or rejected files leaves a level with only one of two power supplies. A rejected file also keeps its
+place in a level, in case the other file lacks Requires=.
 """
 
 from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping
@@ -125,9 +126,11 @@ class FenceRegistry:
             }
             return [(names, topology.path, line) for names, line in lines.items()]
         files = [file for file in self._files.values() if file.covers(node)]
-        if not files:
-            return []
+        rejected = [file.path for file in self._config.rejected if file.covers(node)]
         names = {name for file in files for name in (file.name, *file.requires)}
+        names.update(file.stem for file in rejected)
+        if not files:
+            return [(tuple(sorted(names)), rejected[0], 0)] if rejected else []
         last = files[-1]
         return [(tuple(sorted(names)), last.path, last.lines.get("Device.Requires", last.line_of(node)))]
 
@@ -157,6 +160,16 @@ class FenceRegistry:
                         " for alternatives, give each its own Level= (see synod.fence(5))")  # fmt: skip
                 yield error(f"devices '{name}' and '{other}' both name '{node}'", hint)
         yield from self._outlet_errors(node, names)
+        yield from self._rejected_supplies(node, names)
+
+    def _rejected_supplies(self, node: NodeName, names: tuple[str, ...]) -> Iterator[Finding]:
+        """Yield an error for each rejected file outside a level that may switch another power supply."""
+        for file in self._config.rejected:
+            if (file.covers(node) or not file.nodes) and not set(names).isdisjoint(file.requires):
+                yield self._refused[file.path.stem]
+            if not file.nodes and not self._config.topology_of(node).levels:
+                message = "this rejected file may name any node, so only nodes with Level= are fenced"
+                yield DeviceError(file.path, 0, message, "correct or remove it").finding
 
     def _outlet_errors(self, node: NodeName, names: tuple[str, ...]) -> Iterator[Finding]:
         outlets: dict[Hashable, str] = {}
@@ -184,7 +197,9 @@ class FenceRegistry:
     def _lack(self, node: NodeName) -> str:
         if not is_node_name(node):
             return f"{node[:80]!r} is not a valid node name"
-        broken = f"; {self._config.problems[0]}" if self._config.problems else ""
+        unrelated = {str(file.path) for file in self._config.rejected if file.nodes}
+        unrelated.update(str(file.path) for file in self._config.topologies)
+        broken = next((f"; {found}" for found in self._config.problems if found.file not in unrelated), "")
         hint = f"add a file to /{DIRECTORY}/, see synod.fence(5)"
         return f"no fence device is configured for '{node}': {hint}{broken}"
 
