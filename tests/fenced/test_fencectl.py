@@ -37,7 +37,9 @@ def test_a_session(run: Run, agents: Agents) -> None:
     assert run("history")[1].endswith("4 requests listed.\n")
 
 
-def test_agents_are_described(run: Run) -> None:
+def test_agents_are_described(run: Run, agents: Agents) -> None:
+    assert "\nsecret_key " in run(f"describe {agents.directory}/fence_test")[1]
+    assert "(one of: onoff, cycle)" in run("describe fence_ipmilan")[1]
     assert "fence_ipmilan" in json.loads(run("list-agents --json")[1])
     assert "\nlanplus " in run("describe fence_ipmilan")[1]
     assert json.loads(run("describe fence_scsi --json")[1])["use"].startswith("refused")
@@ -47,7 +49,7 @@ def test_bad_input_gets_one_line_and_switches_nothing(run: Run, daemon: FenceDae
     daemon.write("a.topology", "[Topology]\nNodes=a\nDelaySec=60\n")
     cases = {
         "": 2, "off": 2, "off a,b": 2, "describe /bin/sh": 5, "confirm a": 12, "off --wait c": 13,
-        "status c": 75, "off a --timeout 1": 124,
+        "status c": 75, "off a --timeout 1": 124, "confirm typo --yes": 12,
     }  # fmt: skip
     for line, expected in cases.items():
         status, out, err = run(line)
@@ -98,6 +100,25 @@ def test_a_reboot_is_a_proof_although_the_node_stays_off(run: Run, agents: Agent
     agents.make(f"[ $action = on ] && exit 1\n{HONEST}")
     status, out, err = run("reboot a")
     assert (status, out.endswith("switching it on: failed\n"), "exited with 1" in err) == (0, True, True)
+    status, out, err = run("-q reboot b")
+    assert (status, out, err.count("\n"), "switching it on: failed" in err) == (0, "", 1, True)
+
+
+def test_a_wait_is_explained_once(run: Run, agents: Agents) -> None:
+    agents.make(f"mkdir $0.failed && exit 1\n{HONEST}")
+    status, _, err = run("off --wait a")
+    assert (status, err.count("Retrying until"), "exited with 1" in err) == (0, 1, True)
+
+
+@pytest.mark.parametrize(("step", "reason"), [(3, "service fails to start"), (0, "no answer")])
+def test_only_a_restart_loop_ends_the_wait(run: Run, daemon: FenceDaemon, monkeypatch, step, reason) -> None:
+    daemon.kill()
+    script = daemon.paths.root / "systemctl"
+    script.write_text(f"#!/bin/sh\necho >>$0.runs\necho $((50 + {step} * $(wc -l <$0.runs)))\n")
+    script.chmod(0o755)
+    monkeypatch.setenv("PATH", str(script.parent), prepend=":")
+    status, _, err = run(f"off a --timeout {20 if step else 3}")
+    assert (status, reason in err) == (7, True)
 
 
 def test_the_manual_agrees() -> None:

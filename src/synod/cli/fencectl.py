@@ -7,6 +7,7 @@ import os
 import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import asdict
+from pathlib import Path
 from typing import Any, Final, NoReturn
 
 import click
@@ -22,7 +23,7 @@ from synod.cli.common.output import error as print_error
 from synod.cli.common.program import run_and_exit
 from synod.config.finding import Finding, Severity
 from synod.fence.core.results import Outcome, Power
-from synod.fenced.protocol import ask
+from synod.fenced.progress import ask_with_progress
 from synod.host.paths import Paths
 
 PROGRAM: Final = "fencectl"
@@ -80,11 +81,15 @@ def list_agents(session: Session) -> None:
 @click.argument("agent")
 def describe(session: Session, agent: str) -> None:
     """Show the options and actions of a fence agent."""
-    from synod.fence.agent import Catalog
+    from synod.fence.agent import PATH, Catalog
     from synod.fence.config import RESERVED
     from synod.fence.rules import verdict
 
-    found = asyncio.run(Catalog().describe(agent))
+    file = Path(agent).absolute()
+    if "/" in agent and file.name in Catalog(str(file.parent)).names():  # never run a program like reboot
+        found = asyncio.run(Catalog(f"{file.parent}:{PATH}").describe(file.name))
+    else:
+        found = asyncio.run(Catalog().describe(agent))
     current = [one for name, one in found.parameters.items() if name == one.name and name not in RESERVED]
     facts = {
         "agent": agent, "summary": found.summary, "description": found.description,
@@ -95,7 +100,11 @@ def describe(session: Session, agent: str) -> None:
         return
     session.output.fields((key.title(), value) for key, value in facts.items())
     session.output.line("")
-    rows = [(one.name, one.kind, one.is_required, one.default, one.summary) for one in current]
+    rows = [
+        (one.name, one.kind, one.is_required, one.default,
+         f"{one.summary} (one of: {', '.join(one.choices)})" if one.choices else one.summary)
+        for one in current
+    ]  # fmt: skip
     session.output.table(("OPTION", "TYPE", "REQUIRED", "DEFAULT", "DESCRIPTION"), rows, "option")
 
 
@@ -228,6 +237,9 @@ def _print_result(session: Session, record: Mapping[str, Any]) -> int:
         prefix = "nothing is proved" if has_failed else "the outcome is unknown"
         print_error(f"{prefix}: {record['text']}", PROGRAM)
         return ExitStatus.FENCING_FAILED if has_failed else ExitStatus.OUTCOME_UNKNOWN
+    if session.output.is_quiet and _power_on(record) and record["power_on"] != Outcome.CONFIRMED:
+        reasons = record["failures"][-1:] if record["power_on"] else []
+        print_error("; ".join((f"'{record['node']}' was off", _power_on(record), *reasons)), PROGRAM)
     if not session.output.is_json and not session.output.is_quiet:
         proof = f"'{record['node']}' was {record['proved']} at {_time(record['proved_usec'])}"
         session.output.line("; ".join(filter(None, (f"{proof}: {record['text']}", _power_on(record)))))
@@ -248,8 +260,13 @@ def _ask(session: Session, method: str, **params: object) -> Any:
     socket = Paths.from_environment().fence_socket
     seconds = session.timeout_usec / USEC_PER_SEC if session.timeout_usec else None
     if os.geteuid() == 0 or os.access(socket.parent, os.W_OK):  # or the owner of $SYNOD_ROOT
-        with session.output.waiting("the fence devices"):
-            return asyncio.run(ask(socket, method, params | {"shows_output": True}, timeout_sec=seconds))
+
+        def explain(failure: str) -> None:
+            session.output.note(f"Retrying until there is a proof or a 'fencectl confirm': {failure}")
+
+        params["shows_output"] = True
+        with session.output.waiting("synod-fenced and its devices"):
+            return asyncio.run(ask_with_progress(socket, method, params, seconds, explain))
     from synod.cli.common.unprivileged import password_agent
 
     with password_agent(is_wanted=session.may_ask_password):

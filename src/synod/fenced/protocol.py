@@ -11,7 +11,7 @@ import asyncio
 import contextlib
 import json
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -48,7 +48,7 @@ def boottime() -> float:
 async def ask(
     socket: Path, method: str, params: Mapping[str, object], *,
     timeout_sec: float | None = None, greeting_sec: float = GREETING_SEC,
-    withdrawn: asyncio.Future[None] | None = None,
+    withdrawn: asyncio.Future[None] | None = None, on_sent: Callable[[], None] = lambda: None,
 ) -> Any:  # fmt: skip
     """Return the data of the reply to a method of ``daemon.Daemon``. Cancelling withdraws the request.
 
@@ -64,6 +64,7 @@ async def ask(
                 if json.loads(await reader.readuntil()) != GREETING:
                     raise NoAgentError("synod-fenced has another version; restart it and this program")
             is_sent = True
+            on_sent()
             writer.write(encode({"method": method, "params": params}))
             if withdrawn is not None:
                 withdrawn.add_done_callback(partial(_end_sending, writer))

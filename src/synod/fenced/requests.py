@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
+from synod.base.errors import RefusedError
 from synod.base.ids import NodeName
 from synod.fence.agent import without_output
 from synod.fence.core.results import Action, Outcome, Power, Result
@@ -117,7 +118,12 @@ class Requests:
         return failed
 
     def confirm(self, caller: Caller, node: NodeName) -> Record:
-        """End the waiting requests of switch() with an administrator's statement that the node is off."""
+        """End the waiting requests of switch() with an administrator's statement that the node is off.
+
+        Raises RefusedError for a name that is probably misspelled.
+        """
+        if node not in self._waiting.values() and not (info := self._devices.node(node)).levels:
+            raise RefusedError(f"nothing was confirmed: no request waits for '{node}', and {info.problem}")
         result = Result(
             node=node, goal=Power.OFF, outcome=Outcome.CONFIRMED, realtime_usec=time.time_ns() // 1000,
             reason=f"user {caller.uid} has confirmed that '{node}' is off",
