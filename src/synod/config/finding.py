@@ -75,6 +75,7 @@ CODES: Final[dict[str, tuple[Severity, str]]] = {
         Severity.WARNING,
         "The placement settings allow fewer nodes than Instances= requires.",
     ),
+    "missing-ticket": (Severity.WARNING, "A unit requires a unit with Ticket=, but lacks that Ticket=."),
     "no-effect": (
         Severity.WARNING,
         "A setting without effect, such as Prefer= for a node that Nodes= excludes.",

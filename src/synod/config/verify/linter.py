@@ -39,6 +39,7 @@ from synod.config.verify.local import local_dependencies, loose_services
 from synod.config.verify.placement import placement
 from synod.config.verify.settings import pausable, provider, settings
 from synod.config.verify.stop import ADDRESS_TEMPLATE, slow_stop
+from synod.config.verify.tickets import missing_tickets
 from synod.config.verify.triggers import not_enabled, triggers
 from synod.config.verify.view import View, at_annotation
 
@@ -132,7 +133,8 @@ def _view(units: Mapping[UnitName, LoadedUnit], index: UnitIndex, host: Host) ->
     for unit, mention in _mentions(units.values()):
         named.setdefault(mention.value, []).append((unit, mention.key))
         pairs.setdefault(mention.key, []).append((unit, mention.value))
-    return View(units=units, index=index, host=host, named=named, pairs=pairs)
+    has_tickets = any(any(unit.annotation.of("Ticket")) for unit in units.values() if unit.annotation)
+    return View(units=units, index=index, host=host, named=named, pairs=pairs, has_tickets=has_tickets)
 
 
 def _load_all(index: UnitIndex, host: Host) -> dict[UnitName, LoadedUnit]:
@@ -230,6 +232,7 @@ def _check(view: View, unit: LoadedUnit) -> Iterator[Finding]:
             hint = view.similar(unit.name)
             yield at_annotation(annotation, "no-fragment", message, hint=hint)
         yield from edges(view, unit, annotation)
+        yield from missing_tickets(view, annotation)
         yield from loose_services(view, unit)
         yield from provider(view, unit)
         yield from not_enabled(view, unit)

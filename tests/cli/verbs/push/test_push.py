@@ -91,7 +91,7 @@ def start(site: OneNodeSite, unit: str) -> None:
 def test_a_push_has_the_units_that_depend_on_the_ticket(pair: Pair) -> None:
     shared = {
         "db.service.d/limits.conf": "[Service]\nNice=1\n",
-        "web.service": f"{PLAIN}[X-Synod]\nRequires=db.service\nAfter=db.service\n",
+        "web.service": f"{DB}Requires=db.service\nAfter=db.service\n",
         "part.service": f"{PLAIN}[Unit]\nPartOf=web.service\n",
         "job@.service": DB,
     }
@@ -154,6 +154,11 @@ def test_a_bad_push_installs_nothing_even_by_force(
     assert reason in pair.refusal(pair.north, "--force")
 
 
+def test_a_dependent_needs_the_ticket_itself(pair: Pair) -> None:
+    pair.north.apply({"web.service": f"{PLAIN}[X-Synod]\nRequires=db.service\nAfter=db.service\n"})
+    assert "add Ticket=main" in pair.refusal(pair.north, "--force")
+
+
 def test_a_push_stops_no_unit(pair: Pair) -> None:
     pair.south.apply({"copy.service": f"{PLAIN}[X-Synod]\nConflicts=db.service\n"})
     start(pair.south, "copy.service")
@@ -193,7 +198,7 @@ def test_changes_by_hand_are_not_lost(pair: Pair) -> None:
 
 def test_a_private_file_is_not_published(pair: Pair) -> None:
     (pair.north.paths.local_units / "db.service").chmod(0o600)
-    assert "is private" in pair.refusal(pair.north)
+    assert "LoadCredential=" in pair.refusal(pair.north)
 
 
 def test_the_receiver_must_have_agreed(pair: Pair) -> None:

@@ -100,7 +100,10 @@ def _require_publishable(found: Proposal, files: Mapping[str, bytes]) -> None:
         raise RefusedError(f"'{name}' was changed on {node} only; first use: synodctl apply --all-nodes")
     for path in (path_of(Paths.from_environment(), name) for name in files):
         if path.exists() and not path.stat().st_mode & stat.S_IROTH:
-            raise RefusedError(f"'{path}' is private, but pushed files are not; move secrets to site.conf")
+            raise RefusedError(
+                f"'{path}' is private, but pushed files are not; "
+                "keep secrets in a local file, and name that file in LoadCredential="
+            )
 
 
 def _send(session: Session, push: Push, values: Mapping[str, str]) -> bool:

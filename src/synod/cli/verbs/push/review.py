@@ -124,6 +124,11 @@ def _require_tickets_kept(push: Push, found: Proposal, old: Sequence[str], after
                 f"compare the output of: synodctl cat {one.name}"
             )
         spec = _spec(after.units[one.name])
+        if spec is not None and one.ticket not in spec.tickets:
+            raise RefusedError(
+                f"'{one.name}' requires a unit of the ticket '{one.ticket}', but could keep running "
+                f"when another site takes over; add Ticket={one.ticket} to it"
+            )
         if spec is not None and spec.nodes and found.state.nodes.keys().isdisjoint(spec.nodes):
             raise RefusedError(
                 f"Nodes= of '{one.name}' names no node of {push.receiver}; set it in {one.name}.d/site.conf"
