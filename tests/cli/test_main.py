@@ -50,7 +50,7 @@ CHANGES = {
     ("ticket", "move", "db", "south"): ("ticket", {"ticket": "db", "verb": "move", "site": "south"}),
     ("ticket", "set", "db", "--prefer=", "--acquire-after=0"): (
         "set-ticket",
-        {"ticket": "db", "preferred": [""], "conditions": [], "pause_usec": 0, "expiry_usec": None},
+        {"ticket": "db", "preferred": [""], "conditions": [], "acquire_after_usec": 0, "expiry_usec": None},
     ),
     ("site", "remove", "south"): ("site-remove", {"site": "south"}),
     ("site", "leave"): ("site-leave", {"force": False}),

@@ -47,22 +47,23 @@ def describe_ticket(state: ClusterState, name: str) -> dict[str, Json]:
         "target": tenure.target or None,
         "manual": settings.is_manual,
         "expiry": None if settings.is_manual else settings.expiry_usec,
-        "pause": settings.pause_usec,
+        "acquire_after": settings.acquire_after_usec,
         "preferred": list(settings.preferred),
         "conditions": [str(condition) for condition in settings.conditions],
-        "bounds": _bounds(state, name, settings.pause_usec),
+        "bounds": _bounds(state, name, settings.acquire_after_usec),
     }
 
 
-def _bounds(state: ClusterState, name: str, pause_usec: int) -> Json:
+def _bounds(state: ClusterState, name: str, acquire_after_usec: int) -> Json:
     """Return the times from the holder's last renewal, in microseconds; None for a manual ticket."""
     ticket = state.tickets.get(name)
     if ticket is None or not ticket.expiry_usec:
         return None
     expiry, holder = ticket.expiry_usec, state.sites.registry.site(ticket.holder)
+    hardware_wait = holder.hardware_wait_usec if holder else 0
     return {
         "stop_usec": stop_age(expiry),
         "kill_usec": kill_age(expiry),
         "reset_usec": reset_age(expiry),
-        "takeover_usec": takeover_usec(expiry, holder.hardware_wait_usec if holder else 0) + pause_usec,
+        "takeover_usec": takeover_usec(expiry, hardware_wait) + acquire_after_usec,
     }

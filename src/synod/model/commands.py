@@ -26,6 +26,7 @@ from synod.model.members.commands import RevokeToken as RevokeToken
 from synod.model.members.commands import RotateKeys as RotateKeys
 from synod.model.members.commands import SetRole as SetRole
 from synod.model.sites.commands import SiteCommand
+from synod.model.sites.ticket_commands import DeclineTicket as DeclineTicket
 from synod.model.sites.ticket_commands import MirrorTicket as MirrorTicket
 from synod.model.sites.ticket_commands import UseTicket as UseTicket
 from synod.model.spec import UnitSpec
@@ -555,6 +556,7 @@ Command = (
     | SetTicket
     | MirrorTicket
     | UseTicket
+    | DeclineTicket
     | Pause
     | ConfirmPause
     | SetProperty

@@ -131,7 +131,7 @@ class Row:
     may_fail_back: bool = False
     """Whether a node has returned since the unit was last placed or its spec changed (Failback=yes)."""
     lacks: dict[str, bool] = field(default_factory=dict)
-    """The words of Ticket= that are not met, each with whether that stops the unit."""
+    """The words of Ticket= that are not met. Each prevents a start; True also stops a running unit."""
     is_paused: bool = False
     """Whether the cluster is paused."""
     awaited: NodeName | None = None
@@ -144,7 +144,7 @@ class Row:
     """The nodes where the unit has been up since a stop reached it, each with the unit that was stopped."""
     errors: dict[NodeName, str] = field(default_factory=dict)
     """The nodes in ``reports`` where an error in the unit's files keeps it from starting, with the error."""
-    must_yield: bool = False
+    must_stop_for_ticket: bool = False
     """Whether the unit must stop for a shared ticket. That overrides Manage=no and a pause."""
 
     def copy(self) -> "Row":
@@ -207,7 +207,8 @@ class Row:
     @property
     def is_left_alone(self) -> bool:
         """Whether only administrators start, stop and move the unit (Manage=no, or a pause)."""
-        return self.spec is not None and (self.is_paused or not self.spec.is_managed) and not self.must_yield
+        is_exempt = self.spec is not None and (self.is_paused or not self.spec.is_managed)
+        return is_exempt and not self.must_stop_for_ticket
 
     @property
     def ends_when_failed(self) -> bool:

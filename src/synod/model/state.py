@@ -31,6 +31,7 @@ from synod.model.commands import (
     CloseLog,
     Command,
     ConfirmPause,
+    DeclineTicket,
     Desired,
     DrainNode,
     Fenced,
@@ -248,7 +249,7 @@ class ClusterState:
                 return Change(units=self._apply_cluster_command(command, index))
             case SetMesh() | PreferParent():
                 return self._change_tiers(command, index)
-            case MirrorTicket() | UseTicket():
+            case MirrorTicket() | UseTicket() | DeclineTicket():
                 return apply_shared_ticket(self.tickets, self.rows, self.nodes, command, index)
             case _:
                 return self._change_tables(command, index)

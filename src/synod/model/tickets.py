@@ -15,8 +15,9 @@ from collections.abc import Mapping, MutableMapping
 from dataclasses import dataclass, replace
 
 from synod.base.ids import NodeName, UnitName
-from synod.model.commands import Change, Desired, MirrorTicket, SetTicket, TicketVerb, UseTicket
+from synod.model.commands import Change, Desired, NodeState, SetTicket, TicketVerb
 from synod.model.rows import NodeRow, Row
+from synod.model.sites.ticket_commands import DeclineTicket, MirrorTicket, UseTicket
 from synod.model.spec import NEGATION
 
 
@@ -38,6 +39,10 @@ class Ticket:
     """For how long a renewal is valid; 0 for a local or a manual ticket."""
     users: tuple[NodeName, ...] = ()
     """The nodes that may run units of this shared ticket."""
+    declined_by: tuple[NodeName, ...] = ()
+    """The nodes that get no unit of this expiring ticket: their watchdog or their agent is stopped."""
+    was_shared: bool = False
+    """Whether this cluster has left the sites that share the ticket, and has not granted it since."""
 
     def mirrors(self, command: MirrorTicket) -> bool:
         """Whether the command would change nothing."""
@@ -49,7 +54,7 @@ class Ticket:
         return ("standby" if self.is_standby else "granted") if self.is_granted else "revoked"
 
     @property
-    def wanting(self) -> tuple[TicketVerb, ...]:
+    def missing_verbs(self) -> tuple[TicketVerb, ...]:
         """The operations that are still required before units that need the ticket may run."""
         return (
             *((TicketVerb.GRANT,) if not self.is_granted else ()),
@@ -68,6 +73,7 @@ def apply_set_ticket(
     match command.verb:
         case TicketVerb.GRANT | TicketVerb.REVOKE:
             new = replace(known, is_granted=command.verb is TicketVerb.GRANT)
+            new = replace(new, was_shared=known.was_shared and not new.is_granted)
         case TicketVerb.STANDBY | TicketVerb.ACTIVATE:
             new = replace(known, is_standby=command.verb is TicketVerb.STANDBY)
     if new != known or name not in tickets:
@@ -82,19 +88,25 @@ def holders(tickets: Tickets) -> dict[str, tuple[str, int]]:
 
 def apply_shared_ticket(
     tickets: Tickets, rows: Mapping[UnitName, Row], nodes: Mapping[NodeName, NodeRow],
-    command: MirrorTicket | UseTicket, index: int,
+    command: MirrorTicket | UseTicket | DeclineTicket, index: int,
 ) -> Change:  # fmt: skip
     """Apply a command about a shared ticket."""
     name, known = command.ticket, tickets.get(command.ticket, Ticket())
     if isinstance(command, UseTicket):
         return Change(refusal=_use(tickets, nodes.get(command.node), command))
+    if isinstance(command, DeclineTicket):
+        if not known.expiry_usec:
+            return Change(refusal=f"the ticket '{name}' does not expire")
+        rest = tuple(node for node in known.declined_by if node != command.node)
+        tickets[name] = replace(known, declined_by=(*rest, command.node) if command.is_declined else rest)
+        return Change(units=tuple(row.unit for row in rows_of(name, rows)))
     if command.tenure < known.tenure and not command.is_deleted:
         return Change(refusal=f"the ticket '{name}' already has tenure {known.tenure}")
     if known.mirrors(command):
         return Change()
     new = tickets[name] = replace(_mirrored(known, command), since_usec=command.at_usec)
     # The creation of a ticket stops no unit that already runs, but its grant to another site does.
-    if new.state != known.state or (new.wanting and new.tenure > known.tenure):
+    if new.state != known.state or (new.missing_verbs and new.tenure > known.tenure):
         return Change(units=_update_units(name, tickets, rows, index))
     return Change(units=tuple(row.unit for row in rows_of(name, rows)))
 
@@ -104,14 +116,14 @@ def _mirrored(known: Ticket, command: MirrorTicket) -> Ticket:
         return Ticket(since_usec=known.since_usec)
     return replace(
         known, is_shared=True, holder=command.holder, tenure=command.tenure, expiry_usec=command.expiry_usec,
-        is_granted=command.is_granted, is_standby=command.is_standby,
+        is_granted=command.is_granted, is_standby=command.is_standby, was_shared=False,
     )  # fmt: skip
 
 
 def _use(tickets: Tickets, node: NodeRow | None, command: UseTicket) -> str:
     """Add or remove a user. Return the reason for a refusal, or ""."""
     known = tickets.get(command.ticket, Ticket())
-    if not known.is_shared or (command.is_used and (known.wanting or node is None)):
+    if not known.is_shared or (command.is_used and (known.missing_verbs or node is None)):
         return f"'{command.node}' may not use the ticket '{command.ticket}'"
     if node is not None and node.since != command.since:
         return f"'{command.node}' became {node.state} by a later log entry"
@@ -136,7 +148,32 @@ def blockers(name: str, tickets: Tickets, rows: Mapping[UnitName, Row]) -> list[
 
 def is_unused(name: str, tickets: Tickets, rows: Mapping[UnitName, Row]) -> bool:
     """Whether the log proves that the units of a shared ticket are down, and cannot start."""
-    return bool(tickets.get(name, Ticket()).wanting) and not blockers(name, tickets, rows)
+    return bool(tickets.get(name, Ticket()).missing_verbs) and not blockers(name, tickets, rows)
+
+
+def declining(row: Row, tickets: Tickets) -> list[NodeName]:
+    """List the nodes that decline one of a unit's tickets."""
+    names = row.spec.tickets if row.spec is not None else ()
+    return [node for name in names if name in tickets for node in tickets[name].declined_by]
+
+
+def is_ending_use(node: NodeRow, tickets: Tickets, rows: Mapping[UnitName, Row]) -> bool:
+    """Whether a node is stopping its units of an expiring ticket, or has yet to release their grants."""
+    return any(
+        node.name in ticket.users
+        or any(row.grant_on(node.name) and not row.is_left_alone for row in rows_of(name, rows))
+        for name, ticket in tickets.items()
+        if ticket.expiry_usec and (node.state is NodeState.LEAVING or node.name in ticket.declined_by)
+    )
+
+
+def in_local_use(tickets: Tickets, rows: Mapping[UnitName, Row]) -> list[str]:
+    """List the local tickets that are granted, or whose units may run although they are not."""
+    names = {name for name, ticket in tickets.items() if ticket.is_granted}
+    for row in rows.values():
+        if row.lacks and row.spec and (row.grants or row.found or not row.is_seen_gone):
+            names.update(row.spec.tickets)
+    return sorted(name for name in names if not tickets.get(name, Ticket()).is_shared)
 
 
 def _update_units(
@@ -153,7 +190,7 @@ def _update_units(
             _tell_all(row, index, is_lost=name in row.lacks)
     for row in rows.values():
         word = NEGATION + name
-        if row.spec and name in row.spec.absent_tickets and (word in row.lacks or not ticket.wanting):
+        if row.spec and name in row.spec.absent_tickets and (word in row.lacks or not ticket.missing_verbs):
             found.append(row)
             row.lacks[word] = True
             note_lacks(row, tickets)
@@ -166,15 +203,16 @@ def note_lacks(row: Row, tickets: Tickets) -> None:
     """Update ``row.lacks`` after a change of the unit's spec or of a ticket."""
     needed = row.spec.tickets if row.spec is not None else ()
     absent, before = row.spec.absent_tickets if row.spec is not None else (), row.lacks
-    row.lacks = {name: before.get(name, False) for name in needed if tickets.get(name, Ticket()).wanting}
-    row.must_yield = any(stops and tickets[name].is_shared for name, stops in row.lacks.items())
+    lacking = [name for name in needed if tickets.get(name, Ticket()).missing_verbs]
+    row.lacks = {name: before.get(name, False) for name in lacking}
+    row.must_stop_for_ticket = any(stops and tickets[name].is_shared for name, stops in row.lacks.items())
     for name in absent:
-        if not tickets.get(name, Ticket()).wanting:
+        if not tickets.get(name, Ticket()).missing_verbs:
             row.lacks[NEGATION + name] = before.get(NEGATION + name, False)
 
 
-def gives_way(row: Row, other: Row) -> bool:
-    """Whether a unit is stopped by the state of a ticket that the other unit asks for."""
+def is_replaced_by(row: Row, other: Row) -> bool:
+    """Whether Ticket=NAME stops one unit while the other has Ticket=!NAME, or the reverse."""
     if not row.lacks or row.is_left_alone or other.spec is None:
         return False
     opposites = [*other.spec.absent_tickets, *(NEGATION + name for name in other.spec.tickets)]
@@ -205,6 +243,13 @@ def lack(row: Row, tickets: Tickets) -> str:
     is_granted = ticket.is_granted
     if ticket.holder and not is_granted:
         return f"the ticket '{name}', which the site '{ticket.holder}' holds; see: synodctl list-tickets"
+    if ticket.was_shared:
+        return f"the ticket '{name}', which {former_sites_hint(name)}"
     state, cure = ("on standby", "activate it") if is_granted else ("not granted", "grant it")
     verb = TicketVerb.ACTIVATE if is_granted else TicketVerb.GRANT
     return f"the ticket '{name}', which is {state}; {cure} with: synodctl ticket {verb} {name}"
+
+
+def former_sites_hint(name: str) -> str:
+    """Return the advice for a ticket with ``was_shared``, to follow the ticket's name."""
+    return f"was shared with other sites; if none holds it, run: synodctl ticket grant {name} --force"

@@ -11,7 +11,7 @@ import pytest
 
 from synod.agent.sites import calls
 from synod.agent.sites.directory import Directory
-from synod.agent.sites.links import Links
+from synod.agent.sites.links import LinkPool
 from synod.agent.sites.server import Method, SiteServer
 from synod.agent.sites.wire import (
     MESSAGES,
@@ -47,7 +47,7 @@ class SiteNode(Node):
         self.identity = new_identity(name, AUTHORITIES[self.site], CLOCKS[self.site])
         super().__init__(self.identity, StreamSettings(), {})
         self.directory = Directory(self.identity)
-        self.links = Links(self.directory, lambda event: self.log.note(repr(event)))
+        self.links = LinkPool(self.directory, lambda event: self.log.note(repr(event)))
         self.methods: dict[str, Method] = {}
         self.term = 0
         self.follows: tuple[str, ...] = ()
@@ -217,8 +217,8 @@ async def test_only_an_issuer_of_the_token_s_site_gets_the_secret(nodes: Nodes) 
     north2.proof = north1.proof
     for node, reason in ((south1, "the token is not from the site"), (north2, "signature")):
         with pytest.raises(SynodError, match=reason):
-            await calls.apply(LOOPBACK, node.endpoint.port, token, site)
-    assert await calls.apply(LOOPBACK, north1.endpoint.port, token, site) == b"registry"
+            await calls.request_join(LOOPBACK, node.endpoint.port, token, site)
+    assert await calls.request_join(LOOPBACK, north1.endpoint.port, token, site) == b"registry"
     assert [node for node in nodes if f"secret {token.secret}" in node.log.lines] == [north1]
 
 

@@ -48,7 +48,7 @@ def test_a_refused_command_changes_nothing(command: Command, reason: str) -> Non
 
 
 def test_a_cluster_with_a_granted_ticket_of_the_same_name_cannot_join() -> None:
-    assert "granted here" in state_after(GRANT).apply(JOIN, 2).refusal
+    assert "in use here" in state_after(GRANT).apply(JOIN, 2).refusal
 
 
 def test_a_write_of_the_member_invalidates_no_plan() -> None:

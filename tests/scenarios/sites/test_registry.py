@@ -102,7 +102,7 @@ def test_a_lost_site_is_replaced_eleven_seconds_after_its_last_renewal(holder: s
 
 
 def test_the_pause_and_the_holders_hardware_watchdog_add_to_the_wait() -> None:
-    world = sites(settings=replace(SHORT, pause_usec=3 * SEC))
+    world = sites(settings=replace(SHORT, acquire_after_usec=3 * SEC))
     world["north"]["a"].set_hardware_watchdog(2 * SEC)
     world.run(SEC)
     assert 17 * SEC < failover_usec(world, "north") < 19 * SEC
@@ -238,7 +238,7 @@ def test_the_ticket_of_an_unreachable_holder_can_only_be_revoked() -> None:
 def test_a_site_gets_the_ticket_only_while_it_meets_the_condition() -> None:
     world = sites()
     require(world.ask("north", ops.ChangeTicket(ticket="t", conditions=(parse_condition("replica=ok"),))))
-    refused(world.ask("north", MOVE), "none of its nodes has replica=ok")
+    refused(world.ask("north", MOVE), "none of its available nodes has replica=ok")
     set_replica(world, "ok")
     set_replica(world, "stale")
     world.power_cut("north")
@@ -265,7 +265,8 @@ def test_bad_requests_and_messages_change_nothing() -> None:
     refused(world.ask("north", ops.CreateTicket(ticket="own")), "'south' has a local ticket")
     refused(world.ask("north", ops.MoveTicket(ticket="x")), "no ticket 'x'", ExitStatus.NO_SUCH_UNIT)
     refused(world.ask("north", replace(MOVE, site="east")), "no site 'east'")
-    refused(world.ask("north", ops.ChangeTicket(ticket="t", pause_usec=1 << 64)), "large", ExitStatus.USAGE)
+    huge = ops.ChangeTicket(ticket="t", acquire_after_usec=1 << 64)
+    refused(world.ask("north", huge), "large", ExitStatus.USAGE)
     refused(verb(world, ARBITRATOR, "grant"), "is an arbitrator")
     refused(world.synodctl("north", LeaveSites()), "holds the ticket")
     world["north"]["a"].agent.step(SiteReceived(site="south", data=b"\x91\x01"))

@@ -261,3 +261,28 @@ def test_loss_policy_freeze_needs_a_manual_ticket(expiry: int) -> None:
     world.mirror(is_granted=False)
     becomes(world, lambda: is_unused("t", state(world).tickets, state(world).rows), "unused", SEC)
     assert where(world, "db") == ("" if expiry else "b")
+
+
+@both_kinds
+def test_a_node_declines_the_ticket_until_its_watchdog_runs_again(db: UnitSpec) -> None:
+    world = Holder(db, OTHER)
+    for span, place in (2 * SEC, "b"), (EXPIRY, "c" if db is DB else ""):
+        assert not world.order.lines
+        world["b"].set_watchdog_running(is_running=False)
+        world.run(span)
+        assert (where(world, "db"), where(world, "other")) == (place, "b")
+        world["b"].set_watchdog_running(is_running=True)
+        world.run(SEC)
+    world["c"].stop_agent()
+    becomes(world, lambda: where(world, "db") == "b", "db returns")
+    assert not world.resets()
+
+
+def test_a_deadline_that_the_watchdog_has_missed_is_removed() -> None:
+    world = Holder(replace(DB, fences_without_ticket=True))
+    world["b"].set_watchdog_running(is_running=False)
+    world.run(8 * SEC)
+    assert world["b"].ticket_watchdog.is_armed
+    world.run(3 * SEC)
+    assert not world["b"].ticket_watchdog.is_armed
+    world.release(SEC)

@@ -19,7 +19,7 @@ DB = on("db", "b", "d", tickets=("t",), stops_without_ticket=False)
 def sites() -> SiteWorld:
     world = SiteWorld(0, {"north": "abc", "south": "d", "arbitrator": "z"}, [DB])
     world.form()
-    settings = Settings(expiry_usec=10 * SEC, pause_usec=SEC)
+    settings = Settings(expiry_usec=10 * SEC, acquire_after_usec=SEC)
     assert world.ask("north", CreateTicket(ticket="t", settings=settings)).status == 0
     assert world.ask("north", GrantTicket(ticket="t", site="north")).status == 0
     assert systemctl(world["north"], "b", "start", "db").status == 0

@@ -38,7 +38,8 @@ async def serve_sites(member: RunningMember, client: Client, method: str, params
         case "site-join":
             site = sites.describe(name, is_arbitrator=params.get("arbitrator") is True)
             port = _number(params, "port") or member.membership.port
-            request = await sites.apply(str(params.get("address")), port, str(params.get("token")), site)
+            address, token = str(params.get("address")), str(params.get("token"))
+            request = await sites.request_join(address, port, token, site)
         case "push-send":
             client.answer(0, data=await pushes.send(sites.call, params))
             return
@@ -85,11 +86,11 @@ def ticket_request(method: str, params: Params) -> requests.Request:
 
 def _settings(name: str, params: Params) -> Settings:
     given, is_manual = _change(name, params), params.get("manual") is True
-    if is_manual and (given.expiry_usec or given.pause_usec):
+    if is_manual and (given.expiry_usec or given.acquire_after_usec):
         raise UsageError("a manual ticket never expires; omit --expiry and --acquire-after")
     settings = Settings(
-        pause_usec=given.pause_usec or 0, preferred=given.preferred or (), is_manual=is_manual,
-        conditions=given.conditions or (),
+        acquire_after_usec=given.acquire_after_usec or 0, preferred=given.preferred or (),
+        is_manual=is_manual, conditions=given.conditions or (),
     )  # fmt: skip
     return settings if given.expiry_usec is None else replace(settings, expiry_usec=given.expiry_usec)
 
@@ -97,7 +98,8 @@ def _settings(name: str, params: Params) -> Settings:
 def _change(name: str, params: Params) -> operations.ChangeTicket:
     conditions = _words(params, "conditions")
     return operations.ChangeTicket(
-        ticket=name, expiry_usec=_number(params, "expiry_usec"), pause_usec=_number(params, "pause_usec"),
+        ticket=name, expiry_usec=_number(params, "expiry_usec"),
+        acquire_after_usec=_number(params, "acquire_after_usec"),
         preferred=_words(params, "preferred"),
         conditions=None if conditions is None else tuple(map(_condition, conditions)),
     )  # fmt: skip

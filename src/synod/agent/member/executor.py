@@ -10,7 +10,7 @@ from synod.agent.local.jobs import JobRunner
 from synod.agent.member.gossip import GossipService
 from synod.agent.member.log_backend import Log
 from synod.agent.member.streams import Streams
-from synod.agent.sites.links import Links
+from synod.agent.sites.links import LinkPool
 from synod.base.ids import NodeName
 from synod.base.usec import Usec
 from synod.engine.protocol import effects
@@ -43,7 +43,7 @@ class Executor:
         boot: str,
         log: Log,
         streams: Streams,
-        site_links: Links,
+        site_links: LinkPool,
         gossip: GossipService,
         jobs: JobRunner,
         gate_files: GateFiles,

@@ -89,7 +89,7 @@ def remaining_steps(state: ClusterState, me: NodeName) -> list[str]:
     """List the steps that the administrator must take before units can start in the new generation."""
     steps = [
         f"The new generation lacks the ticket '{name}'. If no other site has it, run: "
-        f"synodctl ticket grant {name}"
+        f"synodctl ticket grant {name}{' --force' if ticket.is_shared else ''}"
         for name, ticket in sorted(state.tickets.items())
         if ticket.is_granted
     ]

@@ -54,7 +54,7 @@ async def call(directory: Directory, site: str, request: Call) -> bytes:
     raise SynodError(f"cannot reach the site '{site}' ({reason}); see: synodctl list-sites")
 
 
-async def apply(host: str, port: int, token: Token, site: Site) -> bytes:
+async def request_join(host: str, port: int, token: Token, site: Site) -> bytes:
     """Ask the token's site to admit ``site``, and return the encoded registry. Raises as call() does."""
     place = f"{host} port {port}"
     payload = MESSAGES.encode(Application(token_id=token.id, secret=token.secret, site=site))

@@ -51,7 +51,7 @@ class _Link(NamedTuple):
     reading: asyncio.Task[None]
 
 
-class Links:
+class LinkPool:
     """At most one connection to each other site, while this node leads."""
 
     def __init__(self, directory: Directory, feed: Callable[[SiteReceived | SiteLinkLost], None]) -> None:

@@ -13,7 +13,7 @@ from typing import Final, Protocol
 
 from synod.agent.sites.calls import CALL_SEC
 from synod.agent.sites.directory import Directory
-from synod.agent.sites.links import Links
+from synod.agent.sites.links import LinkPool
 from synod.agent.sites.wire import (
     FAILURES,
     MESSAGE_BYTES_MAX,
@@ -63,7 +63,7 @@ class LocalSite(Protocol):
 class SiteServer:
     """The handler of ``synod-site/1`` on the agent's port."""
 
-    def __init__(self, directory: Directory, links: Links, local: LocalSite) -> None:
+    def __init__(self, directory: Directory, links: LinkPool, local: LocalSite) -> None:
         self._directory = directory
         self._links = links
         self._local = local

@@ -14,7 +14,7 @@ from typing import Final
 from synod.agent.local.clock import wall_clock
 from synod.agent.sites import calls
 from synod.agent.sites.directory import Directory
-from synod.agent.sites.links import Links
+from synod.agent.sites.links import LinkPool
 from synod.agent.sites.pushes import PushReceiver, announce_changes
 from synod.agent.sites.server import Method, SiteServer
 from synod.agent.sites.wire import Application, Call, Endpoint
@@ -58,7 +58,7 @@ class SiteService:
         self._node, self._pool, self._greet, self._ask = node, pool, greet, ask
         self._authority = identity.authority_pem
         self._directory = Directory(identity)
-        self.links: Final = Links(self._directory, feed)
+        self.links: Final = LinkPool(self._directory, feed)
         self.methods: dict[str, Method] = {"push": PushReceiver(node.view).receive}
         """The handlers of the calls of other sites, by name."""
         self._server = SiteServer(self._directory, self.links, self)
@@ -136,7 +136,7 @@ class SiteService:
         ))  # fmt: skip
         return SITE_TOKEN_PREFIX + token.text
 
-    async def apply(self, host: str, port: int, text: str, site: Site) -> requests.JoinSites | None:
+    async def request_join(self, host: str, port: int, text: str, site: Site) -> requests.JoinSites | None:
         """Have another site admit this cluster, and return the request that completes the join.
 
         Returns None if this cluster has joined already. Raises SynodError, which may be indefinite.
@@ -162,7 +162,8 @@ class SiteService:
             raise NotQuorateError("this cluster has no quorum; nothing was changed")
         if refusal := denial(Right.ADMINISTRATOR, view.me, view.state.nodes[view.me].role):
             raise RefusedError(refusal)
-        return requests.JoinSites(name=site.name, registry=await calls.apply(host, port, token, site))
+        registry = await calls.request_join(host, port, token, site)
+        return requests.JoinSites(name=site.name, registry=registry)
 
     async def _require(self, request: requests.Request) -> None:
         status, text = await self._ask(request)

@@ -34,6 +34,7 @@ from synod.log.protocol.quorum import majority
 from synod.model.commands import NodeState, RequestedRole, SetNode
 from synod.model.rows import NodeRow
 from synod.model.state import Change
+from synod.model.tickets import is_ending_use
 
 AGENT_STOP_USEC: Final = Usec(15 * USEC_PER_SEC)
 """Timeout of an agent stop; shorter than TimeoutStopSec= of synod.service."""
@@ -186,7 +187,7 @@ class Departure:
         self._leaving_proposal = 0
         """The number of the pending proposal of ``leaving`` for a leave, or 0."""
         self._is_left_proposed = False
-        self._check_at = self._quorate_at = Usec(0)
+        self._check_at = self._quorate_at = self._stay_until = Usec(0)
         self._shown = ""
 
     @property
@@ -232,9 +233,11 @@ class Departure:
         text = "shutting down without notifying the cluster: the change was not committed in time"
         text = "" if self._view.is_departure_committed else text
         self._reply_overdue(self._shutdown_clients, success, text)
-        if self._final_clients and self._is_done() and self._must_stay():
-            for client in self._final_clients:
-                self._final_clients[client] = Usec(self._view.now + QUORUM_USEC)
+        must_stay = self._final_clients and self._is_done() and self._must_stay()
+        must_renew = self._must_renew() and self._is_quorate()
+        for clients, stays in (self._final_clients, must_stay), (self._agent_stop_clients, must_renew):
+            for client in clients if stays else ():
+                clients[client] = Usec(self._view.now + QUORUM_USEC)
                 self._view.outbox.put(Extend(client=client, span=EXTENSION_USEC))
         text = "shutting down although the cluster still lists units as running on this node"
         self._reply_overdue(self._final_clients, success, "" if self._is_done() else text)
@@ -281,6 +284,7 @@ class Departure:
     def unmanage(self, client: int) -> None:
         """Reply when the agent may exit. Outside a shutdown, first commit ``unmanaged``."""
         view = self._view
+        self._stay_until = Usec(view.now + LEAVE_USEC)
         if not view.has_log or (view.is_shutting_down and not view.is_current):
             self._reply(client, ExitStatus.SUCCESS, "")
         elif view.is_shutting_down:
@@ -307,7 +311,9 @@ class Departure:
             return True  # it is not registered, and there is nothing to protect
         row = view.state.nodes.get(view.me)
         if view.is_registered and (row is None or row.state is NodeState.UNMANAGED):
-            return not self._is_awaited() and (self._proposals.is_idle or not view.is_agent_ending)
+            is_releasing = view.is_agent_ending and not self._proposals.is_idle
+            is_releasing = is_releasing and (self._is_quorate() or not view.is_quorum_ending)
+            return not (self._is_awaited() or self._must_renew() or is_releasing)
         # With an expiring lease, a disarmed watchdog means that all exclusive units have stopped.
         return view.must_stop_exclusive or (view.is_quorum_ending and not self._is_quorate())
 
@@ -339,7 +345,14 @@ class Departure:
         That peer's own timeouts limit the wait: it disconnects at most QUORUM_USEC after its stop jobs.
         """
         leaving = (row.name for row in self._peers_that_need_me() if row.state is NodeState.LEAVING)
-        return any(name in self._view.children or name in self._view.grant_holders for name in leaving)
+        is_needed = any(name in self._view.children or name in self._view.grant_holders for name in leaving)
+        return is_needed or self._must_renew()
+
+    def _must_renew(self) -> bool:
+        """Whether a peer needs this vote to renew a ticket while its units stop (docs/safety.md, 3.15)."""
+        state = self._view.state
+        peers = self._peers_that_need_me() if state.tickets and self._view.now < self._stay_until else []
+        return any(is_ending_use(row, state.tickets, state.rows) for row in peers)
 
     def _is_done(self) -> bool:
         """Whether the log has recorded the stops of this node's shutdown."""

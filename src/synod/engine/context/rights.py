@@ -71,7 +71,7 @@ def required(command: Command, sender: NodeName) -> Right:  # noqa: C901 (a tabl
         case commands.Alarm():
             # One of two voters reports that it cannot fence the other, and may not lead at that time.
             return Right.MEMBER if command.node == sender else Right.VOTER
-        case commands.UseTicket():
+        case commands.UseTicket() | commands.DeclineTicket():
             return Right.MEMBER if command.node == sender else Right.LEADER
         case commands.AddToken():
             return Right.ADMINISTRATOR if command.node == sender else Right.NOBODY

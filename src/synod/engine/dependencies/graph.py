@@ -24,7 +24,7 @@ from synod.model.adoption import UNHEARD
 from synod.model.commands import Desired, NodeState
 from synod.model.problems.alarms import ALARMS_MAX
 from synod.model.rows import NodeRow, Row, barred
-from synod.model.tickets import gives_way
+from synod.model.tickets import is_replaced_by
 from synod.model.unit_state import DOWN_JOBS, MOVING_STATES, UP_STATES
 
 SHUTDOWN_JOB_USEC: Final = Usec(2 * USEC_PER_SEC)
@@ -140,7 +140,7 @@ def pending_stop(view: NodeView, unit: UnitName) -> UnitName | None:
     """
     edges, nodes = view.state.edges, view.state.nodes
     for row in map(view.row, (*edges.after.get(unit, ()), *edges.before.get(unit, ()))):
-        is_replaced = gives_way(row, view.row(unit))
+        is_replaced = is_replaced_by(row, view.row(unit))
         if (row.desired is Desired.STOPPED or is_replaced) and row.unit != unit:
             states = UP_STATES + MOVING_STATES if is_replaced else ("deactivating",)
             hosts = [grant.node for grant in row.grants.values()]

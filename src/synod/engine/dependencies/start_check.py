@@ -31,7 +31,7 @@ from synod.model.grants import start_lock_holder
 from synod.model.rows import Row
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
-from synod.model.tickets import gives_way
+from synod.model.tickets import is_replaced_by
 from synod.model.unit_state import AUTO_RESTART, MOVING_STATES
 from synod.planner.units.constraints import awaited, stands_in_the_way
 
@@ -197,7 +197,7 @@ class StartCheck:
         found |= {name: None for name, cause in self._barriers.stopped_by.items() if cause == unit}
         row = self._view.row(unit)
         for name in edges.after.get(unit, ()) if row.desired is Desired.STOPPED or row.lacks else ():
-            is_awaited = row.desired is Desired.STOPPED or gives_way(row, self._view.row(name))
+            is_awaited = row.desired is Desired.STOPPED or is_replaced_by(row, self._view.row(name))
             if is_awaited and not self._view.open_gates.get(name):
                 found[name] = None
         return found

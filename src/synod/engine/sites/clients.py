@@ -26,14 +26,14 @@ from synod.engine.protocol.requests import (
 )
 from synod.engine.sites.decisions import UNKNOWN
 from synod.log.protocol.two_node import PAIR
-from synod.model.commands import Change, TicketVerb
+from synod.model.commands import Change, SetTicket, TicketVerb
 from synod.model.local_site.table import NO_SITE
 from synod.model.sites import operations as ops
 from synod.model.sites.commands import Answer, AskRegistry, SetSite
 from synod.model.sites.encoding import encode_operation, encode_registry
 from synod.model.sites.registry import Registry, SiteState, Stage
 from synod.model.sites.rules import removal_problem, site_problem
-from synod.model.tickets import is_unused
+from synod.model.tickets import Ticket, former_sites_hint, is_unused
 
 ANSWER_USEC: Final = Usec(15 * USEC_PER_SEC)
 """The timeout of each part of a request: longer than a probe and a commit in the registry."""
@@ -64,13 +64,18 @@ class SiteClients:
         return min(waiter.deadline for waiter in self._waiters.values()) if self._waiters else None
 
     def redirected(self, request: TicketRequest) -> RegistryRequest | None:
-        """Return the request for the registry, if this grants or revokes a shared ticket."""
+        """Return the request for the registry, if other sites may hold the ticket to grant or revoke."""
         name = request.ticket
+        if request.verb is TicketVerb.GRANT and self._was_shared(name):
+            return RegistryRequest(operation=ops.GrantTicket(ticket=name))
         if not request.verb.changes_holder or self._view.state.sites.registry.ticket(name) is None:
             return None
         if request.verb is TicketVerb.GRANT:
             return RegistryRequest(operation=ops.GrantTicket(ticket=name))
         return RegistryRequest(operation=ops.RevokeTicket(ticket=name))
+
+    def _was_shared(self, ticket: str) -> bool:
+        return self._view.state.tickets.get(ticket, Ticket()).was_shared
 
     def handle(self, client: int, request: SiteRequest) -> None:
         """Handle a request. The client gets exactly one Reply."""
@@ -78,14 +83,15 @@ class SiteClients:
         if isinstance(request, LeaveSites) and not request.is_forced and len(table.registry.sites) > 1:
             request = RegistryRequest(operation=ops.RemoveSite(site=table.name))
         try:
-            settled = partial(self._committed, client, request)
-            self._proposals.put(self._command(request), settled, timeout_usec=ANSWER_USEC)
+            command = self._command(request)
+            settled = partial(self._committed, client, None if isinstance(command, SetTicket) else request)
+            self._proposals.put(command, settled, timeout_usec=ANSWER_USEC)
         except TooLargeError:
             self._reply(client, ExitStatus.USAGE, "a value in the request is too large")
         except SynodError as error:
             self._reply(client, error.exit_status, str(error))
 
-    def _command(self, request: SiteRequest) -> SetSite | AskRegistry:
+    def _command(self, request: SiteRequest) -> SetSite | AskRegistry | SetTicket:
         state, at_usec = self._view.state, self._proposals.boot_time_usec + self._view.now
         if isinstance(request, JoinSites):
             return SetSite(name=request.name, registry=request.registry, at_usec=at_usec)
@@ -97,6 +103,11 @@ class SiteClients:
                 sites=(replace(request.site, state=SiteState.VOTING, joined=0),),
             )  # fmt: skip
             return SetSite(name=request.site.name, registry=encode_registry(registry), at_usec=at_usec)
+        grant = request.operation if isinstance(request, RegistryRequest) else None
+        if isinstance(grant, ops.GrantTicket) and not grant.site and self._was_shared(grant.ticket):
+            if not grant.is_forced:
+                raise RefusedError(f"the ticket '{grant.ticket}' {former_sites_hint(grant.ticket)}")
+            return SetTicket(ticket=grant.ticket, verb=TicketVerb.GRANT, at_usec=at_usec)
         if not state.sites.name:
             raise NotConfiguredError(NO_SITE)
         if isinstance(request, RegistryRequest):
@@ -105,12 +116,15 @@ class SiteClients:
             raise RefusedError(problem)
         return SetSite(name="", at_usec=at_usec)
 
-    def _committed(self, client: int, request: SiteRequest, change: Change | None) -> None:
+    def _committed(self, client: int, request: SiteRequest | None, change: Change | None) -> None:
+        """Reply, or wait for the effect of ``request``. It is None if the entry is the whole effect."""
         view = self._view
         if change is None:
             self._reply(client, ExitStatus.OUTCOME_UNKNOWN, UNKNOWN)
         elif change.refusal:
             self._reply(client, ExitStatus.REFUSED, change.refusal)
+        elif request is None:
+            self._reply(client, ExitStatus.SUCCESS, "")
         else:
             self._waiters[client] = _Waiter(request, view.state.applied, Usec(view.now + ANSWER_USEC), None)
 

@@ -143,7 +143,10 @@ class Decisions:
                     "try again when it is back"
                 )
             if report is not None and ticket in report.local_tickets:
-                raise RefusedError(f"the site '{site.name}' has a local ticket '{ticket}'; revoke it there")
+                raise RefusedError(
+                    f"the site '{site.name}' has a local ticket '{ticket}' in use; "
+                    "revoke it there, and stop its units"
+                )
 
     def _checked(
         self, request: _Request, ticket: SharedTicket, operation: ops.TenureOperation
@@ -164,7 +167,19 @@ class Decisions:
         site = operation.site or (ready or others)[0]
         if site != holder:
             self._require_ready(request, site, ticket.name)
+            if isinstance(operation, ops.MoveTicket) and ticket.tenure.stage is Stage.HELD:
+                self._require_releasable(request, holder, ticket.name)
         return replace(operation, site=site)
+
+    def _require_releasable(self, request: _Request, holder: str, ticket: str) -> None:
+        """Refuse a move that would stop the units and then wait, because it could not be undone."""
+        report = self._links.report(holder, request.probe)
+        for one in report.tickets if report is not None else ():
+            if one.ticket == ticket and (node := one.absent_node):
+                raise RefusedError(
+                    f"'{node}' at the site '{holder}' is not online, and may run units of '{ticket}'; "
+                    f"bring it back, or if it is powered off, run there: synodctl confirm-off {node} --yes"
+                )
 
     def _require_ready(self, request: _Request, site: str, ticket: str) -> None:
         if unfitness := self._member.registry.unfitness(site):
@@ -191,7 +206,10 @@ class Decisions:
             self._require_ready(request, site, name)
             # The site's position keeps the numbers apart if several sites are forced.
             position = [one.name for one in table.registry.sites].index(site)
-            tenure = Tenure(number=table.last_tenure + FORCED_STEP + position, site=site, stage=Stage.HELD)
+            # After this site has given the ticket up by force, another site may have taken one step.
+            steps = 2 if name in table.forced and tenure.site == site else 1
+            number = max(table.registry.last_tenure, tenure.number) + steps * FORCED_STEP + position
+            tenure = Tenure(number=number, site=site, stage=Stage.HELD)
         self._forced.append(ops.ForceTenure(ticket=name, tenure=tenure))
         self._settled(request.index, site, "")
 

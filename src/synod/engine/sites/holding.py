@@ -19,7 +19,7 @@ from synod.model.sites import operations as ops
 from synod.model.sites.registry import Registry, SharedTicket, Stage
 from synod.model.sites.rules import apply_operation
 from synod.model.state import ClusterState
-from synod.model.tickets import Ticket, is_unused
+from synod.model.tickets import Ticket, blockers, in_local_use, is_unused
 
 RENEWALS: Final = 10
 """The number of renewals within an expiry, so that most of the expiry is left when an outage begins."""
@@ -29,24 +29,34 @@ TURN_USEC: Final = 2 * USEC_PER_SEC
 
 def site_report(state: ClusterState, registry: Registry) -> SiteReport:
     """Return what this site tells the others in its heartbeats."""
-    tickets = tuple(Eligibility(ticket=one.name, obstacle=_obstacle(state, one)) for one in registry.tickets)
-    local = tuple(name for name, one in state.tickets.items() if one.is_granted and not one.is_shared)
+    tickets = tuple(
+        Eligibility(ticket=one.name, obstacle=_obstacle(state, one), absent_node=_absent_node(state, one))
+        for one in registry.tickets
+    )
+    local = tuple(in_local_use(state.tickets, state.rows))
     forced = bool(state.sites.forced)
     return SiteReport(revision=registry.revision, tickets=tickets, local_tickets=local, has_forced=forced)
 
 
+def _absent_node(state: ClusterState, ticket: SharedTicket) -> str:
+    absent = [name for name, row in state.nodes.items() if row.state is not NodeState.ONLINE]
+    awaited = blockers(ticket.name, state.tickets, state.rows) if absent else []
+    return next((name for name in awaited if name in absent), "")
+
+
 def _obstacle(state: ClusterState, ticket: SharedTicket) -> str:
-    if state.tickets.get(ticket.name, Ticket()).is_standby:
+    known = state.tickets.get(ticket.name, Ticket())
+    if known.is_standby:
         return f"it has the ticket on standby; run there: synodctl ticket activate {ticket.name}"
     if state.is_paused:
         return "its cluster is paused; run there: synodctl resume"
     conditions = ticket.settings.conditions
-    for row in state.nodes.values():
-        is_usable = row.state is NodeState.ONLINE and row.is_worker and not row.is_drained
-        if is_usable and all(one.holds(row.attribute(one.attribute)) for one in conditions):
-            return ""
-    wanted = f" has {' '.join(map(str, conditions))}," if conditions else ""
-    return f"none of its nodes{wanted} is online and is not drained"
+    nodes = [row for row in state.nodes.values() if row.may_be_granted and row.name not in known.declined_by]
+    if not nodes:
+        return "each of its nodes is offline, is drained or lacks synod-watchdog.service"
+    if any(all(one.holds(row.attribute(one.attribute)) for one in conditions) for row in nodes):
+        return ""
+    return f"none of its available nodes has {' '.join(map(str, conditions))}"
 
 
 class Holding:
@@ -128,8 +138,8 @@ class Holding:
         holder = registry.site(tenure.holder)
         if holder is None or not tenure.expiry_usec:
             return None
-        wait = takeover_usec(tenure.expiry_usec, holder.hardware_wait_usec) + ticket.settings.pause_usec
-        expired_at = Usec(self._member.renewed_at(ticket) + wait)
+        wait = takeover_usec(tenure.expiry_usec, holder.hardware_wait_usec)
+        expired_at = Usec(self._member.renewed_at(ticket) + wait + ticket.settings.acquire_after_usec)
         if tenure.is_revoked:
             return expired_at
         # A holder that is back after an outage comes first: its renewal saves a move.

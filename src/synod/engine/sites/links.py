@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The messages between the leaders of sites: Raft's, and heartbeats that say which tickets a site can take.
 
-Heartbeats are hints. They prevent pointless moves, and no safety rule depends on them.
+No renewal, expiry or release relies on heartbeats for its safety. They prevent pointless moves, and supply
+the facts for the checks of ``--force`` and of ``ticket create`` (docs/safety.md, 10.6 and 10.7).
 
 While nothing arrives directly from a site, its messages also go through every other site. Otherwise a holder
 would lose its tickets when only its link to the registry's leader fails.
@@ -38,6 +39,8 @@ class Eligibility:
 
     ticket: str
     obstacle: str
+    absent_node: str = ""
+    """A node that is not online, and for which a release of the ticket would wait."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -47,7 +50,7 @@ class SiteReport:
     revision: int = 0
     tickets: tuple[Eligibility, ...] = ()
     local_tickets: tuple[str, ...] = ()
-    """The tickets that an administrator has granted within that cluster."""
+    """The local tickets of that cluster that are granted, or whose units may run."""
     has_forced: bool = False
     """Whether it has a forced tenure that the registry lacks."""
 

@@ -2,8 +2,8 @@
 """``systemctl stop synod`` on a node that runs units of an expiring ticket (docs/safety.md, 3.15).
 
 Nothing will renew their ticket leases, and no entry in this cluster's log makes another site wait. So these
-units stop before the agent commits ``unmanaged``. Their grants are released after that entry, because the
-leader would otherwise return them to this node.
+units stop before the agent commits ``unmanaged``. Their grants are released after that entry. Meanwhile
+the node declines the tickets (leases.py), which tells departing voters that it needs renewals.
 """
 
 from typing import Final

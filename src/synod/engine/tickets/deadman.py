@@ -100,7 +100,7 @@ class Deadman:
         view, names, may_run = self._view, self._shared_tickets(unit), self._may_run(unit)
         expiring = [name for name in names if view.state.tickets[name].expiry_usec]
         is_departing = self._is_departing(unit, names)
-        is_barred = bool(expiring) and view.is_agent_ending
+        is_barred = bool(expiring) and self._leases.is_unable
         is_wanted = not is_barred and self._is_to_run(unit)
         fresh = None
         is_needed = may_run or is_wanted or self._deadlines.get(unit, NO_DEADLINE).needs_reset
@@ -143,7 +143,10 @@ class Deadman:
             times = replace(times, needs_reset=True)
             text = f"{cause}: the watchdog will reset this node unless the ticket is renewed."
             view.outbox.report(MessageId.TICKET_LAPSED, PRIORITY_ERROR, text, unit)
-        if fresh is None and not may_run and not times.needs_reset:
+        # A watchdog that starts long after a deadline ignores it, and writes no heartbeat until it is gone.
+        is_missed = view.is_watchdog_running is False and times.reset_at <= view.now
+        awaits_reset = times.needs_reset and (not is_missed or self._failed_stops(unit))
+        if fresh is None and not may_run and not awaits_reset:
             del self._deadlines[unit]
             return None
         self._deadlines[unit] = times
@@ -151,11 +154,14 @@ class Deadman:
         return times
 
     def _why_reset(self, unit: UnitName) -> str:
-        spec, seen = self._view.spec(unit), self._view.observed(unit)
+        spec, failed = self._view.spec(unit), self._failed_stops(unit)
         if spec is not None and spec.fences_without_ticket:
             return f"'{unit}' has LossPolicy=fence"
-        failed = [one.unit for one in [seen, *seen.parts] if one.is_stop_incomplete]
         return f"A stop command of '{failed[0]}' has not succeeded" if failed else ""
+
+    def _failed_stops(self, unit: UnitName) -> list[UnitName]:
+        seen = self._view.observed(unit)
+        return [one.unit for one in [seen, *seen.parts] if one.is_stop_incomplete]
 
     def _shared_tickets(self, unit: UnitName) -> list[str]:
         """List a unit's shared tickets, except for manual tickets without which it may keep running."""

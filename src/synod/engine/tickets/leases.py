@@ -18,7 +18,7 @@ from synod.engine.context.view import NodeView
 from synod.engine.protocol.messages import TicketLeaseReply, TicketLeaseRequest
 from synod.engine.tickets.tenures import Tenures
 from synod.engine.tickets.timing import kill_age, reset_age, stop_age
-from synod.model.commands import UseTicket
+from synod.model.commands import DeclineTicket, UseTicket
 from synod.model.saved_state import SavedDeadline
 
 REQUESTS_PER_EXPIRY: Final = 40
@@ -40,6 +40,8 @@ class TicketLeases:
         self._tenures = tenures
         self._leader = leader
         self._proposed: dict[str, None] = {}
+        self._is_declining = False
+        """Whether a DeclineTicket is proposed."""
         self._renewed: dict[str, tuple[int, int]] = {}
         """For each ticket: the tenure, and the time from which its expiry counts."""
         self._ask_at: dict[str, Usec] = {}
@@ -49,6 +51,11 @@ class TicketLeases:
     def deadline(self) -> Usec | None:
         """When the next request is sent."""
         return min(self._ask_at.values()) if self._ask_at else None
+
+    @property
+    def is_unable(self) -> bool:
+        """Whether no watchdog would enforce a new ticket lease, or no agent would renew it."""
+        return self._view.is_watchdog_running is False or self._view.is_agent_ending
 
     def is_user(self, name: str) -> bool:
         """Whether the log lists this node as a user of a ticket, and this agent is not about to end that."""
@@ -72,7 +79,7 @@ class TicketLeases:
     def reconcile(self, needed: Container[str]) -> None:
         """Begin and end uses. No unit of a ticket that is not ``needed`` may run or be able to start."""
         view, row = self._view, self._view.state.nodes.get(self._view.me)
-        is_informed = view.is_registered and view.are_units_read and not view.state.successor
+        may_propose = view.is_registered and view.are_units_read and not view.state.successor
         for name, ticket in view.state.tickets.items():
             is_used = view.me in ticket.users
             if is_used and ticket.expiry_usec:
@@ -80,12 +87,20 @@ class TicketLeases:
             else:
                 self._ask_at.pop(name, None)
                 self._asked.pop(name, None)
-            is_due = name not in needed if is_used else name in needed and not ticket.wanting
-            if is_due and is_informed and row and row.boot == view.boot and name not in self._proposed:
+            is_due = name not in needed if is_used else name in needed and not ticket.missing_verbs
+            if is_due and may_propose and row and row.boot == view.boot and name not in self._proposed:
                 self._proposed[name] = None
                 command = UseTicket(ticket=name, node=view.me, is_used=not is_used, since=row.since)
                 # No timeout: the end of a use must not be committed after a gate has opened again.
                 self._proposals.put(command, partial(self._settled, name), timeout_usec=FOR_EVER)
+            is_outdated = ticket.expiry_usec and self.is_unable != (view.me in ticket.declined_by)
+            if is_outdated and may_propose and view.is_current and not self._is_declining:
+                self._is_declining = True
+                decline = DeclineTicket(ticket=name, node=view.me, is_declined=self.is_unable)
+                self._proposals.put(decline, self._decline_settled)
+
+    def _decline_settled(self, _: object) -> None:
+        self._is_declining = False
 
     def _settled(self, name: str, _: object) -> None:
         del self._proposed[name]

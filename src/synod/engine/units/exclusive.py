@@ -36,6 +36,7 @@ from synod.model import adoption
 from synod.model.commands import FINISHED_NORMALLY, Desired, Release, StopReason
 from synod.model.rows import Grant
 from synod.model.saved_state import SavedExclusiveRun
+from synod.model.tickets import declining
 from synod.model.unit_state import AUTO_RESTART, DOWN_JOBS, UP_STATES, LocalUnit, hold_of
 
 _NO_RUN: Final = SavedExclusiveRun()
@@ -221,11 +222,15 @@ class ExclusiveController:
         being committed. Or the cluster lacks a ticket that the unit needs (model/tickets.py). The unit may
         have been allowed to keep running without the ticket, but once it is down, it waits without a grant.
         """
-        if error := self._view.row(unit).errors.get(self._view.me):
+        view, row = self._view, self._view.row(unit)
+        if error := row.errors.get(view.me):
             return error
+        is_unprotected = view.is_watchdog_running is False and view.me in declining(row, view.state.tickets)
+        if is_unprotected and not row.is_left_alone:
+            return "its ticket expires, and synod-watchdog.service does not run"
         if self._is_in_conflict(unit):
             return "more instances were granted than Instances= allows"
-        return "it lacks a ticket" if self._view.row(unit).lacks else ""
+        return "it lacks a ticket" if row.lacks else ""
 
     def _is_in_conflict(self, unit: UnitName) -> bool:
         state = self._view.state

@@ -7,7 +7,7 @@ Invariant 2: the cluster's shared tickets change in the same entry as its copy o
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
 from synod.base.codec import MalformedError
@@ -19,7 +19,7 @@ from synod.model.sites.encoding import decode_operation, decode_registry, encode
 from synod.model.sites.operations import ForceTenure
 from synod.model.sites.registry import Registry, Stage, Tenure, no_such_site
 from synod.model.sites.ticket_commands import MirrorTicket
-from synod.model.tickets import Ticket, Tickets, apply_shared_ticket, is_unused
+from synod.model.tickets import Ticket, Tickets, apply_shared_ticket, in_local_use, is_unused
 
 NO_SITE: Final = "this cluster is not a site; run 'synodctl site init' or 'synodctl site join' first"
 _OTHER_OWNER: Final = "another leader speaks for this site"
@@ -84,7 +84,7 @@ class SiteTable:
 
     def _change(self, command: SiteCommand, tickets: Tickets, rows: Rows) -> str:
         if isinstance(command, SetSite) and command.name:
-            return self._join(command.name, decode_registry(command.registry), tickets)
+            return self._join(command.name, decode_registry(command.registry), in_local_use(tickets, rows))
         if not self.name:
             return NO_SITE
         if isinstance(command, SaveMember):
@@ -100,14 +100,15 @@ class SiteTable:
             self.leave()
         return ""
 
-    def _join(self, name: str, registry: Registry, tickets: Tickets) -> str:
+    def _join(self, name: str, registry: Registry, in_use: list[str]) -> str:
         if self.name:
             return f"this cluster is already the site '{self.name}'; see: synodctl list-sites"
         if registry.site(name) is None:
             return no_such_site(name)
         for ticket in registry.tickets:
-            if tickets.get(ticket.name, Ticket()).is_granted:
-                return f"the sites share the ticket '{ticket.name}', which is granted here; revoke it first"
+            if ticket.name in in_use:
+                advice = "revoke it first, and stop its units"
+                return f"the sites share the ticket '{ticket.name}', which is in use here; {advice}"
         self.name, self.registry = name, registry
         return ""
 
@@ -150,6 +151,8 @@ class SiteTable:
                 is_standby=tickets.get(ticket.name, Ticket()).is_standby,
             ))  # fmt: skip
         changes = [apply_shared_ticket(tickets, rows, {}, command, index) for command in commands]
+        if not self.name:
+            tickets.update({one.ticket: replace(tickets[one.ticket], was_shared=True) for one in commands})
         return tuple(dict.fromkeys(unit for change in changes for unit in change.units))
 
     def encode(self) -> tuple[object, ...]:

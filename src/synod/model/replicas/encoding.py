@@ -76,6 +76,7 @@ COMMANDS: Final = Codec(
         119: sites.SaveMember,
         124: commands.MirrorTicket,
         125: commands.UseTicket,
+        126: commands.DeclineTicket,
         131: Subscribe,
         132: RecordPush,
         # Parts of the above.

@@ -37,6 +37,7 @@ COMMAND_LEVELS: Final[dict[type, int]] = {
     commands.ClearAlarm: 1,
     commands.CloseLog: 1,
     commands.ConfirmPause: 1,
+    commands.DeclineTicket: 1,
     commands.DrainNode: 1,
     commands.SetRole: 1,
     groups.EndGroupView: 1,

@@ -45,7 +45,7 @@ class ChangeTicket:
 
     ticket: str
     expiry_usec: int | None = None
-    pause_usec: int | None = None
+    acquire_after_usec: int | None = None
     preferred: tuple[str, ...] | None = None
     conditions: tuple[Condition, ...] | None = None
 

@@ -55,7 +55,7 @@ class Settings:
     """The settings of a ticket. They exist in the registry only, so they cannot differ between sites."""
 
     expiry_usec: int = EXPIRY_USEC
-    pause_usec: int = 0
+    acquire_after_usec: int = 0
     """The additional wait before another site acquires an expired ticket."""
     preferred: tuple[str, ...] = ()
     """The sites that get the ticket first, in this order. The others follow by name."""
@@ -79,7 +79,7 @@ class Tenure:
     """The time from a grant of a ticket to a site until its release or its expiry."""
 
     number: int = 0
-    """The fencing token. It is above the number of every earlier tenure of any ticket."""
+    """The fencing token. It is above the number of every earlier tenure of a ticket of this name."""
     site: str = ""
     stage: Stage = Stage.ENDED
     expiry_usec: int = 0

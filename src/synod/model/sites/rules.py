@@ -31,7 +31,7 @@ from synod.model.sites.registry import (
 EXPIRY_USEC_MIN: Final = parse_span("10s")
 """With a shorter expiry, an election within the holder's cluster would stop the ticket's units."""
 SPAN_USEC_MAX: Final = parse_span("1d")
-"""The longest expiry or pause. A manual ticket serves beyond that."""
+"""The longest expiry or --acquire-after. A manual ticket serves beyond that."""
 SITES_MAX: Final = 9
 """Every site votes, and this is Raft's limit on voters."""
 TICKETS_MAX: Final = 64
@@ -148,10 +148,10 @@ def _change(
         if ticket.tenure.holder:
             return f"the site '{ticket.tenure.holder}' holds the ticket '{ticket.name}'; revoke it first"
         return replace(registry, tickets=tuple(one for one in registry.tickets if one is not ticket))
-    old = ticket.settings
+    old, wait = ticket.settings, change.acquire_after_usec
     settings = Settings(
         expiry_usec=old.expiry_usec if change.expiry_usec is None else change.expiry_usec,
-        pause_usec=old.pause_usec if change.pause_usec is None else change.pause_usec,
+        acquire_after_usec=old.acquire_after_usec if wait is None else wait,
         preferred=old.preferred if change.preferred is None else change.preferred,
         is_manual=old.is_manual,
         conditions=old.conditions if change.conditions is None else change.conditions,
@@ -162,12 +162,13 @@ def _change(
 
 def _settings_problem(registry: Registry, ticket: SharedTicket, preferred: tuple[str, ...]) -> str:
     settings, subject, longest = ticket.settings, f"the ticket '{ticket.name}'", format_span(SPAN_USEC_MAX)
-    if settings.is_manual and (settings.pause_usec or settings.expiry_usec != Settings().expiry_usec):
-        return f"{subject} is manual and never expires; omit the expiry and the pause"
+    has_times = settings.acquire_after_usec or settings.expiry_usec != Settings().expiry_usec
+    if settings.is_manual and has_times:
+        return f"{subject} is manual and never expires; omit --expiry and --acquire-after"
     if not EXPIRY_USEC_MIN <= settings.expiry_usec <= SPAN_USEC_MAX:
         return f"the expiry of {subject} must be between {format_span(EXPIRY_USEC_MIN)} and {longest}"
-    if not 0 <= settings.pause_usec <= SPAN_USEC_MAX:
-        return f"the pause of {subject} must be between 0 and {longest}"
+    if not 0 <= settings.acquire_after_usec <= SPAN_USEC_MAX:
+        return f"--acquire-after of {subject} must be between 0 and {longest}"
     if len(settings.conditions) > CONDITIONS_MAX:
         return f"{subject} may have at most {CONDITIONS_MAX} conditions"
     if len(set(preferred)) < len(preferred):

@@ -30,3 +30,12 @@ class UseTicket:
     is_used: bool
     since: int
     """The node's ``NodeRow.since``. The command of an earlier agent must not take effect late."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DeclineTicket:
+    """Records that a node cannot hold leases of an expiring ticket, or that it can again."""
+
+    ticket: str
+    node: NodeName
+    is_declined: bool

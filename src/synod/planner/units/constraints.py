@@ -14,7 +14,7 @@ from synod.model.commands import FINISHED_NORMALLY, Desired, NodeState, StopReas
 from synod.model.rows import NodeRow, Row, barred
 from synod.model.spec import Reaction, UnitSpec
 from synod.model.state import ClusterState
-from synod.model.tickets import lack
+from synod.model.tickets import declining, lack
 from synod.model.unit_state import DOWN_STATES, UP_STATES
 from synod.planner.units.score import Reason
 
@@ -103,6 +103,8 @@ def _unlike(state: ClusterState, row: Row, spec: UnitSpec, node: NodeName) -> st
         return "the unit is missing on the node, or has no [X-Synod] section there"
     if node in row.errors:
         return row.errors[node]
+    if spec.tickets and node in declining(row, state.tickets):
+        return "the unit's ticket expires, and synod-watchdog.service or the agent is stopped on the node"
     is_same = state.specs.is_same(row.reports[node], spec)
     return "" if is_same else "the node's annotation differs from the adopted one"
 

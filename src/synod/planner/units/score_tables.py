@@ -15,6 +15,7 @@ from synod.model.attributes import INFINITY
 from synod.model.rows import Row
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
+from synod.model.tickets import declining
 from synod.planner.core.tables import Table, Tables
 from synod.planner.units.affinity import Affinities
 from synod.planner.units.constraints import Placed, awaited, is_at, is_done_for, lasting, reasons
@@ -91,7 +92,7 @@ class ScoreTables:
             return self._nodes
         taken = chain.from_iterable(placed.get(name, ()) for name in (row.unit, *separated_units))
         special = dict.fromkeys((*row.fail_counts, *row.homes.values(), row.awaited, *taken, *self.kept))
-        special |= dict.fromkeys(row.errors)
+        special |= dict.fromkeys([*row.errors, *declining(row, self._state.tickets)])
         if self._affinities.concern(row):
             special |= dict.fromkeys(name for name in self._nodes if any(
                 self._affinities.reasons(row, name, _suppose(row, name, placed, along))

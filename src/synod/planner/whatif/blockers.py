@@ -45,7 +45,7 @@ def everywhere(state: ClusterState, unit: UnitName) -> Iterator[Ways]:
                 yield (suggestions.give_up_ticket(state, name.removeprefix(NEGATION)),)
                 continue
             ticket = state.tickets.get(name, Ticket())
-            yield from ((suggestions.set_ticket(state, name, verb),) for verb in ticket.wanting)
+            yield from ((suggestions.set_ticket(state, name, verb),) for verb in ticket.missing_verbs)
         held = [state.nodes[grant.node] for grant in row.grants.values()]
         missing = sorted(node.name for node in held if node.state is not NodeState.ONLINE)
         if missing and len(held) >= (adoption.limit(row, state.nodes, state.specs) or 0):

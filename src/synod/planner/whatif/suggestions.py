@@ -130,11 +130,12 @@ def set_ticket(state: ClusterState, ticket: str, verb: TicketVerb) -> Suggestion
     is_loss = verb is TicketVerb.GRANT
     if is_loss and ticket in state.tickets and state.tickets[ticket].is_shared:
         return _get_shared_ticket(ticket, state.tickets[ticket].holder, state.sites.name)
+    needs_force = is_loss and ticket in state.tickets and state.tickets[ticket].was_shared
     return Suggestion(
         text=f"the ticket '{ticket}' is {'not granted' if is_loss else 'on standby'}",
         otherwise=f"the ticket '{ticket}' were {'granted' if is_loss else 'not on standby'}",
         effort=Effort.WORD,
-        verb=f"synodctl ticket {verb} {ticket}",
+        verb=f"synodctl ticket {verb} {ticket}{' --force' if needs_force else ''}",
         commands=lambda _: [SetTicket(ticket=ticket, verb=verb, at_usec=0)],
     )
 

@@ -113,7 +113,7 @@ def make_fuzz_run(seed: int, kept: Sequence[int] | None = None, *, make_node: Ma
     tickets = {
         name: Settings(is_manual=True) if rng.chance(0.1) else Settings(
             expiry_usec=rng.pick((10, 10, 10, 15)) * USEC_PER_SEC,
-            pause_usec=rng.pick((0, 0, 0, 2)) * USEC_PER_SEC,
+            acquire_after_usec=rng.pick((0, 0, 0, 2)) * USEC_PER_SEC,
         )
         for name in ["gold", "silver"][: rng.pick((1, 1, 2))]
     }  # fmt: skip

@@ -15,7 +15,7 @@ from synod.log.wal.times import show
 _name = click.argument("name", type=Ticket(), metavar="TICKET")
 _site = click.argument("site", type=Site(), required=False)
 _force = click.option("--force", is_flag=True,
-                      help="Confirm that no other site runs the units of this manual ticket.")
+                      help="Confirm that no other site runs the units of this ticket.")
 
 
 def _settings(command: Command) -> Command:
@@ -24,7 +24,7 @@ def _settings(command: Command) -> Command:
                      help="A site needs an online node that meets this condition, such as replica=current."),
         click.option("--prefer", "preferred", multiple=True, type=Site(), metavar="SITE",
                      help="This site gets the ticket first; repeat it for the next choice."),
-        click.option("--acquire-after", "pause_usec", type=Span(may_be_zero=True), metavar="SPAN",
+        click.option("--acquire-after", "acquire_after_usec", type=Span(may_be_zero=True), metavar="SPAN",
                      help="An additional wait before another site acquires the expired ticket."),
         click.option("--expiry", "expiry_usec", type=Span(), metavar="SPAN",
                      help="How long the ticket is valid without a renewal. One minute by default."),
@@ -148,7 +148,7 @@ def _shared_cells(row: Mapping[str, object]) -> dict[str, object]:
         "HOLDER": f"{holder}->{row.get('target') or 'none'}" if row.get("releasing") else holder,
         "TENURE": row.get("tenure") or NOTHING,
         "EXPIRY": "manual" if row.get("manual") else span(row.get("expiry")),
-        "ACQUIRE-AFTER": span(row.get("pause")) if row.get("pause") else None,
+        "ACQUIRE-AFTER": span(row.get("acquire_after")) if row.get("acquire_after") else None,
         "PREFER": row.get("preferred"),
         "CONDITIONS": row.get("conditions"),
     }
