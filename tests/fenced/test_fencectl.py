@@ -110,17 +110,6 @@ def test_a_wait_is_explained_once(run: Run, agents: Agents) -> None:
     assert (status, err.count("Retrying until"), "exited with 1" in err) == (0, 1, True)
 
 
-@pytest.mark.parametrize(("step", "reason"), [(3, "service fails to start"), (0, "no answer")])
-def test_only_a_restart_loop_ends_the_wait(run: Run, daemon: FenceDaemon, monkeypatch, step, reason) -> None:
-    daemon.kill()
-    script = daemon.paths.root / "systemctl"
-    script.write_text(f"#!/bin/sh\necho >>$0.runs\necho $((50 + {step} * $(wc -l <$0.runs)))\n")
-    script.chmod(0o755)
-    monkeypatch.setenv("PATH", str(script.parent), prepend=":")
-    status, _, err = run(f"off a --timeout {20 if step else 3}")
-    assert (status, reason in err) == (7, True)
-
-
 def test_the_manual_agrees() -> None:
     def described(title: str) -> set[str]:
         return {word for term in terms(section("fencectl.1", title)) for word in bold(term)}

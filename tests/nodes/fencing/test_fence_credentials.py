@@ -51,3 +51,8 @@ def test_plain_and_encrypted_credentials(release: str) -> None:
         journal = machine.journal("node1", "-u", "synod-fenced.service")
         assert problem() == "", journal
         assert password not in journal
+
+        # With an absolute path, a missing credential keeps the daemon from starting at all.
+        shell(f"printf '[Service]\\nLoadCredential=pdu:/missing\\n' >{DROP_IN}/pdu.conf")
+        shell("systemctl daemon-reload; systemctl stop synod-fenced.service")
+        assert "synod-fenced.service fails to start" in problem()
