@@ -110,6 +110,12 @@ def test_a_wait_is_explained_once(run: Run, agents: Agents) -> None:
     assert (status, err.count("Retrying until"), "exited with 1" in err) == (0, 1, True)
 
 
+def test_a_daemon_that_does_not_answer_is_reported(run: Run, daemon: FenceDaemon) -> None:
+    daemon.kill()
+    status, _, err = run("off a --timeout 3")
+    assert (status, "no answer" in err) == (7, True)
+
+
 def test_the_manual_agrees() -> None:
     def described(title: str) -> set[str]:
         return {word for term in terms(section("fencectl.1", title)) for word in bold(term)}

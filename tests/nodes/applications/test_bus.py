@@ -12,6 +12,7 @@ import pytest
 
 from harness.builds import DPKG_INSTALL, copy_packages
 from harness.cluster import Cluster
+from synod.host.public_methods import QUERIES
 from synod.model.snapshot import decode_state
 from tests.nodes.applications.conftest import ALICE, BOB
 from tests.nodes.conftest import deb
@@ -214,7 +215,7 @@ def test_reading_shows_no_secret_and_writes_nothing(apps: Cluster) -> None:
     assert apps.ask("node1", "set-files", files={"secret.service": content})[0] == 0
     assert apps.run("node1", *BOB, "synodctl", "show", "many@1").returncode == 5
     said = apps.ok("node1", *BOB, "python3", "-c", QUERY)
-    image = base64.b64decode(json.loads(said.splitlines()[-1])["state"])
+    image = base64.b64decode(json.loads(said.splitlines()[QUERIES.index("why")])["state"])
     assert [one for one in (token, content, "opensesame") if one.encode() in said.encode() + image] == []
     assert "many@1.service" not in decode_state(image).rows
 
