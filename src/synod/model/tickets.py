@@ -205,7 +205,9 @@ def note_lacks(row: Row, tickets: Tickets) -> None:
     absent, before = row.spec.absent_tickets if row.spec is not None else (), row.lacks
     lacking = [name for name in needed if tickets.get(name, Ticket()).missing_verbs]
     row.lacks = {name: before.get(name, False) for name in lacking}
-    row.must_stop_for_ticket = any(stops and tickets[name].is_shared for name, stops in row.lacks.items())
+    row.must_stop_for_ticket = any(
+        stops and tickets.get(name, Ticket()).is_shared for name, stops in row.lacks.items()
+    )
     for name in absent:
         if not tickets.get(name, Ticket()).missing_verbs:
             row.lacks[NEGATION + name] = before.get(NEGATION + name, False)
