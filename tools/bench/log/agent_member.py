@@ -61,7 +61,7 @@ class Agent:
         self._executor = Executor(
             node=me.name, boot=boot, log=self._log, streams=self._streams, clients=self, jobs=None,
             gate_files=None, journal=None, activation_filter=None, watchdog=None,
-            fencer=None, gossip=None, power_off=None, left=None, log_closed=None,
+            fencer=None, gossip=None, site_links=None, power_off=None, left=None, log_closed=None,
         )  # fmt: skip
         self._host = Host(node, self._perform, events.Tick())
         self._streams.start(me.address, PORT)
