@@ -31,6 +31,11 @@ demo: containers host deb ## show ordering and failover on three nodes with Post
 	@tools/host-setup curl
 	@PYTHONPATH=src:tools $(PYTHON) -B -m demo --output $(BUILD)/demo
 
+.PHONY: demo-sites
+demo-sites: containers charts deb ## show a ticket that moves and fails over between two clusters (2 minutes)
+	@tools/host-setup libfaketime
+	@PYTHONPATH=src:tools $(PYTHON) -B -m demo.sites --output $(BUILD)/demo-sites
+
 # tests/tiers.py selects the tests of each tier.
 TIER := $(PYTEST) --durations=20 --tier
 RUN_TIERS := PYTEST="$(PYTEST) --durations=20" tools/run-tiers $(BUILD)
@@ -157,6 +162,12 @@ bench-fence: host ## measure the time that synod-fenced adds to a fence agent, a
 bench-groups: charts deb ## compare process groups with corosync: throughput, latency, and a power loss (5 minutes)
 	@tools/host-setup libcpg-dev
 	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.groups --output $(BUILD)/bench $(if $(ROUNDS),--rounds $(ROUNDS))
+
+# make bench-sites KINDS=power,frozen ROUNDS=1 injects only these two of the faults in tools/bench/sites/trial.py.
+.PHONY: bench-sites
+bench-sites: charts deb ## compare tickets with booth: failover time and overlaps in 30 faults, and planned moves (15 minutes)
+	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.sites --kinds "$(KINDS)" --output $(BUILD)/bench \
+		$(if $(ROUNDS),--rounds $(ROUNDS))
 
 bench-ordering: charts deb ## compare starts on three nodes with plain systemd, and measure the cost of 1,000 units (3 minutes)
 	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.ordering --deb $(BUILD)/synod_*_all.deb --output $(BUILD)/bench \

@@ -12,7 +12,7 @@ from matplotlib.figure import Figure
 from harness.results import OURS, Comparison
 
 _COLOURS: Final = {OURS: "#2563a8", "synod_fast": "#2563a8", "pacemaker": "#c2620c", "etcd": "#c2620c",
-                   "serf": "#c2620c"}
+                   "serf": "#c2620c", "booth": "#c2620c"}
 _OTHER_COLOUR: Final = "#6b7785"
 _WIDTH_INCHES: Final = 9.0
 

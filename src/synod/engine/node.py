@@ -45,7 +45,6 @@ from synod.engine.peer_router import PeerRouter
 from synod.engine.protocol import events
 from synod.engine.protocol.effects import Effect, LogClosed
 from synod.engine.protocol.messages import LeaseReply
-from synod.engine.sites.member import Member
 from synod.engine.unit_router import UnitRouter
 from synod.engine.units.exclusive_state import RunState
 from synod.engine.units.reset import reset_local_units
@@ -183,11 +182,6 @@ class Node:
     def replica(self) -> Replica:
         """The comparison of this node's state with that of its peers."""
         return self._components.replica
-
-    @property
-    def site_member(self) -> Member | None:
-        """This site's member of the ticket registry, if this node runs it."""
-        return self._components.site.member
 
     @property
     def state(self) -> ClusterState:

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""``make demo``, the first command in README.md, runs and passes all its checks."""
+"""The demos that README.md names run and pass all their checks."""
 
 import re
 import subprocess
@@ -29,3 +29,15 @@ def test_make_demo_keeps_every_promise() -> None:
     assert picture.lstrip().startswith("<")
     assert [words for words in DRAWN if words not in picture] == []
     assert "demo" not in remains.labs()
+
+
+@pytest.mark.system
+def test_make_demo_sites_passes_all_its_checks() -> None:
+    result = subprocess.run(
+        ["make", "demo-sites"], cwd=ROOT, capture_output=True, text=True, check=False, timeout=900
+    )
+    assert result.returncode == 0, result.stdout[-4000:] + result.stderr[-2000:]
+    assert "units never ran at both sites" in result.stdout
+    assert float(re.search(r"mdev = ([\d.]+)", result.stdout)[1]) >= 50  # the links are delayed
+    assert "All agents of north freeze" in (ROOT / "build/demo-sites/timeline.svg").read_text()
+    assert "demosites" not in remains.labs()

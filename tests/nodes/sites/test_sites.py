@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The commands of synod-sites(7) on three clusters of one node each."""
+"""The commands of synod-sites(7) on three clusters of one node each. South keeps its log in etcd."""
 
 import json
 import os
@@ -9,7 +9,8 @@ import pytest
 
 from harness.cluster import NODES, Cluster, at_once
 from synod.lab.cluster import Lab
-from tests.nodes.conftest import LABS, RELEASES, deb
+from tests.nodes.conftest import LABS, deb
+from tests.nodes.log.etcd_nodes import CONF, settings, start_etcd
 
 pytestmark = pytest.mark.system
 
@@ -36,9 +37,14 @@ def states(sites: Cluster, node: str) -> dict[str, str]:
 @pytest.fixture(scope="module")
 def sites() -> Iterator[Cluster]:
     with Lab(f"{LABS}g{os.getpid()}") as lab:
-        lab.up(nodes=len(NODES), release=RELEASES[0], deb=deb())
+        lab.up(nodes=len(NODES), release="trixie", packages=("etcd-server",), deb=deb())
         cluster = Cluster(lab)
+        cluster.everywhere("systemctl", "stop", "etcd")
+        start_etcd(lab, (SOUTH,))
+        lab.write(SOUTH, CONF, settings(lab, (SOUTH,)))
+        cluster.ok(SOUTH, "systemctl", "restart", "synod.service")
         at_once(lambda node: ctl(cluster, node, f"init --name {NAMES[node]}"))
+        assert cluster.status(SOUTH)["log"] == "etcd"
         assert "site init" in refusal(cluster, NORTH, "site token")
         ctl(cluster, NORTH, "site init")
         ctl(cluster, SOUTH, f"site join {NORTH} --token {ctl(cluster, NORTH, 'site token')}")

@@ -20,12 +20,12 @@ from synod.engine.protocol.requests import (
 )
 from synod.log.protocol.entries import ReqId
 from synod.log.protocol.events import Propose
-from synod.model.commands import TicketVerb
+from synod.model.commands import RequestedRole, TicketVerb
 from synod.model.sites import operations as ops
 from synod.model.sites.registry import Settings
 from synod.sim.sites.world import ARBITRATOR, SiteWorld, require
 from synod.sim.world import Call
-from tests.scenarios.helpers import MSEC, SEC, behave, node_of, said, spec, u
+from tests.scenarios.helpers import MSEC, SEC, behave, node_of, said, spec, u, where
 
 PAIR = {"north": "a", "south": "d"}
 SMALL = PAIR | {ARBITRATOR: "z"}
@@ -41,15 +41,19 @@ def sites(
 ) -> SiteWorld:
     """Return sites with 50 ms in each direction, where north leads the registry and the holder runs db."""
     world = SiteWorld(seed, layout, [spec("db", tickets=("t",), prefer="c:10 f:10")])
+    start_db(world, holder, settings)
+    return world
+
+
+def start_db(world: SiteWorld, holder: str, settings: Settings) -> None:
     world.network.delay_usec = 50 * MSEC
     world.form()
     require(world.ask("south", ops.CreateTicket(ticket="t", settings=settings)))
     require(world.ask(holder, ops.GrantTicket(ticket="t")))
-    for name in layout:
+    for name in world.sites:
         world.synodctl(name, StartUnits(unit=u("db"), is_waiting=False))
     runs_at(world, holder)
     world.run(2 * SEC)
-    return world
 
 
 def runs_at(world: SiteWorld, site: str, usec: int = 30 * SEC) -> None:
@@ -171,10 +175,30 @@ def test_a_failover_works_with_round_trips_of_half_a_second() -> None:
     runs_at(world, "south", SEC)
 
 
+def test_a_satellite_in_the_second_tier_follows_the_ticket() -> None:
+    world = SiteWorld(0, SMALL | {"north": "abcghs"}, [spec("db", tickets=("t",), prefer="s:10")])
+    north = world["north"]
+    north.roles[NodeName("s")] = RequestedRole.SATELLITE
+    start_db(world, "north", SHORT)
+    assert where(north, "db") == "s"
+    parent = node_of(north, "s").view.parent
+    north[parent].power_cut()
+    stays_at(world, ["north"], 12 * SEC)
+    world.power_on("north")
+    world.run(5 * SEC)
+    for site in "south", "north":
+        require(world.ask(site, MOVE))
+        runs_at(world, site)
+    assert where(north, "db") == "s"
+    for name in "abcgh":
+        north[name].power_cut()
+    runs_at(world, "south")
+
+
 def test_a_holder_that_cannot_read_an_entry_lets_its_ticket_expire() -> None:
     world = sites()
     newer = Propose(req=ReqId(client=NodeName("newer"), boot="", seq=1), payload=b"\x91\x63")
-    node_of(world["south"], "d").site_member.post(newer)
+    node_of(world["south"], "d")._components.site._run.member.post(newer)
     world.run(10 * SEC)
     assert len(said(world["north"]["a"], MessageId.REGISTRY_UNREADABLE)) == 1
     assert not world.active(u("db"))

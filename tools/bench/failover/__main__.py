@@ -36,7 +36,7 @@ from bench.failover.figures import (
 from bench.failover.ours import ADDRESS_UNIT, GROUP, PLAIN_APP, PLAIN_UNIT, Ours, OursFast
 from bench.failover.pacemaker import MONITOR_SEC, PACKAGES, Pacemaker
 from bench.failover.system import GROUP_ADDRESS, GROUP_UNITS, TIMER_SEC, UNITS, System
-from harness import chart, command
+from harness import chart, command, jobs
 from harness.cluster import boot
 from harness.results import Measure
 from harness.witness.copies import Overlap, overlaps
@@ -70,7 +70,7 @@ class Bench:
     led: dict[str, int] = field(default_factory=dict)
     """How many of the nodes that died were the one that decides for the others, by system."""
     waits: list[dict[str, float]] = field(default_factory=list)
-    """For each of Synod's moves, the seconds before each job; see ``move.waits``."""
+    """For each of Synod's moves, the seconds before each job; see ``jobs.waits``."""
     trouble: str = ""
     """Why the other system dropped out."""
 
@@ -87,7 +87,7 @@ class Bench:
             begin, seconds = move.move_group(system, replies[system.name])
             self.figures.add(MOVE, system.name, seconds)
             if isinstance(system, Ours):
-                self.waits.append(move.waits(move.read_jobs(system, GROUP, begin), begin))
+                self.waits.append(jobs.waits(jobs.read_jobs(system.cluster, GROUP, begin), begin))
                 self.figures.add(MOVE_OVERHEAD, system.name, sum(self.waits[-1].values()))
             self._print_progress(number, MOVE, system.name, seconds)
             if number == self.rounds - 1:

@@ -4,30 +4,26 @@
 A function raises SynodError if the cluster fails to do something that the fault includes.
 """
 
-import shutil
-import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
+from itertools import permutations
 from pathlib import Path
 from typing import Final
 
 from faults.survival.testbed import NEWCOMER, SPARE, STATE_DIRECTORY, Setup, Testbed
-from harness import builds
+from harness import builds, clocks
 from harness.cluster import NODES, at_once
+from harness.slow_links import slow_links
 from synod.base.errors import SynodError
 from synod.lab import cgroup, machine, process
-from synod.lab.state import namespace_file
 
 _MEMORY: Final = Path("/sys/fs/cgroup/memory")
 _MEMORY_BYTES: Final = 150 << 20
 _KILL: Final = "systemctl kill --kill-whom=main --signal={} synod.service"
 _FILL: Final = 'fallocate -l "$(df -B1 --output=avail {0} | tail -n 1)" {0}/fill; cat /dev/zero >>{0}/fill'
-_FUTURE: Final = """[Service]
-Environment=LD_PRELOAD=/usr/local/lib/libfaketime.so FAKETIME=+4y FAKETIME_DONT_FAKE_MONOTONIC=1
-"""
 _TAKE_PORT: Final = """
 import socket, time
 end = time.monotonic() + 5
@@ -91,10 +87,8 @@ def flap(bed: Testbed) -> None:
 
 def impair(bed: Testbed, seconds: float, delay: float = 0.0, loss: float = 0.0) -> None:
     """Delay every frame, and drop a share of them."""
-    lan = f"--net={namespace_file(bed.cluster.lab.name, 'lan')}"
-    relay = map(str, (sys.executable, "-I", Path(__file__).with_name("relay.py"), seconds, delay, loss))
-    with bed.cluster.isolated(NODES):
-        process.run(("nsenter", lan, *relay, *NODES), timeout=seconds + 30, what="relay the lab's traffic")
+    with slow_links(bed.cluster.lab, permutations(NODES, 2), delay, loss):
+        time.sleep(seconds)
 
 
 def pause(bed: Testbed, seconds: float, nodes: Sequence[str] = NODES) -> None:
@@ -205,13 +199,10 @@ def add_huge_annotation(bed: Testbed) -> None:
 def advance_clocks(bed: Testbed) -> None:
     """Restart the agents with their clocks four years ahead, and let the fourth machine join."""
     cluster = bed.cluster
-    library = next(Path("/usr/lib").glob("*/faketime/libfaketime.so.1"), None)
-    if library is None:
+    if clocks.LIBRARY is None:
         raise CannotInjectError("needs the package libfaketime")
     for node in (*NODES, NEWCOMER):
-        shutil.copy(library, cluster.path(node, "/usr/local/lib/libfaketime.so"))
-        cluster.write_units({"synod.service.d/future.conf": _FUTURE}, [node])
-        cluster.ok(node, "systemctl", "restart", "synod.service")
+        clocks.shift_agent_clock(cluster, node, "+4y")
         cluster.settle()
     then = (time.time() + 4 * 365 * 86400) * 1e6
     cluster.wait(

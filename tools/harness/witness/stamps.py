@@ -6,6 +6,7 @@ are read from outside, also while the node is off or cut off. This evidence trus
 """
 
 from dataclasses import dataclass
+from pathlib import Path
 
 from synod.lab.cluster import Lab
 from synod.lab.machine import disk
@@ -52,11 +53,21 @@ def install(lab: Lab, node: str) -> None:
     lab.exec(node, ["chmod", "755", "/usr/local/bin/copy"])
 
 
+def _file(lab: Lab, node: str, unit: str) -> Path:
+    return disk(lab.state, node) / "upper" / STAMPS.lstrip("/") / unit
+
+
+def last_write(lab: Lab, node: str, unit: str) -> float:
+    """Return when a unit last wrote on a node, or 0. It reads no time stamp, so it suits polling."""
+    path = _file(lab, node, unit)
+    return path.stat().st_mtime if path.exists() else 0.0
+
+
 def copies(lab: Lab, unit: str) -> list[Copy]:
     """List the runs of a unit on all nodes, in the order in which they began."""
     found: dict[tuple[str, str], list[float]] = {}
     for node in lab.state.nodes:
-        path = disk(lab.state, node) / "upper" / STAMPS.lstrip("/") / unit
+        path = _file(lab, node, unit)
         lines = path.read_text().splitlines() if path.exists() else []
         for line in lines:
             words = line.split()

@@ -84,11 +84,6 @@ class SiteOwner:
         self._requests: list[tuple[int, Requested]] = []
 
     @property
-    def member(self) -> Member | None:
-        """The site's member, if this node runs it."""
-        return self._run.member if self._run is not None else None
-
-    @property
     def deadline(self) -> Usec | None:
         """The time at which reconcile() must be called."""
         run = self._run

@@ -3,7 +3,7 @@
 
 import pytest
 
-from bench.failover.move import jobs, waits
+from harness.jobs import jobs, waits
 from harness.witness.journal import STARTED, STARTING, STOPPED, STOPPING
 from synod.base.errors import SynodError
 
