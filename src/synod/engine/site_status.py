@@ -3,7 +3,7 @@
 
 from synod.engine.tickets.timing import kill_age, reset_age, stop_age, takeover_usec
 from synod.engine.unit_status import Json
-from synod.model.sites.registry import SiteState, Stage
+from synod.model.sites.registry import Stage
 from synod.model.state import ClusterState
 
 
@@ -27,14 +27,13 @@ def site_warnings(state: ClusterState) -> list[str]:
     """Describe the unreachable sites. The result is outdated while this cluster has no quorum."""
     table, sites = state.sites, state.sites.registry.sites
     absent = [site for site in sites if site.name != table.name and site.name not in table.reachable]
-    voters = [site for site in sites if site.state is not SiteState.JOINING]
     found = [f"the site '{site.name}' is unreachable" for site in absent]
-    if absent and 2 * sum(site in absent for site in voters) >= len(voters):
+    if absent and not table.reaches_majority:
         found.append("this site reaches no majority of the sites, and cannot renew or acquire tickets")
     return found
 
 
-def describe_ticket(state: ClusterState, name: str) -> dict[str, Json]:
+def describe_ticket(state: ClusterState, name: str, *, is_quorate: bool) -> dict[str, Json]:
     """Return the tenure and the settings of a shared ticket, in microseconds; nothing for a local ticket."""
     ticket, tenure = state.sites.registry.ticket(name), state.sites.tenure(name)
     if ticket is None:
@@ -45,6 +44,8 @@ def describe_ticket(state: ClusterState, name: str) -> dict[str, Json]:
         "tenure": tenure.number or None,
         "releasing": tenure.stage is Stage.RELEASING,
         "target": tenure.target or None,
+        "current": is_quorate and state.sites.reaches_majority,
+        "standby": state.tickets[name].is_standby,
         "manual": settings.is_manual,
         "expiry": None if settings.is_manual else settings.expiry_usec,
         "acquire_after": settings.acquire_after_usec,

@@ -102,7 +102,8 @@ def list_tickets(node: Node) -> list[Json]:
         for name in row.spec.tickets if row.spec is not None else ():
             users.setdefault(name, []).append(unit)
     return [
-        _ticket(name, node.state.tickets.get(name, Ticket()), units) | describe_ticket(node.state, name)
+        _ticket(name, node.state.tickets.get(name, Ticket()), units)
+        | describe_ticket(node.state, name, is_quorate=node.log_core.quorate)
         for name, units in sorted(users.items())
     ]
 

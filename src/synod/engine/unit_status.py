@@ -8,7 +8,6 @@ from synod.base.health import Health
 from synod.base.ids import NodeName
 from synod.engine.dependencies.start_check import CheckResult, Outlook
 from synod.engine.node import Node
-from synod.log.protocol.quorum import majority
 from synod.model import adoption
 from synod.model.commands import AlarmKind, Desired, NodeState
 from synod.model.problems.failures import has_failures, is_failed, is_job
@@ -139,14 +138,9 @@ def _ticket_defects(node: Node, row: Row) -> list[str]:
         if row.is_due and row.unit in view.unleased:
             hint = "synodctl list-sites" if view.is_watchdog_running else "systemctl status synod-watchdog"
             found.append(f"{view.me} has no lease of the ticket '{name}'; see: {hint}")
-        elif row.is_due and not row.is_seen_alive and not _reaches_sites(node):
+        elif row.is_due and not row.is_seen_alive and not node.state.sites.reaches_majority:
             found.append(f"the ticket '{name}' needs a majority of the sites; see: synodctl list-sites")
     return found
-
-
-def _reaches_sites(node: Node) -> bool:
-    table = node.state.sites
-    return len({table.name, *table.reachable}) >= majority(len(table.registry.sites))
 
 
 def _missing_instances(node: Node, row: Row) -> str:

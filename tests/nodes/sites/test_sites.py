@@ -97,3 +97,10 @@ def test_a_ticket_is_granted_moves_and_fails_over(sites: Cluster) -> None:
     assert "the site 'south' is unreachable" in ctl(sites, NORTH, "status")
     ctl(sites, THIRD, "ticket revoke shop")
     assert sites.active("shop.service") == []
+
+    ctl(sites, NORTH, "ticket standby shop")
+    assert "revoked,standby" in ctl(sites, NORTH, "list-tickets")
+    ctl(sites, NORTH, "ticket activate shop")
+    ctl(sites, NORTH, "ticket grant shop")
+    sites.cut_power(THIRD)
+    sites.wait(lambda: "not-renewed unknown" in ctl(sites, NORTH, "list-tickets"), "north is alone", poll=1)

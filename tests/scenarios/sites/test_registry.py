@@ -314,6 +314,16 @@ def test_a_manual_ticket_leaves_a_lost_site_only_by_force(layout: Mapping[str, s
     stays_at(world, ["south"], 20 * SEC)
     require(world.ask("north", MOVE))
     assert world.state("north").tickets["t"].tenure > forced > 1
+    texts = [*said(world["north"]["a"], MessageId.TENURE_CHANGED),
+             *said(world["south"]["d"], MessageId.TENURE_CHANGED)]
+    assert sum("may have run at both sites" in text for text in texts) == 1
+
+
+def test_a_mistyped_ticket_is_refused() -> None:
+    world = sites()
+    for word in TicketVerb:
+        refused(verb(world, "north", word, "typo"), "share no ticket 'typo'", ExitStatus.NO_SUCH_UNIT)
+    assert "typo" not in world.state("north").tickets
 
 
 def test_a_manual_ticket_needs_no_other_site_after_a_boot() -> None:

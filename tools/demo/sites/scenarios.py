@@ -86,7 +86,8 @@ def move(session: Session) -> None:
     """Move the ticket to south."""
     command = session.synodctl(NORTH, f"ticket move {TICKET} {SOUTH}")
     waits = session.bed.move_waits(SOUTH, command.begin)
-    session.console.step(f"in this order: {', '.join(waits)}; overhead", sum(waits.values()))
+    session.console.quote((f"The journals show this order: {', '.join(waits)}.",))
+    session.console.step("the time of the move beyond these jobs", sum(waits.values()))
     session.check_takeover(SOUTH)
 
 

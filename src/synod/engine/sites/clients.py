@@ -31,7 +31,7 @@ from synod.model.local_site.table import NO_SITE
 from synod.model.sites import operations as ops
 from synod.model.sites.commands import Answer, AskRegistry, SetSite
 from synod.model.sites.encoding import encode_operation, encode_registry
-from synod.model.sites.registry import Registry, SiteState, Stage
+from synod.model.sites.registry import Registry, SiteState, Stage, no_such_ticket
 from synod.model.sites.rules import removal_problem, site_problem
 from synod.model.tickets import Ticket, former_sites_hint, is_unused
 
@@ -73,6 +73,18 @@ class SiteClients:
         if request.verb is TicketVerb.GRANT:
             return RegistryRequest(operation=ops.GrantTicket(ticket=name))
         return RegistryRequest(operation=ops.RevokeTicket(ticket=name))
+
+    def is_unknown(self, ticket: str) -> bool:
+        """Whether this cluster is a site, and neither has this ticket nor a unit that names it."""
+        state = self._view.state
+        if not state.sites.name or ticket in state.tickets:
+            return False
+        specs = [row.spec for row in state.rows.values() if row.spec is not None]
+        return not any(ticket in spec.tickets + spec.absent_tickets for spec in specs)
+
+    def refuse_unknown(self, client: int, ticket: str) -> None:
+        """Refuse a mistyped name, which would create a local ticket and leave the shared one unchanged."""
+        self._reply(client, ExitStatus.NO_SUCH_UNIT, no_such_ticket(ticket))
 
     def _was_shared(self, ticket: str) -> bool:
         return self._view.state.tickets.get(ticket, Ticket()).was_shared

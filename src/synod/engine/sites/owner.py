@@ -11,7 +11,7 @@ from functools import partial
 from typing import Final
 
 from synod.base.codec import MalformedError
-from synod.base.messages import PRIORITY_ERROR, PRIORITY_NOTICE, MessageId
+from synod.base.messages import PRIORITY_ERROR, PRIORITY_NOTICE, PRIORITY_WARNING, MessageId
 from synod.base.transitions import Transitions
 from synod.base.usec import Usec, sooner
 from synod.engine.context.proposals import Proposals
@@ -190,7 +190,13 @@ class SiteOwner:
         member.saved(writes)
         for name, old in before.items():
             if (tenure := self._view.state.sites.tenure(name)).supersedes(old):
-                verb = {Stage.HELD: "holds", Stage.RELEASING: "releases", Stage.ENDED: "no longer holds"}
-                text = f"The site '{tenure.site}' {verb[tenure.stage]} the ticket '{name}'"
-                text += f" (tenure {tenure.number})."
-                self._view.outbox.report(MessageId.TENURE_CHANGED, PRIORITY_NOTICE, text)
+                self._report_tenure(name, old, tenure)
+
+    def _report_tenure(self, ticket: str, old: Tenure, new: Tenure) -> None:
+        verb = {Stage.HELD: "holds", Stage.RELEASING: "releases", Stage.ENDED: "no longer holds"}[new.stage]
+        text = f"The site '{new.site}' {verb} the ticket '{ticket}' (tenure {new.number})."
+        priority, here = PRIORITY_NOTICE, self._view.state.sites.name
+        if (old.site, old.stage) == (here, Stage.HELD) and not old.expiry_usec and new.site != here:
+            text += " This site had not released it: after --force, its units may have run at both sites."
+            priority = PRIORITY_WARNING
+        self._view.outbox.report(MessageId.TENURE_CHANGED, priority, text)

@@ -17,7 +17,7 @@ from synod.model.rows import NodeRow, Row
 from synod.model.sites.commands import ClaimMember, SaveMember, SetSite, SiteCommand
 from synod.model.sites.encoding import decode_operation, decode_registry, encode_operation, encode_registry
 from synod.model.sites.operations import ForceTenure
-from synod.model.sites.registry import Registry, Stage, Tenure, no_such_site
+from synod.model.sites.registry import Registry, SiteState, Stage, Tenure, no_such_site
 from synod.model.sites.ticket_commands import MirrorTicket
 from synod.model.tickets import Ticket, Tickets, apply_shared_ticket, in_local_use, is_unused
 
@@ -52,6 +52,12 @@ class SiteTable:
         """This site's name in Raft; empty if the registry does not list the site."""
         site = self.registry.site(self.name)
         return site.member if site is not None else NodeName("")
+
+    @property
+    def reaches_majority(self) -> bool:
+        """Whether this site and the ``reachable`` ones are a majority of the sites that vote."""
+        voters = [site.name for site in self.registry.sites if site.state is not SiteState.JOINING]
+        return 2 * sum(name == self.name or name in self.reachable for name in voters) > len(voters)
 
     def tenure(self, name: str) -> Tenure:
         """Return the tenure of a ticket that this site obeys."""

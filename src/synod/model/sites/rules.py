@@ -120,8 +120,8 @@ def _add(registry: Registry, site: Site) -> Registry | str:
     for other in registry.sites:
         is_repeated = other is known and other.state is SiteState.JOINING and other.ca == site.ca
         if not is_repeated and (other is known or (site.ca and other.ca == site.ca)):
-            clash = "exists already" if other is known else "has the same CA"
-            return f"the site '{other.name}' {clash}; to replace it, run: synodctl site remove {other.name}"
+            clash = "exists already; use another --name, or" if other is known else "has the same CA;"
+            return f"the site '{other.name}' {clash} to replace it, run: synodctl site remove {other.name}"
     return site_problem(site) or removal_problem(registry, site.name) or registry.with_site(site)
 
 
@@ -208,7 +208,7 @@ def _assign(registry: Registry, ticket: SharedTicket, operation: ops.TenureOpera
     if tenure.stage is Stage.HELD and tenure.site == operation.site:
         return registry
     if isinstance(operation, ops.MoveTicket):
-        vacant = f"no site holds the ticket '{name}'; use: synodctl ticket grant {name}"
+        vacant = f"no site holds the ticket '{name}'; use: synodctl ticket grant {name} {operation.site}"
         return _advance(registry, ticket, Stage.RELEASING, operation.site) if tenure.holder else vacant
     held = f"the site '{tenure.site}' holds the ticket '{name}'; use: synodctl ticket move {name}"
     return f"{held} {operation.site}" if tenure.holder else _begin(registry, ticket, operation.site)

@@ -114,7 +114,8 @@ def _send(session: Session, push: Push, values: Mapping[str, str]) -> bool:
         # Before the sending, because the reply may be lost. The entry also raises the next serial number.
         commit(session, replace(push.record, changes=()))
     params = {"site": push.receiver, "data": b64encode(encode_push(push, authority)).decode()}
-    reply = an_object(session.long_change("push-send", params).data)
+    with session.output.waiting(f"the site '{push.receiver}'"):
+        reply = an_object(session.long_change("push-send", params).data)
     changes, warnings = reply.get("changes"), reply.get("warnings")
     if not isinstance(changes, list) or not isinstance(warnings, list):
         raise BadReplyError(BAD_REPLY)

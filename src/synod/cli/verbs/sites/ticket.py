@@ -9,7 +9,7 @@ from synod.base.usec import USEC_PER_SEC
 from synod.cli.common.names import Site, Span, Ticket
 from synod.cli.common.options import Command, Session, data_options, pass_session, request_options
 from synod.cli.common.output import NOTHING, Output
-from synod.cli.verbs.unit import Rows, objects, span
+from synod.cli.verbs.unit import UNKNOWN, Rows, objects, span
 from synod.log.wal.times import show
 
 _name = click.argument("name", type=Ticket(), metavar="TICKET")
@@ -137,13 +137,24 @@ def _print_tickets(output: Output, rows: Rows) -> None:
     cells = [_shared_cells(row) if "manual" in row else {} for row in rows]
     more = [title for title in _shared_cells({}) if any(one.get(title) for one in cells)]
     output.table(("TICKET", "STATE", *more, "SINCE", "UNITS"), [
-        (row.get("ticket"), row.get("state"), *map(one.get, more), _since(row), row.get("units"))
+        (row.get("ticket"), _state(row), *map(one.get, more), _since(row), row.get("units"))
         for row, one in zip(rows, cells, strict=True)
     ], "ticket")
 
 
+def _may_have_expired(row: Mapping[str, object]) -> bool:
+    return row.get("current") is False and not row.get("manual")
+
+
+def _state(row: Mapping[str, object]) -> object:
+    state = row.get("state")
+    if state == "granted" and _may_have_expired(row):
+        return "not-renewed"
+    return "revoked,standby" if state == "revoked" and row.get("standby") else state
+
+
 def _shared_cells(row: Mapping[str, object]) -> dict[str, object]:
-    holder = row.get("holder") or NOTHING
+    holder = UNKNOWN if _may_have_expired(row) else row.get("holder") or NOTHING
     return {
         "HOLDER": f"{holder}->{row.get('target') or 'none'}" if row.get("releasing") else holder,
         "TENURE": row.get("tenure") or NOTHING,
