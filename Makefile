@@ -165,7 +165,7 @@ bench-groups: charts deb ## compare process groups with corosync: throughput, la
 
 # make bench-sites KINDS=power,frozen ROUNDS=1 injects only these two of the faults in tools/bench/sites/trial.py.
 .PHONY: bench-sites
-bench-sites: charts deb ## compare tickets with booth: failover time and overlaps in 30 faults, and planned moves (15 minutes)
+bench-sites: charts deb ## compare tickets with booth: failover time and overlaps in 33 faults, and planned moves (15 minutes)
 	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.sites --kinds "$(KINDS)" --output $(BUILD)/bench \
 		$(if $(ROUNDS),--rounds $(ROUNDS))
 

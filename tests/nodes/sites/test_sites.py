@@ -103,4 +103,4 @@ def test_a_ticket_is_granted_moves_and_fails_over(sites: Cluster) -> None:
     ctl(sites, NORTH, "ticket activate shop")
     ctl(sites, NORTH, "ticket grant shop")
     sites.cut_power(THIRD)
-    sites.wait(lambda: "not-renewed unknown" in ctl(sites, NORTH, "list-tickets"), "north is alone", poll=1)
+    sites.wait(lambda: "unconfirmed unknown" in ctl(sites, NORTH, "list-tickets"), "north is alone", poll=1)

@@ -322,7 +322,7 @@ def test_a_manual_ticket_leaves_a_lost_site_only_by_force(layout: Mapping[str, s
 def test_a_mistyped_ticket_is_refused() -> None:
     world = sites()
     for word in TicketVerb:
-        refused(verb(world, "north", word, "typo"), "share no ticket 'typo'", ExitStatus.NO_SUCH_UNIT)
+        refused(verb(world, "north", word, "typo"), "no ticket 'typo'", ExitStatus.NO_SUCH_UNIT)
     assert "typo" not in world.state("north").tickets
 
 

@@ -2,7 +2,7 @@
 """``make bench-sites``: injects the same faults into the sites of Synod and of booth, and moves a ticket.
 
 Prints two tables and, as the last line, one JSON object. The exit status is 1 if Synod's units ran at two
-sites at once, as in synodctl(1) after a failure, and otherwise 0.
+sites at once or a fault had an unexpected outcome, as in synodctl(1) after a failure, and otherwise 0.
 """
 
 import argparse
@@ -25,9 +25,11 @@ MOVE: Final = Measure(name="move_overhead", text="planned move, without the jobs
 _NOTES: Final = f"""\
 Times are seconds, and the ratio is booth's time divided by Synod's. The expiry is {EXPIRY_SEC} s, a round
 trip between sites takes {ROUND_TRIP_SEC * 1000:g} ms, and each of two units needs {STOP_SEC} s to stop.
-Synod's sites have three nodes, and booth's have one, with Pacemaker. booth has acquire-after=0; a higher
-value prevents overlaps after a cut, and delays the failover by as much. Nothing restarts a killed or frozen
-daemon of either system. The clock of a move starts before synodctl is executed."""
+Both systems run at the same time on one computer. Synod's sites have three nodes. booth's have one, with
+Pacemaker, loss-policy=stop and no fence device. booth has acquire-after=0; a higher value gives the units
+time to stop, and delays the failover by as much. Nothing restarts a killed or frozen daemon of either
+system, although systemd or Pacemaker normally would. Overlaps after such a fault, or with hanging stops,
+last until the benchmark ends the fault. The clock of a move starts before synodctl is executed."""
 
 
 class Figures(Comparison):
@@ -66,18 +68,22 @@ def _measure(options: argparse.Namespace) -> int:
                 if result.failover_sec is not None:
                     figures.add(FAILOVER, name, result.failover_sec)
                 print(f"fault {number} of {len(kinds)}: {name}: {_describe(result)}", flush=True)
-        is_safe = not ours.overlap_sec()
+        problems = ["units ran at both sites"] if ours.overlap_sec() else []
+    problems += [_describe(one) for one in results[OURS] if one.kind.expected not in (None, one.outcome)]
     for one in waits:
         figures.add(MOVE, OURS, sum(one.values()))
-    columns = ("fault", "system", "runs:d", "interruptions:d", "failovers:d", "overlaps:d", "longest:.2f")
+    columns = ("fault", "system", "runs:d", "kept running:d", "failed over:d", "resets:d", "overlaps:d",
+               "longest overlap:.2f")
     print("", *table(columns, _rows(results)), "", *figures.table(), "", _NOTES, sep="\n")
     medians = [f"{job} {statistics.median(one[job] for one in waits):.2f}" for job in waits[0]]
     print(f"median wait before each job of a move: {', '.join(medians)}")
     print(f"chart: {chart.save(chart.dots(figures), options.output / 'sites.svg')}")
+    for problem in problems:
+        print(f"FAILED: {OURS}: {problem}")
     counts = {"faults": len(kinds), "overlaps": _overlaps(results[OURS]),
               "overlaps_booth": _overlaps(results[PEER])}
     print(last_line("sites", counts | figures.flat("{}_{}", 3), figures.ratios([FAILOVER], 2)), flush=True)
-    return 0 if is_safe else 1
+    return 1 if problems else 0
 
 
 def _move(ours: Ours) -> dict[str, float]:
@@ -87,10 +93,9 @@ def _move(ours: Ours) -> dict[str, float]:
 
 
 def _describe(result: trial.Result) -> str:
-    outcome = "moved" if result.has_moved else "restarted" if result.was_interrupted else "kept running"
     grant = "" if result.failover_sec is None else f"; granted after {result.failover_sec:.2f} s"
     overlap = f"; OVERLAP of {result.overlap_sec:.2f} s" if result.overlap_sec else ""
-    return f"{result.kind.text}: the units {outcome}{grant}{overlap}"
+    return f"{result.kind.text}: the units {result.outcome}{grant}{overlap}"
 
 
 def _overlaps(results: Sequence[trial.Result]) -> int:
@@ -101,8 +106,10 @@ def _rows(results: Mapping[str, Sequence[trial.Result]]) -> Iterator[tuple[objec
     for kind in trial.KINDS:
         for name, every in results.items():
             if found := [result for result in every if result.kind is kind]:
+                count = [one.outcome for one in found].count
                 yield (kind.text if name == OURS else "", name, len(found),
-                       sum(one.was_interrupted for one in found), sum(one.has_moved for one in found),
+                       count(trial.Outcome.KEPT_RUNNING), count(trial.Outcome.FAILED_OVER),
+                       sum(one.resets for one in found),
                        _overlaps(found), max(one.overlap_sec for one in found) or None)
 
 

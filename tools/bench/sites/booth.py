@@ -79,7 +79,7 @@ class Booth(Testbed):
         if site != THIRD:
             cluster.ok(node, "cibadmin", "--replace", "--scope=configuration", "--xml-pipe", stdin=_CIB)
 
-    def is_whole(self) -> bool:
+    def is_healthy(self) -> bool:
         """Return whether all daemons name the same holder, and only that site has the grant."""
         granted = {self.cluster.lab.state.address(*self.nodes[one]) for one in OTHER if self.is_granted(one)}
         return len(granted) == 1 and self._holders() == granted

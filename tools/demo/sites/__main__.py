@@ -7,19 +7,16 @@ The exit status is 0 if every check passed, and otherwise as in synodctl(1). The
 import argparse
 import sys
 import time
-from typing import Final
 
 from demo.console import Console
 from demo.record import Recording
 from demo.sites import timeline
-from demo.sites.scenarios import SCENARIOS, Session
+from demo.sites.scenarios import CLOCK_HOURS, SCENARIOS, Session
 from harness import chart, command
 from harness.clocks import shift_agent_clock
 from harness.cluster import clock
 from harness.sites.ours import Ours
 from harness.sites.testbed import NORTH, SOUTH
-
-_CLOCK_OFFSET: Final = "+5h"
 
 
 def main() -> int:
@@ -54,13 +51,12 @@ def _present(options: argparse.Namespace) -> int:
 def _prepare(bed: Ours, console: Console) -> None:
     begin = time.monotonic()
     for node in bed.nodes[SOUTH]:
-        shift_agent_clock(bed.cluster, node, _CLOCK_OFFSET)
+        shift_agent_clock(bed.cluster, node, f"+{CLOCK_HOURS}h")
     bed.link()
     bed.install()
     console.step("the sites are linked, and north has db.service and web.service", time.monotonic() - begin)
     ping = bed.cluster.ok(bed.nodes[NORTH][0], "ping", "-qc3", "-i0.2", bed.nodes[SOUTH][0])
-    console.quote((f"From north to south: {ping.splitlines()[-1]}",
-                   f"The clocks of south's agents differ by {_CLOCK_OFFSET}."))
+    console.quote((f"From north to south: {ping.splitlines()[-1]}",))
 
 
 if __name__ == "__main__":

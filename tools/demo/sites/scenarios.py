@@ -11,8 +11,10 @@ from demo.record import Command
 from harness.cluster import clock
 from harness.sites.ours import DB, FIRST_GRANT, Ours
 from harness.sites.testbed import EXPIRY_SEC, NORTH, OTHER, SOUTH, TICKET
+from synod.base.exits import ExitStatus
 from synod.base.usec import USEC_PER_SEC
 
+CLOCK_HOURS: Final = 5
 _BEYOND_EXPIRY_SEC: Final = 1.5 * EXPIRY_SEC
 
 
@@ -30,8 +32,8 @@ class Session:
         """When the running scenario began, in seconds."""
         return self.console.scenario.begin / USEC_PER_SEC
 
-    def synodctl(self, site: str, line: str, *, is_refused: bool = False) -> Command:
-        """Run and print a command. Raises BrokenPromiseError if its success differs from the expectation."""
+    def synodctl(self, site: str, line: str, *, refusal: str = "") -> Command:
+        """Run and print a command, which must succeed, or be refused with the words in ``refusal``."""
         begin = clock()
         done = self.bed.cluster.run(self.bed.nodes[site][0], "synodctl", *line.split())
         command = self.console.command(Command(
@@ -39,9 +41,11 @@ class Session:
             stdout=done.stdout, stderr=done.stderr,
         ))
         self.console.quote((done.stdout + done.stderr).splitlines())
-        if is_refused or done.returncode:
-            text = "the command is refused" if is_refused else "the command succeeds"
-            self.console.promise(is_refused and done.returncode != 0, text)
+        if refusal:
+            is_refused = done.returncode == ExitStatus.REFUSED and refusal in done.stderr
+            self.console.promise(is_refused, "the command is refused with the reason")
+        elif done.returncode:
+            self.console.promise(False, "the command succeeds")
         return command
 
     def check_start(self, site: str) -> None:
@@ -78,8 +82,9 @@ def grant_and_push(session: Session) -> None:
         session.synodctl(site, line)
     session.check_start(NORTH)
     lines = session.synodctl(NORTH, f"site diff {SOUTH}").stdout.splitlines()
-    session.console.promise(len(lines) == 2, "the sites differ only in their two own values")
-    session.synodctl(SOUTH, f"site push --ticket {TICKET} {NORTH}", is_refused=True)
+    session.console.promise([line.split()[2] for line in lines] == ["ADDRESS", "DATA"],
+                            "the sites differ only in their two own values")
+    session.synodctl(SOUTH, f"site push --ticket {TICKET} {NORTH}", refusal="does not hold")
 
 
 def move(session: Session) -> None:
@@ -89,12 +94,14 @@ def move(session: Session) -> None:
     session.console.quote((f"The journals show this order: {', '.join(waits)}.",))
     session.console.step("the time of the move beyond these jobs", sum(waits.values()))
     session.check_takeover(SOUTH)
+    hours = round((session.bed.ticket(SOUTH)["since"] / USEC_PER_SEC - time.time()) / 3600)
+    session.console.promise(hours == CLOCK_HOURS, f"the clocks of south's agents are {hours} hours ahead")
 
 
 def lose_site(session: Session) -> None:
     """Cut the power of south until north has taken over."""
     with session.bed.without_power(SOUTH):
-        session.synodctl(NORTH, f"ticket grant {TICKET}", is_refused=True)
+        session.synodctl(NORTH, f"ticket grant {TICKET}", refusal="cannot be reached")
         session.check_takeover(NORTH)
         session.synodctl(NORTH, "list-sites")
 
@@ -111,18 +118,20 @@ def cut_between_sites(session: Session) -> None:
     with session.bed.cut((NORTH, SOUTH), (SOUTH, NORTH)):
         time.sleep(_BEYOND_EXPIRY_SEC)
         session.synodctl(SOUTH, "list-tickets")
+        nodes = session.bed.nodes
+        ping = session.bed.cluster.run(nodes[SOUTH][0], "ping", "-c1", "-W1", nodes[NORTH][0])
+        session.console.promise(ping.returncode == 1, "south cannot ping north")
     session.bed.settle()
     session.check_undisturbed(NORTH)
 
 
 def freeze_agents(session: Session) -> None:
     """Freeze all agents of north, so that only the watchdogs can end its units."""
-    north = session.bed.site(NORTH)
     with session.bed.signalled(NORTH, "STOP"):
         session.check_takeover(SOUTH)
-        used = {one.node for one in session.bed.copies(session.begin)} & set(north.members)
-        session.console.promise(set(north.members) - set(north.on()) == used,
-                                f"the watchdog has reset the nodes with units: {', '.join(sorted(used))}")
+    used = {one.node for one in session.bed.copies(session.begin)} & set(session.bed.nodes[NORTH])
+    session.console.promise(set(session.bed.boot_reset_nodes()) == used,
+                            f"the watchdog has reset the nodes with units: {', '.join(sorted(used))}")
     session.console.promise(session.bed.settle() == SOUTH, "north is back, and south keeps the ticket")
 
 

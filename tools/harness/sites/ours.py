@@ -83,7 +83,7 @@ class Ours(Testbed):
         """Return whether the site's first node has applied a grant of the ticket."""
         return self.ticket(site).get("state") == "granted"
 
-    def is_whole(self) -> bool:
+    def is_healthy(self) -> bool:
         """Return whether all nodes are online, and all sites reach each other and name the same holder."""
         for site, nodes in self.nodes.items():
             rows = self.cluster.ask(nodes[0], "list-sites")[1] or [{}]

@@ -12,7 +12,7 @@ from dataclasses import replace
 from itertools import permutations, product
 from typing import Any, ClassVar, Final, Self
 
-from harness.cluster import Cluster, at_once, boot
+from harness.cluster import UNIT_DIRECTORY, Cluster, at_once, boot
 from harness.slow_links import Link, SlowLinks, slow_links
 from harness.witness import stamps
 
@@ -75,7 +75,7 @@ class Testbed(ABC):
         """Link the sites, install the units at both, and grant the ticket to north."""
 
     @abstractmethod
-    def is_whole(self) -> bool:
+    def is_healthy(self) -> bool:
         """Return whether every node works, and all sites name the same holder."""
 
     @abstractmethod
@@ -86,7 +86,7 @@ class Testbed(ABC):
     def last_renewal(self, site: str) -> float:
         """Return when the holder last renewed the ticket, by its own records. Its nodes must be on."""
 
-    # Faults: each lasts for the time of a block
+    # Faults: each lasts for the time of a block. An error skips the repair, because it ends the run.
 
     @contextlib.contextmanager
     def cut(self, *links: Link) -> Iterator[None]:
@@ -112,7 +112,25 @@ class Testbed(ABC):
         cluster.everywhere("systemctl", "kill", "--kill-whom=main", f"--signal={signal}", self.daemon)
         yield
         at_once(lambda node: cluster.ok(node, "sh", "-c", _RESTART, self.daemon), cluster.on())
-        cluster.power_on(cluster.members)
+
+    @contextlib.contextmanager
+    def with_hanging_stops(self, site: str) -> Iterator[None]:
+        """Cut a site off, while its units keep writing during their stop jobs."""
+        cluster, names = self.site(site), [f"{unit}.d/fault.conf" for unit in UNITS]
+        cluster.write_units(dict.fromkeys(names, "[Service]\nKillSignal=SIGCONT\n"), cluster.members)
+        with self.cut(*self.links_of(site)):
+            yield
+        for node, name in product(cluster.members, names):
+            cluster.lab.write(node, f"{UNIT_DIRECTORY}/{name}", "")
+        for node in cluster.on():
+            cluster.ok(node, "systemctl", "daemon-reload")
+            cluster.systemctl(node, "kill", *UNITS)
+
+    def boot_reset_nodes(self) -> list[str]:
+        """Switch on the nodes that have reset themselves, which stay off in this lab, and return them."""
+        nodes = [node for node in self.cluster.members if not self.cluster.lab.is_on(node)]
+        self.cluster.power_on(nodes)
+        return nodes
 
     def links_of(self, site: str) -> list[Link]:
         """List the links from and to a site."""
@@ -143,7 +161,7 @@ class Testbed(ABC):
 
     def settle(self) -> str:
         """Wait until all nodes work, and the units run at a single site; return that site."""
-        self.cluster.wait(self.is_whole, f"{self.name}: all sites agree on a holder", poll=POLL_SEC)
+        self.cluster.wait(self.is_healthy, f"{self.name}: all sites agree on a holder", poll=POLL_SEC)
         holder = NORTH if self.is_granted(NORTH) else SOUTH
         self.wait_running(holder)
         other = self.site(OTHER[holder])

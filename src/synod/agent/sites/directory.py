@@ -23,7 +23,7 @@ from synod.net.keys import TlsIdentity
 from synod.net.tls import ALPN_SITE, client_context
 
 DIALED_MAX: Final = 16
-"""The listed addresses of a site that a node tries. The voters come first, and any node refers."""
+"""How many addresses of a site a node tries, voters first. Any node can refer the caller to its leader."""
 REFERRAL_SEC: Final = 2 * OPEN_SEC
 """How long a referral is valid: enough to open a link."""
 

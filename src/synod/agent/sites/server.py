@@ -99,7 +99,7 @@ class SiteServer:
         if isinstance(first, OpenLink):
             if self._links.accept(site, first, channel):
                 return True
-            # An unlisted node is referred too: each of two sites may have a leader that the other lacks.
+            # Refer unlisted nodes too: each site's registry may be too old to list the other's leader.
             await asyncio.wait_for(channel.send_last(LinkReply(leader=self._local.leader())), OPEN_SEC)
             return False
         if not isinstance(first, OpenCall) or not self._directory.may_speak(site, channel.certificate):

@@ -31,7 +31,7 @@ from synod.model.local_site.table import NO_SITE
 from synod.model.sites import operations as ops
 from synod.model.sites.commands import Answer, AskRegistry, SetSite
 from synod.model.sites.encoding import encode_operation, encode_registry
-from synod.model.sites.registry import Registry, SiteState, Stage, no_such_ticket
+from synod.model.sites.registry import Registry, SiteState, Stage
 from synod.model.sites.rules import removal_problem, site_problem
 from synod.model.tickets import Ticket, former_sites_hint, is_unused
 
@@ -84,7 +84,8 @@ class SiteClients:
 
     def refuse_unknown(self, client: int, ticket: str) -> None:
         """Refuse a mistyped name, which would create a local ticket and leave the shared one unchanged."""
-        self._reply(client, ExitStatus.NO_SUCH_UNIT, no_such_ticket(ticket))
+        text = f"there is no ticket '{ticket}'; see: synodctl list-tickets"
+        self._reply(client, ExitStatus.NO_SUCH_UNIT, text)
 
     def _was_shared(self, ticket: str) -> bool:
         return self._view.state.tickets.get(ticket, Ticket()).was_shared

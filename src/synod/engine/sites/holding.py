@@ -142,7 +142,7 @@ class Holding:
         expired_at = Usec(self._member.renewed_at(ticket) + wait + ticket.settings.acquire_after_usec)
         if tenure.is_revoked:
             return expired_at
-        # A holder that is back after an outage comes first: its renewal saves a move.
+        # A reachable holder comes first: if it renews, no failover is needed.
         order = dict.fromkeys([holder.name, tenure.target, *registry.candidates(ticket)])
         ready = [name for name in order if not self._links.obstacle(name, ticket.name)]
         if self._name not in ready:

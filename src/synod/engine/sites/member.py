@@ -162,8 +162,8 @@ class Member:
     def _next_change(self) -> tuple[membership.Operation, NodeName] | None:
         """Return the next change of Raft's configuration.
 
-        A voter is demoted before it is removed. The other of two voters needs it until it has stored that
-        the change is committed, and a removed site stops answering.
+        A voter is demoted before it is removed. A removed site stops answering, but of two voters, the
+        remaining one needs its vote until it has stored that the change is committed.
         """
         raft, sites = self._raft, self.registry.sites
         staying = [site.member for site in sites if site.state is not SiteState.LEAVING]

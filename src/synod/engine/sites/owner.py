@@ -110,7 +110,7 @@ class SiteOwner:
             self._requests.append((self._view.state.applied, operation))
 
     def reconcile(self) -> None:
-        """Claim the member or give it up, and let it work."""
+        """Start or stop the Raft member as leadership changes, step it, and propose its writes."""
         view, table = self._view, self._view.state.sites
         is_wanted = view.is_leading and bool(table.name)
         if not is_wanted or (self._run is not None and self._run.owner != table.owner):

@@ -8,7 +8,7 @@ Invariants:
 
 1. The gate of a unit with shared tickets opens only while this node is a user of each. If one of them
    expires, the leases must also be below the stop age, and the watchdog must run and have the deadline.
-2. A deadline ends only when its unit is down behind a closed gate, or no longer needs such a ticket.
+2. A deadline is cleared only when its unit is down and cannot start, or needs no expiring ticket.
    Neither the state of the node, a fence device nor a pause suspends it.
 3. A unit that has begun to stop continues after a renewal. Its controller then starts it again.
 """

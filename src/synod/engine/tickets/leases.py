@@ -77,7 +77,7 @@ class TicketLeases:
         return SavedDeadline(stop_at=stop_at, kill_at=kill_at, reset_at=reset_at) if is_fresh else None
 
     def reconcile(self, needed: Container[str]) -> None:
-        """Begin and end uses. No unit of a ticket that is not ``needed`` may run or be able to start."""
+        """Register as a user of the ``needed`` tickets only. Other tickets' units must be unable to run."""
         view, row = self._view, self._view.state.nodes.get(self._view.me)
         may_propose = view.is_registered and view.are_units_read and not view.state.successor
         for name, ticket in view.state.tickets.items():

@@ -25,7 +25,7 @@ _Use = tuple[str, NodeName]
 
 
 class Tenures:
-    """Answers requests for ticket leases, and removes the users that cannot do that themselves."""
+    """Grants ticket leases, and removes absent nodes from a ticket's users once their units are down."""
 
     def __init__(self, view: NodeView, proposals: Proposals) -> None:
         self._view = view

@@ -29,7 +29,7 @@ class AskRegistry:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClaimMember:
-    """Makes the proposer the owner of the site's member, if ``owner`` is the next owner's number."""
+    """Takes over the site's Raft member. Refused unless ``owner`` is the current owner's number plus 1."""
 
     owner: int
 

@@ -95,7 +95,7 @@ class Renew:
 class ReleaseTicket:
     """The holder reports that the units of a releasing tenure are down.
 
-    Unless the ticket was revoked, the next tenure begins: at the move's target if that is ``ready``, and
+    Unless the ticket was revoked, the next tenure begins: at the move's target if ``ready`` names it, and
     otherwise at the holder again.
     """
 

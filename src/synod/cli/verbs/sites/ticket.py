@@ -149,7 +149,7 @@ def _may_have_expired(row: Mapping[str, object]) -> bool:
 def _state(row: Mapping[str, object]) -> object:
     state = row.get("state")
     if state == "granted" and _may_have_expired(row):
-        return "not-renewed"
+        return "unconfirmed"
     return "revoked,standby" if state == "revoked" and row.get("standby") else state
 
 
