@@ -13,14 +13,14 @@ from typing import Any
 
 import pytest
 
-from synod import engine, model
+from synod import engine, model, ocf
 from synod.base.transitions import Transitions
 from tests.paths import ROOT
 
 DOCUMENT = ROOT / "docs/state-machines.md"
 TABLES: dict[str, Transitions[Any, Any]] = {
     f"{module.name}.{name}": value
-    for package in (engine, model)
+    for package in (engine, model, ocf)
     for module in pkgutil.walk_packages(package.__path__, f"{package.__name__}.")
     for name, value in vars(importlib.import_module(module.name)).items()
     if isinstance(value, Transitions) and type(next(iter(value.table))).__module__ == module.name

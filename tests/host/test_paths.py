@@ -45,6 +45,7 @@ def test_these_names_are_what_units_and_the_generator_use():
         "generator_output": "/run/systemd/generator",
         "runtime_units": "/run/systemd/system",
         "local_units": "/etc/systemd/system",
+        "ocf_root": "/usr/lib/ocf",
         "quadlets": "/etc/containers/systemd",
         "undo_record": "/var/lib/synod/files-undo.json",
     }

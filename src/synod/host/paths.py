@@ -204,6 +204,19 @@ class Paths:
         return self.root / "etc/systemd/system"
 
     @property
+    def ocf_root(self) -> Path:
+        """OCF_ROOT: the resource agents and their libraries."""
+        return self.root / "usr/lib/ocf"
+
+    def resource_saved(self, unit: str) -> Path:
+        """Return the file with the parameters of a synod-ocf@ unit. It exists while the resource may run."""
+        return self.root / "run/synod-ocf" / unit / "saved.json"
+
+    def resource_socket(self, unit: str) -> Path:
+        """Return the control socket of the runner of a synod-ocf@ unit."""
+        return self.resource_saved(unit).with_name("control.sock")
+
+    @property
     def quadlets(self) -> Path:
         """The administrator's Quadlet files; see podman-systemd.unit(5)."""
         return self.root / "etc/containers/systemd"

@@ -79,4 +79,5 @@ def test_every_code_is_in_the_corpus(tmp_path: Path) -> None:
              for _, _, code, _ in expected(plant(case, tmp_path / str(number)))}  # fmt: skip
     # Other tests have these: names and lists that are too long, a defect, a file in /run, and fence devices.
     devices = {code for code in CODES if code.endswith("-fence-device")}
-    assert codes == set(CODES) - {"name-too-long", "too-large", "internal", "not-gated"} - devices
+    ocf = {code for code in CODES if "resource" in code}  # see tests/ocf/test_metadata.py
+    assert codes == set(CODES) - {"name-too-long", "too-large", "internal", "not-gated", *devices, *ocf}

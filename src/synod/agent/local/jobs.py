@@ -16,8 +16,10 @@ from synod.agent.local.parts import Parts
 from synod.base.errors import IndefiniteError, SynodError
 from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
+from synod.config.ocf import is_resource
 from synod.engine.protocol.effects import RefreshUnit, RunJob
 from synod.engine.protocol.events import Event, JobDone, StopPropagated, UnitObserved, UnitRefreshed
+from synod.host.paths import Paths
 from synod.host.systemd.bindings import find_ended_binding
 from synod.host.systemd.bus import NotConnectedError
 from synod.host.systemd.cgroup import is_populated
@@ -52,6 +54,9 @@ def local_unit(state: UnitState) -> LocalUnit:
             populated = is_populated(state.control_group)
         except IndefiniteError:
             populated = True  # without proof that the cgroup is empty, assume that it is not
+    is_incomplete, has_failed_teardown = state.is_stop_incomplete, state.has_failed_teardown
+    if state.active_state == "failed" and is_resource(state.unit):
+        is_incomplete = has_failed_teardown = _may_resource_run(state.unit)
     return LocalUnit(
         unit=state.unit,
         load=state.load_state,
@@ -64,10 +69,21 @@ def local_unit(state: UnitState) -> LocalUnit:
         has_worked=state.has_worked,
         jobs_done=state.jobs_done,
         was_unclean=state.was_unclean,
-        is_stop_incomplete=state.is_stop_incomplete,
+        is_stop_incomplete=is_incomplete,
         is_failed_oneshot=state.is_failed_oneshot,
-        has_failed_teardown=state.has_failed_teardown,
+        has_failed_teardown=has_failed_teardown,
     )
+
+
+def _may_resource_run(unit: UnitName) -> bool:
+    """Whether no monitor has confirmed the stop of an OCF resource (docs/safety.md, 2.2).
+
+    The exit status of its ExecStopPost= would not do, because PID 1 forgets that at a daemon-reload.
+    """
+    try:
+        return Paths.from_environment().resource_saved(unit).exists()
+    except OSError:
+        return True
 
 
 class JobRunner:

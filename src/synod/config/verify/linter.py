@@ -8,7 +8,7 @@ An error keeps an annotated unit from starting, so the agent must know the error
 They are therefore limited to what the files of the annotated units show; see errors().
 """
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
@@ -37,8 +37,9 @@ from synod.config.verify.files import (
 )
 from synod.config.verify.local import local_dependencies, loose_services
 from synod.config.verify.placement import placement
+from synod.config.verify.resources import resource
 from synod.config.verify.settings import pausable, provider, settings
-from synod.config.verify.stop import ADDRESS_TEMPLATE, slow_stop
+from synod.config.verify.stop import SHIPPED_TEMPLATES, slow_stop
 from synod.config.verify.tickets import missing_tickets
 from synod.config.verify.triggers import not_enabled, triggers
 from synod.config.verify.view import View, at_annotation
@@ -54,6 +55,7 @@ def verify(
     virtualization: str = "",
     needs_watchdog: bool = True,
     stop_usec: Usec | None = None,
+    extra_check: Callable[[LoadedUnit], Iterator[Finding]] | None = None,
 ) -> list[Finding]:
     """Check all units below a root, or only the given files in the context of those units.
 
@@ -61,6 +63,7 @@ def verify(
     files. ``virtualization`` is the output of systemd-detect-virt --vm, or empty if unknown.
     ``needs_watchdog`` is false if a fence device replaces this node's watchdog, or may do so.
     ``stop_usec`` is the time that this node's lease leaves for a stop, or None if it needs no watchdog.
+    ``extra_check`` is called for each unit; it is for a check that runs programs.
     The findings are sorted by file and line.
     """
     host, run = load_host(root), generator_run(root)
@@ -76,6 +79,7 @@ def verify(
     view = _view(units, index, host)
     for name in subjects:
         findings += _confined(_check(view, units[name]), name)
+        findings += _confined(extra_check(units[name]), name) if extra_check else ()
     findings += _confined(circles(view, subjects))
     if stop_usec is not None:
         findings += (one for name in subjects for one in _confined(slow_stop(units[name], stop_usec)))
@@ -145,7 +149,7 @@ def _load_all(index: UnitIndex, host: Host) -> dict[UnitName, LoadedUnit]:
             del names[name]
             begin, end = f"{parts.prefix}@", f".{parts.suffix}"
             is_used = any(other.startswith(begin) and other.endswith(end) for other in names)
-            is_as_shipped = name == ADDRESS_TEMPLATE and not _has_own_dropins(index, name)
+            is_as_shipped = name in SHIPPED_TEMPLATES and not _has_own_dropins(index, name)
             if not is_used and not is_as_shipped:
                 names[f"{parts.prefix}@{SAMPLE_INSTANCE}.{parts.suffix}"] = None
     loaded = (load_unit(index, name, host) for name in sorted(names))
@@ -213,6 +217,7 @@ def _check_strictly(view: View, unit: LoadedUnit) -> Iterator[Finding]:
     """Run the checks that can find an error, except that for cycles. They need only the annotated units."""
     yield from unit.findings
     yield from section_typos(unit)
+    yield from resource(view, unit)
     annotation = unit.annotation
     if annotation is not None:
         yield from annotation.findings

@@ -15,8 +15,8 @@ from synod.config.load import LoadedUnit
 from synod.config.specifiers import split_name
 from synod.config.verify.view import at_annotation, at_assignment
 
-ADDRESS_TEMPLATE: Final = "synod-address@.service"
-"""The only annotated unit that Synod ships."""
+SHIPPED_TEMPLATES: Final = ("synod-address@.service", "synod-ocf@.service")
+"""The annotated units that Synod ships."""
 
 _STOP_KEYS: Final = ("TimeoutStopSec", "TimeoutSec")
 _RESTARTING: Final = ("always", "on-failure")
@@ -63,8 +63,8 @@ def slow_stop(unit: LoadedUnit, stop_usec: Usec) -> Iterator[Finding]:
     found = unit.last("Service", *_STOP_KEYS)
     if spec is None or not spec.is_exclusive or found is None or not found[1].value:
         return
-    if found[0].path.endswith(f"/{ADDRESS_TEMPLATE}"):
-        return  # its stop is one netlink request; the timeout only allows for a machine under load
+    if found[0].path.rpartition("/")[2] in SHIPPED_TEMPLATES:
+        return  # their timeouts are defaults too
     span = _span(found[1].value, _STOP_DEFAULT)
     if span is None or span > stop_usec:
         seconds = stop_usec / USEC_PER_SEC

@@ -22,6 +22,7 @@ from synod.config.finding import Severity
 from synod.config.verify.linter import SAMPLE_INSTANCE, verify
 from synod.host.paths import Paths
 from synod.model.files.names import SITE_VARIABLES, is_quadlet, name_problem, stem_of
+from synod.ocf.metadata import MetadataCheck
 
 QUADLET: Final = "usr/lib/systemd/system-generators/podman-system-generator"
 PROGRAM_SEC: Final = 90
@@ -90,7 +91,8 @@ def lint(files: Sequence[Path], paths: Paths | None = None) -> list[str]:
             raise ConfigError(f"{path}: an empty file would mask the unit; nothing was installed")
         for problem in ini.parse(path.read_bytes(), str(path)).problems:
             raise ConfigError(f"{path}:{problem.line}: {problem.message}; nothing was installed")
-    findings = verify((paths or Paths.from_environment()).root, files)
+    here = Paths.from_environment()  # ``paths`` may have only a copy of the unit directories
+    findings = verify((paths or here).root, files, extra_check=MetadataCheck(here))
     for found in findings:
         if found.severity is Severity.ERROR:
             raise ConfigError(f"{found}; nothing was installed")

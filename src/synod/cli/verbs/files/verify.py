@@ -25,6 +25,7 @@ from synod.fence.registry import FenceRegistry
 from synod.fence.reports import NodeInfo
 from synod.host.paths import Paths
 from synod.host.virtualization import virtualization
+from synod.ocf.metadata import MetadataCheck
 
 
 @click.command()
@@ -49,8 +50,9 @@ def verify(session: Session, files: tuple[Path, ...]) -> int:
         needs_watchdog = not is_hidden and _needs_watchdog(installed, registry.plan(node).info)
         stop_usec = _stop_usec(paths) if needs_watchdog else None
         findings += find(
-            root, units or None, virtualization=machine, needs_watchdog=needs_watchdog, stop_usec=stop_usec
-        )
+            root, units or None, virtualization=machine, needs_watchdog=needs_watchdog, stop_usec=stop_usec,
+            extra_check=MetadataCheck(paths),
+        )  # fmt: skip
     if files:
         registry = _judged(read_devices(path for path in files if path.suffix in SUFFIXES), node)
     findings += registry.findings()

@@ -1,0 +1,176 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Parses the [X-OCF] sections of an instance of synod-ocf@.service(8).
+
+Each resource's runner imports this module, so it imports nothing of the cluster's model.
+"""
+
+import json
+import re
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Final
+
+from synod.base.usec import USEC_PER_SEC, Usec, parse_span
+from synod.config.finding import Finding, finding
+from synod.config.ini import BLANKS, IniFile
+from synod.config.values import TIMEOUT_MAX, parse_timeout
+
+SECTION: Final = "X-OCF"
+TEMPLATE: Final = "synod-ocf@.service"
+NO_AGENT: Final = "no resource agent is set"
+
+_LISTS: Final = ("Parameter", "Credential", "Meta")
+KEYS: Final = ("Agent", *_LISTS, "MonitorIntervalSec", "MonitorTimeoutSec")
+_ACTION_META: Final = ("name", "interval", "timeout")
+_INTERVAL_USEC: Final = Usec(10 * USEC_PER_SEC)
+_MONITOR_USEC: Final = Usec(20 * USEC_PER_SEC)
+"""What most resource agents suggest in their metadata."""
+_JOB_USEC: Final = Usec(90 * USEC_PER_SEC)
+"""The default timeout of systemd-system.conf(5), which the template repeats."""
+_NAME: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,199}")
+"""Also used for file names, so it matches no path."""
+
+
+@dataclass(frozen=True, slots=True)
+class Setting:
+    """A value, and the line that has set it."""
+
+    value: str
+    file: str
+    line: int
+
+    def finding(self, unit: str, code: str, message: str, hint: str = "") -> Finding:
+        """Return a finding at this line."""
+        return finding(code, message, file=self.file, line=self.line, unit=unit, hint=hint)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Timing:
+    """The timeouts of a resource's actions, and the pause before a monitor (None: no periodic monitor)."""
+
+    start_usec: Usec
+    stop_usec: Usec
+    monitor_usec: Usec
+    interval_usec: Usec | None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Resource:
+    """A valid [X-OCF] section. The mappings are by NAME; ``credentials`` has the credentials' names."""
+
+    agent: Setting
+    parameters: Mapping[str, Setting]
+    credentials: Mapping[str, Setting]
+    meta: Mapping[str, Setting]
+    timing: Timing
+
+
+def is_resource(unit: str) -> bool:
+    """Return whether a unit name is that of an instance of the template."""
+    return unit.startswith("synod-ocf@") and unit.endswith(".service") and unit != TEMPLATE
+
+
+def parse_resource(unit: str, files: Sequence[IniFile]) -> tuple[Resource | None, list[Finding]]:
+    """Parse a unit's files, given in the order in which they apply. Return the resource, or the errors.
+
+    An unknown key is an error too: without a misspelled Parameter= line, the resource agent would act on
+    its default, such as another data directory.
+    """
+    found: dict[str, dict[str, Setting]] = {key: {} for key in KEYS}
+    errors = []
+    for file in files:
+        problems = [
+            (bad.line, bad.message) for bad in file.problems if bad.section == SECTION or bad.is_fatal
+        ]
+        problems += [
+            (head.line, f"[{head.name}] is ignored; write [{SECTION}]") for head in file.headers
+            if head.name != SECTION and re.fullmatch(r"(?i)\s*(x[-_]?)?ocf\s*", head.name)
+        ]  # fmt: skip
+        for one in (one for one in file.assignments if one.section == SECTION):
+            if one.key in KEYS and not one.value:
+                found[one.key].clear()
+                continue
+            try:
+                name, value = _parse_line(one.key, one.value)
+                found[one.key][name] = Setting(value, file.path, one.line)
+            except ValueError as error:
+                problems.append((one.line, f"{one.key[:80]}=: {error}"))
+        errors += (
+            finding("bad-resource", text, file=file.path, line=at, unit=unit) for at, text in problems
+        )
+    if errors or not found["Agent"]:
+        return None, errors or [_no_agent(unit, files)]
+    interval, timeout = found["MonitorIntervalSec"].get(""), found["MonitorTimeoutSec"].get("")
+    timing = Timing(
+        start_usec=_job_timeout(files, "TimeoutStartSec"),
+        stop_usec=_job_timeout(files, "TimeoutStopSec"),
+        monitor_usec=parse_timeout(timeout.value) if timeout else _MONITOR_USEC,
+        interval_usec=_parse_interval(interval.value) if interval else _INTERVAL_USEC,
+    )
+    resource = Resource(
+        agent=found["Agent"][""], parameters=found["Parameter"], credentials=found["Credential"],
+        meta=found["Meta"], timing=timing,
+    )  # fmt: skip
+    return resource, []
+
+
+def _no_agent(unit: str, files: Sequence[IniFile]) -> Finding:
+    headers = ((file.path, head.line) for file in files for head in file.headers if head.name == SECTION)
+    path, line = next(headers, ("", 0))
+    hint = f"write Agent=ocf:PROVIDER:TYPE in the section [{SECTION}] of a drop-in"
+    return finding("bad-resource", NO_AGENT, file=path, line=line, unit=unit, hint=hint)
+
+
+def _parse_line(key: str, text: str) -> tuple[str, str]:
+    """Return NAME ("" for a key without names) and the value. Raises ValueError."""
+    if key in _LISTS:
+        return _parse_pair(key, text)
+    if key == "Agent":
+        if not re.fullmatch(f"ocf:{_NAME.pattern}:{_NAME.pattern}", text):
+            raise ValueError(
+                f"'{text[:80]}' is not ocf:PROVIDER:TYPE; write for example ocf:heartbeat:nginx"
+            )
+    elif key == "MonitorIntervalSec":
+        _parse_interval(text)
+    elif key == "MonitorTimeoutSec":
+        parse_timeout(text)
+    else:
+        raise ValueError(f"[{SECTION}] has no such key; use {'=, '.join(KEYS)}=")
+    return "", text
+
+
+def _parse_pair(key: str, text: str) -> tuple[str, str]:
+    """Parse NAME=VALUE. The errors do not quote the value, which may be a password."""
+    name, equals, value = (part.strip(BLANKS) for part in text.partition("="))
+    if not equals or not _NAME.fullmatch(name):
+        raise ValueError("write NAME=VALUE, with only letters, digits and _.- in NAME")
+    if key == "Credential" and not _NAME.fullmatch(value):
+        raise ValueError(f"write the name of a credential after '{name}='")
+    if key == "Meta" and name in _ACTION_META:
+        raise ValueError(f"'{name}' is set for each action; remove the line")
+    if value.startswith('"'):
+        try:
+            value = json.loads(value)
+            value.encode()  # refuses a lone surrogate
+        except ValueError:
+            raise ValueError(
+                f"the value of '{name}' begins with a quote; write it as a JSON string"
+            ) from None
+    if "\0" in value:
+        raise ValueError(f"the value of '{name}' must not contain a NUL character")
+    return name.replace("-", "_") if key == "Meta" else name, value
+
+
+def _parse_interval(text: str) -> Usec | None:
+    return None if text == "infinity" else parse_timeout(text)
+
+
+def _job_timeout(files: Sequence[IniFile], key: str) -> Usec:
+    """Return a timeout of [Service], at most TIMEOUT_MAX. Like systemd, skip invalid values."""
+    span = _JOB_USEC
+    for one in (one for file in files for one in file.assignments):
+        if one.section == "Service" and one.key in (key, "TimeoutSec"):
+            with suppress(ValueError):
+                span = TIMEOUT_MAX if one.value == "infinity" else parse_span(one.value) or TIMEOUT_MAX
+    return min(span, TIMEOUT_MAX)

@@ -1,0 +1,99 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The processes of a resource agent's actions, and their output."""
+
+import os
+import re
+import select
+import signal
+import sys
+from contextlib import suppress
+from typing import Final
+
+from synod.base.usec import USEC_PER_MSEC
+from synod.ocf.machine import Finished, Run
+from synod.ocf.saved import Saved
+
+KILL_SEC: Final = 1
+"""How long a killed action gets to exit. One that is blocked on a dead disk must not prevent the stop."""
+_REASON: Final = "ocf-exit-reason:"
+_REASON_LENGTH_MAX: Final = 300
+_PIPE_BYTES: Final = 1 << 16
+"""The capacity of a pipe, so a single read gets everything that an action wrote before its exit."""
+
+
+class Actions:
+    """Runs one action at a time. ``output`` and ``pidfd`` are descriptors for select().
+
+    All actions share a pipe that stays open, because daemons inherit it and may keep writing.
+    """
+
+    def __init__(self, saved: Saved) -> None:
+        self._saved = saved
+        self.output, self._writer = os.pipe()
+        os.set_blocking(self.output, False)
+        self.pidfd: int | None = None
+        self._pid = 0
+        self._killed: list[int] = []
+        self._partial_line = b""
+        self._reason = ""
+        lines = (line.strip() for secret in saved.secrets for line in secret.splitlines())
+        self._secrets = sorted(filter(None, lines), key=len, reverse=True)
+
+    def begin(self, run: Run) -> None:
+        """Start an action in a new session. Raises OSError if the resource agent cannot be executed."""
+        self._reason = ""
+        environment = {
+            **self._saved.environment,
+            "OCF_RESKEY_CRM_meta_name": run.action,
+            "OCF_RESKEY_CRM_meta_timeout": str(run.timeout_usec // USEC_PER_MSEC),
+            "OCF_RESKEY_CRM_meta_interval": str(run.interval_usec // USEC_PER_MSEC),
+        }
+        self._pid = os.posix_spawn(
+            self._saved.program, [self._saved.program, run.action], environment, setsid=True,
+            file_actions=[(os.POSIX_SPAWN_DUP2, self._writer, target) for target in (1, 2)],
+            setsigdef=(signal.SIGPIPE, signal.SIGXFSZ),  # Python ignores them
+        )  # fmt: skip
+        self.pidfd = os.pidfd_open(self._pid)
+
+    def finish(self) -> Finished:
+        """Return the result of the action, after ``pidfd`` has become readable."""
+        _, status = os.waitpid(self._pid, 0)
+        self._close()
+        return Finished(os.waitstatus_to_exitcode(status), self._reason)
+
+    def kill(self) -> None:
+        """Kill the process group of the action, and wait for KILL_SEC at most."""
+        os.killpg(self._pid, signal.SIGKILL)
+        select.select([self.pidfd], [], [], KILL_SEC)
+        self._killed.append(self._pid)
+        self._close()
+
+    def _close(self) -> None:
+        if self.pidfd is not None:
+            os.close(self.pidfd)
+        self.pidfd = None
+        self._killed = [pid for pid in self._killed if not os.waitpid(pid, os.WNOHANG)[0]]
+        self.copy_output(is_complete=True)
+
+    def copy_output(self, *, is_complete: bool = False) -> None:
+        """Copy the available lines to the journal without the secrets, and remember the last reason."""
+        with suppress(BlockingIOError):
+            self._partial_line += os.read(self.output, _PIPE_BYTES)
+        *lines, rest = self._partial_line.split(b"\n")
+        if is_complete or len(rest) > _PIPE_BYTES:
+            lines, rest = [*lines, rest], b""
+        self._partial_line = rest
+        for line in filter(None, lines):
+            text = os.fsdecode(line)
+            for secret in self._secrets:
+                text = text.replace(secret, "***")
+            text = re.sub(r"[\x00-\x1f\udc80-\udcff]", " ", text)
+            if text.startswith(_REASON):
+                self._reason = text.removeprefix(_REASON).strip()[:_REASON_LENGTH_MAX]
+            log(text)
+
+
+def log(text: str) -> None:
+    """Write a line to the journal. A journal that is gone must not end the runner."""
+    with suppress(OSError):
+        os.write(sys.stderr.fileno(), f"{text}\n".encode(errors="replace"))

@@ -1,0 +1,174 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Drives the life cycle of a resource: waits for events, and executes effects.
+
+Another process of root asks for an action on the control socket. It sends the action's name as one packet,
+and receives "ok" or the problem.
+"""
+
+import json
+import os
+import select
+import socket
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Final
+
+from synod.base.usec import USEC_PER_SEC, Usec
+from synod.host.paths import Paths
+from synod.ocf.actions import KILL_SEC, Actions, log
+from synod.ocf.machine import (
+    NOT_INSTALLED,
+    Effect,
+    Event,
+    Exit,
+    Finished,
+    Lifecycle,
+    Order,
+    Reloaded,
+    Request,
+    Run,
+    State,
+    Status,
+    Unhealthy,
+)
+from synod.ocf.saved import Saved
+
+PACKET_BYTES: Final = 4096
+_PEER_SEC: Final = 1
+"""How long the agent or a client may take to send. A stop of the resource waits meanwhile."""
+_MARGIN_USEC: Final = (KILL_SEC + 4) * USEC_PER_SEC
+"""systemd waits this much longer than an action may take, so that the runner can handle the timeout."""
+
+
+def notify(text: str) -> None:
+    """Send an assignment of sd_notify(3). host.notify would import asyncio and pystemd."""
+    if address := os.environ.get("NOTIFY_SOCKET"):
+        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager, suppress(OSError):
+            manager.sendto(
+                text.encode(errors="replace"), "\0" + address[1:] if address[0] == "@" else address
+            )
+
+
+def show(text: str, *, is_problem: bool) -> None:
+    """Log a line, and make it the status text of the unit."""
+    log(f"<3>{text}" if is_problem and "JOURNAL_STREAM" in os.environ else text)
+    notify(f"STATUS={text}")
+
+
+@contextmanager
+def short_address(path: Path) -> Iterator[str]:
+    """Yield a name for a socket's path that fits into sockaddr_un, however long the unit's name is."""
+    directory = os.open(path.parent, os.O_PATH)
+    try:
+        yield f"/proc/self/fd/{directory}/{path.name}"
+    finally:
+        os.close(directory)
+
+
+def _now() -> Usec:
+    return Usec(time.monotonic_ns() // 1000)  # the clock of select() and of systemd's timeouts
+
+
+class Runner:
+    """Runs a resource until it has stopped, or until its stop has failed."""
+
+    def __init__(self, unit: str, saved: Saved, paths: Paths, terminated: int) -> None:
+        """``terminated`` is a descriptor that becomes readable when the unit is to stop. It is not read."""
+        self._unit = unit
+        self._saved = saved
+        self._paths = paths
+        self._terminated: int | None = terminated
+        self._machine = Lifecycle(saved.timing, is_managed=(paths.configuration / "member").exists())
+        self._actions = Actions(saved)
+        self._listener = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+        self._client: socket.socket | None = None
+
+    def run(self, first: Request) -> Exit:
+        """Begin with START or STOP, and return the last effect. Raises OSError."""
+        event: Event | None = first
+        with self._listener:
+            while True:
+                effects, event = self._machine.step(event or self._wait(), _now()), None
+                for effect in effects:
+                    if isinstance(effect, Exit):
+                        return effect
+                    event = self._execute(effect) or event
+
+    def _wait(self) -> Event:
+        actions, deadline = self._actions, self._machine.deadline
+        listener = self._listener.fileno() if self._machine.state is State.IDLE else None
+        watched = [
+            one for one in (actions.output, actions.pidfd, self._terminated, listener) if one is not None
+        ]
+        timeout = None if deadline is None else max(deadline - _now(), 0) / USEC_PER_SEC
+        ready = select.select(watched, [], [], timeout)[0]
+        if actions.output in ready:
+            actions.copy_output()
+        if self._terminated in ready:
+            self._terminated = None
+            return Request.STOP
+        if actions.pidfd in ready:
+            return actions.finish()
+        return self._accept() if listener in ready else Request.TICK
+
+    def _accept(self) -> Request:
+        self._client = self._listener.accept()[0]
+        self._client.settimeout(_PEER_SEC)
+        with suppress(OSError):
+            if self._client.recv(PACKET_BYTES) == b"reload":
+                return Request.RELOAD
+        self._reply("the runner does not know this request")
+        return Request.TICK
+
+    def _reply(self, text: str) -> None:
+        if self._client is not None:
+            with self._client, suppress(OSError):
+                self._client.send(text.encode())
+        self._client = None
+
+    def _execute(self, effect: Effect) -> Finished | None:
+        agent = self._saved.agent
+        match effect:
+            case Run():
+                return self._begin(effect)
+            case Order.KILL:
+                self._actions.kill()
+            case Order.READY:
+                with short_address(self._paths.resource_socket(self._unit)) as address:
+                    Path(address).unlink(missing_ok=True)
+                    self._listener.bind(address)
+                self._listener.listen()
+                notify("READY=1")
+            case Status(text, is_problem):
+                place = f"{agent.file}:{agent.line}: " if is_problem else ""
+                show(f"{place}{agent.value}: {text}", is_problem=is_problem)
+            case Unhealthy(problem):
+                self._report(problem)
+            case Reloaded(problem):
+                self._reply(f"{agent.value}: {problem}" if problem else "ok")
+        return None
+
+    def _begin(self, run: Run) -> Finished | None:
+        if self._machine.state is not State.MONITORING:
+            notify(f"EXTEND_TIMEOUT_USEC={run.timeout_usec + _MARGIN_USEC}")
+        try:
+            self._actions.begin(run)
+        except OSError as error:
+            if error.filename is None:
+                raise  # the action may have begun; systemd ends it, and ExecStopPost= stops the resource
+            return Finished(NOT_INSTALLED, f"cannot execute {self._saved.program}: {error.strerror}")
+        return None
+
+    def _report(self, problem: str) -> None:
+        """Have the agent recover the unit. If it does not, the next failed monitor repeats the report.
+
+        An exit would stop the resource before the units that require it, and even during a pause.
+        """
+        request = {"method": "health-check-failed", "params": {"unit": self._unit, "reason": problem}}
+        with socket.socket(socket.AF_UNIX) as agent, suppress(OSError):
+            agent.settimeout(_PEER_SEC)
+            agent.connect(str(self._paths.agent_socket))
+            agent.sendall(json.dumps(request).encode() + b"\n")
+            agent.recv(PACKET_BYTES)

@@ -1,0 +1,50 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""What ``synodctl verify`` says about OCF resources, with Debian's resource agents."""
+
+import pytest
+
+from synod.config.verify.linter import verify
+from synod.host.paths import Paths
+from synod.ocf.metadata import MetadataCheck
+
+ADDRESS = ("heartbeat:IPaddr2", "Parameter=ip=192.0.2.1")
+
+
+def check(host):
+    return verify(host.root, stop_usec=1, extra_check=MetadataCheck(Paths(root=host.root)))
+
+
+def test_a_valid_resource_and_a_removed_one_have_no_findings(host):
+    host.configure(*ADDRESS, "Credential=arp_count=count", "Parameter=trace_ra=1")
+    assert check(host) == []
+    host.dropin.unlink()
+    assert check(host) == []
+
+
+@pytest.mark.parametrize(("lines", "line", "code", "text"), [
+    (["heartbeat:Nothing"], 2, "resource-agent", "is not installed"),
+    (["heartbeat:IPaddr2"], 2, "resource-parameter", "add Parameter=ip=VALUE"),
+    ([*ADDRESS, "Parameter=nick=eth0"], 4, "resource-parameter", "did you mean 'nic'?"),
+    ([*ADDRESS, "Parameter=arp_count=many"], 4, "resource-parameter", "takes a number"),
+    ([*ADDRESS, "Parameter=flush_routes=maybe"], 4, "resource-parameter", "takes true or false"),
+    (["heartbeat:Stateful"], 2, "resource-roles", "never promotes"),
+    ([*ADDRESS, "Agent="], 1, "bad-resource", "no resource agent"),
+    ([*ADDRESS, "[Service]", "Restart=always"], 5, "bad-resource", "would forget a failed stop"),
+])  # fmt: skip
+def test_a_mistake_has_one_finding(host, lines, line, code, text):
+    host.configure(*lines)
+    (found,) = check(host)
+    assert (found.file, found.line, found.code) == (str(host.dropin), line, code)
+    assert text in str(found)
+
+
+@pytest.mark.parametrize("command", ["exit 0", pytest.param("sleep 99", marks=pytest.mark.slow)])
+def test_an_agent_without_metadata(host, command):
+    host.faulty(f"*) {command};;")
+    (found,) = check(host)
+    assert "gives no metadata" in found.message
+
+
+def test_the_section_in_another_unit(host):
+    (host.root / "etc/systemd/system/other.service").write_text("[X-OCF]\n")
+    assert [found.code for found in check(host)] == ["no-effect"]
