@@ -10,6 +10,8 @@ import pytest
 from synod.lab.process import wait_until
 from tests.ocf.conftest import UNIT, WAIT_SEC, finish, stop
 
+pytestmark = pytest.mark.slow
+
 NO_MONITOR = "MonitorIntervalSec=infinity"
 
 

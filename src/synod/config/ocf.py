@@ -78,7 +78,7 @@ def parse_resource(unit: str, files: Sequence[IniFile]) -> tuple[Resource | None
     its default, such as another data directory.
     """
     found: dict[str, dict[str, Setting]] = {key: {} for key in KEYS}
-    errors = []
+    errors: list[Finding] = []
     for file in files:
         problems = [
             (bad.line, bad.message) for bad in file.problems if bad.section == SECTION or bad.is_fatal

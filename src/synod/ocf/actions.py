@@ -63,6 +63,7 @@ class Actions:
 
     def kill(self) -> None:
         """Kill the process group of the action, and wait for KILL_SEC at most."""
+        assert self.pidfd is not None
         os.killpg(self._pid, signal.SIGKILL)
         select.select([self.pidfd], [], [], KILL_SEC)
         self._killed.append(self._pid)

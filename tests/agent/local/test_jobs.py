@@ -154,3 +154,13 @@ async def test_holds_and_mirrors_pass_other_starts() -> None:
         runner.run(RunJob(job=number, verb="start", unit=unit))
         await asyncio.wait_for(events.get(), 5)
     assert loader.urgent == list(units[1:])
+
+
+def test_a_failed_resource_with_saved_parameters_has_a_failed_teardown(tmp_path, monkeypatch) -> None:
+    monkeypatch.setenv("SYNOD_ROOT", str(tmp_path))
+    failed = replace(STATE, unit="synod-ocf@r.service", active_state="failed")
+    assert not local_unit(failed).has_failed_teardown
+    (tmp_path / "run/synod-ocf/synod-ocf@r.service").mkdir(parents=True)
+    (tmp_path / "run/synod-ocf/synod-ocf@r.service/saved.json").touch()
+    assert local_unit(failed).has_failed_teardown
+    assert not local_unit(replace(failed, active_state="inactive")).has_failed_teardown
