@@ -90,6 +90,10 @@ class Output:
         if text and not self.is_quiet:
             _write(clean(text), sys.stderr)
 
+    def warning(self, text: str) -> None:
+        """Print a message on standard error, even with --quiet."""
+        _write(clean(text), sys.stderr)
+
     def waiting(self, subject: str) -> contextlib.AbstractContextManager[None]:
         """Return a context that prints "Still waiting for SUBJECT" and the last progress at intervals."""
         return self._progress.waiting(subject, self.note)

@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """``synodctl import``: translates the configuration of another cluster manager. It needs no agent."""
 
-from collections.abc import Mapping
 from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -9,6 +8,7 @@ from typing import TYPE_CHECKING
 import click
 
 from synod.cli.common.options import Session, json_option, no_pager_option, pass_session, quiet_option
+from synod.cli.verbs.files.import_output import deliver, remark
 from synod.importers.cib.load import load_file
 
 if TYPE_CHECKING:  # --plan and the translation each import only the modules that they need
@@ -64,9 +64,10 @@ def _show(session: Session, found: "Answer") -> None:
 def _write(session: Session, file: Path, translation: "Translation", target: Path | None) -> None:
     """Print or write the translation of a CIB."""
     dropped = translation.dropped
-    data = {"commands": translation.commands, "dropped": [asdict(one) for one in dropped]}
-    lines = [_remark(file, one.line, "dropped", one.what, one.hint) for one in dropped]
-    _deliver(session, translation.files(), data, [*translation.commands, *lines], target)
+    data = {"dropped": [asdict(one) for one in dropped]}
+    lines = [remark(file, one.line, "dropped", one.what, one.hint) for one in dropped]
+    files = translation.files()
+    deliver(session.output, target, files=files, commands=translation.commands, report=lines, data=data)
 
 
 @take_over.command()
@@ -84,34 +85,7 @@ def fleet(session: Session, directory: Path, target: Path | None) -> None:
 
     found = translate(read_directory(directory))
     remarks = {"changed": found.changed, "dropped": found.dropped}
-    data = {"commands": found.commands} | {word: list(map(asdict, ones)) for word, ones in remarks.items()}
+    data = {word: list(map(asdict, ones)) for word, ones in remarks.items()}
     told = [(word, one) for word, ones in remarks.items() for one in ones]
-    lines = [_remark(one.file, one.line, word, one.what, one.hint) for word, one in told]
-    _deliver(session, found.files, data, [*found.commands, *lines], target)
-
-
-def _remark(file: Path | str, line: int, word: str, what: str, hint: str) -> str:
-    return f"{file}:{line}: {word}: {what}{f'; {hint}' if hint else ''}"
-
-
-def _deliver(
-    session: Session,
-    files: Mapping[str, str],
-    data: Mapping[str, object],
-    lines: list[str],
-    target: Path | None,
-) -> None:
-    """Print the files, or write them below ``target``; then print the commands and remarks."""
-    for path, text in files.items() if target is not None else ():
-        place = (target or Path()) / path
-        place.parent.mkdir(parents=True, exist_ok=True)
-        place.write_text(text)
-    if session.output.is_json:
-        session.output.data({"files": files, **data})
-        return
-    for path, text in files.items():
-        session.output.line(f"# /{path}")
-        for line in text.splitlines() if target is None else ():
-            session.output.line(line)
-    for line in lines:
-        session.output.line(line)
+    lines = [remark(one.file, one.line, word, one.what, one.hint) for word, one in told]
+    deliver(session.output, target, files=found.files, commands=found.commands, report=lines, data=data)
