@@ -145,6 +145,11 @@ bench-planner: charts ## measure the leader's planner, and compare import cib wi
 	@tools/host-setup pacemaker-cli-utils
 	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.planner --output $(BUILD)/bench
 
+CIBS := ../shared/peers/pacemaker-scheduler/xml
+.PHONY: bench-import
+bench-import: host ## count the resources in CIBS= that import cib translates without a hand-written line (a minute)
+	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.cib_import --output $(BUILD)/bench $(CIBS)
+
 # make bench-failover KEYS=move,crash measures only these two of move, unfenced, crash and fenced.
 KEYS :=
 bench-failover: charts deb ## measure failovers and planned moves, compared with Pacemaker (11 minutes)

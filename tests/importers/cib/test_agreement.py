@@ -18,6 +18,8 @@ from synod.importers.cib.answer import Answer, answer
 from synod.importers.cib.load import Loaded, load
 from synod.importers.cib.parse.document import read
 from synod.importers.cib.translate.annotate import translate
+from synod.importers.cib.translate.machine import Machine
+from synod.importers.cib.translate.nodes import node_name
 from synod.planner.pacemaker.schedule import plan
 from tests.paths import ROOT
 
@@ -65,9 +67,15 @@ def test_agreement(judge: Any) -> None:
     assert wrong == sorted(line.partition(":")[0] for line in lines if line and not line.startswith("#"))
 
 
-def test_every_file_is_translated() -> None:
+def test_every_file_is_translated(root: Path) -> None:
+    """The translation allows each node on which Pacemaker would start a resource."""
+    machine = Machine(root)
     for name, _ in cases():
-        loaded, _ = look(name, None)
-        translation = translate(loaded)
-        assert all(one.line > 0 and one.what for one in translation.dropped), name
-        assert all(text.count("\n[X-Synod]\n") == 1 for text in translation.files().values()), name
+        loaded = load(read(SUITE / "xml" / f"{name}.xml"))
+        translation = translate(loaded, machine)
+        assert all(one.line > 0 and one.what for ones in translation.report().values() for one in ones), name
+        for task, resource, host in answer(loaded, plan(loaded.cluster))["actions"]:
+            for unit in translation.of(resource) if task == "start" else ():
+                keys, node = translation.units[unit], node_name(host)
+                assert node not in keys.get("AvoidNodes", ()), (name, unit)
+                assert not node or node in keys.get("Nodes", [node]), (name, unit)

@@ -28,6 +28,17 @@ class Loaded:
     inventory: Inventory
     names: Names
     constraints: Constraints
+    status: Element
+
+    def constraint_elements(self, *tags: str) -> list[Element]:
+        """Return the constraints with any of these tags, in document order."""
+        return [one for section in self.configuration.all("constraints") for one in section.all(*tags)]
+
+    def is_fence_device(self, resource: str) -> bool:
+        """Return whether the resource with this id is a fence device, or consists only of such."""
+        facts = self.inventory.all[resource].facts
+        members = [self.is_fence_device(child.id) for child in facts.children]
+        return all(members) if members else facts.is_device
 
 
 def load_file(path: Path, now: str = "") -> Loaded:
@@ -74,4 +85,5 @@ def load(cib: Element, now: str = "") -> Loaded:
         inventory=inventory,
         names=names,
         constraints=constraints,
+        status=cib.first("status") or Element("status", {}),
     )

@@ -7,13 +7,13 @@ from typing import TYPE_CHECKING
 
 import click
 
+from synod.base.errors import ConfigError
 from synod.cli.common.options import Session, json_option, no_pager_option, pass_session, quiet_option
 from synod.cli.verbs.files.import_output import deliver, remark
-from synod.importers.cib.load import load_file
+from synod.importers.cib.load import Loaded, load_file
 
 if TYPE_CHECKING:  # --plan and the translation each import only the modules that they need
     from synod.importers.cib.answer import Answer
-    from synod.importers.cib.translate.translation import Translation
 
 
 @click.group("import")
@@ -26,13 +26,13 @@ def take_over() -> None:
 @click.option("--plan", "plans", is_flag=True, help="Only print what Pacemaker would do; do not translate.")
 @click.option("--now", metavar="TIME", default="", help="Use this as the current time.")
 @click.option("--to", "target", metavar="DIR", type=click.Path(path_type=Path), default=None,
-              help="Write the drop-ins below this directory.")  # fmt: skip
+              help="Write the files below this directory.")  # fmt: skip
 @quiet_option
 @json_option
 @no_pager_option
 @pass_session
 def cib(session: Session, file: Path, plans: bool, now: str, target: Path | None) -> None:
-    """Translate a Pacemaker CIB into annotated drop-ins, and list the unsupported settings."""
+    """Translate a Pacemaker CIB into units, fence files and commands, and list the differences."""
     loaded = load_file(file, now)
     if plans:
         from synod.importers.cib.answer import answer
@@ -44,9 +44,7 @@ def cib(session: Session, file: Path, plans: bool, now: str, target: Path | None
         else:
             _show(session, found)
         return
-    from synod.importers.cib.translate.annotate import translate
-
-    _write(session, file, translate(loaded), target)
+    _translate(session, file, loaded, target)
 
 
 def _show(session: Session, found: "Answer") -> None:
@@ -61,13 +59,24 @@ def _show(session: Session, found: "Answer") -> None:
         session.output.line(f"{node} would be fenced.")
 
 
-def _write(session: Session, file: Path, translation: "Translation", target: Path | None) -> None:
+def _translate(session: Session, file: Path, loaded: Loaded, target: Path | None) -> None:
     """Print or write the translation of a CIB."""
-    dropped = translation.dropped
-    data = {"dropped": [asdict(one) for one in dropped]}
-    lines = [remark(file, one.line, "dropped", one.what, one.hint) for one in dropped]
-    files = translation.files()
-    deliver(session.output, target, files=files, commands=translation.commands, report=lines, data=data)
+    from synod.host.paths import Paths
+    from synod.importers.cib.translate.annotate import translate
+    from synod.importers.cib.translate.machine import Machine
+    from synod.importers.cib.translate.translation import NameClashError
+
+    if not loaded.configuration.line:
+        raise ConfigError(f"{file}:1: the CIB has no <configuration>; run: cibadmin --query >cib.xml")
+    try:
+        found = translate(loaded, Machine(Paths.from_environment().root))
+    except NameClashError as error:
+        raise ConfigError(f"{file}:{error}") from None
+    remarks = found.report()
+    data = {word: list(map(asdict, ones)) for word, ones in remarks.items()}
+    lines = [remark(file, one.line, word, one.what, one.hint) for word in remarks for one in remarks[word]]
+    deliver(session.output, target, files=found.files(), commands=found.commands, report=lines, data=data,
+            private=found.private)  # fmt: skip
 
 
 @take_over.command()

@@ -31,13 +31,17 @@ class Constraints:
         self.tickets: list[Ticket] = []
         self.made: dict[int, Sequence[Pair | Order | Gate]] = {}
         """id() of a constraint element -> the colocations or orders that it produced."""
+        self.located: dict[int, Sequence[Location]] = {}
+        """id() of an rsc_location -> the locations that it produced."""
         self.granted = _read_tickets(cib)
         """Ticket -> whether it is granted, and whether it is on standby."""
         section = configuration.first("constraints")
         for element in section.children if section is not None else ():
             match element.tag:
                 case "rsc_location" if element.id:
+                    known = len(self.locations)
                     self._locate(element)
+                    self.located[id(element)] = self.locations[known:]
                 case "rsc_colocation" if element.id:
                     self.made[id(element)] = pairs = list(self._colocate(element))
                     self.pairs += pairs

@@ -4,6 +4,8 @@
 Rejects document types, entities, and input of more than 256 MiB, 10 million elements or 100 levels.
 """
 
+import codecs
+import re
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
@@ -14,6 +16,13 @@ from synod.base.errors import ConfigError
 SIZE_MAX: Final = 256 << 20
 ELEMENTS_MAX: Final = 10_000_000
 DEPTH_MAX: Final = 100
+_HEAD_BYTES: Final = 4096
+"""How much of a file is searched for the signs of another format."""
+_TEXT_FORMATS: Final = (
+    (rb"^(Cluster Name|Resources|Corosync Nodes):|^ *Resource: |^pcs ", "pcs config", "pcs cluster cib"),
+    (rb"^(node|primitive|property|group|clone|ms) ", "crm configure show", "cibadmin --query"),
+)
+"""A pattern for a configuration in text, the command that prints it, and the command that prints XML."""
 
 
 class ExcessError(ValueError):
@@ -72,6 +81,9 @@ def read(path: Path) -> Element:
     try:
         root = parse(data)
     except expat.ExpatError as error:
+        head = data[:_HEAD_BYTES].strip()
+        if head and not head.removeprefix(codecs.BOM_UTF8).startswith(b"<"):
+            raise ConfigError(f"{path}:{error.lineno}: {_other_format(head)}") from None
         reason = expat.errors.messages.get(error.code, str(error))
         raise ConfigError(f"{path}:{error.lineno}: invalid XML: {reason}") from None
     except ValueError as error:
@@ -79,6 +91,13 @@ def read(path: Path) -> Element:
     if root.tag != "cib":
         raise ConfigError(f"{path}:{root.line}: <{root.tag}> is not a CIB; run: cibadmin --query")
     return root
+
+
+def _other_format(head: bytes) -> str:
+    for pattern, source, command in _TEXT_FORMATS:
+        if re.search(pattern, head, re.MULTILINE):
+            return f"this looks like the output of '{source}', not XML; run: {command} >cib.xml"
+    return "this is not the XML of a CIB; run: cibadmin --query >cib.xml"
 
 
 def parse(data: bytes) -> Element:

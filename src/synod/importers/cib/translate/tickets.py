@@ -1,56 +1,60 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Translates ticket constraints to Ticket= and LossPolicy=, and the state of tickets to commands."""
 
-from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from typing import Final
 
 from synod.base.ids import is_ticket_name
-from synod.importers.cib.parse.constraints import Constraints
+from synod.importers.cib.load import Loaded
 from synod.importers.cib.parse.document import Element
+from synod.importers.cib.parse.resources import ROLES
+from synod.importers.cib.parse.rules import is_true
+from synod.importers.cib.translate.translation import Translation
 from synod.model.commands import TicketVerb
+from synod.planner.core.facts import Role
+
+_OF_BOOTH: Final = ("booth-cfg-name", "owner", "expires")
+"""The attributes that booth adds to the state of its tickets."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Needed:
-    """A ticket, the units that need it, and the loss policy that applies when it is revoked."""
+def translate_tickets(loaded: Loaded, result: Translation) -> None:
+    """Translate all ticket constraints, and add the commands that recreate the states of the tickets."""
+    for element in loaded.constraint_elements("rsc_ticket"):
+        for name, word in loaded.constraints.users(element):
+            is_role = ROLES.get((word or "").casefold()) is Role.PROMOTED and name in result.primaries
+            for unit in result.of(name, Role.PROMOTED if is_role else Role.UNKNOWN):
+                _require(element, unit, result)
+            if is_role and element.get("loss-policy") == "stop":
+                result.change(element, f"ticket {element.id}: loss-policy=stop", f"{name} is only demoted")
+    for state in (one for section in loaded.status.all("tickets") for one in section.all("ticket_state")):
+        if any(map(state.get, _OF_BOOTH)):
+            # A local grant never expires, so this site would keep its units when booth moves the ticket.
+            hint = "booth manages it, so it is not granted here; share it as in synod-sites(7)"
+            result.leave(state, f"ticket {state.id}", hint)
+            continue
+        # Standby comes first, so that no unit starts.
+        for verb, attribute in (TicketVerb.STANDBY, "standby"), (TicketVerb.GRANT, "granted"):
+            if is_true(state.get(attribute)) and is_ticket_name(state.id):
+                result.commands.append(f"synodctl ticket {verb} {state.id}")
 
-    ticket: str
-    units: tuple[str, ...]
-    policy: str
 
-
-def read(constraints: Constraints, element: Element, units: Mapping[str, list[str]]) -> Needed | None:
-    """Read a ticket constraint; return None if it cannot be translated, as when it names a role."""
-    ticket, users = element.get("ticket") or "", constraints.users(element)
-    found = dict.fromkeys(unit for name, _ in users for unit in units.get(name, ()))
-    is_of_a_role = any((role or "started").casefold() != "started" for _, role in users)
-    if not found or is_of_a_role or not is_ticket_name(ticket):
-        return None
-    policy = (element.get("loss-policy") or "stop").casefold()
-    # For a resource without roles, "demote" means stop.
-    return Needed(ticket=ticket, units=tuple(found), policy="stop" if policy == "demote" else policy)
-
-
-def require(keys: dict[str, list[str]], needed: Needed) -> str:
-    """Add a ticket to a unit's keys; return the loss-policy that could not be kept, or "".
-
-    A unit has a single policy for all its tickets. If the policies differ, the strictest applies.
-    """
-    had_ticket, policy = "Ticket" in keys, keys.get("LossPolicy", ["stop"])[0]
-    keys.setdefault("Ticket", []).append(needed.ticket)
-    asked = [policy, needed.policy] if had_ticket else [needed.policy]
+def _require(element: Element, unit: str, result: Translation) -> None:
+    """Add a ticket to a unit. A unit has a single policy for all its tickets, so the strictest applies."""
+    ticket, keys, what = element.get("ticket") or "", result.units[unit], f"ticket {element.id}"
+    if not is_ticket_name(ticket):
+        result.leave(element, what, "the ticket's name is invalid, so add Ticket= with another name", [unit])
+        return
+    # To demote a resource is to stop the unit of its role.
+    policy = (element.get("loss-policy") or "stop").casefold().replace("demote", "stop")
+    asked = [*keys.pop("LossPolicy", ["stop"]), policy] if "Ticket" in keys else [policy]
     kept = "fence" if "fence" in asked else "freeze" if set(asked) == {"freeze"} else "stop"
-    keys["LossPolicy"] = [kept]
-    if kept == "stop":
-        del keys["LossPolicy"]
+    result.tick(element)
+    result.say(unit, "Ticket", ticket)
+    if kept != "stop":
+        result.say(unit, "LossPolicy", kept)
+    hint = "the units are stopped"
+    if policy == "fence":
+        hint += "; their nodes are reset only if the ticket expires or a stop fails"
+        result.say(unit, "OnStopFailure", "fence")
     # Pacemaker also fences after a revocation by hand, so "fence" is kept only in part.
-    lost = [one for one in asked if one != kept or one == "fence"]
-    return f"loss-policy={lost[-1]}" if lost else ""
-
-
-def commands(constraints: Constraints) -> Iterator[str]:
-    """Yield the commands that recreate the tickets' states. Standby comes first, so that no unit starts."""
-    for name, (is_granted, is_standby) in constraints.granted.items():
-        for verb, is_so in (TicketVerb.STANDBY, is_standby), (TicketVerb.GRANT, is_granted):
-            if is_so and is_ticket_name(name):
-                yield f"synodctl ticket {verb} {name}"
+    if lost := [one for one in asked if one != kept or one == "fence"]:
+        result.drop(element, f"{what}: loss-policy={lost[-1]}", hint)

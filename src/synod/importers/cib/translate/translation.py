@@ -1,12 +1,19 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The result of translating a CIB: units with their keys, commands, and dropped features."""
+"""The result of translating a CIB: units with their keys, other files, commands, and the report."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
+from typing import Final
 
 from synod.importers.cib.parse.document import Element
-from synod.importers.cib.translate.unsupported import Dropped
+from synod.importers.cib.translate.unsupported import Remark
 from synod.planner.core.facts import Role
+
+_HEADER: Final = "# Made by synodctl import cib."
+
+
+class NameClashError(ValueError):
+    """Two nodes or two resources have the same name. The message begins with the line number."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -15,8 +22,22 @@ class Translation:
 
     units: dict[str, dict[str, list[str]]] = field(default_factory=dict)
     """Unit -> key of [X-Synod] -> values."""
+    sections: dict[str, list[str]] = field(default_factory=dict)
+    """Unit -> the lines of its other sections, with their headers."""
+    private: dict[str, str] = field(default_factory=dict)
+    """The files that may contain passwords: relative path -> text."""
+    topologies: dict[str, str] = field(default_factory=dict)
+    """The files with fencing levels: relative path -> text."""
     commands: list[str] = field(default_factory=list)
-    dropped: list[Dropped] = field(default_factory=list)
+    changed: list[Remark] = field(default_factory=list)
+    dropped: list[Remark] = field(default_factory=list)
+    incomplete: list[Remark] = field(default_factory=list)
+    """What the administrator has to write or to decide."""
+    incomplete_units: set[str] = field(default_factory=set)
+    stopped: set[str] = field(default_factory=set)
+    """The units whose resources Pacemaker would not start."""
+    origins: dict[str, Element] = field(default_factory=dict)
+    """Unit -> the element of its resource."""
     names: dict[str, list[str]] = field(default_factory=dict)
     """Resource -> its units. A group or clone maps to the units of its members."""
     primaries: dict[str, str] = field(default_factory=dict)
@@ -26,11 +47,12 @@ class Translation:
     influence: dict[str, dict[bool, Element]] = field(default_factory=dict)
     """Unit -> each influence value of its colocations -> an element that sets this value."""
 
-    def say(self, unit: str, key: str, value: str) -> None:
-        """Add a value to a key of a unit, unless the key already has that value."""
-        values = self.units.setdefault(unit, {}).setdefault(key, [])
-        if value not in values:
-            values.append(value)
+    def say(self, unit: str, key: str, *values: str) -> None:
+        """Add values to a key of a unit, except for those that the key already has."""
+        for value in values:
+            known = self.units.setdefault(unit, {}).setdefault(key, [])
+            if value not in known:
+                known.append(value)
 
     def of(self, resource: str, role: Role = Role.UNKNOWN) -> list[str]:
         """Return the units of a resource, or the unit that represents its promoted role."""
@@ -38,28 +60,70 @@ class Translation:
             return [self.primaries[resource]] if resource in self.primaries else []
         return self.names.get(resource, [])
 
+    def listed(self, unit: str, *keys: str) -> list[str]:
+        """Return the units that these keys of a unit name, without their numbers of instances."""
+        return [name.partition("+")[0] for key in keys for name in self.units[unit].get(key, ())]
+
+    def reach(self, unit: str, *keys: str) -> dict[str, None]:
+        """Return a unit, and the units that it names in these keys, directly or through other units."""
+        found, queue = {unit: None}, [unit]
+        while queue:
+            new = [name for name in self.listed(queue.pop(), *keys) if name not in found]
+            found |= dict.fromkeys(new)
+            queue += new
+        return found
+
+    def heads(self, units: list[str], key: str) -> list[str]:
+        """Return those of a group's units that name no other of them in ``key``: usually the first."""
+        return [unit for unit in units if set(units).isdisjoint(self.listed(unit, key))]
+
+    def tails(self, units: list[str], key: str) -> list[str]:
+        """Return those of a group's units that no other of them names in ``key``: usually the last."""
+        named = {name for unit in units for name in self.listed(unit, key)}
+        return [unit for unit in units if unit not in named]
+
     def tick(self, *elements: Element) -> None:
         """Mark elements as used, so that they are not reported as dropped."""
         self.used.update(map(id, elements))
 
+    def change(self, element: Element, what: str, hint: str) -> None:
+        """Report a feature that was translated to something with a different meaning."""
+        self.tick(element)
+        self.changed.append(Remark(line=element.line, what=what, hint=hint))
+
     def drop(self, element: Element, what: str, hint: str = "") -> None:
         """Report a feature that cannot be translated."""
         self.tick(element)
-        self.dropped.append(Dropped(line=element.line, what=what, hint=hint))
+        self.dropped.append(Remark(line=element.line, what=what, hint=hint))
 
     def drop_all(self, element: Element, what: str, hint: str) -> None:
         """Report an element and all its descendants as a single dropped feature."""
         self.tick(*element.walk())
-        self.dropped.append(Dropped(line=element.line, what=what, hint=hint))
+        self.drop(element, what, hint)
+
+    def leave(self, element: Element, what: str, hint: str, units: Iterable[str] = ()) -> None:
+        """Report an element as left to the administrator. No command will start ``units``."""
+        self.tick(*element.walk())
+        self.incomplete.append(Remark(line=element.line, what=what, hint=hint))
+        self.incomplete_units.update(units)
+
+    def report(self) -> dict[str, list[Remark]]:
+        """Return the remarks of each kind by line, without repetitions. The most important kind is last."""
+        kinds = {"changed": self.changed, "dropped": self.dropped, "incomplete": self.incomplete}
+        return {kind: sorted(dict.fromkeys(ones), key=lambda one: one.line) for kind, ones in kinds.items()}
 
     def files(self) -> dict[str, str]:
-        """Return the drop-ins: path -> text."""
-        return {
-            f"etc/systemd/system/{unit}.d/50-cib.conf": "".join(_lines(keys.items()))
-            for unit, keys in sorted(self.units.items())
-        }
+        """Return all files, including the private files: relative path -> text."""
+        files = {}
+        for unit, keys in sorted(self.units.items()):
+            lines = self.sections.get(unit, [])
+            # A mount and its annotation share a file, so that no node has the mount without its gate.
+            name = unit if "[Mount]" in lines else f"{unit}.d/50-cib.conf"
+            annotation = [f"{key}={' '.join(values)}" for key, values in sorted(keys.items())]
+            files[f"etc/systemd/system/{name}"] = file_text([*lines, "[X-Synod]", *annotation])
+        return files | self.private | self.topologies
 
 
-def _lines(keys: Iterable[tuple[str, list[str]]]) -> Iterable[str]:
-    yield "# Made by synodctl import cib.\n[X-Synod]\n"
-    yield from (f"{key}={' '.join(values)}\n" for key, values in sorted(keys))
+def file_text(lines: Iterable[str]) -> str:
+    """Join the lines of a file, below the header."""
+    return "".join(f"{line}\n" for line in (_HEADER, *lines))

@@ -30,15 +30,15 @@ _INFORMATIVE: Final = (
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Dropped:
-    """A feature that was not translated, with its line in the CIB."""
+class Remark:
+    """A feature that was not translated exactly, with its line in the CIB."""
 
     line: int
     what: str
     hint: str = ""
 
 
-def leftovers(configuration: Element, used: Container[int]) -> Iterator[Dropped]:
+def leftovers(configuration: Element, used: Container[int]) -> Iterator[Remark]:
     """Yield the features whose elements were not used; ``used`` holds the id() of the used elements."""
     for element, owner in _owned(configuration, ""):
         if element.tag in _COUNTED and id(element) not in used:
@@ -50,7 +50,7 @@ def leftovers(configuration: Element, used: Container[int]) -> Iterator[Dropped]
                     continue
                 name = f"{name}={element.get('value')}"
             hint = "see HealthCheck= in synod-unit(5)" if name == "operation monitor" else ""
-            yield Dropped(line=element.line, what=f"{owner}: {name}" if owner else name, hint=hint)
+            yield Remark(line=element.line, what=f"{owner}: {name}" if owner else name, hint=hint)
 
 
 def _owned(element: Element, owner: str) -> Iterator[tuple[Element, str]]:

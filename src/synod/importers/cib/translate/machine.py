@@ -1,0 +1,38 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""What the translation needs to know about the software that is installed on this machine."""
+
+import asyncio
+from dataclasses import replace
+from functools import cached_property
+from pathlib import Path
+
+from synod.config.dropins import scan
+from synod.config.load import load_unit
+from synod.config.specifiers import Host
+from synod.fence.agent import Catalog
+from synod.fence.metadata import Metadata
+
+
+class Machine:
+    """The unit files below a root directory, and the fence agents in the search path."""
+
+    def __init__(self, root: Path) -> None:
+        self.units = scan(root)
+        self._metadata: dict[str, Metadata | str] = {}
+
+    @cached_property
+    def _agents(self) -> list[str]:
+        return Catalog().names()
+
+    def leaves_processes(self, unit: str) -> bool:
+        """Return whether KillMode= in a service's unit file lets processes survive a stop."""
+        loaded = replace(load_unit(self.units, unit, Host()), dropins=())
+        return loaded.value("Service", "KillMode") in ("process", "none")
+
+    def fence_metadata(self, agent: str) -> Metadata | str:
+        """Return the metadata of a fence agent, or why there is none. No other program is ever run."""
+        if agent not in self._agents:
+            return f"the fence agent {agent} is not installed on this machine"
+        if agent not in self._metadata:
+            self._metadata[agent] = asyncio.run(Catalog().read(agent))
+        return self._metadata[agent]

@@ -1,0 +1,73 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Translates the names of nodes, and their attributes to commands."""
+
+import shlex
+from dataclasses import dataclass, field
+
+from synod.base.ids import is_node_name
+from synod.importers.cib.load import Loaded
+from synod.importers.cib.parse.document import Element
+from synod.importers.cib.parse.rules import is_true
+from synod.importers.cib.translate.ocf import is_secret
+from synod.importers.cib.translate.translation import NameClashError, Translation
+from synod.model.attributes import is_attribute_name, is_attribute_value, is_built_in
+
+
+@dataclass(slots=True, kw_only=True)
+class Nodes:
+    """The nodes that can join a cluster."""
+
+    names: dict[str, str] = field(default_factory=dict)
+    """The name in Pacemaker -> the name in Synod."""
+    attributes: dict[str, dict[str, str]] = field(default_factory=dict)
+    """The name in Pacemaker -> the attributes that the commands set."""
+    permanent: set[str] = field(default_factory=set)
+    """The names of the attributes that the configuration, and not the status, gives to any node."""
+
+
+def node_name(host: str) -> str:
+    """Return the name with which a host joins a cluster: its first label in lower case; "" if invalid."""
+    name = host.partition(".")[0].lower()
+    return name if is_node_name(name) else ""
+
+
+def translate_nodes(loaded: Loaded, result: Translation, *, counts_room: bool) -> Nodes:
+    """Add the commands for the nodes, with their capacities if ``counts_room``. Raises NameClashError."""
+    nodes, hosts = Nodes(), dict[str, str]()
+    section = loaded.configuration.first("nodes") or Element("nodes", {})
+    elements = {element.get("uname") or element.id: element for element in section.all("node")}
+    for host, node in loaded.inventory.members.nodes.items():
+        connection = loaded.inventory.all.get(node.connection)
+        if connection is not None and connection.is_bundled:
+            continue
+        element = elements.get(host) or Element("node", {}, line=loaded.configuration.line)
+        name = node_name(host)
+        if not name:
+            result.drop_all(element, f"node {host}", "a node name must be a valid host name")
+            continue
+        if hosts.setdefault(name, host) != host:
+            problem = f"the nodes {hosts[name]} and {host} would both be named {name}"
+            raise NameClashError(f"{element.line}: {problem}; give them different host names in this file")
+        if name != host:
+            result.change(element, f"node {host}", f"its name is {name}")
+        nodes.names[host], nodes.attributes[host] = name, {}
+        for block in element.all("instance_attributes", *(["utilization"] if counts_room else [])):
+            for pair in block.all("nvpair"):
+                _set(pair, host, nodes, result)
+    return nodes
+
+
+def _set(pair: Element, host: str, nodes: Nodes, result: Translation) -> None:
+    name, value, node = pair.get("name") or "", pair.get("value") or "", nodes.names[host]
+    nodes.permanent.add(name)
+    is_valid = is_attribute_name(name) and is_attribute_value(value) and not is_built_in(name)
+    if name in ("standby", "maintenance"):
+        result.commands += [f"synodctl drain {node}"] if is_true(value) else []
+        result.tick(pair)
+        if name == "maintenance" and is_true(value):
+            result.change(pair, f"{host}: maintenance", "the node is drained; stop its resources by hand")
+    elif is_valid and not is_secret(name, value):
+        nodes.attributes[host][name] = value
+        options_end = ["--"] if value.startswith("-") else []
+        result.commands.append(shlex.join(["synodctl", "set-attribute", *options_end, node, name, value]))
+        result.tick(pair)

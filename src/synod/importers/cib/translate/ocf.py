@@ -1,0 +1,139 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Translates a resource with an OCF agent to an instance of synod-ocf@.service(8)."""
+
+import json
+import re
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from synod.importers.cib.load import Loaded
+from synod.importers.cib.parse.dates import read_msec
+from synod.importers.cib.parse.document import Element
+from synod.importers.cib.parse.resources import Configured
+from synod.importers.cib.parse.rules import is_true
+from synod.importers.cib.status.on_fail import find_operation, operation_meta
+from synod.importers.cib.translate.translation import Translation
+from synod.planner.core.facts import Kind
+
+AGENT: Final = re.compile(r"ocf(:\w[\w.-]*){2}", re.ASCII)
+EXTERNAL_SECRET: Final = "lrm://"  # noqa: S105 (no secret)
+"""The value of a parameter that cibsecret(8) keeps outside of the CIB."""
+
+_NAME: Final = re.compile(r"\w[\w.-]{0,63}", re.ASCII)
+_SECRET_NAME: Final = re.compile(r"pass|pw|secret|token|key|credential|community|auth|cookie", re.IGNORECASE)
+_SECRET_VALUE: Final = re.compile(
+    r"(pass|pw|secret|token|key|auth)\w{0,20}[\"']?[=:\s]|[:/][^:/@]*@|user\w{0,4}=[^,=]*%|(^|\s)--?[a-z]",
+    re.IGNORECASE,
+)
+"""An assignment to a password, a user and password before a host, or an option of an unknown program."""
+_NEEDS_PACEMAKER: Final = re.compile(
+    r"ocf:pacemaker:(?!Dummy$).*|.*:(ClusterMon|Evms.*|NodeUtilization|Stateful|SysInfo|azure-events.*|clvmd?"
+    r"|cmirrord|conntrackd|drbd|ethmonitor|galera|lvmlockd|lxd-info|machine-info|mariadb|mpathpersist|o2cb"
+    r"|openstack-.*|ovsmonitor|pgsqlms|pingd|rabbitmq-cluster|rabbitmq-server-ha|sg_persist|storage-mon)"
+)
+"""Agents that need roles, Pacemaker's programs or its membership. Metadata does not tell."""
+_SPAN_SEC_MAX: Final = 7 * 86400
+"""The longest time span that the template accepts."""
+
+
+def is_secret(name: str, value: str) -> bool:
+    """Return whether a parameter may contain a password. A CIB does not mark passwords."""
+    return bool(value and (_SECRET_NAME.search(name) or _SECRET_VALUE.search(value)))
+
+
+def agent_name(one: Configured) -> str:
+    """Return CLASS:PROVIDER:TYPE, or CLASS:TYPE."""
+    return ":".join(filter(None, one.agent))
+
+
+def common_parameters(loaded: Loaded, one: Configured) -> Mapping[str, str] | None:
+    """Return the parameters of a resource, or None if rules make them differ between nodes."""
+    has_rules = any(block.first("rule") is not None for block in parameter_blocks(one))
+    nodes = list(loaded.inventory.members.nodes) if has_rules else []
+    first, *others = (loaded.inventory.parameters(one, node) for node in nodes or [""])
+    return first if all(other == first for other in others) else None
+
+
+def parameter_blocks(one: Configured) -> Iterator[Element]:
+    """Yield the instance_attributes of a resource, and of its group and clone."""
+    yield from one.element.all("instance_attributes")
+    if one.parent is not None:
+        yield from parameter_blocks(one.parent)
+
+
+def timeout_sec(loaded: Loaded, one: Configured, task: str, result: Translation, interval: int = 0) -> int:
+    """Return the timeout of an operation, or 0, and mark the operation as used. ``interval`` is in ms."""
+    operation = find_operation(one, task, interval)
+    result.tick(*filter(None, [operation]))
+    for owner in filter(None, (operation, loaded.options.operation_defaults)):
+        result.tick(*(pair for pair in owner.walk() if pair.get("name") == "timeout"))
+    return _seconds(read_msec(operation_meta(one, loaded.options, task, interval).get("timeout")))
+
+
+def describe(loaded: Loaded, one: Configured, unit: str, result: Translation) -> None:
+    """Add the sections and the credentials of a resource whose agent's name matches AGENT."""
+    lines, service = ["[X-OCF]", f"Agent={agent_name(one)}"], list[str]()
+    parameters = common_parameters(loaded, one)
+    for hint in _obstacles(one, parameters):
+        result.leave(one.element, f"resource {one.facts.name}", hint, [unit])
+    for name, value in (parameters or {}).items():
+        if not _NAME.fullmatch(name) or value == EXTERNAL_SECRET:
+            continue
+        if is_secret(name, value):
+            path = f"etc/credstore/{unit}.{name}"
+            result.private[path] = value
+            lines.append(f"Credential={name}={name}")
+            service.append(f"LoadCredential={name}:/{path}")
+        else:
+            lines.append(f"Parameter={name}={_quoted(value)}")
+    if one.top.facts.kind is Kind.CLONE:
+        # With this, Filesystem refuses to mount a local file system on several nodes.
+        lines += [f"Meta=clone-max={one.top.facts.instances}", "Meta=globally-unique=false"]
+    for task in "start", "stop":
+        if seconds := timeout_sec(loaded, one, task, result):
+            service.append(f"Timeout{task.title()}Sec={seconds}")
+    _monitor(loaded, one, lines, service, result)
+    result.sections[unit] = [*lines, "[Service]", *service] if service else lines
+
+
+def _obstacles(one: Configured, parameters: Mapping[str, str] | None) -> Iterator[str]:
+    if _NEEDS_PACEMAKER.fullmatch(agent_name(one)):
+        yield f"{agent_name(one)} does not work without Pacemaker or corosync, so replace or remove its unit"
+    elif one.top.facts.kind is Kind.CLONE and one.facts.notifies:
+        yield "its agent gets no notifications, so check that it works without them"
+    if parameters is None:
+        yield "its parameters differ between nodes, so write its Parameter= lines on each node"
+    for name, value in (parameters or {}).items():
+        if not _NAME.fullmatch(name):
+            yield "a parameter with an invalid name was left out"
+        elif value == EXTERNAL_SECRET:
+            yield f"cibsecret has the value of {name}, so add a Credential= for it"
+
+
+def _monitor(
+    loaded: Loaded, one: Configured, lines: list[str], service: list[str], result: Translation
+) -> None:
+    """Add the most frequent monitor to the lines of [X-OCF] and of [Service]."""
+    monitors = {
+        read_msec(each.get("interval")): each
+        for each in one.operations
+        if each.get("name") == "monitor" and is_true(each.get("enabled"), default=True)
+        and (each.get("role") or "started").casefold() == "started"
+    }  # fmt: skip
+    interval = min(filter(None, monitors), default=0)
+    lines.append(f"MonitorIntervalSec={_seconds(interval) or 'infinity'}")
+    if seconds := max(timeout_sec(loaded, one, "monitor", result, each) for each in (0, interval)):
+        lines.append(f"MonitorTimeoutSec={seconds}")
+    for pair in monitors[interval].walk() if interval else ():
+        if pair.get("name") == "OCF_CHECK_LEVEL" and (pair.get("value") or "").isdecimal():
+            service.append(f"Environment=OCF_CHECK_LEVEL={pair.get('value')}")
+            result.tick(pair)
+
+
+def _seconds(msec: int) -> int:
+    return min((max(msec, 0) + 999) // 1000, _SPAN_SEC_MAX)
+
+
+def _quoted(value: str) -> str:
+    is_plain = value.isprintable() and value == value.strip() and value[:1] != '"' and value[-1:] != "\\"
+    return value if is_plain else json.dumps(value)

@@ -1,0 +1,31 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Writes the commands that start the units.
+
+A start pulls in the required units. So a unit gets no command if that would start a unit that has to stay
+down, because Pacemaker keeps it stopped or because it is incomplete.
+"""
+
+import shlex
+
+from synod.importers.cib.translate.translation import Translation
+from synod.importers.cib.translate.units import PACKAGED
+
+
+def add_starts(result: Translation) -> None:
+    """Add the commands. The start of a unit that has to wait for the administrator becomes a comment."""
+    enables, starts = [], []
+    down = result.stopped | result.incomplete_units
+    for unit, origin in result.origins.items():
+        if unit in result.stopped:
+            continue
+        command = shlex.join(["synodctl", "start", unit])
+        needed = result.reach(unit, "Requires", "RequiresAny", "ColocateWith") if down else {}
+        if obstacle := next((name for name in needed if name in down), ""):
+            state = "stays stopped" if obstacle in result.stopped else "is incomplete"
+            starts.append(f"# {command}  # {'it' if obstacle == unit else obstacle} {state}")
+            continue
+        starts.append(command)
+        # Pacemaker needs its services disabled, and a package does not start those after an upgrade.
+        if origin.get("class") in PACKAGED and unit.endswith(".service") and "@" not in unit:
+            enables.append(shlex.join(["systemctl", "enable", unit]))
+    result.commands += [*enables, *starts]

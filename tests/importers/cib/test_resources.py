@@ -1,0 +1,122 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The unit that ``synodctl import cib`` writes for each kind of resource."""
+
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from tests.importers.cib.imported import Imported, cib, meta, primitive, services
+
+OCF = "synod-ocf@r.service"
+DISK = {"device": "-L data", "directory": "/srv/my-data/", "fstype": "ext4"}
+SERVICE = "[Service]\nExecStart=/bin/true\n"
+
+
+def test_an_agent_keeps_its_parameters_and_operations(root: Path) -> None:
+    operations = """<operations><op name="start" interval="0" timeout="2min"/>
+<op name="monitor" interval="60"/><op name="monitor" interval="5s" timeout="1500ms"/></operations>"""
+    resource = primitive("r", "Dummy", operations, state="/run/%i $x", fake="a\n[Service]\\")
+    found = Imported(root, cib(resource, more=f"<op_defaults>{meta(timeout='1')}</op_defaults>"))
+    assert found.lines(OCF) == [
+        "[X-OCF]", "Agent=ocf:heartbeat:Dummy", "Parameter=state=/run/%i $x",
+        r'Parameter=fake="a\n[Service]\\"', "MonitorIntervalSec=5", "MonitorTimeoutSec=2",
+        "[Service]", "TimeoutStartSec=120", "TimeoutStopSec=1", "[X-Synod]", "OnStopFailure=fence",
+    ]  # fmt: skip
+    assert list(found.remarks("dropped")) == ["r: operation monitor"]
+    assert found.started == [OCF]
+
+
+@pytest.mark.parametrize(("agent", "parameters"), [
+    ("Dummy", {"test_passwd": "hunter2"}), ("Dummy", {"fake": "https://me:hunter2@db/"}),
+    ("Dummy", {"fake": "-u me -phunter2"}), ("Filesystem", DISK | {"options": "user=me,password=hunter2"}),
+    ("fence_apc", {"ip": "pdu", "passwd": "hunter2"}),
+])  # fmt: skip
+def test_only_root_can_read_a_password(root: Path, agent: str, parameters: dict[str, str]) -> None:
+    found = Imported(root, cib(primitive("r", agent, **parameters)))
+    (path,) = (name for name, text in found.files.items() if "hunter2" in text)
+    assert (root / path).stat().st_mode & 0o777 == 0o600
+    assert "hunter2" not in found.printed
+    if agent != "fence_apc":
+        name = list(parameters)[-1]
+        assert {f"Credential={name}={name}", f"LoadCredential={name}:/{path}"} <= set(found.lines(OCF))
+
+
+@pytest.mark.parametrize(("parameters", "unit"), [
+    ({"ip": "192.0.2.1", "cidr_netmask": "255.255.255.0"}, "synod-address@192.0.2.1-24.service"),
+    ({"ip": "2001:DB8:0::1", "cidr_netmask": "64"}, "synod-address@2001:db8::1-64.service"),
+    ({"ip": "192.0.2.1"}, "synod-address@192.0.2.1-32.service"),
+    ({"ip": "192.0.2.1", "iflabel": "web"}, OCF),
+])  # fmt: skip
+def test_an_address_keeps_its_interface(root: Path, parameters: dict[str, str], unit: str) -> None:
+    found = Imported(root, cib(primitive("r", "IPaddr2", nic="eth1", **parameters)))
+    assert ("Parameter=nic=eth1" if unit == OCF else "Environment=SYNOD_INTERFACE=eth1") in found.lines(unit)
+    assert not found.remarks("dropped")
+
+
+def test_a_file_system_becomes_a_mount_whose_name_survives_a_shell(root: Path) -> None:
+    found = Imported(root, cib(primitive("r", "Filesystem", options="noatime", **DISK)))
+    unit = subprocess.check_output(["systemd-escape", "-p", "--suffix=mount", "/srv/my-data"], text=True)
+    assert found.lines(unit.strip())[:5] == [
+        "[Mount]", "What=/dev/disk/by-label/data", "Where=/srv/my-data", "Type=ext4", "Options=noatime",
+    ]  # fmt: skip
+    assert subprocess.check_output(["sh", "-c", f"printf '%s\\n' {found.started[0]}"], text=True) == unit
+
+
+@pytest.mark.parametrize(("resources", "line"), [
+    (f'<clone id="c">{primitive("r", "Filesystem", **DISK)}</clone>', "Meta=clone-max=3"),
+    (primitive("r", "Filesystem", run_fsck="force", **DISK), "Parameter=run_fsck=force"),
+    (primitive("r", "Filesystem", **DISK) + primitive("s", "Filesystem", **DISK), "Parameter=fstype=ext4"),
+], ids=["clone", "fsck", "same directory"])  # fmt: skip
+def test_a_file_system_that_needs_its_agent(root: Path, resources: str, line: str) -> None:
+    assert line in Imported(root, cib(resources)).lines(OCF)
+
+
+def test_an_alias_and_a_kill_mode_of_a_packaged_unit(root: Path) -> None:
+    (root / "usr/lib/systemd/system/mariadb.service").write_text(f"{SERVICE}KillMode=process\n")
+    (root / "usr/lib/systemd/system/mysql.service").symlink_to("mariadb.service")
+    for _ in range(2):  # the installed drop-in does not change the result
+        found = Imported(root, cib(services("mysql")))
+        assert found.commands == ["systemctl enable mariadb.service", "synodctl start mariadb.service"]
+        assert "KillMode=mixed" in found.lines("mariadb.service")
+
+
+def test_a_promotable_resource_starts_only_when_both_units_were_written(root: Path) -> None:
+    """A package's unit of the same name would be a writable database on each node."""
+    text = cib(f'<master id="m">{primitive("redis", "redis")}</master>{services("web")}',
+               '<rsc_order id="o" first="m" then="web"/>')  # fmt: skip
+    (root / "usr/lib/systemd/system/redis.service").write_text(SERVICE)
+    found = Imported(root, text)
+    assert "cannot promote" in found.remarks("incomplete")["promotable resource m"]
+    assert [command[:2] for command in found.commands] == ["# "] * 3
+    assert "X-OCF" not in found.printed
+    (root / "etc/systemd/system/redis-primary.service").write_text(SERVICE)
+    assert Imported(root, text).started == ["redis.service", "redis-primary.service", "web.service"]
+
+
+BY_NODE = """<instance_attributes><rule><expression attribute="#uname" operation="eq" value="n1"/></rule>
+<nvpair name="fake" value="1"/></instance_attributes>"""
+INCOMPLETE = {
+    "without Pacemaker": primitive("r", "ethmonitor"),
+    "differ between nodes": primitive("r", "Dummy", BY_NODE),
+    "cibsecret": primitive("r", "Dummy", fake="lrm://"),
+    "invalid name": primitive("r", "Dummy", **{"a\nb": "c"}),
+    "replace the agent": primitive("r", "../../../bin/sh"),
+    "replace it": '<primitive id="r" class="upstart" type="r"/>',
+    "globally-unique": f'<clone id="c">{meta(globally_unique="true")}{primitive("r", "Dummy")}</clone>',
+}
+
+
+@pytest.mark.parametrize("reason", INCOMPLETE)
+def test_an_incomplete_resource_is_not_started(root: Path, reason: str) -> None:
+    found = Imported(root, cib(INCOMPLETE[reason] + services("other")))
+    (hint,) = found.remarks("incomplete").values()
+    assert reason in hint
+    assert found.started == ["other.service"]
+
+
+@pytest.mark.parametrize("setting", [{"target_role": "Stopped"}, {"is_managed": "no"}, {"clone_max": "0"}])
+def test_no_command_pulls_in_what_pacemaker_would_not_start(root: Path, setting: dict[str, str]) -> None:
+    resources = f'<clone id="c">{meta(**setting)}{services("db")}</clone>{services("web")}'
+    found = Imported(root, cib(resources, '<rsc_order id="o" first="c" then="web"/>'))
+    assert found.commands == ["# synodctl start web.service  # db.service stays stopped"]

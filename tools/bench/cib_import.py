@@ -1,0 +1,133 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""``make bench-import``: how many resources ``synodctl import cib`` translates without a hand-written line.
+
+The input is a directory of CIBs, such as cts/scheduler/xml of Pacemaker's source. Each primitive counts once
+for each file, also within a clone or a bundle. It is *complete* if it has a unit, the import reports nothing
+as incomplete for that unit, and the linter finds no error in it. It is also *independent* if that holds for
+all units that it needs. No resource is started, and settings that are reported as dropped do not count.
+
+The main figure is for the OCF agents in PACKAGES, which are downloaded but not installed. Fence devices
+become no units, and other classes name a program that the CIB does not identify; both are listed separately.
+"""
+
+import argparse
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+from collections import Counter
+from collections.abc import Container, Iterator
+from pathlib import Path
+
+from harness import command
+from harness.results import last_line, table
+from synod.base.errors import SynodError, UsageError
+from synod.config.finding import Severity
+from synod.config.verify.linter import verify
+from synod.importers.cib.load import load_file
+from synod.importers.cib.parse.resources import Configured
+from synod.importers.cib.translate.annotate import translate
+from synod.importers.cib.translate.machine import Machine
+from synod.importers.cib.translate.ocf import agent_name
+from synod.importers.cib.translate.translation import Translation
+
+PACKAGES = ("resource-agents", "pacemaker-resource-agents", "resource-agents-paf", "drbd-utils")
+UNITS = Path(__file__).parents[2] / "units"
+GOAL_PERCENT = 95
+SHIPPED = "OCF agents of Debian"
+INDEPENDENT = "complete"
+DEPENDENT = "complete, but needs an incomplete unit"
+
+
+def shipped_agents() -> set[str]:
+    """Return ocf:PROVIDER:TYPE for each agent in PACKAGES. Raises SynodError if the download fails."""
+    with tempfile.TemporaryDirectory() as directory:
+        argv = ("apt-get", "download", *PACKAGES)
+        if subprocess.run(argv, cwd=directory, capture_output=True, check=False).returncode:
+            raise SynodError(f"'{' '.join(argv)}' has failed; try: apt-get update")
+        files = Path(directory).iterdir()
+        lists = [subprocess.check_output(("dpkg", "--contents", file), text=True) for file in files]
+    found = re.findall(r"\./usr/lib/ocf/resource\.d/([^/\s]+)/(\S+)", "".join(lists))
+    return {f"ocf:{provider}:{name}" for provider, name in found}
+
+
+def outcomes(path: Path, machine: Machine, shipped: Container[str]) -> Iterator[tuple[str, str]]:
+    """Import a CIB, and yield the kind of agent and the outcome for each of its primitives."""
+    loaded = load_file(path)
+    result = translate(loaded, machine)
+    invalid = _invalid_units(result)
+    resources = {one.facts.name: one for one in loaded.inventory.all.values()}
+    for element in (one for one in loaded.configuration.walk() if one.tag == "primitive"):
+        one = resources.get(element.id)
+        if one is None:
+            yield "other agents", "not read"
+        elif one.facts.is_device:
+            is_known = not isinstance(machine.fence_metadata(one.agent[2] or ""), str)
+            kinds = [kind for kind, remarks in result.report().items() for remark in remarks
+                     if remark.what.split()[:3] == ["fence", "device", element.id]]  # fmt: skip
+            yield f"{'installed' if is_known else 'other'} fence agents", next(iter(kinds), INDEPENDENT)
+        else:
+            yield SHIPPED if agent_name(one) in shipped else "other agents", _outcome(one, result, invalid)
+
+
+def _outcome(one: Configured, result: Translation, invalid: set[str]) -> str:
+    unit, bad = "".join(result.of(one.facts.name)), invalid | result.incomplete_units
+    if unit and unit not in bad:
+        needed = result.reach(unit, "Requires", "RequiresAny", "ColocateWith")
+        return INDEPENDENT if bad.isdisjoint(needed) else DEPENDENT
+    reasons = {
+        "in a bundle": one.is_bundled,
+        "promotable": one.top.facts.is_promotable,
+        "remote node": one.facts.is_connection,
+        "error of verify": unit in invalid,
+        "agent or parameters": any(each.what == f"resource {one.facts.name}" for each in result.incomplete),
+        "globally unique clone": any(each.what == f"clone {one.top.facts.id}" for each in result.incomplete),
+    }
+    return next((reason for reason, applies in reasons.items() if applies), "mandatory constraint")
+
+
+def _invalid_units(result: Translation) -> set[str]:
+    """Install the files beside the shipped templates, and return the units that have an error."""
+    with tempfile.TemporaryDirectory() as directory:
+        vendor = Path(directory, "usr/lib/systemd/system")
+        vendor.mkdir(parents=True)
+        for template in "synod-address@.service", "synod-ocf@.service":
+            shutil.copy(UNITS / template, vendor)
+        for name, text in result.files().items():
+            Path(directory, name).parent.mkdir(parents=True, exist_ok=True)
+            Path(directory, name).write_text(text, encoding="utf-8")
+        return {found.unit for found in verify(Path(directory)) if found.severity is Severity.ERROR}
+
+
+def measure(options: argparse.Namespace) -> int:
+    """Print the table and the last line."""
+    paths = sorted(options.cibs.glob("*.xml"))
+    if not paths:
+        raise UsageError(f"'{options.cibs}' has no *.xml; set CIBS= to Pacemaker's cts/scheduler/xml")
+    shipped = shipped_agents()
+    with tempfile.TemporaryDirectory() as empty:  # the units of this machine must not change the result
+        machine = Machine(Path(empty))
+        counts = Counter(outcome for path in paths for outcome in outcomes(path, machine, shipped))
+    totals = Counter(kind for kind, _ in counts.elements())
+    percent = {key: 100 * number / totals[key[0]] for key, number in counts.items()}
+    rows = [(*key, counts[key], percent[key]) for key in sorted(counts, key=lambda k: (k[0], -counts[k]))]
+    print(*table(("resources with", "outcome", "number:d", "%:.1f"), rows), sep="\n")
+    independent, dependent = (percent.get((SHIPPED, outcome), 0) for outcome in (INDEPENDENT, DEPENDENT))
+    figures = {
+        "files": len(paths), "resources": totals[SHIPPED], "goal_percent": GOAL_PERCENT,
+        "complete_percent": round(independent + dependent, 1), "independent_percent": round(independent, 1),
+    }  # fmt: skip
+    print(last_line("import", figures))
+    return 0
+
+
+def main() -> int:
+    """Run the measurement."""
+    parser = command.make_parser("bench-import", "How much of a CIB is imported.", "bench")
+    parser.add_argument("cibs", type=Path, help="a directory of CIBs")
+    return command.run(parser, measure)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
