@@ -50,14 +50,27 @@ def test_json() -> None:
     assert {"file", "line", "what", "hint"} == set(found["dropped"][0])
 
 
-def test_a_pattern_over_instances_that_nobody_knows(tmp_path: Path) -> None:
-    (tmp_path / "web@.service").write_text("[Service]\nExecStart=/x\n[X-Fleet]\nConflicts=web@*.service\n")
+@pytest.mark.parametrize("pattern", ["web@*.service", "%p@*", "web*", "*"])
+def test_instances_that_conflict_with_each_other_are_spread(pattern: str, tmp_path: Path) -> None:
+    (tmp_path / "web@.service").write_text(f"[X-Fleet]\nConflicts={pattern}\n")
     found = json.loads(call(tmp_path, "--json=short"))
-    assert "[X-Synod]\n" in found["files"]["etc/systemd/system/web@.service"]
-    (dropped,) = found["dropped"]
-    assert (dropped["line"], dropped["what"]) == (
-        4, "Conflicts=web@*.service: no instance of web@.service is known"
-    )  # fmt: skip
+    assert found["files"] == {"etc/systemd/system/web@.service": "[X-Synod]\nSpread=name:1\n"}
+    assert found["dropped"] == found["changed"] == []
+
+
+@pytest.mark.parametrize("pattern", ["web@?.service", "web@i*", "web@[^1]*", "web@%i*", "db@*"])
+def test_any_other_pattern_over_unknown_instances_is_reported(pattern: str, tmp_path: Path) -> None:
+    (tmp_path / "web@.service").write_text(f"[X-Fleet]\nConflicts={pattern}\n")
+    (tmp_path / "db@.service").write_text("[X-Fleet]\n")
+    found = json.loads(call(tmp_path, "--json=short"))
+    assert set(found["files"].values()) == {"[X-Synod]\n"}
+    assert [one["line"] for one in found["dropped"]] == [2]
+
+
+def test_an_instance_without_the_conflict_is_still_kept_apart(tmp_path: Path) -> None:
+    (tmp_path / "web@1.service").write_text("[X-Fleet]\nConflicts=web@*\n")
+    (tmp_path / "web@2.service").write_text("[X-Fleet]\n")
+    assert "SeparateFrom=web@2.service\n" in call(tmp_path)
 
 
 HOSTILE = {

@@ -100,6 +100,8 @@ class _Translator:
         """Translate a unit. A symlinked instance gets only a drop-in with its own SeparateFrom=."""
         path = f"etc/systemd/system/{unit.name}"
         keys: Keys = {}
+        if _is_spread(unit) and not (unit.is_link and template_of(unit.name) in self.units):
+            keys["Spread"] = {"name:1": None}
         if split_name(unit.name).suffix in UNSTARTABLE:
             what = f"{unit.name}: units of this type cannot be started"
             self.result.dropped.append(Remark(file=unit.ini.path, line=1, what=what))
@@ -180,6 +182,8 @@ class _Translator:
 
     def _keep_apart(self, unit: UnitFile, name: str, keys: Keys) -> None:
         """Expand the patterns of Conflicts= and Replaces= to a list of units in SeparateFrom=."""
+        siblings = [one for one in self.units.values() if template_of(one.name) == template_of(name)]
+        spread = [one.name for one in siblings if _is_spread(one) and _is_spread(unit)]
         for option in _options(unit):
             if option.name not in ("Conflicts", "Replaces"):
                 continue
@@ -188,6 +192,11 @@ class _Translator:
                 continue
             pattern = _expanded(option.value, name).replace("[^", "[!")
             found = [one for one in self.known if one != name and fnmatchcase(one, pattern)]
+            unknown = [one for one in self.open if fnmatchcase(_concrete(one), pattern)]
+            if _excludes_siblings(unit, option):
+                found, unknown = ([one for one in ones if one not in spread] for ones in (found, unknown))
+                if not found and not unknown:
+                    continue
             apart = [
                 one
                 for one in found
@@ -195,9 +204,7 @@ class _Translator:
             ]
             for other in apart:
                 keys.setdefault("SeparateFrom", {})[other] = None
-            self._tell(
-                option, found, apart, [one for one in self.open if fnmatchcase(_concrete(one), pattern)]
-            )
+            self._tell(option, found, apart, unknown)
 
     def _tell(
         self, option: Option, found: list[UnitName], apart: list[UnitName], unknown: list[UnitName]
@@ -285,6 +292,20 @@ def _values(text: str) -> Iterator[str]:
 def _is_global(unit: UnitFile) -> bool:
     said = [option.value for option in _options(unit) if option.name == "Global"]
     return bool(said) and said[-1].lower() in _TRUE
+
+
+def _is_spread(unit: UnitFile) -> bool:
+    """Whether the unit gets Spread=name:1, which also covers the instances that nobody has named yet."""
+    return not _is_global(unit) and any(_excludes_siblings(unit, option) for option in _options(unit))
+
+
+def _excludes_siblings(unit: UnitFile, option: Option) -> bool:
+    """Whether the option is a conflict with every possible instance of the unit's own template."""
+    parts, pattern = split_name(unit.name), _expanded(option.value, _concrete(unit.name))
+    if option.name != "Conflicts" or parts.instance is None or "[" in pattern:
+        return False
+    # No pattern contains NUL, so only "*" matches both of these instance names.
+    return all(fnmatchcase(f"{parts.prefix}@{name}.{parts.suffix}", pattern) for name in ("\0", "\0\0"))
 
 
 def _concrete(name: str) -> str:
