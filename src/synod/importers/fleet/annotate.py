@@ -6,7 +6,7 @@ documentation of unit files and scheduling, and its scheduler for cases that are
 """
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from typing import Final
 
@@ -16,6 +16,7 @@ from synod.config.ini import COMMENTS, Assignment
 from synod.config.specifiers import Host, expand, split_name
 from synod.config.values import words
 from synod.importers.fleet.directory import UnitFile, template_of
+from synod.importers.result import Remark, Result
 from synod.model.attributes import BUILT_IN, is_attribute_name, is_attribute_value
 
 SECTION: Final = "X-Fleet"
@@ -35,16 +36,6 @@ Keys = dict[str, dict[str, None]]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Remark:
-    """A feature that was changed or dropped, with its file and line."""
-
-    file: str
-    line: int
-    what: str
-    hint: str = ""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
 class Option:
     """One value of an option in [X-Fleet]."""
 
@@ -58,35 +49,19 @@ class Option:
         return Remark(file=self.file, line=self.line, what=f"{self.name}={self.value}: {what}", hint=hint)
 
 
-@dataclass(slots=True, kw_only=True)
-class Translation:
-    """The result of translating a directory."""
-
-    files: dict[str, str] = field(default_factory=dict)
-    """Path -> text."""
-    commands: list[str] = field(default_factory=list)
-    changed: list[Remark] = field(default_factory=list)
-    dropped: list[Remark] = field(default_factory=list)
-
-
-def translate(units: Mapping[UnitName, UnitFile]) -> Translation:
+def translate(units: Mapping[UnitName, UnitFile]) -> Result:
     """Translate all units of a directory."""
     translator = _Translator(units)
     for unit in units.values():
         translator.add(unit)
-    result = translator.result
-    result.commands = list(dict.fromkeys(result.commands))
-    result.changed, result.dropped = (
-        sorted(dict.fromkeys(remarks), key=lambda one: (one.file, one.line, one.what))
-        for remarks in (result.changed, result.dropped)
-    )
-    return result
+    translator.result.normalize()
+    return translator.result
 
 
 class _Translator:
     def __init__(self, units: Mapping[UnitName, UnitFile]) -> None:
         self.units = units
-        self.result = Translation()
+        self.result = Result()
         self.everywhere = [name for name, unit in units.items() if _is_global(unit)]
         self.known = [name for name in units if split_name(name).instance != ""]
         """The units that can run, that is, all but templates."""

@@ -8,9 +8,11 @@ from typing import TYPE_CHECKING
 import click
 
 from synod.base.errors import ConfigError
+from synod.base.ids import is_node_name
 from synod.cli.common.options import Session, json_option, no_pager_option, pass_session, quiet_option
 from synod.cli.verbs.files.import_output import deliver, remark
 from synod.importers.cib.load import Loaded, load_file
+from synod.importers.result import Result
 
 if TYPE_CHECKING:  # --plan and the translation each import only the modules that they need
     from synod.importers.cib.answer import Answer
@@ -92,7 +94,33 @@ def fleet(session: Session, directory: Path, target: Path | None) -> None:
     from synod.importers.fleet.annotate import translate
     from synod.importers.fleet.directory import read_directory
 
-    found = translate(read_directory(directory))
+    _deliver_result(session, translate(read_directory(directory)), target)
+
+
+@take_over.command()
+@click.argument("sources", metavar="[NODE=]FILE...", nargs=-1, required=True, type=click.Path())
+@click.option("--to", "target", metavar="DIR", type=click.Path(path_type=Path), default=None,
+              help="Write the unit files below this directory.")  # fmt: skip
+@quiet_option
+@json_option
+@no_pager_option
+@pass_session
+def keepalived(session: Session, sources: tuple[str, ...], target: Path | None) -> None:
+    """Translate the keepalived.conf of each node into annotated units, and list the differences."""
+    from synod.importers.keepalived.annotate import translate
+
+    files: dict[str, Path] = {}
+    for source in sources:
+        node, _, file = source.partition("=")
+        if not file or "/" in node:
+            node, file = "", source
+        if (node or len(sources) > 1) and (not is_node_name(node) or node in files):
+            raise click.UsageError(f"{source}: write NODE=FILE once for each node, with its short host name")
+        files[node] = Path(file)
+    _deliver_result(session, translate(files), target)
+
+
+def _deliver_result(session: Session, found: Result, target: Path | None) -> None:
     remarks = {"changed": found.changed, "dropped": found.dropped}
     data = {word: list(map(asdict, ones)) for word, ones in remarks.items()}
     told = [(word, one) for word, ones in remarks.items() for one in ones]

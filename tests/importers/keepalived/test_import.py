@@ -1,0 +1,158 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""``synodctl import keepalived``. SYNOD_REWRITE=1 rewrites the expected output in tests/golden/keepalived.
+
+The expected meaning of unusual input is what ``keepalived --dump-conf`` 2.2.7 shows for it.
+"""
+
+import os
+import re
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from synod.base.errors import ConfigError
+from synod.base.exits import ExitStatus
+from synod.base.ids import UnitName
+from synod.cli.main import run
+from synod.config.finding import Severity
+from synod.config.specifiers import Host
+from synod.config.terms import split_command
+from synod.config.verify.linter import verify
+from synod.importers.keepalived.annotate import translate
+from tests.paths import GOLDEN, ROOT
+
+IMPORT = ["import", "keepalived"]
+EXAMPLE = GOLDEN / "keepalived"
+PAIR = [f"{node}={EXAMPLE}/{node}/keepalived.conf" for node in ("lb2", "lb1")]
+SCRIPT = "vrrp_script s { script /bin/true }\n"
+GROUP = "vrrp_sync_group g { group { v } }\n"
+FILE = Path("k.conf")
+
+
+@pytest.fixture(autouse=True)
+def _directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+
+
+def instance(*lines: str) -> str:
+    return "\n".join(["vrrp_instance v {", *lines, "interface e0", "virtual_ipaddress { 192.0.2.1 }", "}\n"])
+
+
+def imported(text: str) -> str:
+    """Return the units and the dropped settings for the nodes a and b, which share a file."""
+    FILE.write_text(text)
+    found = translate({"a": FILE, "b": FILE})
+    return "\n".join([*found.files.values(), *(f"{one.line}: {one.what}" for one in found.dropped)])
+
+
+def test_golden(capsys: pytest.CaptureFixture[str]) -> None:
+    assert run([*IMPORT, *PAIR]) == 0
+    found = "".join(capsys.readouterr()).replace(f"{EXAMPLE}/", "")
+    if os.environ.get("SYNOD_REWRITE"):
+        (EXAMPLE / "shop.txt").write_text(found)
+    assert found == (EXAMPLE / "shop.txt").read_text()
+    assert "secret" not in found
+
+
+@pytest.mark.parametrize("sources", [PAIR, [f"{EXAMPLE}/lb1/keepalived.conf"]], ids=["pair", "single"])
+def test_the_linter_accepts_the_units(sources: list[str], tmp_path: Path) -> None:
+    assert run([*IMPORT, *sources, "--to", "."]) == 0
+    template = ROOT / "units/synod-address@.service"
+    Path("etc/systemd/system", template.name).write_text(template.read_text())
+    assert [str(one) for one in verify(tmp_path) if one.severity is not Severity.INFO] == []
+
+
+def test_the_priority_of_a_single_file_is_an_attribute(capsys: pytest.CaptureFixture[str]) -> None:
+    FILE.write_text(instance("priority 7"))
+    assert run([*IMPORT, str(FILE), "--to", "."]) == 0
+    assert capsys.readouterr().out.startswith('synodctl set-attribute "$(hostname -s)" vrrp-v 7\n')
+    assert "[X-Synod]\nPrefer=@vrrp-v:1\n" in Path("etc/systemd/system/vrrp-v.target").read_text()
+
+
+MEANINGS = {
+    "Prefer=b:255 a:100": instance("@b state MASTER"),
+    "Prefer=a:91 b:12": "$P=1${Q}\n$Q=2\n" + instance("priority 91!x", "@^a priority $P"),
+    "Prefer=a:5 b:4": "$BOTH= \\\n@a priority 5 \\\n@b priority 4\n" + instance("$BOTH"),
+    "Failback=no": instance("@b nopreempt", "@b priority 101"),
+    "Failback=yes": instance("nopreempt", "state MASTER", "priority 9"),
+    "synod-address@192.0.2.1-32.service": instance(),
+    "vrrp-v-link-e0.service": "vrrp_instance v{\ninterface e0\n}",
+    "vrrp-g-link-e1.service": GROUP + instance("track_interface { e1 weight 5 }"),
+    "vrrp-v-script-s.service": SCRIPT + instance("priority 255", "track_script { s weight 5 }"),
+    "sh -c '! /bin/true'": SCRIPT + instance("track_script { s weight 0 reverse }"),
+    "4: s: keepalived ignores a weighted": SCRIPT + GROUP + instance("track_script { s weight 5 }"),
+    "2: s: keepalived ignores it": instance("track_script { s }") + SCRIPT,
+    "1: vrrp_script s: nothing tracks it": SCRIPT + instance(),
+    "2: @c: no imported node": instance("@c priority 3", "@a priority 4"),
+    "2: priorty: not translated": instance("priorty 3"),
+    "2: include: no file matches": instance("include more.conf"),
+}
+
+
+@pytest.mark.parametrize("expected", MEANINGS)
+def test_meaning(expected: str) -> None:
+    assert expected in imported(MEANINGS[expected])
+
+
+@pytest.mark.parametrize(
+    ("weight", "extra", "moves"),
+    [(-11, "", True), (11, "", True), (-10, "", False),
+     (-11, "nopreempt", False), (11, "@a nopreempt", True)],
+)  # fmt: skip
+def test_a_weight_counts_if_it_lets_another_node_preempt(weight: int, extra: str, moves: bool) -> None:
+    found = imported(SCRIPT + instance(f"track_script {{ s weight {weight} }}", "@a priority 110", extra))
+    assert ("HealthCheck=" in found, f"3: s weight {weight}" in found) == (moves, not moves)
+
+
+def test_a_script_gets_the_arguments_that_keepalived_passes() -> None:
+    line = r'''script "printf [%s] a#b 'c d' | \"h i\" j\ k $X 'x\.y' \x41" # comment'''
+    found = imported(f"vrrp_script s {{\n{line}\n}}\n" + instance("track_script { s }"))
+    argv = split_command(re.findall("HealthCheck=(.*)", found)[0], UnitName("a.service"), Host())
+    assert subprocess.check_output(argv, text=True, timeout=30) == "[a#b][c d][|][h i][j][k][$X][x.y][A]"
+
+
+def test_conditions_that_name_no_node_are_refused() -> None:
+    with pytest.raises(ConfigError, match="2: @main: no condition names"):
+        imported(instance("@main priority 3"))
+
+
+BAD = {
+    "1: no vrrp_instance": "<cib/>\n",
+    "1: a binary file": "\x7fELF\0",
+    "1: '{' follows no keyword": '{"a": 1}',
+    "1: the block of vrrp_instance is not closed": instance("track_script {"),
+    "5: '}' closes no block": instance("}"),
+    "2: a quotation mark": instance('notify "/bin/x'),
+    "2: priority 300: write": instance("priority 300"),
+    "2: dev needs a value": instance("virtual_ipaddress { 192.0.2.2 dev }"),
+    "2: 192.0.2.0/24 is not": instance("virtual_ipaddress { 192.0.2.0/24 }"),
+    "2: www is not": instance("virtual_ipaddress { www }"),
+    "2: '../x' is not": instance("track_interface { ../x }"),
+    "2: a control character": instance(r'notify "/bin/x \nUser=y"'),
+    "2: notify: write the absolute path": instance("notify ./x"),
+    "2: this line depends on the machine": instance("@a priority 3"),
+    "2: ~SEQ is not supported": instance("~SEQ(N, 2) priority $N"),
+    "5: v is already defined": instance() * 2,
+    "5: w duplicates v": instance() + instance().replace(" v ", " w "),
+    "5: 192.0.2.1 has another": instance() + "vrrp_instance w { virtual_ipaddress { 192.0.2.1/24 } }",
+    "1: x is no vrrp_instance": GROUP.replace(" v ", " x ") + instance(),
+    "1: vrrp_script s has no command": "vrrp_script s { }\n" + instance("track_script { s }"),
+    "41: includes or parameters are nested": "".join(f"$A{n}=$A{n + 1}\n" for n in range(40)) + "$A0",
+    "1: the configuration is larger": "\n" * (5 << 20),
+}
+
+
+@pytest.mark.parametrize("expected", BAD)
+def test_bad_input_ends_in_one_line(expected: str, capsys: pytest.CaptureFixture[str]) -> None:
+    FILE.write_text(BAD[expected])
+    assert run([*IMPORT, str(FILE), "--to", "new"]) == ExitStatus.NOT_CONFIGURED
+    out, error = capsys.readouterr()
+    assert error.startswith(f"synodctl: {FILE}:{expected}")
+    assert (out, error.count("\n"), Path("new").exists()) == ("", 1, False)
+
+
+@pytest.mark.parametrize("sources", [["x", "y"], ["a=x", "a=y"], ["a.example=x"]])
+def test_each_file_needs_its_own_node(sources: list[str], capsys: pytest.CaptureFixture[str]) -> None:
+    assert run([*IMPORT, *sources]) == ExitStatus.USAGE
+    assert "write NODE=FILE" in capsys.readouterr().err
