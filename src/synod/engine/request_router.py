@@ -247,10 +247,8 @@ class RequestRouter:
                 self._power_off(client, request)
             case AttributeRequest():
                 self._set_attribute(client, request)
-            case TicketRequest() if self.sites.is_unknown(request.ticket):
-                self.sites.refuse_unknown(client, request.ticket)
-            case TicketRequest() if (shared := self.sites.redirected(request)) is not None:
-                self.sites.handle(client, shared)
+            case TicketRequest() if not self.sites.is_local(request):
+                self.sites.handle_ticket(client, request)
             case TicketRequest() | PauseAll() | PropertyRequest() | MoveLog():
                 self._commit(client, _command_for(request))
             case _:

@@ -63,29 +63,31 @@ class SiteClients:
         """The time at which reconcile() must be called."""
         return min(waiter.deadline for waiter in self._waiters.values()) if self._waiters else None
 
-    def redirected(self, request: TicketRequest) -> RegistryRequest | None:
-        """Return the request for the registry, if other sites may hold the ticket to grant or revoke."""
+    def is_local(self, request: TicketRequest) -> bool:
+        """Whether this cluster decides a request alone. Any other request goes to handle_ticket()."""
         name = request.ticket
-        if request.verb is TicketVerb.GRANT and self._was_shared(name):
-            return RegistryRequest(operation=ops.GrantTicket(ticket=name))
-        if not request.verb.changes_holder or self._view.state.sites.registry.ticket(name) is None:
-            return None
-        if request.verb is TicketVerb.GRANT:
-            return RegistryRequest(operation=ops.GrantTicket(ticket=name))
-        return RegistryRequest(operation=ops.RevokeTicket(ticket=name))
+        if self._is_unknown(name) or (request.verb is TicketVerb.GRANT and self._was_shared(name)):
+            return False
+        return not request.verb.changes_holder or self._view.state.sites.registry.ticket(name) is None
 
-    def is_unknown(self, ticket: str) -> bool:
+    def handle_ticket(self, client: int, request: TicketRequest) -> None:
+        """Pass a grant or a revocation to the registry. The client gets exactly one Reply."""
+        name = request.ticket
+        if self._is_unknown(name):  # a typo would create a local ticket, and leave the shared one unchanged
+            text = f"there is no ticket '{name}'; see: synodctl list-tickets"
+            self._reply(client, ExitStatus.NO_SUCH_UNIT, text)
+        elif request.verb is TicketVerb.GRANT:
+            self.handle(client, RegistryRequest(operation=ops.GrantTicket(ticket=name)))
+        else:
+            self.handle(client, RegistryRequest(operation=ops.RevokeTicket(ticket=name)))
+
+    def _is_unknown(self, ticket: str) -> bool:
         """Whether this cluster is a site, and neither has this ticket nor a unit that names it."""
         state = self._view.state
         if not state.sites.name or ticket in state.tickets:
             return False
         specs = [row.spec for row in state.rows.values() if row.spec is not None]
         return not any(ticket in spec.tickets + spec.absent_tickets for spec in specs)
-
-    def refuse_unknown(self, client: int, ticket: str) -> None:
-        """Refuse a mistyped name, which would create a local ticket and leave the shared one unchanged."""
-        text = f"there is no ticket '{ticket}'; see: synodctl list-tickets"
-        self._reply(client, ExitStatus.NO_SUCH_UNIT, text)
 
     def _was_shared(self, ticket: str) -> bool:
         return self._view.state.tickets.get(ticket, Ticket()).was_shared
