@@ -284,7 +284,8 @@ def test_a_site_on_standby_keeps_its_ticket_but_gets_none() -> None:
 
 
 def test_bad_requests_and_messages_change_nothing() -> None:
-    world = sites()
+    world = SiteWorld(0, SMALL, [spec("db", tickets=("t",)), spec("job", tickets=("own",))])
+    start_db(world, "north", SHORT)
     require(verb(world, "south", "grant", "own"))
     refused(world.ask("north", ops.CreateTicket(ticket="own")), "'south' has a local ticket")
     refused(world.ask("north", ops.MoveTicket(ticket="x")), "no ticket 'x'", ExitStatus.NO_SUCH_UNIT)
