@@ -8,7 +8,7 @@ import argparse
 import sys
 import time
 
-from demo.console import Console
+from demo.console import BrokenPromiseError, Console
 from demo.record import Recording
 from demo.sites import timeline
 from demo.sites.scenarios import CLOCK_HOURS, SCENARIOS, Session
@@ -17,6 +17,7 @@ from harness.clocks import shift_agent_clock
 from harness.cluster import clock
 from harness.sites.ours import Ours
 from harness.sites.testbed import NORTH, SOUTH
+from synod.base.errors import SynodError
 
 
 def main() -> int:
@@ -41,6 +42,10 @@ def _present(options: argparse.Namespace) -> int:
                 console.begin(title, clock())
                 scenario(session)
             console.promise(not bed.overlap_sec(), "in the whole demo, units never ran at both sites")
+        except BrokenPromiseError as error:
+            failure = SynodError(f"a check failed: {error}")
+            failure.add_note(bed.cluster.diagnostics())
+            raise failure from error
         finally:
             chart.save(timeline.draw(bed, recording.scenarios), picture)
     console.summary((("the whole demo", f"{time.monotonic() - begin:.1f} s"), ("timeline", str(picture))))
