@@ -17,6 +17,9 @@ from synod.importers.result import Result
 if TYPE_CHECKING:  # --plan and the translation each import only the modules that they need
     from synod.importers.cib.answer import Answer
 
+_target_option = click.option("--to", "target", metavar="DIR", type=click.Path(path_type=Path),
+                              help="Write the files below this directory.")  # fmt: skip
+
 
 @click.group("import")
 def take_over() -> None:
@@ -27,8 +30,7 @@ def take_over() -> None:
 @click.argument("file", metavar="FILE", type=click.Path(path_type=Path))
 @click.option("--plan", "plans", is_flag=True, help="Only print what Pacemaker would do; do not translate.")
 @click.option("--now", metavar="TIME", default="", help="Use this as the current time.")
-@click.option("--to", "target", metavar="DIR", type=click.Path(path_type=Path), default=None,
-              help="Write the files below this directory.")  # fmt: skip
+@_target_option
 @quiet_option
 @json_option
 @no_pager_option
@@ -83,8 +85,7 @@ def _translate(session: Session, file: Path, loaded: Loaded, target: Path | None
 
 @take_over.command()
 @click.argument("directory", metavar="DIR", type=click.Path(path_type=Path))
-@click.option("--to", "target", metavar="DIR", type=click.Path(path_type=Path), default=None,
-              help="Write the unit files below this directory.")  # fmt: skip
+@_target_option
 @quiet_option
 @json_option
 @no_pager_option
@@ -99,8 +100,7 @@ def fleet(session: Session, directory: Path, target: Path | None) -> None:
 
 @take_over.command()
 @click.argument("sources", metavar="[NODE=]FILE...", nargs=-1, required=True, type=click.Path())
-@click.option("--to", "target", metavar="DIR", type=click.Path(path_type=Path), default=None,
-              help="Write the unit files below this directory.")  # fmt: skip
+@_target_option
 @quiet_option
 @json_option
 @no_pager_option
