@@ -6,7 +6,7 @@ import copy
 import pytest
 
 from synod.config.ocf import Timing
-from synod.ocf.machine import TRANSITIONS, Exit, Finished, Lifecycle, Order, Request, Run, State
+from synod.ocf.machine import TRANSITIONS, Exit, Finished, Lifecycle, PlainEffect, Request, Run, State
 
 TIMING = Timing(start_usec=4, stop_usec=3, monitor_usec=2, interval_usec=1)
 
@@ -28,10 +28,10 @@ def test_every_path(is_managed):
             is_busy = before.state not in (State.NEW, State.IDLE) and not isinstance(event, Finished)
             is_down = event == Finished(7) and history in (("monitor",), ("stop", "monitor"))
             for effect in machine.step(event, before.deadline or 0):
-                if effect is Order.KILL:
+                if effect is PlainEffect.KILL:
                     assert is_busy
                     is_busy = False
-                elif effect is Order.READY:
+                elif effect is PlainEffect.READY:
                     assert history == ("start", "monitor")
                     assert event.code in (0, 190)
                 elif isinstance(effect, Run):

@@ -56,7 +56,7 @@ class Run:
     interval_usec: int = 0
 
 
-class Order(Enum):
+class PlainEffect(Enum):
     """The effects without data."""
 
     KILL = auto()
@@ -95,7 +95,7 @@ class Exit:
 
 
 Event = Request | Finished
-Effect = Run | Order | Status | Unhealthy | Reloaded | Exit
+Effect = Run | PlainEffect | Status | Unhealthy | Reloaded | Exit
 
 
 class State(Enum):
@@ -202,13 +202,13 @@ class Lifecycle:
         if Input.STOP not in TRANSITIONS.table[self.state]:
             return None
         if self.state in self._actions:
-            self._effects.append(Order.KILL)
+            self._effects.append(PlainEffect.KILL)
         return Input.STOP
 
     def _expire(self) -> Input:
         if self.state is State.IDLE:
             return Input.MONITOR
-        self._effects.append(Order.KILL)
+        self._effects.append(PlainEffect.KILL)
         return self._finish(Finished(None))
 
     def _finish(self, result: Finished) -> Input:
@@ -239,7 +239,7 @@ class Lifecycle:
         if result.code in (SUCCESS, DEGRADED):
             self._show(Status("running" if result.code == SUCCESS else self._describe(result)))
             if self.state is State.CONFIRMING_START:
-                self._effects.append(Order.READY)
+                self._effects.append(PlainEffect.READY)
         elif self.state is State.MONITORING and self._is_managed:
             self._show(Status(self._describe(result), is_problem=True))
             self._effects.append(Unhealthy(self._describe(result)))

@@ -25,7 +25,7 @@ from synod.ocf.machine import (
     Exit,
     Finished,
     Lifecycle,
-    Order,
+    PlainEffect,
     Reloaded,
     Request,
     Run,
@@ -133,9 +133,9 @@ class Runner:
         match effect:
             case Run():
                 return self._begin(effect)
-            case Order.KILL:
+            case PlainEffect.KILL:
                 self._actions.kill()
-            case Order.READY:
+            case PlainEffect.READY:
                 with short_address(self._paths.resource_socket(self._unit)) as address:
                     Path(address).unlink(missing_ok=True)
                     self._listener.bind(address)
