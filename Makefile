@@ -32,7 +32,7 @@ demo: containers host deb ## show ordering and failover on three nodes with Post
 	@PYTHONPATH=src:tools $(PYTHON) -B -m demo --output $(BUILD)/demo
 
 .PHONY: demo-sites
-demo-sites: containers charts deb ## show a ticket that moves and fails over between two clusters (2 minutes)
+demo-sites: containers charts deb ## show a ticket that moves and fails over between two clusters (3 minutes)
 	@tools/host-setup libfaketime
 	@PYTHONPATH=src:tools $(PYTHON) -B -m demo.sites --output $(BUILD)/demo-sites
 
@@ -170,7 +170,7 @@ bench-groups: charts deb ## compare process groups with corosync: throughput, la
 
 # make bench-sites KINDS=power,frozen ROUNDS=1 injects only these two of the faults in tools/bench/sites/trial.py.
 .PHONY: bench-sites
-bench-sites: charts deb ## compare tickets with booth: failover time and overlaps in 33 faults, and planned moves (15 minutes)
+bench-sites: charts deb ## compare tickets with booth: failover time and overlaps in 33 faults, and planned moves (20 minutes)
 	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.sites --kinds "$(KINDS)" --output $(BUILD)/bench \
 		$(if $(ROUNDS),--rounds $(ROUNDS))
 
