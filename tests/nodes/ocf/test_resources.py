@@ -6,14 +6,11 @@ from collections.abc import Iterator
 import pytest
 
 from harness.cluster import Cluster, boot, join_all
+from harness.packages import RESOURCE_AGENTS
 from tests.nodes.conftest import RELEASES, deb
 
 pytestmark = pytest.mark.system
 
-PACKAGES = (
-    "resource-agents", "apache2", "curl", "kmod", "libpam-systemd", "nginx", "postgresql", "psmisc",
-    "redis-server", "rsync",
-)  # fmt: skip
 AGENTS = {
     # type: (parameters, a command that succeeds while the resource runs)
     "Dummy": ("state=/run/dummy", "test -e /run/dummy"),
@@ -82,7 +79,7 @@ RESOURCES = {
 
 @pytest.fixture(scope="module")
 def nodes() -> Iterator[Cluster]:
-    with boot("ocf", release=RELEASES[-1], packages=PACKAGES, deb=deb()) as cluster:
+    with boot("ocf", release=RELEASES[-1], packages=RESOURCE_AGENTS, deb=deb()) as cluster:
         cluster.wait_sec = 40
         cluster.everywhere("sh", "-c", PREPARE, stdin=FAULTY)
         cluster.ok("node1", "rm", "/usr/lib/ocf/resource.d/test/Rare")

@@ -1,0 +1,14 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Lists of Debian 13 packages that several labs share, because each distinct list needs an image."""
+
+from typing import Final
+
+RESOURCE_AGENTS: Final = (
+    "resource-agents", "apache2", "curl", "kmod", "libpam-systemd", "nginx", "postgresql", "psmisc",
+    "redis-server", "rsync",
+)  # fmt: skip
+"""OCF resource agents and their daemons, without any program of Pacemaker."""
+PACEMAKER_AND_POSTGRESQL: Final = (
+    "corosync", "pacemaker", "pacemaker-cli-utils", "resource-agents", "resource-agents-paf", "e2fsprogs",
+    "kmod", "libpam-systemd", "postgresql", "psmisc",
+)  # fmt: skip
