@@ -14,14 +14,18 @@ from typing import Final
 from synod.base.usec import USEC_PER_SEC, Usec, parse_span
 from synod.config.finding import Finding, finding
 from synod.config.ini import BLANKS, IniFile
-from synod.config.values import TIMEOUT_MAX, parse_timeout
+from synod.config.values import TIMEOUT_MAX, parse_boolean, parse_timeout
 
 SECTION: Final = "X-OCF"
 TEMPLATE: Final = "synod-ocf@.service"
+_ROLE_PREFIX: Final = "synod-ocf-promoted@"
 NO_AGENT: Final = "no resource agent is set"
 
 _LISTS: Final = ("Parameter", "Credential", "Meta")
-KEYS: Final = ("Agent", *_LISTS, "MonitorIntervalSec", "MonitorTimeoutSec")
+_SWITCHES: Final = ("Promotable", "Notify")
+_INTERVALS: Final = ("MonitorIntervalSec", "PromotedMonitorIntervalSec")
+_TIMEOUTS: Final = ("MonitorTimeoutSec", "PromoteTimeoutSec", "DemoteTimeoutSec", "NotifyTimeoutSec")
+KEYS: Final = ("Agent", *_LISTS, *_SWITCHES, *_INTERVALS, *_TIMEOUTS)
 _ACTION_META: Final = ("name", "interval", "timeout")
 _INTERVAL_USEC: Final = Usec(10 * USEC_PER_SEC)
 _MONITOR_USEC: Final = Usec(20 * USEC_PER_SEC)
@@ -53,6 +57,10 @@ class Timing:
     stop_usec: Usec
     monitor_usec: Usec
     interval_usec: Usec | None
+    promoted_interval_usec: Usec | None = _INTERVAL_USEC
+    promote_usec: Usec = _JOB_USEC
+    demote_usec: Usec = _JOB_USEC
+    notify_usec: Usec = _JOB_USEC
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -64,11 +72,23 @@ class Resource:
     credentials: Mapping[str, Setting]
     meta: Mapping[str, Setting]
     timing: Timing
+    is_promotable: bool
+    notifies: bool
 
 
 def is_resource(unit: str) -> bool:
     """Return whether a unit name is that of an instance of the template."""
     return unit.startswith("synod-ocf@") and unit.endswith(".service") and unit != TEMPLATE
+
+
+def is_role(unit: str) -> bool:
+    """Return whether a unit name is that of an instance of synod-ocf-promoted@.service."""
+    return unit.startswith(_ROLE_PREFIX) and is_resource(resource_of(unit))
+
+
+def resource_of(role: str) -> str:
+    """Return the unit of the resource that a role's unit promotes."""
+    return role.replace(_ROLE_PREFIX, "synod-ocf@", 1)
 
 
 def parse_resource(unit: str, files: Sequence[IniFile]) -> tuple[Resource | None, list[Finding]]:
@@ -101,18 +121,30 @@ def parse_resource(unit: str, files: Sequence[IniFile]) -> tuple[Resource | None
         )
     if errors or not found["Agent"]:
         return None, errors or [_no_agent(unit, files)]
-    interval, timeout = found["MonitorIntervalSec"].get(""), found["MonitorTimeoutSec"].get("")
-    timing = Timing(
-        start_usec=_job_timeout(files, "TimeoutStartSec"),
-        stop_usec=_job_timeout(files, "TimeoutStopSec"),
-        monitor_usec=parse_timeout(timeout.value) if timeout else _MONITOR_USEC,
-        interval_usec=_parse_interval(interval.value) if interval else _INTERVAL_USEC,
-    )
+    values = {key: settings[""].value for key, settings in found.items() if "" in settings}
     resource = Resource(
         agent=found["Agent"][""], parameters=found["Parameter"], credentials=found["Credential"],
-        meta=found["Meta"], timing=timing,
+        meta=found["Meta"], timing=_timing(values, files),
+        is_promotable=bool(parse_boolean(values.get("Promotable", ""))),
+        notifies=bool(parse_boolean(values.get("Notify", ""))),
     )  # fmt: skip
     return resource, []
+
+
+def _timing(values: Mapping[str, str], files: Sequence[IniFile]) -> Timing:
+    timeouts = {key: parse_timeout(values[key]) for key in _TIMEOUTS if key in values}
+    intervals = {key: _parse_interval(values[key]) for key in _INTERVALS if key in values}
+    interval = intervals.get("MonitorIntervalSec", _INTERVAL_USEC)
+    return Timing(
+        start_usec=_job_timeout(files, "TimeoutStartSec"),
+        stop_usec=_job_timeout(files, "TimeoutStopSec"),
+        monitor_usec=timeouts.get("MonitorTimeoutSec", _MONITOR_USEC),
+        interval_usec=interval,
+        promoted_interval_usec=intervals.get("PromotedMonitorIntervalSec", interval),
+        promote_usec=timeouts.get("PromoteTimeoutSec", _JOB_USEC),
+        demote_usec=timeouts.get("DemoteTimeoutSec", _JOB_USEC),
+        notify_usec=timeouts.get("NotifyTimeoutSec", _JOB_USEC),
+    )
 
 
 def _no_agent(unit: str, files: Sequence[IniFile]) -> Finding:
@@ -131,9 +163,12 @@ def _parse_line(key: str, text: str) -> tuple[str, str]:
             raise ValueError(
                 f"'{text[:80]}' is not ocf:PROVIDER:TYPE; write for example ocf:heartbeat:nginx"
             )
-    elif key == "MonitorIntervalSec":
+    elif key in _SWITCHES:
+        if parse_boolean(text) is None:
+            raise ValueError(f"'{text[:80]}' is not a boolean; write yes or no")
+    elif key in _INTERVALS:
         _parse_interval(text)
-    elif key == "MonitorTimeoutSec":
+    elif key in _TIMEOUTS:
         parse_timeout(text)
     else:
         raise ValueError(f"[{SECTION}] has no such key; use {'=, '.join(KEYS)}=")

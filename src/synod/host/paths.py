@@ -209,8 +209,16 @@ class Paths:
         return self.root / "usr/lib/ocf"
 
     def resource_saved(self, unit: str) -> Path:
-        """Return the file with the parameters of a synod-ocf@ unit. It exists while the resource may run."""
+        """Return the file with the parameters of a synod-ocf@ unit. It exists while the resource may run.
+
+        For a synod-ocf-promoted@ unit the file is empty, and exists while the resource may be promoted.
+        """
         return self.root / "run/synod-ocf" / unit / "saved.json"
+
+    @property
+    def crm_programs(self) -> Path:
+        """The directory of the stand-ins for Pacemaker's programs; see synod-ocf@.service(8)."""
+        return self.root / "usr/lib/synod/crm"
 
     def resource_socket(self, unit: str) -> Path:
         """Return the control socket of the runner of a synod-ocf@ unit."""

@@ -41,6 +41,8 @@ ATTRIBUTES_MAX: Final = 256
 
 _NAME = re.compile(r"[A-Za-z][A-Za-z0-9_.-]{0,62}")
 _VALUE = re.compile(r"[A-Za-z0-9_.:/+@~-]{1,128}")
+_STORED = re.compile(r"[A-Za-z0-9_.:/+@~|#,=() -]{1,512}")
+"""Resource agents pass values to ``eval`` within double quotes, so none of these is special there."""
 _NUMBER = re.compile(r"-?[0-9]{1,18}(\.[0-9]{1,9})?")
 STRATEGY: Final = "Strategy"
 """The property that selects how units are distributed over equally suitable nodes, as in Pacemaker."""
@@ -96,8 +98,17 @@ def is_of_cluster(name: str) -> bool:
 
 
 def is_attribute_value(text: str) -> bool:
-    """Return whether the text can be a value: up to 128 letters, digits and ``_.:/+@~-``."""
+    """Return whether the text can be in a condition: up to 128 letters, digits and ``_.:/+@~-``."""
     return _VALUE.fullmatch(text) is not None
+
+
+def assignment_problem(name: str, value: str) -> str:
+    """Return why an attribute cannot be set to a value, or "". An empty value is a valid removal."""
+    if is_built_in(name):
+        return f"the attribute '{name}' is built in"
+    if not is_attribute_name(name) or (value and not _STORED.fullmatch(value)):
+        return f"'{name}={value}' has an invalid attribute name or value"
+    return ""
 
 
 def is_number(text: str) -> bool:

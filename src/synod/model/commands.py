@@ -13,6 +13,7 @@ from typing import Final
 from synod.base.ids import Epoch, NodeName, UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.model.applications.inhibitors import InhibitorCommand
+from synod.model.applications.resources import ResourceCommand
 from synod.model.applications.state import ApplicationCommand
 from synod.model.files.aliases import ReportNames
 from synod.model.files.pushes import PushCommand
@@ -568,4 +569,5 @@ Command = (
     | SiteCommand
     | InhibitorCommand
     | ApplicationCommand
+    | ResourceCommand
 )

@@ -14,9 +14,7 @@ from synod.model.attributes import (
     NAME,
     ROLE,
     TICKET_PREFIX,
-    is_attribute_name,
-    is_attribute_value,
-    is_built_in,
+    assignment_problem,
 )
 from synod.model.commands import (
     FENCE_TIMEOUT_USEC,
@@ -533,7 +531,12 @@ class NodeRow:
         """The attributes that were set and apply now. Do not modify the result."""
         if not self.runtime_attributes:
             return self.attributes
-        return self.attributes | self.runtime_attributes.get(_boot_of(self.boot), {})
+        return self.attributes | self.boot_attributes
+
+    @property
+    def boot_attributes(self) -> dict[str, str]:
+        """The runtime attributes of the recorded boot. Do not modify the result."""
+        return self.runtime_attributes.get(_boot_of(self.boot), {})
 
     def attribute(self, name: str) -> str | None:
         """Return the value of a set or built-in attribute; None if the node does not have it."""
@@ -548,10 +551,8 @@ class NodeRow:
         With an incarnation, only the runtime value of its boot changes. Without one, the runtime value is
         removed too, so that the change takes effect.
         """
-        if is_built_in(name):
-            return f"the attribute '{name}' is built in"
-        if not is_attribute_name(name) or (value and not is_attribute_value(value)):
-            return f"'{name}={value}' has an invalid attribute name or value"
+        if problem := assignment_problem(name, value):
+            return problem
         values = self.runtime_attributes.get(_boot_of(incarnation), {}) if incarnation else self.attributes
         if not value:
             values.pop(name, None)

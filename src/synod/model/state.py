@@ -21,6 +21,8 @@ from synod.model import adoption
 from synod.model.adoption import Annotations
 from synod.model.applications.inhibitors import InhibitorCommand
 from synod.model.applications.node_events import NodeEvent
+from synod.model.applications.resource_rules import ResourceRules
+from synod.model.applications.resources import ResourceCommand
 from synod.model.applications.state import ApplicationCommand, Applications
 from synod.model.commands import (
     AcknowledgeAlarms,
@@ -151,14 +153,18 @@ class ClusterState:
         if isinstance(command, SetTicket | MirrorTicket | Join | InitCluster | SiteCommand):
             nodes = spread_attributes(self.sites.name, self.tickets, self.nodes)
             change = with_nodes(change, nodes, self.rows)
-        is_routine = isinstance(command, SiteCommand) and not (change.units or change.nodes)
-        if not change.refusal and not is_routine and not isinstance(command, _NoInputOfPlans):
+        is_minor = isinstance(command, SiteCommand | ResourceCommand) and not (change.units or change.nodes)
+        if not change.refusal and not is_minor and not isinstance(command, _NoInputOfPlans):
             self.revision = index
         if self.alarms and not change.refusal:
             self.alarms = uncured(self.alarms, self.rows, self.nodes, self.specs)
         if change.nodes and all(level > self.level for level in self._levels()):
             self.level = min(self._levels(), default=self.level)
         return change
+
+    def resource(self, name: str) -> ResourceRules:
+        """Return access to an OCF resource, which need not exist. It is valid until the next entry."""
+        return ResourceRules(name, self.applications.resources, self.rows, self.nodes)
 
     def _levels(self) -> Iterator[int]:
         return (row.level for row in self.nodes.values() if row.state is not NodeState.LEFT)
@@ -255,8 +261,10 @@ class ClusterState:
                 return self._change_tables(command, index)
 
     def _change_tables(
-        self, command: ApplicationCommand | InhibitorCommand | SiteCommand, index: int
+        self, command: ApplicationCommand | InhibitorCommand | SiteCommand | ResourceCommand, index: int
     ) -> Change:
+        if isinstance(command, ResourceCommand):
+            return self.resource(command.resource).apply(command)
         if isinstance(command, SiteCommand):
             return self.sites.apply(command, self.tickets, self.rows, index)
         if not isinstance(command, InhibitorCommand):

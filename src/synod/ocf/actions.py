@@ -10,7 +10,8 @@ from contextlib import suppress
 from typing import Final
 
 from synod.base.usec import USEC_PER_MSEC
-from synod.ocf.machine import Finished, Run
+from synod.ocf.peers import notify_variables
+from synod.ocf.protocol import Finished, Run
 from synod.ocf.saved import Saved
 
 KILL_SEC: Final = 1
@@ -42,8 +43,17 @@ class Actions:
     def begin(self, run: Run) -> None:
         """Start an action in a new session. Raises OSError if the resource agent cannot be executed."""
         self._reason = ""
+        meta = dict(run.meta)
+        if (notification := run.notification) is not None:
+            meta |= notify_variables(notification, self._saved.environment["OCF_RESOURCE_INSTANCE"])
+            if run.action == "notify":
+                meta["notify_type"] = "post" if notification.is_post else "pre"
+                meta["notify_operation"] = notification.operation.value
         environment = {
+            **{f"OCF_RESKEY_CRM_meta_{name}": value for name, value in meta.items()},
             **self._saved.environment,
+            "SYNOD_OCF_RUNNER": str(os.getpid()),
+            "SYNOD_OCF_ENDING": "1" if run.is_ending else "",
             "OCF_RESKEY_CRM_meta_name": run.action,
             "OCF_RESKEY_CRM_meta_timeout": str(run.timeout_usec // USEC_PER_MSEC),
             "OCF_RESKEY_CRM_meta_interval": str(run.interval_usec // USEC_PER_MSEC),

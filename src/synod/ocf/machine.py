@@ -5,167 +5,160 @@ Invariants:
 
 1. At most one action runs: each Run follows the Finished or the KILL of the previous one.
 2. Once start has been run, Exit has ``is_stopped`` only after a stop, and a monitor that said "not running".
+3. DEMOTE succeeds only after a monitor has shown that the instance is unpromoted or stopped. After a
+   promotion that has failed or was interrupted, it succeeds only after a stop.
+4. In a cluster, promote runs only after the log has accepted its pre notification.
 """
 
-from dataclasses import dataclass
+from dataclasses import replace
 from enum import Enum, auto
 from typing import Final
 
+from synod.base.clones import Notification, Operation, Role, View
 from synod.base.transitions import Transitions
 from synod.base.usec import USEC_PER_SEC, Usec, format_span
 from synod.config.ocf import Timing
-
-SUCCESS: Final = 0
-GENERIC_ERROR: Final = 1
-NOT_INSTALLED: Final = 5
-NOT_CONFIGURED: Final = 6
-NOT_RUNNING: Final = 7
-DEGRADED: Final = 190
-REFUSALS: Final = range(2, NOT_RUNNING)
-"""The exit codes of a resource agent that cannot work with these parameters, or on this node."""
-_MEANINGS: Final = {
-    0: "running", 1: "error", 2: "invalid parameter", 3: "not implemented", 4: "insufficient privileges",
-    5: "not installed", 6: "not configured", 7: "not running", 8: "promoted", 9: "promoted and failed",
-    190: "degraded", 191: "promoted and degraded",
-}  # fmt: skip
-
-
-class Request(Enum):
-    """The events without data. START or STOP is the first event; TICK is due at the deadline."""
-
-    START = auto()
-    STOP = auto()
-    RELOAD = auto()
-    TICK = auto()
-
-
-@dataclass(frozen=True)
-class Finished:
-    """The action has ended with an exit code, or with a negated signal number. None is a timeout."""
-
-    code: int | None
-    reason: str = ""
-
-
-@dataclass(frozen=True)
-class Run:
-    """Begin an action, and answer with Finished. A monitor with the interval 0 is a probe."""
-
-    action: str
-    timeout_usec: Usec
-    interval_usec: int = 0
-
-
-class PlainEffect(Enum):
-    """The effects without data."""
-
-    KILL = auto()
-    """Kill the running action. No Finished follows."""
-    READY = auto()
-
-
-@dataclass(frozen=True)
-class Status:
-    """Log a line, and show it in ``systemctl status``."""
-
-    text: str
-    is_problem: bool = False
-
-
-@dataclass(frozen=True)
-class Unhealthy:
-    """A periodic monitor has failed. Whoever manages the unit decides whether STOP follows."""
-
-    problem: str
-
-
-@dataclass(frozen=True)
-class Reloaded:
-    """The answer to RELOAD; ``problem`` is empty after a success."""
-
-    problem: str
-
-
-@dataclass(frozen=True)
-class Exit:
-    """The last effect. ``status`` is from 0 to 7."""
-
-    status: int
-    is_stopped: bool
-
-
-Event = Request | Finished
-Effect = Run | PlainEffect | Status | Unhealthy | Reloaded | Exit
+from synod.ocf.peers import Peers
+from synod.ocf.protocol import (
+    DEGRADED,
+    DEGRADED_PROMOTED,
+    FAILED_PROMOTED,
+    GENERIC_ERROR,
+    MEANINGS,
+    NOT_CONFIGURED,
+    NOT_RUNNING,
+    PROMOTED,
+    REFUSALS,
+    SUCCESS,
+    Effect,
+    Event,
+    Exit,
+    Finished,
+    PlainEffect,
+    Reply,
+    Request,
+    Run,
+    Status,
+    Unhealthy,
+)
 
 
 class State(Enum):
-    """The action that runs. NEW, IDLE and ENDED have none."""
+    """What the runner does. The states from BEFORE to AFTER belong to the first operation of the plan."""
 
     NEW = auto()
+    JOINING = auto()
+    """Waits for the first view."""
     PROBING = auto()
-    STARTING = auto()
-    CONFIRMING_START = auto()
+    BEFORE = auto()
+    """Waits until the instances have handled the pre notification."""
+    OPERATING = auto()
+    CONFIRMING = auto()
+    """Runs the monitor that shows whether the operation had its effect."""
+    AFTER = auto()
+    """Waits until the instances have handled the post notification."""
+    NOTIFYING = auto()
     IDLE = auto()
     MONITORING = auto()
     RELOADING = auto()
-    STOPPING = auto()
-    CONFIRMING_STOP = auto()
     ENDED = auto()
 
 
 class Input(Enum):
     """The step that the machine has chosen."""
 
-    START = auto()
-    DONE = auto()
+    PROCEED = auto()
+    OPERATE = auto()
+    """Begin the first operation of the plan."""
+    NOTIFY = auto()
+    BACK_TO_BEFORE = auto()
+    BACK_TO_AFTER = auto()
     MONITOR = auto()
     RELOAD = auto()
-    STOP = auto()
+    DONE = auto()
     END = auto()
 
 
-TRANSITIONS: Final = Transitions[State, Input]({
-    State.NEW: {Input.START: State.PROBING, Input.STOP: State.STOPPING},
-    State.PROBING: {Input.START: State.STARTING, Input.STOP: State.STOPPING, Input.END: State.ENDED},
-    State.STARTING: {Input.DONE: State.CONFIRMING_START, Input.STOP: State.STOPPING},
-    State.CONFIRMING_START: {Input.DONE: State.IDLE, Input.STOP: State.STOPPING},
-    State.IDLE: {Input.MONITOR: State.MONITORING, Input.RELOAD: State.RELOADING, Input.STOP: State.STOPPING},
-    State.MONITORING: {Input.DONE: State.IDLE, Input.STOP: State.STOPPING},
-    State.RELOADING: {Input.DONE: State.IDLE, Input.STOP: State.STOPPING},
-    State.STOPPING: {Input.DONE: State.CONFIRMING_STOP, Input.END: State.ENDED},
-    State.CONFIRMING_STOP: {Input.START: State.STARTING, Input.END: State.ENDED},
-    State.ENDED: {},
-})  # fmt: skip
+TRANSITIONS: Final = Transitions[State, Input](
+    {
+        State.NEW: {Input.PROCEED: State.JOINING},
+        State.JOINING: {Input.PROCEED: State.PROBING, Input.OPERATE: State.BEFORE},
+        State.PROBING: {Input.OPERATE: State.BEFORE, Input.DONE: State.IDLE, Input.END: State.ENDED},
+        State.BEFORE: {
+            Input.PROCEED: State.OPERATING,
+            Input.NOTIFY: State.NOTIFYING,
+            Input.OPERATE: State.BEFORE,
+            Input.DONE: State.IDLE,
+            Input.END: State.ENDED,
+        },
+        State.OPERATING: {
+            Input.PROCEED: State.CONFIRMING,
+            Input.OPERATE: State.BEFORE,
+            Input.END: State.ENDED,
+        },
+        State.CONFIRMING: {Input.PROCEED: State.AFTER, Input.OPERATE: State.BEFORE, Input.END: State.ENDED},
+        State.AFTER: {
+            Input.NOTIFY: State.NOTIFYING,
+            Input.OPERATE: State.BEFORE,
+            Input.DONE: State.IDLE,
+            Input.END: State.ENDED,
+        },
+        State.NOTIFYING: {
+            Input.BACK_TO_BEFORE: State.BEFORE,
+            Input.BACK_TO_AFTER: State.AFTER,
+            Input.OPERATE: State.BEFORE,
+            Input.DONE: State.IDLE,
+        },
+        State.IDLE: {
+            Input.MONITOR: State.MONITORING,
+            Input.RELOAD: State.RELOADING,
+            Input.NOTIFY: State.NOTIFYING,
+            Input.OPERATE: State.BEFORE,
+        },
+        State.MONITORING: {Input.DONE: State.IDLE, Input.OPERATE: State.BEFORE},
+        State.RELOADING: {Input.DONE: State.IDLE, Input.OPERATE: State.BEFORE},
+        State.ENDED: {},
+    }
+)
 
-_LABELS: Final = {
-    State.PROBING: "probe",
-    State.CONFIRMING_START: "monitor after start",
-    State.CONFIRMING_STOP: "monitor after stop",
+JOIN_USEC: Final = 2 * USEC_PER_SEC
+"""How long a runner waits for an agent that has accepted its connection."""
+_ENDING: Final = (Operation.DEMOTE, Operation.STOP)
+_RESTART: Final = (Operation.STOP, Operation.START)
+_HEALTHY: Final = {Role.UNPROMOTED: (SUCCESS, DEGRADED), Role.PROMOTED: (PROMOTED, DEGRADED_PROMOTED)}
+_PROMOTED_CODES: Final = (PROMOTED, FAILED_PROMOTED, DEGRADED_PROMOTED)
+_WAY_BACK: Final = {
+    State.BEFORE: Input.BACK_TO_BEFORE,
+    State.AFTER: Input.BACK_TO_AFTER,
+    State.IDLE: Input.DONE,
 }
 
 
 class Lifecycle:
-    """A base.machine.Machine. RELOAD is valid only in the state IDLE, so requests wait for their turn."""
+    """A base.machine.Machine. Each RELOAD, PROMOTE and DEMOTE gets a Reply, unless Exit comes first."""
 
-    def __init__(self, timing: Timing, *, is_managed: bool) -> None:
+    def __init__(
+        self, timing: Timing, *, is_managed: bool, node: str = "", is_promotable: bool = False,
+        notifies: bool = False,
+    ) -> None:  # fmt: skip
         """``is_managed`` says that a cluster reacts to a failed monitor; otherwise the machine stops."""
         self.state = State.NEW
         self.deadline: Usec | None = None
-        self._interval_usec = timing.interval_usec
+        self._timing = timing
         self._is_managed = is_managed
-        probe = Run("monitor", timing.monitor_usec)
-        monitor = Run("monitor", timing.monitor_usec, timing.interval_usec or USEC_PER_SEC)
-        self._actions = {
-            State.PROBING: probe,
-            State.STARTING: Run("start", timing.start_usec),
-            State.CONFIRMING_START: monitor,
-            State.MONITORING: monitor,
-            State.RELOADING: Run("reload", timing.start_usec),
-            State.STOPPING: Run("stop", timing.stop_usec),
-            # Only in a probe do resource agents expect a resource that is not running.
-            State.CONFIRMING_STOP: probe,
-        }
-        self._wants_start = False
+        self._is_promotable = is_promotable
+        self._notifies = notifies
+        self._has_peers = is_managed and (is_promotable or notifies)
+        self._peers = Peers(node)
+        self._goal = Request.START
+        """START, ADOPT or STOP."""
+        self._plan: tuple[Operation, ...] = ()
+        self._requests: tuple[Request, ...] = ()
+        """Those without a Reply."""
+        self._run: Run | None = None
+        self._way_back = Input.DONE
+        self._wait_until = self._monitored_at = self._now = Usec(0)
+        self._should_be_promoted = False
         self._was_start_refused = False
         self._exit_status = SUCCESS
         self._shown = Status("")
@@ -173,101 +166,358 @@ class Lifecycle:
 
     def step(self, event: Event, now: Usec) -> tuple[Effect, ...]:
         """Handle one event and return its effects."""
-        self._effects = []
-        if cause := self._choose(event, now):
-            self.state = TRANSITIONS.next(self.state, cause)
-            span = self._interval_usec if self.state is State.IDLE else None
-            if action := self._actions.get(self.state):
-                self._effects.append(action)
-                span = action.timeout_usec
-            self.deadline = None if span is None else Usec(now + span)
+        self._effects, self._now = [], now
+        report = None if self.state is State.NEW else self._peers.report
+        self._handle(event)
+        while self._run is None and self._advance():
+            pass
+        if self._has_peers and self._peers.report != report:
+            self._effects.insert(0, self._peers.seal(now))
         return tuple(self._effects)
 
-    def _choose(self, event: Event, now: Usec) -> Input | None:
-        match event:
-            case Finished():
-                return self._finish(event)
-            case Request.START:
-                self._wants_start = True
-                return Input.START
-            case Request.RELOAD:
-                return Input.RELOAD
-            case Request.STOP:
-                return self._stop()
-            case Request.TICK:
-                return self._expire() if self.deadline is not None and self.deadline <= now else None
+    @property
+    def _role(self) -> Role:
+        return self._peers.report.role
 
-    def _stop(self) -> Input | None:
-        self._wants_start = False
-        if Input.STOP not in TRANSITIONS.table[self.state]:
-            return None
-        if self.state in self._actions:
+    @property
+    def _is_ending(self) -> bool:
+        return bool(self._plan) and self._plan[0] in _ENDING
+
+    def _go(self, cause: Input, run: Run | None = None) -> None:
+        """Change the state, and kill the action of the old state if it still runs."""
+        if self._run is not None:
             self._effects.append(PlainEffect.KILL)
-        return Input.STOP
+        self.state, self._run, self.deadline = TRANSITIONS.next(self.state, cause), run, None
+        if run is not None:
+            meta: dict[str, str] = {}
+            if self._is_promotable or self._notifies:
+                meta["clone_max"] = str((self._peers.view or View()).clone_max)
+            if self._is_promotable and run.interval_usec:
+                meta["role"] = "Master" if self._should_be_promoted else "Slave"
+            is_ending = self._is_ending or self._goal is Request.STOP
+            self._effects.append(replace(run, meta=tuple(meta.items()), is_ending=is_ending))
+            self.deadline = Usec(self._now + run.timeout_usec)
 
-    def _expire(self) -> Input:
-        if self.state is State.IDLE:
-            return Input.MONITOR
-        self._effects.append(PlainEffect.KILL)
-        return self._finish(Finished(None))
+    # Events
 
-    def _finish(self, result: Finished) -> Input:
+    def _handle(self, event: Event) -> None:
+        match event:
+            case View():
+                self._peers.view = event
+            case Finished():
+                self._finish(event)
+            case Request.TICK:
+                if self._run is not None and self.deadline is not None and self.deadline <= self._now:
+                    self._effects.append(PlainEffect.KILL)
+                    self._finish(Finished(None))
+            case _ if self.state is State.NEW:
+                self._goal, self._wait_until = event, Usec(self._now + JOIN_USEC)
+                self._go(Input.PROCEED)
+            case Request.STOP:
+                self._stop()
+            case Request.DEMOTE:
+                self._demote()
+            case _:
+                self._requests += (event,)
+
+    def _stop(self) -> None:
+        self._goal = Request.STOP
+        if self.state is State.JOINING or (self.state is State.PROBING and self._is_promotable):
+            return  # the probe shows whether the stop needs a demotion
+        if self._is_ending:
+            self._plan = tuple(dict.fromkeys((self._plan[0], Operation.STOP)))
+        else:
+            self._tear_down(Operation.STOP)
+
+    def _demote(self) -> None:
+        """Interrupt any other work, because the node may be about to lose its lease."""
+        self._reply(Request.PROMOTE, "the promotion was canceled")
+        self._requests += (Request.DEMOTE,)
+        if self._is_ending:
+            return
+        if self._role is Role.PROMOTED:
+            # The daemon may complete an interrupted promotion later, so only a stop is proof.
+            is_promoting = self.state in (State.OPERATING, State.CONFIRMING)
+            self._tear_down(*(_RESTART if is_promoting else ()))
+            return
+        self._reply(Request.DEMOTE)
+        if self._plan == (Operation.PROMOTE,):
+            self._begin()
+
+    # Operations
+
+    def _tear_down(self, *operations: Operation) -> None:
+        self._reply(Request.RELOAD, "the reload was interrupted")
+        self._begin(*((Operation.DEMOTE,) if self._role is Role.PROMOTED else ()), *operations)
+
+    def _begin(self, *plan: Operation) -> None:
+        """Replace the plan, and announce its first operation."""
+        self._plan = plan
+        if not plan:
+            self._go(Input.DONE)
+            return
+        # pgsqlms starts a crashed primary for its recovery. That is safe only under the role's grant.
+        has_grant = self._should_be_promoted and Request.DEMOTE in self._requests
+        may_recover = plan[0] is Operation.STOP or (plan[0] is Operation.DEMOTE and has_grant)
+        if plan[0] is Operation.START:
+            self._peers.set_role(Role.STARTING)
+        self._peers.announce(plan[0], is_recovery=may_recover and self._peers.report.has_failed)
+        self._should_be_promoted = False
+        self._wait_until = Usec(self._now + self._timing.notify_usec)
+        self._go(Input.OPERATE)
+
+    def _advance(self) -> bool:
+        """Leave a state without an action if its wait is over. Else set the deadline and return False."""
+        if self.state is State.ENDED:
+            return False
+        if self.state is State.JOINING:
+            return self._join()
+        if self._role.is_active and (notification := self._peers.take_foreign()):
+            self._notify(notification)
+            return True
+        return self._serve() if self.state is State.IDLE else self._exchange()
+
+    def _join(self) -> bool:
+        if self._has_peers and self._peers.view is None and self._now < self._wait_until:
+            self.deadline = self._wait_until
+            return False
+        if self._goal is Request.STOP and not self._is_promotable:
+            self._begin(Operation.STOP)
+        else:
+            self._go(Input.PROCEED, Run("monitor", self._timing.monitor_usec))
+        return True
+
+    def _serve(self) -> bool:
+        interval = self._interval_usec
+        self.deadline = None if interval is None else Usec(self._monitored_at + interval)
+        if Request.PROMOTE in self._requests:
+            if not self._is_promotable:
+                self._reply(Request.PROMOTE, "the resource was started without Promotable=yes")
+            elif self._peers.report.has_failed:
+                self._reply(Request.PROMOTE, f"the instance has failed: {self._shown.text}")
+            elif self._role is Role.PROMOTED:
+                self._reply(Request.PROMOTE)
+            else:
+                self._begin(Operation.PROMOTE)
+        elif Request.RELOAD in self._requests:
+            self._go(Input.RELOAD, Run("reload", self._timing.start_usec))
+        elif self.deadline is not None and self.deadline <= self._now:
+            self._go(Input.MONITOR, self._monitor())
+        else:
+            return False
+        return True
+
+    def _exchange(self) -> bool:
+        """Wait for the commit of this instance's notification, handle it here, and wait for the others.
+
+        Only a promotion depends on the commit. All else must also work without a quorum.
+        """
+        peers, view, is_before = self._peers, self._peers.committed, self.state is State.BEFORE
+        must_commit = self._has_peers and is_before and self._plan[0] is Operation.PROMOTE
+        may_wait, self.deadline = self._now < self._wait_until, self._wait_until
+        if view is None and may_wait and (must_commit or peers.is_connected):
+            return False
+        if view is None and must_commit:
+            self._refuse("the cluster has not confirmed it")
+        elif view is not None and view.refusal and is_before and not self._is_ending:
+            self._refuse(view.refusal)
+        elif (own := peers.take_own()) and self._role.is_active:
+            self._notify(own)
+        elif view is not None and (awaited := self._awaited(view)) and may_wait:
+            return False
+        else:
+            if view is not None and awaited:
+                self._effects.append(Status(f"no longer waiting for {', '.join(awaited)}", is_lasting=False))
+            (self._operate if is_before else self._complete)()
+        return True
+
+    def _awaited(self, view: View) -> tuple[str, ...]:
+        """Before the first promotion, also wait for the other starts, which set their scores."""
+        has_started = self.state is State.AFTER and self._plan[0] is Operation.START
+        is_first = has_started and self._is_promotable and not view.members.promoted
+        return (view.awaited if self._notifies else ()) + (view.members.starting if is_first else ())
+
+    def _refuse(self, reason: str) -> None:
+        if self._plan[0] is Operation.PROMOTE:
+            self._reply(Request.PROMOTE, f"the instance was not promoted: {reason}")
+            self._begin()
+        else:
+            self._fail(NOT_CONFIGURED, reason)
+            self._end(is_stopped=True)
+
+    def _notify(self, notification: Notification) -> None:
+        if self._notifies:
+            self._way_back = _WAY_BACK[self.state]
+            self._go(Input.NOTIFY, Run("notify", self._timing.notify_usec, notification=notification))
+        else:
+            self._peers.acknowledge()
+
+    def _operate(self) -> None:
+        operation, timing = self._plan[0], self._timing
+        timeout = {
+            Operation.START: timing.start_usec, Operation.PROMOTE: timing.promote_usec,
+            Operation.DEMOTE: timing.demote_usec, Operation.STOP: timing.stop_usec,
+        }[operation]  # fmt: skip
+        if operation is Operation.PROMOTE:
+            self._should_be_promoted = True
+            self._peers.set_role(Role.PROMOTED)
+        notification = self._peers.report.notification if self._notifies else None
+        self._go(Input.PROCEED, Run(operation.value, timeout, notification=notification))
+
+    def _complete(self) -> None:
+        operation, *rest = self._plan
+        if operation is Operation.START:
+            self._become_ready()
+        elif operation is Operation.PROMOTE:
+            self._reply(Request.PROMOTE)
+        elif Operation.STOP not in rest:
+            self._reply(Request.DEMOTE)
+        if operation is Operation.STOP and not rest:
+            self._end(is_stopped=True)
+        else:
+            self._begin(*rest)
+
+    def _become_ready(self) -> None:
+        self._peers.settle()
+        self._effects.append(PlainEffect.READY)
+
+    # The results of actions
+
+    def _finish(self, result: Finished) -> None:
+        text, code, self._run = self._describe(result), result.code, None
+        if self.state in (State.PROBING, State.CONFIRMING, State.MONITORING):
+            self._monitored_at = self._now
+            if self._is_promotable and code in _PROMOTED_CODES:
+                self._peers.set_role(Role.PROMOTED, has_failed=self._peers.report.has_failed)
         match self.state:
             case State.PROBING:
-                return self._probed(result)
-            case State.STARTING:
-                self._wants_start, self._was_start_refused = False, result.code in REFUSALS
-                return Input.DONE if result.code == SUCCESS else self._fail(result)
-            case State.CONFIRMING_START | State.MONITORING:
-                return self._monitored(result)
+                self._probed(code, text)
+            case State.OPERATING:
+                self._operated(code, text)
+            case State.CONFIRMING:
+                self._confirmed(code, text)
+            case State.MONITORING:
+                self._monitored(code, text)
             case State.RELOADING:
-                self._effects.append(Reloaded("" if result.code == SUCCESS else self._describe(result)))
-                return Input.DONE
-            case _:
-                return self._stopped(result)
+                self._reply(Request.RELOAD, "" if code == SUCCESS else text)
+                self._go(Input.DONE)
+            case _:  # as in Pacemaker, a notification cannot fail an operation
+                if code != SUCCESS:
+                    self._effects.append(Status(text, is_lasting=False))
+                self._peers.acknowledge()
+                self._go(self._way_back)
 
-    def _probed(self, result: Finished) -> Input:
-        if result.code == NOT_RUNNING:
-            return Input.START
-        if result.code in REFUSALS:
-            self._fail(result)
-            return self._end(is_stopped=True)
-        self._show(Status(f"{self._describe(result)}; stopping the resource before its start"))
-        return Input.STOP
-
-    def _monitored(self, result: Finished) -> Input:
-        if result.code in (SUCCESS, DEGRADED):
-            self._show(Status("running" if result.code == SUCCESS else self._describe(result)))
-            if self.state is State.CONFIRMING_START:
-                self._effects.append(PlainEffect.READY)
-        elif self.state is State.MONITORING and self._is_managed:
-            self._show(Status(self._describe(result), is_problem=True))
-            self._effects.append(Unhealthy(self._describe(result)))
+    def _probed(self, code: int | None, text: str) -> None:
+        role = Role.PROMOTED if self._role is Role.PROMOTED else Role.UNPROMOTED
+        if code != NOT_RUNNING:
+            self._peers.set_role(role, has_failed=code not in _HEALTHY[role])
+        if self._goal is Request.STOP:
+            self._tear_down(Operation.STOP)
+        elif code == NOT_RUNNING:
+            self._begin(Operation.START)
+        elif code in REFUSALS:
+            self._fail(code, text)
+            self._end(is_stopped=True)
+        elif self._goal is Request.ADOPT and code in _HEALTHY[role]:
+            self._should_be_promoted = role is Role.PROMOTED
+            self._accept_if_healthy(code, text)
+            self._become_ready()
+            self._begin()
         else:
-            return self._fail(result)
-        return Input.DONE
+            self._show(Status(f"{text}; stopping the resource before its start"))
+            self._tear_down(*_RESTART)
 
-    def _stopped(self, result: Finished) -> Input:
-        if self.state is State.STOPPING:
-            # Many resource agents validate before both actions. A wrong parameter must not block the unit.
-            if result.code == SUCCESS or (self._was_start_refused and result.code in REFUSALS):
-                return Input.DONE
-        elif result.code == NOT_RUNNING:
+    def _operated(self, code: int | None, text: str) -> None:
+        operation = self._plan[0]
+        if operation is Operation.START:
+            self._was_start_refused = code in REFUSALS
+        # Many resource agents validate before each action. A wrong parameter must not block the unit.
+        is_excused = operation is Operation.STOP and self._was_start_refused and code in REFUSALS
+        if code != SUCCESS and not is_excused:
+            self._operation_failed(code, text)
+        elif operation is Operation.STOP:  # only in a probe do resource agents expect a stopped resource
+            self._go(Input.PROCEED, Run("monitor", self._timing.monitor_usec))
+        else:
+            self._go(Input.PROCEED, self._monitor())
+
+    def _confirmed(self, code: int | None, text: str) -> None:
+        operation = self._plan[0]
+        if code == NOT_RUNNING and operation is Operation.STOP:
+            self._peers.set_role(Role.STOPPED)
             if not self._shown.is_problem:
                 self._show(Status("stopped"))
-            return Input.START if self._wants_start else self._end(is_stopped=True)
-        self._fail(result, "; the resource may still be running")
-        return self._end(is_stopped=False)
+        elif code == NOT_RUNNING and operation is Operation.DEMOTE:  # pgsql demotes by a stop
+            self._peers.set_role(Role.UNPROMOTED, has_failed=True)
+            self._show(Status("the demotion has stopped the instance"))
+        elif operation is Operation.STOP or not self._accept_if_healthy(code, text):
+            self._operation_failed(code, text)
+            return
+        self._peers.announce_success()
+        self._wait_until = Usec(self._now + self._timing.notify_usec)
+        self._go(Input.PROCEED)
 
-    def _fail(self, result: Finished, consequence: str = "") -> Input:
-        code = result.code or GENERIC_ERROR
-        self._exit_status = self._exit_status or (code if SUCCESS < code <= NOT_RUNNING else GENERIC_ERROR)
-        self._show(Status(self._describe(result) + consequence, is_problem=True))
-        return Input.STOP
+    def _operation_failed(self, code: int | None, text: str) -> None:
+        self._peers.set_role(self._role, has_failed=True)
+        match self._plan[0]:
+            case Operation.START:
+                self._fail(code, text)
+                self._tear_down(Operation.STOP)
+            case Operation.PROMOTE:
+                self._show(Status(f"{text}; restarting the instance", is_problem=True))
+                self._reply(Request.PROMOTE, text)
+                self._tear_down(*_RESTART)
+            case Operation.DEMOTE:
+                self._show(Status(f"{text}; stopping the instance", is_problem=True))
+                self._begin(*(self._plan[1:] or _RESTART))
+            case Operation.STOP:
+                self._fail(code, f"{text}; the resource may still be running")
+                self._end(is_stopped=False)
 
-    def _end(self, *, is_stopped: bool) -> Input:
+    def _monitored(self, code: int | None, text: str) -> None:
+        if not self._accept_if_healthy(code, text):
+            self._peers.set_role(self._role, has_failed=True)
+            if not self._is_managed:
+                self._fail(code, text)
+                self._tear_down(Operation.STOP)
+                return
+            self._show(Status(text, is_problem=True))
+            self._effects.append(Unhealthy(text))
+        self._go(Input.DONE)
+
+    def _accept_if_healthy(self, code: int | None, text: str) -> bool:
+        """Return whether a monitor shows the role that the instance should have. If so, record that."""
+        role = Role.PROMOTED if self._should_be_promoted else Role.UNPROMOTED
+        if code not in _HEALTHY[role]:
+            return False
+        self._peers.set_role(role)
+        healthy = role.value if self._is_promotable else "running"
+        self._show(Status(healthy if code in (SUCCESS, PROMOTED) else text))
+        return True
+
+    @property
+    def _interval_usec(self) -> Usec | None:
+        return (
+            self._timing.promoted_interval_usec if self._should_be_promoted else self._timing.interval_usec
+        )
+
+    def _monitor(self) -> Run:
+        return Run("monitor", self._timing.monitor_usec, self._interval_usec or USEC_PER_SEC)
+
+    def _reply(self, request: Request, problem: str = "") -> None:
+        if request in self._requests:
+            self._requests = tuple(one for one in self._requests if one is not request)
+            self._effects.append(Reply(request, problem))
+
+    def _fail(self, code: int | None, text: str) -> None:
+        status = code if code is not None and SUCCESS < code <= NOT_RUNNING else GENERIC_ERROR
+        self._exit_status = self._exit_status or status
+        self._show(Status(text, is_problem=True))
+
+    def _end(self, *, is_stopped: bool) -> None:
+        """Without a runner, the instance answers no notification. The grant covers a remaining role."""
+        self._peers.set_role(Role.STOPPED)
         self._effects.append(Exit(self._exit_status, is_stopped))
-        return Input.END
+        self._go(Input.END)
 
     def _show(self, status: Status) -> None:
         if status != self._shown:
@@ -275,11 +525,13 @@ class Lifecycle:
             self._effects.append(status)
 
     def _describe(self, result: Finished) -> str:
-        run = self._actions[self.state]
-        label = _LABELS.get(self.state, run.action)
+        assert self._run is not None
+        label = "probe" if self.state is State.PROBING else self._run.action
+        if self.state is State.CONFIRMING:
+            label = f"monitor after {self._plan[0]}"
         if result.code is None:
-            return f"{label} timed out after {format_span(run.timeout_usec)}"
+            return f"{label} timed out after {format_span(self._run.timeout_usec)}"
         if result.code < 0:
             return f"{label} was killed by signal {-result.code}"
-        text = f"{label} exited with {result.code} ({_MEANINGS.get(result.code, 'error')})"
+        text = f"{label} exited with {result.code} ({MEANINGS.get(result.code, 'error')})"
         return f"{text}: {result.reason}" if result.reason else text

@@ -5,12 +5,13 @@ Usage:
     synod-ocf run UNIT      start the resource, monitor it, and stop it at SIGTERM
     synod-ocf reload UNIT   have the runner reload the resource
     synod-ocf stop UNIT     stop a resource that its runner has left behind
+    synod-ocf promote ROLE  have the runner promote its instance; ROLE is a synod-ocf-promoted@ unit
+    synod-ocf demote ROLE   have the runner demote it
 """
 
 import os
 import select
 import signal
-import socket
 import sys
 from contextlib import suppress
 from typing import Final
@@ -18,14 +19,15 @@ from typing import Final
 from synod.base.errors import ConfigError
 from synod.base.exits import ExitStatus
 from synod.base.ids import is_unit_name
-from synod.config.ocf import is_resource
+from synod.config.ocf import is_resource, is_role
 from synod.host.paths import Paths
-from synod.ocf import saved
+from synod.ocf import requests, saved
 from synod.ocf.actions import log
-from synod.ocf.machine import GENERIC_ERROR, NOT_CONFIGURED, NOT_INSTALLED, SUCCESS, Request
-from synod.ocf.runner import PACKET_BYTES, Runner, short_address, show
+from synod.ocf.protocol import GENERIC_ERROR, NOT_CONFIGURED, NOT_INSTALLED, SUCCESS, Request
+from synod.ocf.runner import Runner, show
 
-USAGE: Final = "usage: synod-ocf run|reload|stop synod-ocf@NAME.service; see synod-ocf@.service(8)"
+USAGE: Final = "usage: synod-ocf run|reload|stop|promote|demote UNIT; see synod-ocf@.service(8)"
+_REQUESTS: Final = {"reload": requests.reload, "promote": requests.promote, "demote": requests.demote}
 
 
 def main() -> int:
@@ -33,12 +35,14 @@ def main() -> int:
     match sys.argv[1:]:
         case ["run" | "reload" | "stop" as verb, unit] if is_unit_name(unit) and is_resource(unit):
             paths = Paths.from_environment()
+        case ["promote" | "demote" as verb, unit] if is_unit_name(unit) and is_role(unit):
+            paths = Paths.from_environment()
         case _:
             log(USAGE)
             return ExitStatus.USAGE
     try:
-        if verb == "reload":
-            return _reload(unit, paths)
+        if verb in _REQUESTS:
+            return _REQUESTS[verb](unit, paths)
         return (_run if verb == "run" else _stop)(unit, paths, _catch_termination())
     except ConfigError as error:
         show(str(error), is_problem=True)
@@ -87,16 +91,3 @@ def _drive(runner: Runner, first: Request, unit: str, paths: Paths) -> int:
         with suppress(OSError):
             paths.resource_saved(unit).parent.rmdir()
     return end.status
-
-
-def _reload(unit: str, paths: Paths) -> int:
-    """Wait without a timeout: the runner's actions have one, and so has the job."""
-    with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as runner:
-        with short_address(paths.resource_socket(unit)) as address:
-            runner.connect(address)
-        runner.send(b"reload")
-        reply = runner.recv(PACKET_BYTES).decode(errors="replace")
-    if reply == "ok":
-        return SUCCESS
-    log(reply or "The resource was stopped during its reload.")
-    return GENERIC_ERROR

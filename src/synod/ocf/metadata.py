@@ -45,9 +45,13 @@ class MetadataCheck:
             yield agent.finding(unit.name, "resource-agent", f"{agent.value} {metadata}")
             return
         yield from _parameters(unit.name, resource, metadata)
-        if "promote" in metadata.actions:
-            message = f"{agent.value} has roles, but the unit never promotes it"
-            yield agent.finding(unit.name, "resource-roles", message, "use it only without replication")
+        if resource.is_promotable and "promote" not in metadata.actions:
+            yield agent.finding(
+                unit.name, "resource-roles", f"{agent.value} has no roles", "remove Promotable="
+            )
+        elif resource.is_promotable and not resource.notifies and "notify" in metadata.actions:
+            message = f"{agent.value} takes notifications, and may need them to change its role"
+            yield agent.finding(unit.name, "resource-roles", message, "add Notify=yes")
 
     def _read(self, agent: Setting) -> Metadata | str:
         """Return the metadata, or the end of a sentence that says why there is none."""

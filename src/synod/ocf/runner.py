@@ -5,39 +5,40 @@ Another process of root asks for an action on the control socket. It sends the a
 and receives "ok" or the problem.
 """
 
-import json
 import os
 import select
 import socket
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
+from synod.base.clones import Report
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.host.paths import Paths
 from synod.ocf.actions import KILL_SEC, Actions, log
-from synod.ocf.machine import (
+from synod.ocf.agent_link import AgentLink
+from synod.ocf.machine import Lifecycle, State
+from synod.ocf.protocol import (
     NOT_INSTALLED,
     Effect,
     Event,
     Exit,
     Finished,
-    Lifecycle,
     PlainEffect,
-    Reloaded,
+    Reply,
     Request,
     Run,
-    State,
     Status,
     Unhealthy,
 )
 from synod.ocf.saved import Saved
 
 PACKET_BYTES: Final = 4096
+_REQUESTS: Final = {b"reload": Request.RELOAD, b"promote": Request.PROMOTE, b"demote": Request.DEMOTE}
 _PEER_SEC: Final = 1
-"""How long the agent or a client may take to send. A stop of the resource waits meanwhile."""
+"""How long a client may take to send. A stop of the resource waits meanwhile."""
 _MARGIN_USEC: Final = (KILL_SEC + 4) * USEC_PER_SEC
 """systemd waits this much longer than an action may take, so that the runner can handle the timeout."""
 
@@ -67,6 +68,11 @@ def short_address(path: Path) -> Iterator[str]:
         os.close(directory)
 
 
+def _answer(client: socket.socket, text: str) -> None:
+    with client, suppress(OSError):
+        client.send(text.encode())
+
+
 def _now() -> Usec:
     return Usec(time.monotonic_ns() // 1000)  # the clock of select() and of systemd's timeouts
 
@@ -80,30 +86,40 @@ class Runner:
         self._saved = saved
         self._paths = paths
         self._terminated: int | None = terminated
-        self._machine = Lifecycle(saved.timing, is_managed=(paths.configuration / "member").exists())
+        self._machine = Lifecycle(
+            saved.timing, is_managed=(paths.configuration / "member").exists(), node=saved.node,
+            is_promotable=saved.is_promotable, notifies=saved.notifies,
+        )  # fmt: skip
+        self._agent = AgentLink(paths.agent_socket, unit)
         self._actions = Actions(saved)
         self._listener = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-        self._client: socket.socket | None = None
+        self._clients: list[tuple[Request, socket.socket]] = []
 
     def run(self, first: Request) -> Exit:
-        """Begin with START or STOP, and return the last effect. Raises OSError."""
+        """Begin with START, ADOPT or STOP, and return the last effect. Raises OSError."""
         event: Event | None = first
-        with self._listener:
+        with self._listener, closing(self._agent):
             while True:
                 effects, event = self._machine.step(event or self._wait(), _now()), None
                 for effect in effects:
                     if isinstance(effect, Exit):
                         return effect
                     event = self._execute(effect) or event
+                if self._machine.state not in (State.IDLE, State.MONITORING):
+                    remaining = max((self._machine.deadline or 0) - _now(), 0)
+                    notify(f"EXTEND_TIMEOUT_USEC={remaining + _MARGIN_USEC}")
 
     def _wait(self) -> Event:
-        actions, deadline = self._actions, self._machine.deadline
-        listener = self._listener.fileno() if self._machine.state is State.IDLE else None
-        watched = [
-            one for one in (actions.output, actions.pidfd, self._terminated, listener) if one is not None
-        ]
+        actions, agent = self._actions, self._agent
+        if view := agent.take_view(_now()):
+            return view
+        listener = self._listener.fileno() if self._listener.getsockname() else None
+        watched = (actions.output, actions.pidfd, self._terminated, listener, agent.descriptor)
+        deadline = min(
+            (one for one in (self._machine.deadline, agent.deadline) if one is not None), default=None
+        )
         timeout = None if deadline is None else max(deadline - _now(), 0) / USEC_PER_SEC
-        ready = select.select(watched, [], [], timeout)[0]
+        ready = select.select([one for one in watched if one is not None], [], [], timeout)[0]
         if actions.output in ready:
             actions.copy_output()
         if self._terminated in ready:
@@ -114,19 +130,20 @@ class Runner:
         return self._accept() if listener in ready else Request.TICK
 
     def _accept(self) -> Request:
-        self._client = self._listener.accept()[0]
-        self._client.settimeout(_PEER_SEC)
+        client = self._listener.accept()[0]
+        client.settimeout(_PEER_SEC)
         with suppress(OSError):
-            if self._client.recv(PACKET_BYTES) == b"reload":
-                return Request.RELOAD
-        self._reply("the runner does not know this request")
+            if request := _REQUESTS.get(client.recv(PACKET_BYTES)):
+                self._clients.append((request, client))
+                return request
+        _answer(client, "the runner does not know this request")
         return Request.TICK
 
-    def _reply(self, text: str) -> None:
-        if self._client is not None:
-            with self._client, suppress(OSError):
-                self._client.send(text.encode())
-        self._client = None
+    def _reply(self, request: Request, text: str) -> None:
+        for asked, client in self._clients:
+            if asked is request:
+                _answer(client, text)
+        self._clients = [pair for pair in self._clients if pair[0] is not request]
 
     def _execute(self, effect: Effect) -> Finished | None:
         agent = self._saved.agent
@@ -135,24 +152,26 @@ class Runner:
                 return self._begin(effect)
             case PlainEffect.KILL:
                 self._actions.kill()
-            case PlainEffect.READY:
+            case PlainEffect.READY if not self._listener.getsockname():  # else the runner has restarted it
                 with short_address(self._paths.resource_socket(self._unit)) as address:
                     Path(address).unlink(missing_ok=True)
                     self._listener.bind(address)
                 self._listener.listen()
                 notify("READY=1")
+            case Status(text, is_lasting=False):
+                log(f"{agent.value}: {text}")
             case Status(text, is_problem):
                 place = f"{agent.file}:{agent.line}: " if is_problem else ""
                 show(f"{place}{agent.value}: {text}", is_problem=is_problem)
             case Unhealthy(problem):
-                self._report(problem)
-            case Reloaded(problem):
-                self._reply(f"{agent.value}: {problem}" if problem else "ok")
+                self._agent.report_failure(problem)
+            case Report():
+                self._agent.send(effect, _now())
+            case Reply(request, problem):
+                self._reply(request, f"{agent.value}: {problem}" if problem else "ok")
         return None
 
     def _begin(self, run: Run) -> Finished | None:
-        if self._machine.state is not State.MONITORING:
-            notify(f"EXTEND_TIMEOUT_USEC={run.timeout_usec + _MARGIN_USEC}")
         try:
             self._actions.begin(run)
         except OSError as error:
@@ -160,15 +179,3 @@ class Runner:
                 raise  # the action may have begun; systemd ends it, and ExecStopPost= stops the resource
             return Finished(NOT_INSTALLED, f"cannot execute {self._saved.program}: {error.strerror}")
         return None
-
-    def _report(self, problem: str) -> None:
-        """Have the agent recover the unit. If it does not, the next failed monitor repeats the report.
-
-        An exit would stop the resource before the units that require it, and even during a pause.
-        """
-        request = {"method": "health-check-failed", "params": {"unit": self._unit, "reason": problem}}
-        with socket.socket(socket.AF_UNIX) as agent, suppress(OSError):
-            agent.settimeout(_PEER_SEC)
-            agent.connect(str(self._paths.agent_socket))
-            agent.sendall(json.dumps(request).encode() + b"\n")
-            agent.recv(PACKET_BYTES)

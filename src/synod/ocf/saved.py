@@ -35,6 +35,9 @@ class Saved:
     environment: Mapping[str, str]
     secrets: list[str]
     timing: Timing
+    node: str = ""
+    is_promotable: bool = False
+    notifies: bool = False
 
 
 def program_of(agent: Setting, paths: Paths) -> Path:
@@ -66,15 +69,35 @@ def configure(unit: str, paths: Paths, inherited: Mapping[str, str]) -> Saved:
     resource = _read_resource(unit, paths)
     secrets = {name: _read_credential(name, one, inherited) for name, one in resource.credentials.items()}
     values = {name: one.value for name, one in resource.parameters.items()} | secrets
-    values |= {f"CRM_meta_{name}": one.value for name, one in resource.meta.items()}
+    node = _node_name(paths)
+    values |= {f"CRM_meta_{name}": value for name, value in _meta(resource, node).items()}
     environment = {name: value for name, value in inherited.items() if name not in _RUNNER_ONLY}
     environment["XDG_SESSION_CLASS"] = "none"  # else pam_systemd moves what su starts out of the unit
+    environment["HA_SBIN_DIR"] = str(paths.crm_programs)
+    environment["PATH"] = f"{paths.crm_programs}:{inherited.get('PATH', os.defpath)}"
     environment |= api_environment(resource.agent, split_name(unit).instance or "", paths)
     environment |= {f"OCF_RESKEY_{name}": value for name, value in values.items()}
     return Saved(
         agent=resource.agent, program=str(program_of(resource.agent, paths)), environment=environment,
-        secrets=list(secrets.values()), timing=resource.timing,
+        secrets=list(secrets.values()), timing=resource.timing, node=node,
+        is_promotable=resource.is_promotable, notifies=resource.notifies,
     )  # fmt: skip
+
+
+def _node_name(paths: Paths) -> str:
+    try:
+        return (paths.configuration / "member").read_text(encoding="utf-8").split()[1]
+    except (FileNotFoundError, IndexError):
+        return os.uname().nodename
+
+
+def _meta(resource: Resource, node: str) -> dict[str, str]:
+    meta = {"on_node": node}
+    if resource.is_promotable or resource.notifies:
+        meta |= {"clone_node_max": "1", "globally_unique": "false", "notify": str(resource.notifies).lower()}
+    if resource.is_promotable:
+        meta |= {"promotable": "true", "master_max": "1", "master_node_max": "1"}
+    return meta | {name: one.value for name, one in resource.meta.items()}
 
 
 def _read_resource(unit: str, paths: Paths) -> Resource:

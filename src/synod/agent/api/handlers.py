@@ -16,6 +16,7 @@ from synod.agent.api.snapshots import ChangeWaits, snapshot
 from synod.agent.applications.groups import GROUP_METHODS, GroupService
 from synod.agent.applications.locks import LOCK_METHODS, LockService
 from synod.agent.applications.recovery import RECOVERY_METHODS, RecoveryService
+from synod.agent.applications.resources import RESOURCE_METHODS, ResourceService
 from synod.agent.local.control_socket import Client, Json
 from synod.agent.local.health import check_settings
 from synod.agent.local.jobs import JobRunner
@@ -121,6 +122,7 @@ class Handlers:
         self._leaving: dict[int, None] = {}
         """The clients of ``leave``. Their success is reported only after the membership was deleted."""
         self._groups = GroupService(lambda: agent.member)
+        self._resources: ResourceService | None = None
         self._precedence = GateFirst(agent.jobs.gated)
         self._change_waits = ChangeWaits()
         self._long_waits = LongWaits(
@@ -231,6 +233,9 @@ class Handlers:
             elif method in GROUP_METHODS:
                 self._groups.serve(self._agent.require_member(), client, method, params)
                 return
+            elif method in RESOURCE_METHODS:
+                self._resource_service().serve(client, method, params)
+                return
             elif method in RECOVERY_METHODS:
                 self._agent.require_member()
                 await self._agent.events.serve(client, method, params)
@@ -247,6 +252,11 @@ class Handlers:
         except SynodError as error:
             client.answer(error.exit_status, str(error))
         self._long_waits.watch(client)
+
+    def _resource_service(self) -> ResourceService:
+        if self._resources is None or self._resources.member is not self._agent.member:
+            self._resources = ResourceService(self._agent.require_member())
+        return self._resources
 
     async def _ask_degraded_mode(
         self, degraded_mode: DegradedMode, client: Client, method: str, params: Params

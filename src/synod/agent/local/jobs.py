@@ -16,7 +16,7 @@ from synod.agent.local.parts import Parts
 from synod.base.errors import IndefiniteError, SynodError
 from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
-from synod.config.ocf import is_resource
+from synod.config.ocf import is_resource, is_role
 from synod.engine.protocol.effects import RefreshUnit, RunJob
 from synod.engine.protocol.events import Event, JobDone, StopPropagated, UnitObserved, UnitRefreshed
 from synod.host.paths import Paths
@@ -55,7 +55,7 @@ def local_unit(state: UnitState) -> LocalUnit:
         except IndefiniteError:
             populated = True  # without proof that the cgroup is empty, assume that it is not
     is_incomplete, has_failed_teardown = state.is_stop_incomplete, state.has_failed_teardown
-    if state.active_state == "failed" and is_resource(state.unit):
+    if state.active_state == "failed" and (is_resource(state.unit) or is_role(state.unit)):
         is_incomplete = has_failed_teardown = _may_resource_run(state.unit)
     return LocalUnit(
         unit=state.unit,
@@ -76,7 +76,7 @@ def local_unit(state: UnitState) -> LocalUnit:
 
 
 def _may_resource_run(unit: UnitName) -> bool:
-    """Whether no monitor has confirmed the stop of an OCF resource (docs/safety.md, 2.2).
+    """Whether no monitor has confirmed the stop or demotion of an OCF resource (docs/safety.md, 2.2).
 
     The exit status of its ExecStopPost= would not do, because PID 1 forgets that at a daemon-reload.
     """

@@ -3,16 +3,24 @@
 
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Final
 
+from synod.base.ids import UnitName
 from synod.config.finding import Finding, finding
 from synod.config.load import LoadedUnit
-from synod.config.ocf import NO_AGENT, SECTION, is_resource, parse_resource
+from synod.config.ocf import NO_AGENT, SECTION, is_resource, is_role, parse_resource, resource_of
 from synod.config.verify.files import DROPIN
 from synod.config.verify.view import View, at_assignment
 
+_FORGETFUL_KEYS: Final = {
+    "Restart": "remove it; the cluster restarts the unit",
+    "ExecCondition": "use ExecStartPre=, or a condition in [Unit]",
+}
+"""With these keys, a unit can go from failed to inactive although its resource may still run."""
+
 
 def resource(view: View, unit: LoadedUnit) -> Iterator[Finding]:
-    """Report an invalid or misplaced [X-OCF] section, and Restart= of an exclusive resource."""
+    """Report an invalid or misplaced [X-OCF] section, and settings that would hide a failed stop."""
     if not is_resource(unit.name):
         message = f"[{SECTION}] is ignored, because the unit is no instance of synod-ocf@.service"
         for file in unit.files:
@@ -21,10 +29,17 @@ def resource(view: View, unit: LoadedUnit) -> Iterator[Finding]:
     elif not unit.is_masked:
         errors = parse_resource(unit.name, unit.files)[1]
         yield from (one for one in errors if one.message != NO_AGENT or _is_configured(view, unit))
-        spec = view.spec(unit.name)
-        if spec is not None and spec.is_exclusive and unit.value("Service", "Restart") not in ("", "no"):
-            message, hint = "systemd would forget a failed stop", "remove it; the cluster restarts the unit"
-            yield at_assignment(unit, "bad-resource", "Service", "Restart", message, hint=hint)
+    spec = view.spec(unit.name)
+    if (is_resource(unit.name) or is_role(unit.name)) and spec is not None and spec.is_exclusive:
+        for key, hint in _FORGETFUL_KEYS.items():
+            if unit.value("Service", key) not in ("", "no"):
+                message = "systemd would forget a failed stop"
+                yield at_assignment(unit, "bad-resource", "Service", key, message, hint=hint)
+    if is_role(unit.name) and (base := view.units.get(UnitName(resource_of(unit.name)))) is not None:
+        parsed = parse_resource(base.name, base.files)[0]
+        if parsed is not None and not parsed.is_promotable:
+            message = f"{base.name} has no roles"
+            yield parsed.agent.finding(unit.name, "bad-resource", message, "add Promotable=yes")
 
 
 def _is_configured(view: View, unit: LoadedUnit) -> bool:

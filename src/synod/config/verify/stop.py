@@ -15,7 +15,7 @@ from synod.config.load import LoadedUnit
 from synod.config.specifiers import split_name
 from synod.config.verify.view import at_annotation, at_assignment
 
-SHIPPED_TEMPLATES: Final = ("synod-address@.service", "synod-ocf@.service")
+SHIPPED_TEMPLATES: Final = ("synod-address@.service", "synod-ocf@.service", "synod-ocf-promoted@.service")
 """The annotated units that Synod ships."""
 
 _STOP_KEYS: Final = ("TimeoutStopSec", "TimeoutSec")

@@ -6,6 +6,7 @@ changing anything, so that any node can explain why the unit has no grant.
 """
 
 from collections.abc import Iterable
+from dataclasses import replace
 from typing import Final
 
 from synod.base.ids import NodeName, UnitName
@@ -15,7 +16,7 @@ from synod.model.attributes import inhibit_max_usec
 from synod.model.commands import NodeState
 from synod.model.rows import Row, barred
 from synod.model.spec import UnitSpec
-from synod.planner.units.constraints import refusal, required_partners
+from synod.planner.units.constraints import obstacles, refusal, required_partners
 from synod.planner.units.placer import Placer
 from synod.planner.units.plan import plan
 from synod.planner.units.score import Table
@@ -62,6 +63,24 @@ class Eligibility:
         partners = map(self._view.row, required_partners(state, row.spec))
         is_leaving = any(grant.is_revoked for other in partners for grant in other.grants.values())
         return is_leaving or plan(state, [row.unit]) is not None
+
+    def awaits_score(self, row: Row) -> bool:
+        """Whether only Where= keeps a colocated unit off a node, and tests an attribute of Prefer=@.
+
+        Such an attribute is a measurement, such as a promotion score. A monitor may set it at any moment.
+        """
+        state, spec = self._view.state, row.spec
+        if spec is None or not spec.colocate_with:
+            return False
+        measured = [one.attribute for one in spec.prefer if one.is_measure]
+        if not any(one.attribute in measured for one in spec.where):
+            return False
+        placed = self._placed(self._relevant(row.unit))
+        return any(
+            [one.text for one in obstacles(state, row, node, placed)] == [barred(spec, node)]
+            and not barred(replace(spec, where=()), node)
+            for node in state.nodes.values()
+        )
 
     def inhibition(self, unit: UnitName) -> str:
         """Return a clause that begins with "waits" if inhibitors delay a unit's takeover, or ""."""

@@ -522,7 +522,8 @@ class StartCheck:
             return CheckResult(Outlook.WAITING, f"{unit} waits for {home}, which was shut down; {hint}")
         if all(refusals.values()) and not self.eligibility.awaits_group(row):
             reasons = "; ".join(f"{node}: {text}" for node, text in refusals.items())
-            return CheckResult(Outlook.UNSATISFIABLE, f"no node may run {unit} ({reasons})")
+            outlook = Outlook.WAITING if self.eligibility.awaits_score(row) else Outlook.UNSATISFIABLE
+            return CheckResult(outlook, f"no node may run {unit} ({reasons})")
         progress = self.eligibility.inhibition(unit) or "is being placed"
         return CheckResult(Outlook.WAITING, f"{unit} {progress}")
 

@@ -10,6 +10,7 @@ from synod.model.applications.groups import GroupCommand, Groups, GroupView
 from synod.model.applications.inhibitors import AddInhibitor, Delay, InhibitorTable
 from synod.model.applications.locks import ChangeLocks, Claim, LockTable
 from synod.model.applications.node_events import NodeEvent, Nodes
+from synod.model.applications.resources import Resource
 
 ApplicationCommand: TypeAlias = ChangeLocks | GroupCommand
 """Each has a field ``node``, and only that node may propose it. None of them invalidates a plan."""
@@ -23,6 +24,7 @@ class _Image:
     view: GroupView = GroupView()  # noqa: RUF009 (immutable)
     inhibitors: tuple[AddInhibitor, ...] = ()
     delays: tuple[Delay, ...] = ()
+    resources: tuple[Resource, ...] = ()
 
 
 _IMAGES: Final = Codec({1: _Image}, is_strict=True)
@@ -36,6 +38,8 @@ class Applications:
     groups: Groups = field(default_factory=Groups)
     inhibitors: InhibitorTable = field(default_factory=InhibitorTable)
     """``ClusterState`` applies their commands itself, because they affect units."""
+    resources: dict[str, Resource] = field(default_factory=dict)
+    """The OCF resources by name. ``ClusterState`` applies their commands too."""
 
     def apply(self, command: ApplicationCommand, nodes: Nodes, index: int) -> str:
         """Apply the entry at ``index``, or return why it is refused."""
@@ -52,6 +56,7 @@ class Applications:
         self.locks.node_changed(node, event, nodes, index)
         self.groups.node_changed(node, event)
         self.inhibitors.node_changed(node, event, index)
+        self.resources = {name: one.after_node_event(node, event) for name, one in self.resources.items()}
 
     def encode(self) -> bytes:
         """Encode the state for a snapshot."""
@@ -60,6 +65,7 @@ class Applications:
             view=self.groups.view,
             inhibitors=tuple(self.inhibitors.by_id.values()),
             delays=self.inhibitors.delays,
+            resources=tuple(self.resources.values()),
         ))
 
 
@@ -71,4 +77,5 @@ def decode_applications(data: bytes) -> Applications:
         locks=LockTable.of(image.claims),
         groups=Groups(image.view),
         inhibitors=InhibitorTable({one.id: one for one in image.inhibitors}, image.delays),
+        resources={one.name: one for one in image.resources},
     )

@@ -7,6 +7,7 @@ from synod.base.codec import Codec, MalformedError
 from synod.model import commands
 from synod.model.applications import groups, inhibitors
 from synod.model.applications.locks import ChangeLocks
+from synod.model.applications.resources import ReportInstance, SetResourceAttribute
 from synod.model.commands import COMMAND_BYTES_MAX, Command
 from synod.model.files.aliases import ReportNames
 from synod.model.files.pushes import RecordPush, Subscribe
@@ -79,6 +80,8 @@ COMMANDS: Final = Codec(
         126: commands.DeclineTicket,
         131: Subscribe,
         132: RecordPush,
+        135: ReportInstance,
+        136: SetResourceAttribute,
         # Parts of the above.
         64: commands.SpecReport,
         65: UnitSpec,

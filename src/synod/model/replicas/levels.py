@@ -14,7 +14,7 @@ from typing import Final
 
 from synod.base.codec import LEVEL
 from synod.model import commands
-from synod.model.applications import groups, inhibitors, locks
+from synod.model.applications import groups, inhibitors, locks, resources
 from synod.model.commands import NodeState
 from synod.model.files import aliases, pushes, store
 from synod.model.sites import commands as sites
@@ -39,6 +39,7 @@ COMMAND_LEVELS: Final[dict[type, int]] = {
     commands.ConfirmPause: 1,
     commands.DeclineTicket: 1,
     commands.DrainNode: 1,
+    resources.SetResourceAttribute: 1,
     commands.SetRole: 1,
     groups.EndGroupView: 1,
     inhibitors.ExpireDelay: 1,
@@ -63,6 +64,7 @@ COMMAND_LEVELS: Final[dict[type, int]] = {
     commands.ReportDevices: 1,
     store.ReportFiles: 1,
     groups.ReportGroupView: 1,
+    resources.ReportInstance: 1,
     aliases.ReportNames: 1,
     commands.ReportSpecs: 1,
     commands.ResetFailed: 1,

@@ -1,0 +1,124 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""What the runners of an OCF clone tell each other through the log; see synod-ocf-promoted@.service(8).
+
+The types are here because a runner does not import the model. Source of the terms: Pacemaker Administration,
+"Clone Notifications".
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Any
+
+
+class Role(StrEnum):
+    """The role of an instance. It is PROMOTED from the beginning of a promotion until proof of its end."""
+
+    STOPPED = "stopped"
+    STARTING = "starting"
+    UNPROMOTED = "unpromoted"
+    PROMOTED = "promoted"
+
+    @property
+    def is_active(self) -> bool:
+        """Whether the instance has started."""
+        return self in (Role.UNPROMOTED, Role.PROMOTED)
+
+
+class Operation(StrEnum):
+    """The actions that change the role."""
+
+    START = "start"
+    PROMOTE = "promote"
+    DEMOTE = "demote"
+    STOP = "stop"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Members:
+    """The nodes of a resource's instances, by role, in the order of their names."""
+
+    promoted: tuple[str, ...] = ()
+    unpromoted: tuple[str, ...] = ()
+    starting: tuple[str, ...] = ()
+    demoted: tuple[str, ...] = ()
+    """During a switchover: the node that was promoted until now. It is also in ``unpromoted``."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Notification:
+    """Announces an operation of the instance on ``node``, before it begins or after it has succeeded."""
+
+    node: str
+    serial: int
+    """Above the serial number of each Report before this notification, and at most that of the next."""
+    operation: Operation
+    is_post: bool
+    members: Members
+    """As they were before the operation, also in a post notification."""
+    is_recovery: bool = False
+    """Whether a failed instance is demoted or stopped, and may get its role again."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Report:
+    """The whole state of an instance, so that a runner may repeat it to a new agent."""
+
+    serial: int = 0
+    """Rises with each change, and from run to run within a boot."""
+    role: Role = Role.STARTING
+    has_failed: bool = False
+    is_settled: bool = False
+    """Whether the instance has started, and no longer waits for the starts of the others."""
+    notification: Notification | None = None
+    """Of the instance's last operation."""
+    handled: int = 0
+    """The number of the last notification from another node that this run has handled."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class View:
+    """What the log says to one instance."""
+
+    is_current: bool = False
+    """False without an agent or a quorum. The other fields may then be outdated."""
+    serial: int = 0
+    """That of the instance's last committed Report."""
+    refusal: str = ""
+    """Why the operation of that Report must not begin."""
+    members: Members = Members()
+    clone_max: int = 1
+    awaited: tuple[str, ...] = ()
+    """The nodes that have yet to handle this instance's notification."""
+    notification: Notification | None = None
+    """The next one that this instance has to handle."""
+    number: int = 0
+    """The number of that notification."""
+
+
+def parse_report(data: Mapping[str, Any]) -> Report:
+    """Reverse dataclasses.asdict(). Raises KeyError, TypeError or ValueError."""
+    return Report(**{**data, "role": Role(data["role"]), "notification": _notification(data)})
+
+
+def parse_view(data: Mapping[str, Any]) -> View:
+    """Reverse dataclasses.asdict(). Unknown keys are ignored, because runners outlast an upgrade."""
+    return View(
+        is_current=data["is_current"], serial=data["serial"], refusal=data["refusal"],
+        members=_members(data), clone_max=data["clone_max"], awaited=tuple(data["awaited"]),
+        notification=_notification(data), number=data["number"],
+    )  # fmt: skip
+
+
+def _notification(parent: Mapping[str, Any]) -> Notification | None:
+    if (data := parent["notification"]) is None:
+        return None
+    return Notification(
+        node=data["node"], serial=data["serial"], operation=Operation(data["operation"]),
+        is_post=data["is_post"], members=_members(data), is_recovery=data["is_recovery"],
+    )  # fmt: skip
+
+
+def _members(parent: Mapping[str, Any]) -> Members:
+    keys = ("promoted", "unpromoted", "starting", "demoted")
+    return Members(**{key: tuple(parent["members"][key]) for key in keys})

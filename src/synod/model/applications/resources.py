@@ -1,0 +1,115 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The replicated state of OCF resources: the instances of clones, and their recent notifications.
+
+resource_rules.py applies the commands, because that needs the rows of units and nodes.
+"""
+
+from dataclasses import dataclass, replace
+from typing import Final, TypeAlias
+
+from synod.base.clones import Members, Notification, Operation, Report, Role
+from synod.base.ids import NodeName
+from synod.model.applications.node_events import NodeEvent
+
+INSTANCES_MAX: Final = 32
+"""Each instance acknowledges each notification, so a start of N instances needs about N * N entries."""
+NOTIFICATIONS_MAX: Final = 2 * INSTANCES_MAX
+"""Enough for one operation of every instance at the same time."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ReportInstance:
+    """Records the state of the instance on ``node``, and publishes its notification if that is new."""
+
+    node: NodeName
+    boot: str
+    resource: str
+    report: Report
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SetResourceAttribute:
+    """Sets an attribute for the resource agent on ``node``. An empty value removes the attribute."""
+
+    node: NodeName
+    boot: str
+    resource: str
+    target: str
+    """A node, or "" for a value of the resource itself."""
+    name: str
+    value: str
+    is_runtime: bool
+
+
+ResourceCommand: TypeAlias = ReportInstance | SetResourceAttribute
+"""Only ``node`` may propose them, and only its incarnation ``boot``."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Instance:
+    """The last report of a node, and its position among the numbered notifications."""
+
+    node: NodeName
+    boot: str
+    report: Report
+    handled: int
+    sent: int = 0
+    """The number of its last notification."""
+    refusal: str = ""
+    """Why the notification of the report was not published."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Resource:
+    """``notifications`` has the last NOTIFICATIONS_MAX, of which the newest has the number ``count``."""
+
+    name: str
+    instances: tuple[Instance, ...] = ()
+    notifications: tuple[Notification, ...] = ()
+    count: int = 0
+    values: tuple[tuple[str, str], ...] = ()
+    """What Pacemaker keeps as cluster properties, such as the address of the primary."""
+
+    def instance(self, node: str) -> Instance | None:
+        """Return the instance of a node, which may have stopped."""
+        return next((one for one in self.instances if one.node == node), None)
+
+    def with_instance(self, instance: Instance) -> "Resource":
+        """Return the resource with an instance added or replaced."""
+        others = [one for one in self.instances if one.node != instance.node]
+        return replace(self, instances=tuple(sorted([*others, instance], key=lambda one: one.node)))
+
+    def with_notification(self, notification: Notification) -> "Resource":
+        """Return the resource with a further notification."""
+        kept = (*self.notifications, notification)[-NOTIFICATIONS_MAX:]
+        return replace(self, notifications=kept, count=self.count + 1)
+
+    def after_node_event(self, node: NodeName, event: NodeEvent) -> "Resource":
+        """End the instance of an incarnation that has ended, and tell the others, as Pacemaker does.
+
+        An unpromoted instance can outlast the incarnation. Its runner then repeats its report.
+        """
+        instance, result = self.instance(node), self
+        if instance is None or not event.ends_incarnation:
+            return self
+        role, members = instance.report.role, members_of(list(self.instances))
+        operations = {Role.PROMOTED: [Operation.DEMOTE, Operation.STOP], Role.UNPROMOTED: [Operation.STOP]}
+        for operation in operations.get(role, []):
+            notification = Notification(
+                node=node, serial=0, operation=operation, is_post=True, members=members
+            )
+            result = result.with_notification(notification)
+        if event is NodeEvent.REMOVED:
+            return replace(result, instances=tuple(one for one in self.instances if one.node != node))
+        return result.with_instance(replace(instance, report=replace(instance.report, role=Role.STOPPED)))
+
+
+def members_of(instances: list[Instance]) -> Members:
+    """Group instances by their roles."""
+
+    def having(role: Role) -> tuple[str, ...]:
+        return tuple(one.node for one in instances if one.report.role is role)
+
+    return Members(
+        promoted=having(Role.PROMOTED), unpromoted=having(Role.UNPROMOTED), starting=having(Role.STARTING)
+    )

@@ -1,0 +1,97 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""A runner's connection to the agent of its node; agent/applications/resources.py is the other end."""
+
+import json
+import socket
+from contextlib import suppress
+from dataclasses import asdict, replace
+from pathlib import Path
+from typing import Final
+
+from synod.base.clones import Report, View, parse_view
+from synod.base.usec import USEC_PER_SEC, Usec
+from synod.config.specifiers import split_name
+
+RECONNECT_USEC: Final = USEC_PER_SEC // 2
+_REPLY_SEC: Final = 1
+"""How long the agent may take for a report of a failure. A stop of the resource waits meanwhile."""
+_READ_BYTES: Final = 1 << 16
+
+
+class AgentLink:
+    """Sends each Report on a new connection, and repeats the last one to the next agent."""
+
+    def __init__(self, path: Path, unit: str) -> None:
+        self._path = path
+        self._unit = unit
+        self._connection: socket.socket | None = None
+        self._partial_line = b""
+        self._report = Report()
+        self._view: View | None = None
+        self._taken: View | None = None
+        self.deadline: Usec | None = None
+        """When take_view() connects again."""
+
+    @property
+    def descriptor(self) -> int | None:
+        """The descriptor that becomes readable when take_view() has work."""
+        return None if self._connection is None else self._connection.fileno()
+
+    def close(self) -> None:
+        """Disconnect. The agent still commits the last report."""
+        if self._connection is not None:
+            self._connection.close()
+        self._connection, self._partial_line, self.deadline = None, b"", None
+
+    def send(self, report: Report, now: Usec) -> None:
+        """Replace the report, without blocking."""
+        self.close()
+        self._report, self._connection = report, socket.socket(socket.AF_UNIX)
+        self._connection.setblocking(False)
+        try:
+            resource = split_name(self._unit).instance
+            self._request(self._connection, "ocf-report", resource=resource, report=asdict(report))
+        except OSError:
+            self._lose(now)
+
+    def take_view(self, now: Usec) -> View | None:
+        """Return the newest view if it has changed, without blocking. Without an agent it is not current."""
+        if self.deadline is not None and self.deadline <= now:
+            self.send(self._report, now)
+        if self._connection is not None:
+            try:
+                self._receive(self._connection)
+            except BlockingIOError:
+                pass
+            except (OSError, EOFError, KeyError):  # the final reply of a degraded agent is no view
+                self._lose(now)
+        if self._view == self._taken:
+            return None
+        self._taken = self._view
+        return self._view
+
+    def report_failure(self, problem: str) -> None:
+        """Have the agent recover the unit. If it does not, the next failed monitor repeats the report.
+
+        An exit would stop the resource before the units that require it, and even during a pause.
+        """
+        with socket.socket(socket.AF_UNIX) as connection, suppress(OSError):
+            connection.settimeout(_REPLY_SEC)
+            self._request(connection, "health-check-failed", unit=self._unit, reason=problem)
+            connection.recv(_READ_BYTES)
+
+    def _request(self, connection: socket.socket, method: str, **params: object) -> None:
+        connection.connect(str(self._path))
+        connection.sendall(json.dumps({"method": method, "params": params}).encode() + b"\n")
+
+    def _receive(self, connection: socket.socket) -> None:
+        if not (data := connection.recv(_READ_BYTES)):
+            raise EOFError
+        *lines, self._partial_line = (self._partial_line + data).split(b"\n")
+        if lines:
+            self._view = parse_view(json.loads(lines[-1]))
+
+    def _lose(self, now: Usec) -> None:
+        self.close()
+        self._view = replace(self._view or View(), is_current=False)
+        self.deadline = Usec(now + RECONNECT_USEC)
