@@ -74,7 +74,7 @@ def test_all_pages_are_there() -> None:
         "synod-from-keepalived.7.rst", "synod-from-pacemaker.7.rst", "synod-generator.8.rst",
         "synod-groups.7.rst",
         "synod-kubernetes.service.8.rst",
-        "synod-lock.7.rst", "synod-ocf@.service.8.rst",
+        "synod-lock.7.rst", "synod-ocf-promoted@.service.8.rst", "synod-ocf@.service.8.rst",
         "synod-operations.7.rst", "synod-quorum.7.rst",
         "synod-scale.7.rst", "synod-security.7.rst", "synod-sites.7.rst", "synod-unit.5.rst",
         "synod.3.rst", "synod.7.rst",

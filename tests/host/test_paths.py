@@ -46,6 +46,7 @@ def test_these_names_are_what_units_and_the_generator_use():
         "runtime_units": "/run/systemd/system",
         "local_units": "/etc/systemd/system",
         "ocf_root": "/usr/lib/ocf",
+        "crm_programs": "/usr/lib/synod/crm",
         "quadlets": "/etc/containers/systemd",
         "undo_record": "/var/lib/synod/files-undo.json",
     }

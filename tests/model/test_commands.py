@@ -7,10 +7,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from synod.base.clones import Members, Notification, Operation, Report
 from synod.base.codec import MalformedError, TooLargeError
 from synod.base.ids import Epoch, NodeName, UnitName
 from synod.model.applications import groups, inhibitors
 from synod.model.applications.locks import ChangeLocks, LockRequest
+from synod.model.applications.resources import ReportInstance, SetResourceAttribute
 from synod.model.attributes import Condition, Operator, Preference
 from synod.model.commands import (
     COMMAND_BYTES_MAX,
@@ -189,6 +191,11 @@ GOLDEN: list[tuple[Command, str]] = [
     (groups.RemoveGroupDaemon(node=A, daemon=1), "9356a16101"),
     (groups.ReportGroupView(node=A, daemon=1, view=2, received=3, suspects=(4,)), "9657a1610102039104"),
     (groups.EndGroupView(node=A, daemon=1, view=2), "9458a1610102"),
+    (ReportInstance(node=A, boot="b", resource="r", report=Report(notification=Notification(
+        node=A, serial=1, operation=Operation.STOP, is_post=True, members=Members(promoted=(A,))))),
+     "95cc87a161a162a1729600a87374617274696e67c2c296a16101a473746f70c39491a161909090c200"),
+    (SetResourceAttribute(node=A, boot="b", resource="r", target="t", name="n", value="v", is_runtime=True),
+     "98cc88a161a162a172a174a16ea176c3"),
 ]  # fmt: skip
 
 OLDER: list[tuple[Command, str]] = [

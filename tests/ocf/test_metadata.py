@@ -27,7 +27,10 @@ def test_a_valid_resource_and_a_removed_one_have_no_findings(host):
     ([*ADDRESS, "Parameter=nick=eth0"], 4, "resource-parameter", "did you mean 'nic'?"),
     ([*ADDRESS, "Parameter=arp_count=many"], 4, "resource-parameter", "takes a number"),
     ([*ADDRESS, "Parameter=flush_routes=maybe"], 4, "resource-parameter", "takes true or false"),
-    (["heartbeat:Stateful"], 2, "resource-roles", "never promotes"),
+    (["heartbeat:Dummy", "Promotable=yes"], 2, "resource-roles", "has no roles"),
+    (["heartbeat:redis", "Promotable=yes"], 2, "resource-roles", "add Notify=yes"),
+    (["heartbeat:redis", "Notify=perhaps"], 3, "bad-resource", "not a boolean"),
+    ([*ADDRESS, "[Service]", "ExecCondition=/bin/true"], 5, "bad-resource", "would forget a failed stop"),
     ([*ADDRESS, "Agent="], 1, "bad-resource", "no resource agent"),
     ([*ADDRESS, "[Service]", "Restart=always"], 5, "bad-resource", "would forget a failed stop"),
 ])  # fmt: skip

@@ -27,7 +27,7 @@ Nodes=node1 node2
 RECORDED = """#!/bin/sh
 name=$OCF_RESKEY_CRM_meta_notify_type-$OCF_RESKEY_CRM_meta_notify_operation
 [ $1 = notify ] || name=$1
-[ $1 = monitor ] || echo $(date +%s%N) $name $(crm_node -n) >>/run/actions
+[ $1 = monitor ] || [ $1 = meta-data ] || echo $(date +%s%N) $name $(crm_node -n) >>/run/actions
 if [ -e /run/fault-$1 ]; then . /run/fault-$1; fi
 [ $1 = notify ] || $OCF_ROOT/resource.d/heartbeat/Stateful $1 || exit
 [ $1 != start ] || crm_master -l reboot -v $(crm_node -n | tr -dc 0-9)0
@@ -76,7 +76,9 @@ def wait_promoted(nodes: Cluster, *candidates: str) -> None:
 
 def actions(nodes: Cluster) -> list[tuple[str, str]]:
     """Take the recorded actions in their order, each with the nodes that ran it in a row."""
-    texts = (shell(nodes, node, "touch /run/actions; cat /run/actions; : >/run/actions") for node in nodes.on())
+    texts = (
+        shell(nodes, node, "touch /run/actions; cat /run/actions; : >/run/actions") for node in nodes.on()
+    )
     steps: list[tuple[str, list[str]]] = []
     for _, name, node in sorted(line.split() for text in texts for line in text.splitlines()):
         if not steps or steps[-1][0] != name:

@@ -1,0 +1,154 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Simulates a clone: the runners' machines and the replicated state, with all steps in a random order.
+
+No timeout expires, so an instance that waits for another one in vain fails the test.
+"""
+
+from dataclasses import replace
+from functools import partial
+from random import Random
+
+import pytest
+
+from synod.base.clones import Report
+from synod.config.ocf import Timing
+from synod.model.applications.resources import ReportInstance
+from synod.model.commands import NodeState, SetAttribute, SetNode
+from synod.model.snapshot import decode_state, encode_state
+from synod.ocf.machine import Lifecycle, State
+from synod.ocf.peers import notify_variables
+from synod.ocf.protocol import Exit, Finished, PlainEffect, Reply, Request, Run
+from tests.ocf.cluster import clone_log, fence
+
+TIMING = Timing(
+    start_usec=1, stop_usec=1, monitor_usec=1, interval_usec=None, promoted_interval_usec=None
+)  # fmt: skip
+MONITOR_AFTER = {"start": 0, "promote": 8, "demote": 0, "stop": 7}
+
+
+class Clone:
+    def __init__(self, seed):
+        self.random, self.log, self.now = Random(seed), clone_log(), 0
+        self.machines, self.running, self.reports, self.views, self.codes = {}, {}, {}, {}, {}
+        self.finished, self.replies = [], []
+        for node in "abc":
+            self.log.add(SetAttribute(node=node, name="master-db", value="1"))
+            self.start(node)
+        self.run()
+
+    def start(self, node, first=Request.START, code=7):
+        self.machines[node] = Lifecycle(
+            TIMING, is_managed=True, node=node, is_promotable=True, notifies=True
+        )
+        self.codes[node], self.views[node] = code, None
+        self.feed(node, first)
+
+    def feed(self, node, event):
+        self.now += 1
+        for effect in self.machines[node].step(event, self.now):
+            match effect:
+                case Run():
+                    self.running[node] = effect
+                case PlainEffect.KILL:
+                    del self.running[node]
+                case Report():
+                    self.reports[node] = effect
+                case Reply():
+                    self.replies.append(effect.problem)
+                case Exit():
+                    del self.machines[node]
+
+    def finish(self, node):
+        run = self.running.pop(node)
+        self.codes[node] = MONITOR_AFTER.get(run.action, self.codes[node])
+        if note := run.notification:
+            prefix = ("pre-", "post-")[note.is_post] if run.action == "notify" else ""
+            self.finished.append((prefix + note.operation, node, note))
+        self.feed(node, Finished(self.codes[node] if run.action == "monitor" else 0))
+
+    def commit(self, node):
+        boot, report = self.log.state.nodes[node].boot, self.reports.pop(node)
+        assert not self.log.add(ReportInstance(node=node, boot=boot, resource="db", report=report)).refusal
+
+    def show(self, node, view):
+        self.views[node] = view
+        self.feed(node, view)
+
+    def run(self, steps=1000):
+        for _ in range(steps):
+            choices = [partial(self.finish, node) for node in self.running]
+            choices += [partial(self.commit, node) for node in self.reports]
+            for node in self.machines:
+                view = replace(self.log.state.resource("db").view(node), is_current=True)
+                choices += [partial(self.show, node, view)] * (view != self.views[node])
+            if not choices:
+                assert all(machine.state is State.IDLE for machine in self.machines.values())
+                return
+            self.random.choice(choices)()
+        assert steps < 1000
+
+    def ask(self, node, request):
+        self.finished = []
+        self.feed(node, request)
+        self.run()
+        return [name for name, _, _ in self.finished]
+
+    def lose(self, node):
+        for table in (self.machines, self.running, self.reports):
+            table.pop(node, None)
+        fence(self.log, node)
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_the_order_and_the_lists_of_a_switchover(seed):
+    clone = Clone(seed)
+    clone.ask("a", Request.PROMOTE)
+    assert clone.ask("a", Request.DEMOTE) == ["pre-demote"] * 3 + ["demote"] + ["post-demote"] * 3
+    assert clone.ask("c", Request.PROMOTE) == ["pre-promote"] * 3 + ["promote"] + ["post-promote"] * 3
+    variables = notify_variables(clone.finished[0][2], "db")
+    lists = [variables[f"notify_{name}_uname"] for name in ("master", "demote", "promote", "slave", "stop")]
+    assert lists == ["a", "a", "c", "b c", " "]
+    assert variables["notify_active_resource"] == "db:0 db:1 db:2"
+
+
+def test_the_survivors_hear_of_a_fenced_primary_before_the_promotion():
+    clone = Clone(0)
+    clone.ask("c", Request.PROMOTE)
+    clone.lose("c")
+    clone.ask("a", Request.PROMOTE)
+    heard = [name for name, node, _ in clone.finished if node == "b"]
+    assert heard == ["post-demote", "post-stop", "pre-promote", "post-promote"]
+
+
+def test_no_promotion_without_a_score_or_beside_an_adopted_primary():
+    clone = Clone(0)
+    clone.ask("c", Request.STOP)
+    clone.start("c", Request.ADOPT, code=8)
+    clone.run()
+    clone.log.add(SetAttribute(node="b", name="master-db", value="-INFINITY"))
+    assert not any(clone.ask(node, Request.PROMOTE) for node in "abc")
+    reasons = [text.partition(": ")[2] for text in clone.replies]
+    assert reasons == ["the resource is promoted on c", "its promotion score is -INFINITY", ""]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(40))
+def test_concurrent_operations_and_losses_need_no_timeout(seed):
+    clone = Clone(seed)
+    for number in range(30):
+        node = clone.random.choice("abc")
+        request = clone.random.choice([Request.PROMOTE, Request.PROMOTE, Request.DEMOTE, Request.STOP, None])
+        if node not in clone.machines:
+            if clone.log.state.nodes[node].state is NodeState.FENCED:
+                clone.log.add(SetNode(node=node, state=NodeState.ONLINE, boot=f"{node}{number}"))
+            clone.start(node)
+        elif request is None:
+            clone.lose(node)
+        elif request is Request.STOP or clone.codes[node] != 7:
+            clone.feed(node, request)
+        clone.run(clone.random.randrange(40))
+    clone.run()
+    members = clone.log.state.resource("db").members("")
+    assert members.promoted == tuple(node for node in sorted(clone.machines) if clone.codes[node] == 8)
+    assert all(clone.log.state.nodes[node].attribute("ready-db") for node in clone.machines)
+    assert decode_state(encode_state(clone.log.state)).applications == clone.log.state.applications
