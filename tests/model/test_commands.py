@@ -193,7 +193,7 @@ GOLDEN: list[tuple[Command, str]] = [
     (groups.EndGroupView(node=A, daemon=1, view=2), "9458a1610102"),
     (ReportInstance(node=A, boot="b", resource="r", report=Report(notification=Notification(
         node=A, serial=1, operation=Operation.STOP, is_post=True, members=Members(promoted=(A,))))),
-     "95cc87a161a162a1729600a87374617274696e67c2c296a16101a473746f70c39491a161909090c200"),
+     "95cc87a161a162a1729800a87374617274696e67c2c2c2c296a16101a473746f70c39591a16190909090c200"),
     (SetResourceAttribute(node=A, boot="b", resource="r", target="t", name="n", value="v", is_runtime=True),
      "98cc88a161a162a172a174a16ea176c3"),
 ]  # fmt: skip

@@ -9,6 +9,7 @@ import pytest
 
 from synod.lab.process import wait_until
 from tests.ocf.conftest import UNIT, WAIT_SEC, finish, stop
+from tests.paths import ROOT
 
 pytestmark = pytest.mark.slow
 
@@ -24,6 +25,21 @@ def test_start_reload_and_stop(host):
     assert host.actions() == "monitor start monitor reload stop monitor"
     assert not host.state.exists()
     assert not host.saved.parent.exists()
+
+
+def test_a_promoted_instance_is_demoted_and_stopped_without_an_agent(host):
+    programs = host.root / "usr/lib/synod/crm"
+    programs.mkdir(parents=True)
+    for name in ("crm_attribute", "crm_master"):
+        (programs / name).symlink_to(ROOT / "libexec/synod-crm")
+    host.configure("heartbeat:Stateful", f"Parameter=state={host.state}", "Promotable=yes")
+    runner = host.start()
+    (host.root / "etc/synod").mkdir()
+    (host.root / "etc/synod/member").touch()
+    runner.kill()
+    host.state.write_text("master\n")
+    assert finish(host.begin("stop"))[0] == 0
+    assert not host.state.exists()
 
 
 def test_a_resource_that_already_runs_is_restarted(host):

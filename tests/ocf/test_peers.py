@@ -30,7 +30,7 @@ class Clone:
     def __init__(self, seed):
         self.random, self.log, self.now = Random(seed), clone_log(), 0
         self.machines, self.running, self.reports, self.views, self.codes = {}, {}, {}, {}, {}
-        self.finished, self.replies = [], []
+        self.finished, self.replies, self.stuck = [], [], ""
         for node in "abc":
             self.log.add(SetAttribute(node=node, name="master-db", value="1"))
             self.start(node)
@@ -60,7 +60,8 @@ class Clone:
 
     def finish(self, node):
         run = self.running.pop(node)
-        self.codes[node] = MONITOR_AFTER.get(run.action, self.codes[node])
+        if node != self.stuck:
+            self.codes[node] = MONITOR_AFTER.get(run.action, self.codes[node])
         if note := run.notification:
             prefix = ("pre-", "post-")[note.is_post] if run.action == "notify" else ""
             self.finished.append((prefix + note.operation, node, note))
@@ -125,10 +126,48 @@ def test_no_promotion_without_a_score_or_beside_an_adopted_primary():
     clone.ask("c", Request.STOP)
     clone.start("c", Request.ADOPT, code=8)
     clone.run()
-    clone.log.add(SetAttribute(node="b", name="master-db", value="-INFINITY"))
-    assert not any(clone.ask(node, Request.PROMOTE) for node in "abc")
-    reasons = [text.partition(": ")[2] for text in clone.replies]
-    assert reasons == ["the resource is promoted on c", "its promotion score is -INFINITY", ""]
+    assert not any(clone.ask(node, Request.PROMOTE) for node in "ac")
+    assert clone.replies == [""]
+    clone.log.add(SetAttribute(node="a", name="master-db", value="-INFINITY"))
+    assert "promote" not in clone.ask("c", Request.DEMOTE)
+    assert "the instance was not promoted: its promotion score is -INFINITY" in clone.replies
+
+
+def test_a_primary_without_the_role_that_cannot_be_stopped_prevents_a_promotion():
+    clone = Clone(0)
+    clone.ask("c", Request.STOP)
+    clone.stuck = "c"
+    clone.start("c", code=8)
+    clone.run()
+    assert "c" not in clone.machines
+    assert not clone.ask("a", Request.PROMOTE)
+    clone.lose("c")
+    clone.run()
+    assert clone.codes["a"] == 8
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_the_first_election_waits_for_an_instance_that_recovers_from_a_crash(seed):
+    clone = Clone(seed)
+    for node in "abc":
+        clone.ask(node, Request.STOP)
+    clone.start("a", code=1)
+    clone.commit("a")
+    clone.start("b")
+    while not clone.log.state.nodes["b"].attribute("ready-db"):
+        clone.run(1)
+    assert clone.log.state.nodes["a"].attribute("ready-db")
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_a_stopping_instance_gets_the_pre_promote_or_is_listed_as_stopping(seed):
+    clone = Clone(seed)
+    clone.feed("a", Request.STOP)
+    clone.run(seed)
+    clone.ask("b", Request.PROMOTE)
+    heard = {node: note for name, node, note in clone.finished if name == "pre-promote"}
+    lists = notify_variables(heard["b"], "db")
+    assert set(lists["notify_active_uname"].split()) - set(lists["notify_stop_uname"].split()) <= set(heard)
 
 
 @pytest.mark.slow

@@ -3,6 +3,9 @@
 
 The types are here because a runner does not import the model. Source of the terms: Pacemaker Administration,
 "Clone Notifications".
+
+There are two counters. A runner gives each of its reports a *serial*, to learn which of them the log has.
+The log gives each notification of a resource a *number*, by which the receivers acknowledge it.
 """
 
 from collections.abc import Mapping
@@ -41,6 +44,9 @@ class Members:
     promoted: tuple[str, ...] = ()
     unpromoted: tuple[str, ...] = ()
     starting: tuple[str, ...] = ()
+    """Including those that are stopping in order to start again."""
+    stopping: tuple[str, ...] = ()
+    """The active instances that have announced their stop, or have failed."""
     demoted: tuple[str, ...] = ()
     """During a switchover: the node that was promoted until now. It is also in ``unpromoted``."""
 
@@ -68,12 +74,20 @@ class Report:
     """Rises with each change, and from run to run within a boot."""
     role: Role = Role.STARTING
     has_failed: bool = False
+    is_restarting: bool = False
+    is_left_promoted: bool = False
+    """Whether the runner has ended after a failed stop, and the last monitor showed a running primary."""
     is_settled: bool = False
     """Whether the instance has started, and no longer waits for the starts of the others."""
     notification: Notification | None = None
     """Of the instance's last operation."""
     handled: int = 0
     """The number of the last notification from another node that this run has handled."""
+
+    def is_in(self, operation: Operation) -> bool:
+        """Return whether the instance has announced an operation, and not yet its success."""
+        last = self.notification
+        return last is not None and last.operation is operation and not last.is_post
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -88,6 +102,8 @@ class View:
     """Why the operation of that Report must not begin."""
     members: Members = Members()
     clone_max: int = 1
+    obstructing: tuple[str, ...] = ()
+    """The nodes whose promoted instances leave no room for a promotion."""
     awaited: tuple[str, ...] = ()
     """The nodes that have yet to handle this instance's notification."""
     notification: Notification | None = None
@@ -106,7 +122,7 @@ def parse_view(data: Mapping[str, Any]) -> View:
     return View(
         is_current=data["is_current"], serial=data["serial"], refusal=data["refusal"],
         members=_members(data), clone_max=data["clone_max"], awaited=tuple(data["awaited"]),
-        notification=_notification(data), number=data["number"],
+        notification=_notification(data), number=data["number"], obstructing=tuple(data["obstructing"]),
     )  # fmt: skip
 
 
@@ -120,5 +136,5 @@ def _notification(parent: Mapping[str, Any]) -> Notification | None:
 
 
 def _members(parent: Mapping[str, Any]) -> Members:
-    keys = ("promoted", "unpromoted", "starting", "demoted")
+    keys = ("promoted", "unpromoted", "starting", "stopping", "demoted")
     return Members(**{key: tuple(parent["members"][key]) for key in keys})

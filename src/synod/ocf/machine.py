@@ -159,6 +159,7 @@ class Lifecycle:
         self._way_back = Input.DONE
         self._wait_until = self._monitored_at = self._now = Usec(0)
         self._should_be_promoted = False
+        self._last_monitor: int | None = None
         self._was_start_refused = False
         self._exit_status = SUCCESS
         self._shown = Status("")
@@ -257,11 +258,12 @@ class Lifecycle:
             self._go(Input.DONE)
             return
         # pgsqlms starts a crashed primary for its recovery. That is safe only under the role's grant.
-        has_grant = self._should_be_promoted and Request.DEMOTE in self._requests
-        may_recover = plan[0] is Operation.STOP or (plan[0] is Operation.DEMOTE and has_grant)
+        is_role_active = self._should_be_promoted and Request.DEMOTE in self._requests
+        may_recover = plan[0] is Operation.STOP or (plan[0] is Operation.DEMOTE and is_role_active)
         if plan[0] is Operation.START:
             self._peers.set_role(Role.STARTING)
-        self._peers.announce(plan[0], is_recovery=may_recover and self._peers.report.has_failed)
+        is_recovery = may_recover and self._peers.report.has_failed
+        self._peers.announce(plan[0], is_recovery=is_recovery, is_restarting=Operation.START in plan[1:])
         self._should_be_promoted = False
         self._wait_until = Usec(self._now + self._timing.notify_usec)
         self._go(Input.OPERATE)
@@ -290,7 +292,7 @@ class Lifecycle:
     def _serve(self) -> bool:
         interval = self._interval_usec
         self.deadline = None if interval is None else Usec(self._monitored_at + interval)
-        if Request.PROMOTE in self._requests:
+        if Request.PROMOTE in self._requests and not self._awaits_demotion():
             if not self._is_promotable:
                 self._reply(Request.PROMOTE, "the resource was started without Promotable=yes")
             elif self._peers.report.has_failed:
@@ -307,6 +309,13 @@ class Lifecycle:
             return False
         return True
 
+    def _awaits_demotion(self) -> bool:
+        """A former primary counts as promoted after its boot, until it has given up or was demoted."""
+        others = self._peers.view.obstructing if self._peers.view is not None else ()
+        if others:
+            self._show(Status(f"waiting for the demotion of the instance on {', '.join(others)}"))
+        return bool(others)
+
     def _exchange(self) -> bool:
         """Wait for the commit of this instance's notification, handle it here, and wait for the others.
 
@@ -317,16 +326,17 @@ class Lifecycle:
         may_wait, self.deadline = self._now < self._wait_until, self._wait_until
         if view is None and may_wait and (must_commit or peers.is_connected):
             return False
+        awaited = () if view is None else self._awaited(view)
         if view is None and must_commit:
             self._refuse("the cluster has not confirmed it")
         elif view is not None and view.refusal and is_before and not self._is_ending:
             self._refuse(view.refusal)
-        elif (own := peers.take_own()) and self._role.is_active:
+        elif self._role.is_active and (own := peers.take_own()):
             self._notify(own)
-        elif view is not None and (awaited := self._awaited(view)) and may_wait:
+        elif awaited and may_wait:
             return False
         else:
-            if view is not None and awaited:
+            if awaited:
                 self._effects.append(Status(f"no longer waiting for {', '.join(awaited)}", is_lasting=False))
             (self._operate if is_before else self._complete)()
         return True
@@ -386,7 +396,7 @@ class Lifecycle:
     def _finish(self, result: Finished) -> None:
         text, code, self._run = self._describe(result), result.code, None
         if self.state in (State.PROBING, State.CONFIRMING, State.MONITORING):
-            self._monitored_at = self._now
+            self._monitored_at, self._last_monitor = self._now, code
             if self._is_promotable and code in _PROMOTED_CODES:
                 self._peers.set_role(Role.PROMOTED, has_failed=self._peers.report.has_failed)
         match self.state:
@@ -452,6 +462,8 @@ class Lifecycle:
         elif operation is Operation.STOP or not self._accept_if_healthy(code, text):
             self._operation_failed(code, text)
             return
+        if self._plan == (Operation.DEMOTE,) and not self._peers.is_connected:
+            self._reply(Request.DEMOTE)  # the lease is running out
         self._peers.announce_success()
         self._wait_until = Usec(self._now + self._timing.notify_usec)
         self._go(Input.PROCEED)
@@ -514,8 +526,7 @@ class Lifecycle:
         self._show(Status(text, is_problem=True))
 
     def _end(self, *, is_stopped: bool) -> None:
-        """Without a runner, the instance answers no notification. The grant covers a remaining role."""
-        self._peers.set_role(Role.STOPPED)
+        self._peers.end(is_left_promoted=self._last_monitor in _HEALTHY[Role.PROMOTED])
         self._effects.append(Exit(self._exit_status, is_stopped))
         self._go(Input.END)
 

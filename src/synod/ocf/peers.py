@@ -30,12 +30,17 @@ class Peers:
         """Let the cluster choose an instance to promote."""
         self.report = replace(self.report, is_settled=True)
 
+    def end(self, *, is_left_promoted: bool) -> None:
+        """Record the end of the runner, after which the instance handles no notification."""
+        self.set_role(Role.STOPPED)
+        self.report = replace(self.report, is_restarting=False, is_left_promoted=is_left_promoted)
+
     def seal(self, now: Usec) -> Report:
         """Give a changed report its serial number, and return it."""
         self.report = replace(self.report, serial=max(now, self.report.serial + 1))
         return self.report
 
-    def announce(self, operation: Operation, *, is_recovery: bool) -> None:
+    def announce(self, operation: Operation, *, is_recovery: bool, is_restarting: bool) -> None:
         """Announce that an operation is about to begin."""
         known, me, role = (self.view or View()).members, self._node, self.report.role
 
@@ -46,7 +51,9 @@ class Peers:
             promoted=corrected(known.promoted, is_listed=role is Role.PROMOTED),
             unpromoted=corrected(known.unpromoted, is_listed=role is Role.UNPROMOTED),
             demoted=known.demoted if operation is Operation.PROMOTE else (),
+            stopping=known.stopping if operation is Operation.PROMOTE else (),
         )
+        self.report = replace(self.report, is_restarting=is_restarting)
         self._send(Notification(
             node=me, serial=0, operation=operation, is_post=False, members=members, is_recovery=is_recovery
         ))  # fmt: skip
@@ -98,11 +105,12 @@ def notify_variables(notification: Notification, resource: str) -> dict[str, str
     """Return the meta attributes with Pacemaker's lists, without notify_type and notify_operation.
 
     Pacemaker lists all operations of a transition, and pgsqlms recognizes a switchover and a recovery by
-    that. So a promotion also lists the demotion before it, and a recovery lists the opposite operation.
+    that. So a promotion also lists the demotion before it and the pending stops, and a recovery lists the
+    opposite operation.
     """
     members, operation = notification.members, notification.operation
     lists: dict[str, tuple[str, ...]] = dict.fromkeys(("inactive", *Operation), ())
-    lists["demote"] = members.demoted
+    lists["demote"], lists["stop"] = members.demoted, members.stopping
     lists[operation] = (notification.node,)
     if notification.is_recovery:
         lists["promote" if operation is Operation.DEMOTE else "start"] = (notification.node,)

@@ -18,7 +18,7 @@ from tests.ocf.cluster import clone_log, fence
 def call(log, line, node="a"):
     """Return the output, a failure's exit status, or the refusal of a write."""
     caller = Caller(node=node, resource="db", agent="ocf:heartbeat:redis")
-    result = run_program(shlex.split(line), caller, log.state, is_quorate=True, is_settled=True)
+    result = run_program(shlex.split(line), caller, log.state, is_quorate=True, has_own_writes=True)
     if isinstance(result, Answer):
         return result.status or result.text
     return log.add(replace(result, boot=node)).refusal
@@ -65,6 +65,9 @@ def test_a_satellite_writes_only_the_attributes_of_a_resource_that_it_runs():
     assert "runs no instance" in call(log, "crm_master -N a -v 1", "c")
     assert "may not run" in report(log, "d")
     report(log, "c")
+    for line in ("crm_master -N a -v 1", "crm_attribute -N a -n db-state -v 1"):
+        assert "not an attribute of the resource" in call(log, line, "c"), "no other node runs it"
+    report(log, "a")
     for line in (
         "crm_master -N d -v 1",
         "crm_attribute -N a -n db-state -v 1",
@@ -90,3 +93,11 @@ def test_a_node_that_can_return_with_its_score_is_online(proof, online, score):
     assert re.search('<resource id="db" .* role="Promoted" active="true" orphaned="false" failed=', status)
     assert call(log, "crm_attribute -p -N b -q") == score
     assert ("b" in call(log, "crm_node -l -p")) == (online == "true")
+
+
+def test_a_fenced_primary_has_no_score():
+    log = clone_log()
+    report(log, "b", Role.PROMOTED)
+    call(log, "crm_attribute -p -v 9", "b")
+    fence(log, "b", Proof.LEASE)
+    assert call(log, "crm_attribute -p -N b -q") == 105

@@ -135,10 +135,11 @@ class TestStateful:
 
     def test_an_instance_that_stays_promoted_blocks_the_role(self, nodes: Cluster) -> None:
         shell(nodes, "node3", "echo 'exit 0' >/run/fault-demote")
-        assert nodes.run("node1", "synodctl", "move", "--wait", ROLE, "node1").returncode != 0
+        nodes.ok("node1", "synodctl", "move", ROLE, "node1")
+        nodes.wait(lambda: "cannot be stopped" in str(nodes.status()["alarms"]), "node3 raises an alarm")
         assert promoted(nodes) == ["node3"]
         assert "may still be promoted" in nodes.journal("node3", "-u", ROLE)
-        shell(nodes, "node3", f"rm /run/state; systemctl reset-failed {ROLE}")
+        shell(nodes, "node3", f"rm /run/state; systemctl reset-failed {BASE} {ROLE}")
         wait_promoted(nodes, "node1")
 
     def test_a_crashed_primary_and_a_second_one_are_recovered(self, nodes: Cluster) -> None:

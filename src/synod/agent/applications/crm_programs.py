@@ -12,6 +12,7 @@ from html import escape
 from typing import Final
 from zlib import crc32
 
+from synod.base.clones import Operation
 from synod.base.ids import NodeName
 from synod.model.applications.resource_rules import score_attribute
 from synod.model.applications.resources import SetResourceAttribute
@@ -56,11 +57,11 @@ class Answer:
 
 
 def run_program(
-    argv: Sequence[str], caller: Caller, state: ClusterState, *, is_quorate: bool, is_settled: bool
+    argv: Sequence[str], caller: Caller, state: ClusterState, *, is_quorate: bool, has_own_writes: bool
 ) -> Answer | SetResourceAttribute:
     """Return the answer, or the command to commit; its ``boot`` is empty.
 
-    ``is_settled`` says that the state has all earlier writes, so that an unchanged value needs no entry.
+    ``has_own_writes`` says that no write of the caller is pending, so an unchanged value needs no entry.
     """
     try:
         program, options = _parse(argv)
@@ -75,7 +76,8 @@ def run_program(
         return Answer(NOT_IMPLEMENTED, f"Synod does not serve this call: {error}; see synod-ocf@.service(8)")
     value = _read(command, state)
     if "update" in options or "delete" in options:
-        return Answer(0) if is_settled and value == command.value else command
+        is_known = has_own_writes and (is_quorate or command.target == caller.node)
+        return Answer(0) if is_known and value == command.value else command
     if program == "attrd_updater":
         line = f'name="{command.name}" host="{command.target}" value="{value}"'
         return Answer(0, line) if value else Answer(NEVER_SET)
@@ -141,6 +143,9 @@ def _read(command: SetResourceAttribute, state: ClusterState) -> str:
     node = state.nodes.get(NodeName(command.target))
     if node is None or (command.is_runtime and not _may_be_up(node, command.node, state)):
         return ""
+    instance = state.resource(command.resource).resource.instance(command.target)
+    if command.is_runtime and instance is not None and instance.was_primary:
+        return ""  # mariadb elects no primary while the fenced one has a score
     return (node.boot_attributes if command.is_runtime else node.attributes).get(command.name, "")
 
 
@@ -191,13 +196,20 @@ def _status_lines(caller: Caller, state: ClusterState) -> Iterator[str]:
         )
     yield "</nodes>"
     yield f'<resources><clone id="{escape(caller.resource)}-clone">'
-    members = state.resource(caller.resource).members(caller.node)
+    rules = state.resource(caller.resource)
+    members, reports = (
+        rules.members(caller.node),
+        {str(one.node): one.report for one in rules.resource.instances},
+    )
     has_roles = f"synod-ocf-promoted@{caller.resource}.service" in state.rows
     for name in members.promoted + members.unpromoted:
-        role = "Promoted" if name in members.promoted else "Unpromoted" if has_roles else "Started"
+        is_promoted = name in members.promoted and not reports[name].is_in(Operation.PROMOTE)
+        failed = str(reports[name].has_failed).lower()
+        role = "Promoted" if is_promoted else "Unpromoted" if has_roles else "Started"
         yield (
             f'<resource id="{escape(caller.resource)}" resource_agent="{escape(caller.agent)}" '
-            f'role="{role}" active="true" orphaned="false" failed="false"><node name="{name}"/></resource>'
+            f'role="{role}" active="true" orphaned="false" failed="{failed}">'
+            f'<node name="{name}"/></resource>'
         )
     yield "</clone></resources>"
     yield "</pacemaker-result>"

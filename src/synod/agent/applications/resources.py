@@ -128,9 +128,9 @@ class ResourceService:
         """
         while not (is_ending or self._node.view.is_registered) and client.is_waiting:
             await self._next_change()
-        is_settled = self._is_current and not self._turns[caller.resource].locked()
+        has_own_writes = not self._turns[caller.resource].locked()
         result = run_program(
-            argv, caller, self._node.state, is_quorate=self._node.log_core.quorate, is_settled=is_settled
+            argv, caller, self._node.state, is_quorate=self._is_current, has_own_writes=has_own_writes
         )
         if isinstance(result, SetResourceAttribute):
             may_defer = is_ending and result.target == caller.node

@@ -69,20 +69,24 @@ class ResourceRules:
     def members(self, node: str) -> Members:
         """Return the instances that the instance on ``node`` can expect to answer."""
         members = members_of(self._present(node))
-        stopped: list[str] = []
+        return replace(
+            members, demoted=tuple(one for one in members.unpromoted if self._has_handed_over(one))
+        )
+
+    def _has_handed_over(self, node: str) -> bool:
+        """Whether the node's demotion was the last change of any role, and no stop has followed it."""
         for one in reversed(self.resource.notifications):
-            if one.operation is Operation.STOP:
-                stopped.append(one.node)
-            elif one.is_post and one.operation is not Operation.START:
-                is_switchover = one.operation is Operation.DEMOTE and one.node not in stopped
-                if is_switchover and one.node in members.unpromoted:
-                    return replace(members, demoted=(one.node,))
-                break
-        return members
+            if one.node == node and one.operation is Operation.STOP:
+                return False
+            if one.is_post and one.operation in (Operation.PROMOTE, Operation.DEMOTE):
+                return one.node == node and one.operation is Operation.DEMOTE
+        return False
 
     def view(self, node: str) -> View:
         """Return the view of the instance on a node. The caller sets ``is_current``."""
-        view = View(members=self.members(node), clone_max=self._clone_max())
+        view = View(
+            members=self.members(node), clone_max=self._clone_max(), obstructing=self._obstructing(node)
+        )
         own = self.resource.instance(node)
         if own is None or not self._nodes[own.node].is_same_boot(own.boot):
             return view
@@ -145,7 +149,7 @@ class ResourceRules:
         known = resource.instance(command.node)
         if known is None or not sender.is_same_boot(known.boot):
             known = Instance(node=command.node, boot="", report=Report(), handled=resource.count)
-        instance = replace(known, boot=command.boot, report=report)
+        instance = replace(known, boot=command.boot, report=report, was_primary=False)
         if report.role is Role.STARTING:
             if known.report.role is not Role.STARTING:  # a new run needs no earlier notification
                 instance = replace(instance, handled=resource.count)
@@ -167,13 +171,21 @@ class ResourceRules:
         score = sender.attribute(score_attribute(self._name))
         if not Condition(attribute="score", operator=Operator.AT_LEAST, value="0").holds(score):
             return f"its promotion score is {score or 'not set'}"
+        others = self._obstructing(sender.name)
+        return f"the resource is promoted on {', '.join(others)}" if others else ""
+
+    def _obstructing(self, node: str) -> tuple[str, ...]:
         spec = self._role_row.spec if self._role_row is not None else None
         promoted_max = 1 if spec is None else spec.instances or INSTANCES_MAX
-        promoted = members_of(list(self.resource.instances)).promoted
-        others = [
-            one for one in promoted if one != sender.name and not self._row.has_ended_on(NodeName(one))
-        ]
-        return f"the resource is promoted on {', '.join(others)}" if len(others) >= promoted_max else ""
+        others = tuple(
+            one.node for one in self.resource.instances if one.node != node and self._may_be_promoted(one)
+        )
+        return others if len(others) >= promoted_max else ()
+
+    def _may_be_promoted(self, instance: Instance) -> bool:
+        if instance.report.is_left_promoted:  # until an administrator resets the failed unit
+            return self._row.observed.get(instance.node) != "inactive"
+        return instance.report.role is Role.PROMOTED and not self._row.has_ended_on(instance.node)
 
     def _mark_candidates(self) -> tuple[NodeName, ...]:
         """Set ready-NAME, which the role's unit tests. Instances that start together get it in one entry.
@@ -198,10 +210,10 @@ class ResourceRules:
         instance, name = self.resource.instance(sender.name), command.name
         if instance is None or instance.report.role is Role.STOPPED:
             return f"'{sender.name}' runs no instance of the clone '{self._name:.80}'"
-        if not command.target or name == score_attribute(self._name):
+        # Any member can invent a resource, because all nodes have the template. No other node will run it.
+        if not command.target or (name == score_attribute(self._name) and len(self.resource.instances) > 1):
             return ""
-        is_own = name.startswith((f"{self._name}-", f"{self._name}_"))
-        if is_own and command.target in self._row.reports:
+        if name.startswith((f"{self._name}-", f"{self._name}_")) and self.resource.instance(command.target):
             return ""
         return f"'{name:.80}' of '{command.target:.80}' is not an attribute of the resource '{self._name}'"
 
@@ -228,5 +240,5 @@ def _takes_part(node: NodeRow) -> bool:
 def _is_valid(notification: Notification, sender: NodeName) -> bool:
     """The names become variables of shell scripts on other nodes."""
     members = notification.members
-    names = members.promoted + members.unpromoted + members.starting + members.demoted
-    return notification.node == sender and len(names) <= 2 * INSTANCES_MAX and all(map(is_node_name, names))
+    names = members.promoted + members.unpromoted + members.starting + members.stopping + members.demoted
+    return notification.node == sender and len(names) <= 3 * INSTANCES_MAX and all(map(is_node_name, names))

@@ -4,6 +4,7 @@
 resource_rules.py applies the commands, because that needs the rows of units and nodes.
 """
 
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Final, TypeAlias
 
@@ -57,6 +58,8 @@ class Instance:
     """The number of its last notification."""
     refusal: str = ""
     """Why the notification of the report was not published."""
+    was_primary: bool = False
+    """Whether the incarnation has ended while the instance was promoted."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -101,15 +104,19 @@ class Resource:
             result = result.with_notification(notification)
         if event is NodeEvent.REMOVED:
             return replace(result, instances=tuple(one for one in self.instances if one.node != node))
-        return result.with_instance(replace(instance, report=replace(instance.report, role=Role.STOPPED)))
+        report = replace(instance.report, role=Role.STOPPED, is_restarting=False, is_left_promoted=False)
+        return result.with_instance(replace(instance, report=report, was_primary=role is Role.PROMOTED))
 
 
 def members_of(instances: list[Instance]) -> Members:
     """Group instances by their roles."""
 
-    def having(role: Role) -> tuple[str, ...]:
-        return tuple(one.node for one in instances if one.report.role is role)
+    def having(test: Callable[[Report], bool]) -> tuple[str, ...]:
+        return tuple(one.node for one in instances if test(one.report))
 
     return Members(
-        promoted=having(Role.PROMOTED), unpromoted=having(Role.UNPROMOTED), starting=having(Role.STARTING)
+        promoted=having(lambda one: one.role is Role.PROMOTED),
+        unpromoted=having(lambda one: one.role is Role.UNPROMOTED),
+        starting=having(lambda one: one.role is Role.STARTING or one.is_restarting),
+        stopping=having(lambda one: one.role.is_active and (one.has_failed or one.is_in(Operation.STOP))),
     )
