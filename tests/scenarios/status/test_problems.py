@@ -195,6 +195,16 @@ def test_a_failed_teardown_outlasts_resets_and_its_alarm_ends_with_it() -> None:
     becomes(world, lambda: where(world, "db") == "c" and not report(world)["alarms"], "the cure")
 
 
+def test_a_crashed_unit_is_recovered_after_the_reset_of_its_failed_teardown() -> None:
+    world = running(replace(DB, fences_when_stuck=False))
+    behave(world, "db", "b", needs_teardown=True)
+    world["b"].services.crash(u("db"))
+    world.run(10 * SEC)
+    assert where(world, "db") == ""
+    world["b"].services.reset_failed(u("db"))
+    becomes(world, lambda: where(world, "db") != "", "db runs again")
+
+
 def test_an_event_has_a_time_and_stays_until_it_is_acknowledged() -> None:
     world = running(DB)
     agent, boot_time = world["b"].agent, 1_800_000_000 * SEC
