@@ -119,6 +119,17 @@ def test_a_hold_is_part_of_its_unit_and_not_bound_to_it():
     assert "synod-drain.service" in {name for name, _, _ in hold.names("Unit", "Before", HOST)}
 
 
+def test_a_target_is_not_implicitly_ordered_after_the_mirrors_that_it_wants(tmp_path):
+    """If systemd added that order, it would find a cycle through x.service."""
+    mirrors = "synod-mirror@x.service.target synod-bound@x.service.target"
+    (tmp_path / "t.target").write_text(f"[Unit]\nWants={mirrors} x.service\nBefore=x.service\n")
+    (tmp_path / "x.service").write_text(f"[Unit]\nBefore={mirrors}\n[Service]\nExecStart=/bin/true\n")
+    argv = ["env", f"SYSTEMD_UNIT_PATH={tmp_path}:{UNITS}:", "SYSTEMD_LOG_LEVEL=debug", "systemd-analyze"]
+    found = subprocess.run([*argv, "verify", "t.target"], capture_output=True, text=True, check=False)
+    assert "ordering cycle" not in found.stderr
+    assert "synod-bound@x.service.target: Installed new job" in found.stderr
+
+
 def test_mirrors_are_not_ordered_after_gates():
     for name in ("synod-mirror@.target", "synod-bound@.target"):
         assert not any("gate" in other for other in ordered_after(load(name)))

@@ -24,8 +24,6 @@ _RETRY_SEC: Final = 20
 """How long a node is ruled out after an unweighted check has failed; the same as in synod-address@."""
 _WEIGHTED_RETRY_SEC: Final = 60
 """The same for a weighted check. It is longer because each new attempt moves an address that is up."""
-_TARGET: Final = ("DefaultDependencies=no", "Conflicts=shutdown.target", "Before=shutdown.target")
-"""The default dependencies of a target, without the order after the units that it wants."""
 _SERVICE: Final = ("[Service]", "Type=oneshot", "RemainAfterExit=yes")
 
 
@@ -83,8 +81,8 @@ class _Group:
         for (name, is_weighted), by_node in checks.items():
             if is_weighted and self._weigh(by_node):
                 self._check(f"weighted-{name}", by_node)
-        lines = [*self._head("Virtual Router", *_TARGET), "[X-Synod]", *self._placement()]
-        lines += [f"Wants={unit}" for unit in self.members]
+        lines = [*self._head("Virtual Router"), "[X-Synod]", *self._placement()]
+        lines += [f"{key}={unit}" for key in ("Wants", "Before") for unit in self.members]
         self._file(self.target, lines)
         self.result.commands.append(f"synodctl start {self.target}")
 
@@ -209,9 +207,9 @@ class _Group:
         last = self.chain[-1]
         return ["[X-Synod]", f"Requires={last}", f"After={last}", f"ColocateWith={self.target}"]
 
-    def _head(self, title: str, *lines: str) -> list[str]:
+    def _head(self, title: str) -> list[str]:
         description = f"Description={title} {self.name.removeprefix('vrrp-')}"
-        return ["[Unit]", description, "Documentation=man:synod-from-keepalived(7)", *lines, ""]
+        return ["[Unit]", description, "Documentation=man:synod-from-keepalived(7)", ""]
 
     def _file(self, name: str, lines: list[str]) -> None:
         if (path := f"etc/systemd/system/{name}") in self.result.files:
