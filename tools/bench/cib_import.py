@@ -94,7 +94,7 @@ def _invalid_units(result: Translation) -> set[str]:
         vendor.mkdir(parents=True)
         for template in "synod-address@.service", "synod-ocf@.service":
             shutil.copy(UNITS / template, vendor)
-        for name, text in result.files().items():
+        for name, text in result.files.items():
             Path(directory, name).parent.mkdir(parents=True, exist_ok=True)
             Path(directory, name).write_text(text, encoding="utf-8")
         return {found.unit for found in verify(Path(directory)) if found.severity is Severity.ERROR}

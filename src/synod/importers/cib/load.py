@@ -29,6 +29,8 @@ class Loaded:
     names: Names
     constraints: Constraints
     status: Element
+    file: str
+    """The name of the file, for messages."""
 
     def constraint_elements(self, *tags: str) -> list[Element]:
         """Return the constraints with any of these tags, in document order."""
@@ -48,12 +50,12 @@ def load_file(path: Path, now: str = "") -> Loaded:
     """
     cib = read(path)
     try:
-        return load(cib, now)
+        return load(cib, now, str(path))
     except ExcessError as error:
         raise ConfigError(f"{path}:{error}") from None
 
 
-def load(cib: Element, now: str = "") -> Loaded:
+def load(cib: Element, now: str = "", file: str = "") -> Loaded:
     """Load a parsed CIB.
 
     Time-based rules are evaluated at ``now`` if that is given, else at the CIB's execution date, else at the
@@ -86,4 +88,5 @@ def load(cib: Element, now: str = "") -> Loaded:
         names=names,
         constraints=constraints,
         status=cib.first("status") or Element("status", {}),
+        file=file,
     )

@@ -68,19 +68,10 @@ def _translate(session: Session, file: Path, loaded: Loaded, target: Path | None
     from synod.host.paths import Paths
     from synod.importers.cib.translate.annotate import translate
     from synod.importers.cib.translate.machine import Machine
-    from synod.importers.cib.translate.translation import NameClashError
 
     if not loaded.configuration.line:
         raise ConfigError(f"{file}:1: the CIB has no <configuration>; run: cibadmin --query >cib.xml")
-    try:
-        found = translate(loaded, Machine(Paths.from_environment().root))
-    except NameClashError as error:
-        raise ConfigError(f"{file}:{error}") from None
-    remarks = found.report()
-    data = {word: list(map(asdict, ones)) for word, ones in remarks.items()}
-    lines = [remark(file, one.line, word, one.what, one.hint) for word in remarks for one in remarks[word]]
-    deliver(session.output, target, files=found.files(), commands=found.commands, report=lines, data=data,
-            private=found.private)  # fmt: skip
+    _deliver_result(session, translate(loaded, Machine(Paths.from_environment().root)), target)
 
 
 @take_over.command()
@@ -121,8 +112,9 @@ def keepalived(session: Session, sources: tuple[str, ...], target: Path | None) 
 
 
 def _deliver_result(session: Session, found: Result, target: Path | None) -> None:
-    remarks = {"changed": found.changed, "dropped": found.dropped}
+    remarks = found.report()
     data = {word: list(map(asdict, ones)) for word, ones in remarks.items()}
     told = [(word, one) for word, ones in remarks.items() for one in ones]
     lines = [remark(one.file, one.line, word, one.what, one.hint) for word, one in told]
-    deliver(session.output, target, files=found.files, commands=found.commands, report=lines, data=data)
+    deliver(session.output, target, files=found.files, commands=found.commands, report=lines, data=data,
+            private=found.private)  # fmt: skip

@@ -12,17 +12,17 @@ from synod.importers.cib.load import Loaded
 from synod.importers.cib.parse.resources import Configured
 from synod.importers.cib.parse.rules import is_true
 from synod.importers.cib.translate import reactions
-from synod.importers.cib.translate.colocations import translate_colocations
+from synod.importers.cib.translate.constraints.colocations import translate_colocations
+from synod.importers.cib.translate.constraints.locations import translate_locations
+from synod.importers.cib.translate.constraints.orders import translate_orders
+from synod.importers.cib.translate.constraints.tickets import translate_tickets
 from synod.importers.cib.translate.fencing import translate_fencing
-from synod.importers.cib.translate.locations import translate_locations
 from synod.importers.cib.translate.machine import Machine
 from synod.importers.cib.translate.nodes import translate_nodes
-from synod.importers.cib.translate.orders import translate_orders
 from synod.importers.cib.translate.starts import add_starts
-from synod.importers.cib.translate.tickets import translate_tickets
 from synod.importers.cib.translate.translation import Translation
 from synod.importers.cib.translate.units import Units
-from synod.importers.cib.translate.unsupported import Remark, leftovers
+from synod.importers.cib.translate.unsupported import drop_leftovers
 from synod.model.attributes import PROPERTIES, STRATEGY, format_score, is_attribute_name
 from synod.model.spec import INSTANCES_MAX
 from synod.planner.core.facts import Kind, Resource, Role, Strategy
@@ -48,7 +48,7 @@ _POLICIES: Final = ("freeze", "stop")
 
 
 def translate(loaded: Loaded, machine: Machine) -> Translation:
-    """Translate a whole configuration. Raises NameClashError if nodes or resources share a name."""
+    """Translate a whole configuration. Raises ConfigError if nodes or resources share a name."""
     translator = _Translator(loaded)
     translator.run(machine)
     return translator.result
@@ -57,7 +57,7 @@ def translate(loaded: Loaded, machine: Machine) -> Translation:
 class _Translator:
     def __init__(self, loaded: Loaded) -> None:
         self.loaded = loaded
-        self.result = Translation()
+        self.result = Translation(file=loaded.file)
         self.counts_room = loaded.options.tunables.strategy is not Strategy.DEFAULT
         """Whether the placement strategy takes utilization into account."""
 
@@ -89,7 +89,8 @@ class _Translator:
         self._describe_cluster()
         add_starts(result)
         result.commands += ["synodctl pause"] if loaded.options.is_on("maintenance-mode") else []
-        result.dropped += leftovers(loaded.configuration, result.used)
+        drop_leftovers(loaded.configuration, result)
+        result.finish()
 
     # Settings of a single resource
 
@@ -174,7 +175,7 @@ class _Translator:
         said = self.result.influence.get(unit, {})
         if False in said and True in said:
             what, hint = f"influence of {unit}", "Influence= applies to all colocations of the unit"
-            self.result.dropped.append(Remark(line=said[False].line, what=what, hint=hint))
+            self.result.drop(said[False], what, hint)
         elif False in said:
             self.result.say(unit, "Influence", "no")
 

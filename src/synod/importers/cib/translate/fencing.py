@@ -199,11 +199,11 @@ def _write(devices: Mapping[str, _Device], levels: Mapping[str, list[_Level]], r
     for (level, name), stem in stems.items():
         nodes = [node for node, ones in levels.items() if level in ones]
         partners = [stems[level, other] for other in level if other != name]
-        result.private[f"{DIRECTORY}/{stem}{SUFFIX}"] = devices[name].text(nodes, partners)
+        result.add_private(f"{DIRECTORY}/{stem}{SUFFIX}", devices[name].text(nodes, partners))
     for node, ones in levels.items():
         if len(ones) > 1:
             lines = [f"Level={' '.join(stems[level, name] for name in level)}" for level in ones]
             text = file_text(["[Topology]", f"Nodes={node}", *lines])
-            result.topologies[f"{DIRECTORY}/{node}{TOPOLOGY_SUFFIX}"] = text
+            result.files[f"{DIRECTORY}/{node}{TOPOLOGY_SUFFIX}"] = text
     for name in sorted(devices.keys() - {name for _, name in stems}):
         result.drop(devices[name].element, f"fence device {name}", "no usable level includes it")

@@ -9,7 +9,7 @@ from synod.importers.cib.load import Loaded
 from synod.importers.cib.parse.document import Element
 from synod.importers.cib.parse.rules import is_true
 from synod.importers.cib.translate.ocf import is_secret
-from synod.importers.cib.translate.translation import NameClashError, Translation
+from synod.importers.cib.translate.translation import Translation
 from synod.model.attributes import is_attribute_name, is_attribute_value, is_built_in
 
 
@@ -32,7 +32,7 @@ def node_name(host: str) -> str:
 
 
 def translate_nodes(loaded: Loaded, result: Translation, *, counts_room: bool) -> Nodes:
-    """Add the commands for the nodes, with their capacities if ``counts_room``. Raises NameClashError."""
+    """Add the commands for the nodes, with their capacities if ``counts_room``. Raises ConfigError."""
     nodes, hosts = Nodes(), dict[str, str]()
     section = loaded.configuration.first("nodes") or Element("nodes", {})
     elements = {element.get("uname") or element.id: element for element in section.all("node")}
@@ -47,7 +47,7 @@ def translate_nodes(loaded: Loaded, result: Translation, *, counts_room: bool) -
             continue
         if hosts.setdefault(name, host) != host:
             problem = f"the nodes {hosts[name]} and {host} would both be named {name}"
-            raise NameClashError(f"{element.line}: {problem}; give them different host names in this file")
+            raise result.error(element, f"{problem}; give them different host names in this file")
         if name != host:
             result.change(element, f"node {host}", f"its name is {name}")
         nodes.names[host], nodes.attributes[host] = name, {}

@@ -81,7 +81,7 @@ def describe(loaded: Loaded, one: Configured, unit: str, result: Translation) ->
             continue
         if is_secret(name, value):
             path = f"etc/credstore/{unit}.{name}"
-            result.private[path] = value
+            result.add_private(path, value)
             lines.append(f"Credential={name}={name}")
             service.append(f"LoadCredential={name}:/{path}")
         else:

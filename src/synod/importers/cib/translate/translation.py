@@ -1,38 +1,28 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The result of translating a CIB: units with their keys, other files, commands, and the report."""
+"""The state of the translation of a CIB: the units with their keys, and the elements that were used."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Final
 
+from synod.base.errors import ConfigError
 from synod.importers.cib.parse.document import Element
-from synod.importers.cib.translate.unsupported import Remark
+from synod.importers.result import Remark, Result
 from synod.planner.core.facts import Role
 
 _HEADER: Final = "# Made by synodctl import cib."
 
 
-class NameClashError(ValueError):
-    """Two nodes or two resources have the same name. The message begins with the line number."""
-
-
 @dataclass(slots=True, kw_only=True)
-class Translation:
+class Translation(Result):
     """The result of a translation, and its bookkeeping of resources and elements."""
 
+    file: str
+    """The name of the CIB's file."""
     units: dict[str, dict[str, list[str]]] = field(default_factory=dict)
     """Unit -> key of [X-Synod] -> values."""
     sections: dict[str, list[str]] = field(default_factory=dict)
     """Unit -> the lines of its other sections, with their headers."""
-    private: dict[str, str] = field(default_factory=dict)
-    """The files that may contain passwords: relative path -> text."""
-    topologies: dict[str, str] = field(default_factory=dict)
-    """The files with fencing levels: relative path -> text."""
-    commands: list[str] = field(default_factory=list)
-    changed: list[Remark] = field(default_factory=list)
-    dropped: list[Remark] = field(default_factory=list)
-    incomplete: list[Remark] = field(default_factory=list)
-    """What the administrator has to write or to decide."""
     incomplete_units: set[str] = field(default_factory=set)
     stopped: set[str] = field(default_factory=set)
     """The units whose resources Pacemaker would not start."""
@@ -89,12 +79,12 @@ class Translation:
     def change(self, element: Element, what: str, hint: str) -> None:
         """Report a feature that was translated to something with a different meaning."""
         self.tick(element)
-        self.changed.append(Remark(line=element.line, what=what, hint=hint))
+        self.changed.append(Remark(file=self.file, line=element.line, what=what, hint=hint))
 
     def drop(self, element: Element, what: str, hint: str = "") -> None:
         """Report a feature that cannot be translated."""
         self.tick(element)
-        self.dropped.append(Remark(line=element.line, what=what, hint=hint))
+        self.dropped.append(Remark(file=self.file, line=element.line, what=what, hint=hint))
 
     def drop_all(self, element: Element, what: str, hint: str) -> None:
         """Report an element and all its descendants as a single dropped feature."""
@@ -104,16 +94,20 @@ class Translation:
     def leave(self, element: Element, what: str, hint: str, units: Iterable[str] = ()) -> None:
         """Report an element as left to the administrator. No command will start ``units``."""
         self.tick(*element.walk())
-        self.incomplete.append(Remark(line=element.line, what=what, hint=hint))
+        self.incomplete.append(Remark(file=self.file, line=element.line, what=what, hint=hint))
         self.incomplete_units.update(units)
 
-    def report(self) -> dict[str, list[Remark]]:
-        """Return the remarks of each kind by line, without repetitions. The most important kind is last."""
-        kinds = {"changed": self.changed, "dropped": self.dropped, "incomplete": self.incomplete}
-        return {kind: sorted(dict.fromkeys(ones), key=lambda one: one.line) for kind, ones in kinds.items()}
+    def error(self, element: Element, text: str) -> ConfigError:
+        """Return an error at the line of an element."""
+        return ConfigError(f"{self.file}:{element.line}: {text}")
 
-    def files(self) -> dict[str, str]:
-        """Return all files, including the private files: relative path -> text."""
+    def add_private(self, path: str, text: str) -> None:
+        """Add a file that only root may read."""
+        self.files[path] = text
+        self.private.add(path)
+
+    def finish(self) -> None:
+        """Add the files of the units, and sort the report."""
         files = {}
         for unit, keys in sorted(self.units.items()):
             lines = self.sections.get(unit, [])
@@ -121,7 +115,8 @@ class Translation:
             name = unit if "[Mount]" in lines else f"{unit}.d/50-cib.conf"
             annotation = [f"{key}={' '.join(values)}" for key, values in sorted(keys.items())]
             files[f"etc/systemd/system/{name}"] = file_text([*lines, "[X-Synod]", *annotation])
-        return files | self.private | self.topologies
+        self.files = files | self.files
+        self.normalize()
 
 
 def file_text(lines: Iterable[str]) -> str:

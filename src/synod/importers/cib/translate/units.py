@@ -11,7 +11,7 @@ from synod.importers.cib.load import Loaded
 from synod.importers.cib.parse.resources import KINDS, Configured
 from synod.importers.cib.translate import native, ocf
 from synod.importers.cib.translate.machine import Machine
-from synod.importers.cib.translate.translation import NameClashError, Translation
+from synod.importers.cib.translate.translation import Translation
 from synod.planner.core.facts import Kind, Resource, Role
 
 PACKAGED: Final = ("systemd", "service", "lsb")
@@ -31,12 +31,12 @@ class Units:
         self._claims = Counter(map(self._claim, ones.values()))
 
     def create(self) -> None:
-        """Create all units, and report the resources that get none. Raises NameClashError."""
+        """Create all units, and report the resources that get none. Raises ConfigError."""
         seen: set[str] = set()
         for element in (one for one in self._loaded.configuration.walk() if one.tag in KINDS):
             if not element.id or element.id in seen:
                 problem = f"the id '{element.id}' is empty or not unique"
-                raise NameClashError(f"{element.line}: {problem}; check the file with crm_verify")
+                raise self._result.error(element, f"{problem}; check the file with crm_verify")
             seen.add(element.id)
         for facts in self._loaded.cluster.resources:
             if not facts.is_orphan:

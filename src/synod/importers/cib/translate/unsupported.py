@@ -1,11 +1,11 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Finds the features of a CIB that were not translated, by looking for unused elements."""
 
-from collections.abc import Container, Iterator
-from dataclasses import dataclass
+from collections.abc import Iterator
 from typing import Final
 
 from synod.importers.cib.parse.document import Element
+from synod.importers.cib.translate.translation import Translation
 
 _COUNTED: Final = (
     "nvpair", "op", "rsc_location", "rsc_colocation", "rsc_order", "rsc_ticket", "fencing-level", "alert",
@@ -29,19 +29,10 @@ _INFORMATIVE: Final = (
 """Cluster properties that are only informational."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Remark:
-    """A feature that was not translated exactly, with its line in the CIB."""
-
-    line: int
-    what: str
-    hint: str = ""
-
-
-def leftovers(configuration: Element, used: Container[int]) -> Iterator[Remark]:
-    """Yield the features whose elements were not used; ``used`` holds the id() of the used elements."""
+def drop_leftovers(configuration: Element, result: Translation) -> None:
+    """Report the features whose elements were not used as dropped."""
     for element, owner in _owned(configuration, ""):
-        if element.tag in _COUNTED and id(element) not in used:
+        if element.tag in _COUNTED and id(element) not in result.used:
             name = element.get("name") or element.id
             if element.tag != "nvpair":
                 name = f"{_SHOWN.get(element.tag, element.tag)} {name}"
@@ -50,7 +41,7 @@ def leftovers(configuration: Element, used: Container[int]) -> Iterator[Remark]:
                     continue
                 name = f"{name}={element.get('value')}"
             hint = "see HealthCheck= in synod-unit(5)" if name == "operation monitor" else ""
-            yield Remark(line=element.line, what=f"{owner}: {name}" if owner else name, hint=hint)
+            result.drop(element, f"{owner}: {name}" if owner else name, hint)
 
 
 def _owned(element: Element, owner: str) -> Iterator[tuple[Element, str]]:
