@@ -16,12 +16,13 @@ SERVICE = "[Service]\nExecStart=/bin/true\n"
 def test_an_agent_keeps_its_parameters_and_operations(root: Path) -> None:
     operations = """<operations><op name="start" interval="0" timeout="2min"/>
 <op name="monitor" interval="60"/><op name="monitor" interval="5s" timeout="1500ms"/></operations>"""
-    resource = primitive("r", "Dummy", operations, state="/run/%i $x", fake="a\n[Service]\\")
+    resource = primitive("r", "Dummy", operations, state="/run/x", fake="a\n[Service]\\")
     found = Imported(root, cib(resource, more=f"<op_defaults>{meta(timeout='1')}</op_defaults>"))
     assert found.lines(OCF) == [
-        "[X-OCF]", "Agent=ocf:heartbeat:Dummy", "Parameter=state=/run/%i $x",
-        r'Parameter=fake="a\n[Service]\\"', "MonitorIntervalSec=5", "MonitorTimeoutSec=2",
-        "[Service]", "TimeoutStartSec=120", "TimeoutStopSec=1", "[X-Synod]", "OnStopFailure=fence",
+        "[X-OCF]", "Agent=ocf:heartbeat:Dummy", "Parameter=state=/run/x",
+        "Credential=fake=fake", "MonitorIntervalSec=5", "MonitorTimeoutSec=2",
+        "[Service]", f"LoadCredential=fake:/etc/credstore/{OCF}.fake",
+        "TimeoutStartSec=120", "TimeoutStopSec=1", "[X-Synod]", "OnStopFailure=fence",
     ]  # fmt: skip
     assert list(found.remarks("dropped")) == ["r: operation monitor"]
     assert found.started == [OCF]
@@ -30,6 +31,8 @@ def test_an_agent_keeps_its_parameters_and_operations(root: Path) -> None:
 @pytest.mark.parametrize(("agent", "parameters"), [
     ("Dummy", {"test_passwd": "hunter2"}), ("Dummy", {"fake": "https://me:hunter2@db/"}),
     ("Dummy", {"fake": "-u me -phunter2"}), ("Filesystem", DISK | {"options": "user=me,password=hunter2"}),
+    ("Dummy", {"fake": "/usr/bin/check me hunter2"}), ("Dummy", {"fake": "scott/hunter2"}),
+    ("Dummy", {"fake": "me:hunter2"}), ("Dummy", {"fake": "https://example.org/hook/hunter2"}),
     ("fence_apc", {"ip": "pdu", "passwd": "hunter2"}),
 ])  # fmt: skip
 def test_only_root_can_read_a_password(root: Path, agent: str, parameters: dict[str, str]) -> None:
@@ -40,6 +43,12 @@ def test_only_root_can_read_a_password(root: Path, agent: str, parameters: dict[
     if agent != "fence_apc":
         name = list(parameters)[-1]
         assert {f"Credential={name}={name}", f"LoadCredential={name}:/{path}"} <= set(found.lines(OCF))
+
+
+def test_simple_values_stay_readable(root: Path) -> None:
+    values = {"a": "nfs:/srv", "b": "rw,vers=4.2", "c": "fd00::/64", "d": "-1", "host_list": "gw 192.0.2.1"}
+    found = Imported(root, cib(primitive("r", "Dummy", **values)))
+    assert found.lines(OCF, "Parameter") == [f"Parameter={name}={value}" for name, value in values.items()]
 
 
 @pytest.mark.parametrize(("parameters", "unit"), [

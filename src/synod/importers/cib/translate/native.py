@@ -22,8 +22,6 @@ _MOUNT_KEYS: Final = {"device": "What", "directory": "Where", "fstype": "Type", 
 _UNCHECKED: Final = ("ext3", "ext4", "xfs", "vfat", "nfs", "nfs4", "cifs", "glusterfs", "ceph", "tmpfs")
 """Common types that Filesystem mounts without fsck by default, as a mount unit does."""
 _DIRECTORY: Final = re.compile(r"(/\w[\w.-]*)+", re.ASCII)
-_PLAIN: Final = re.compile(r"[\w./:,=+\[\]-]*", re.ASCII)
-"""A value that needs no escaping in a unit file."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -85,7 +83,7 @@ def _mount(given: dict[str, str]) -> Native | None:
     if (
         not (mount_name(given["directory"]) and given["device"] and given.keys() <= _MOUNT_KEYS.keys())
         or not (fsck == "no" or (fsck == "auto" and given.get("fstype") in _UNCHECKED))
-        or any(ocf.is_secret(name, value) or not _PLAIN.fullmatch(value) for name, value in given.items())
+        or any(ocf.is_secret(name, value) for name, value in given.items())
     ):
         return None
     return Native(

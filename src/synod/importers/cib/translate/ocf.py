@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Translates a resource with an OCF agent to an instance of synod-ocf@.service(8)."""
 
-import json
 import re
 from collections.abc import Iterator, Mapping
 from typing import Final
@@ -21,11 +20,11 @@ EXTERNAL_SECRET: Final = "lrm://"  # noqa: S105 (no secret)
 
 _NAME: Final = re.compile(r"\w[\w.-]{0,63}", re.ASCII)
 _SECRET_NAME: Final = re.compile(r"pass|pw|secret|token|key|credential|community|auth|cookie", re.IGNORECASE)
-_SECRET_VALUE: Final = re.compile(
-    r"(pass|pw|secret|token|key|auth)\w{0,20}[\"']?[=:\s]|[:/][^:/@]*@|user\w{0,4}=[^,=]*%|(^|\s)--?[a-z]",
-    re.IGNORECASE,
+_PUBLIC_VALUE: Final = re.compile(
+    r"|\w[\w.+-]*|-\d+|([\w.-]+:(?!//))?/[\w./:+-]*|([\d.]+|[\da-f]*:[\da-f]*:[\da-f:.]*)(/[\d.]+)?",
+    re.ASCII | re.IGNORECASE,
 )
-"""An assignment to a password, a user and password before a host, or an option of an unknown program."""
+"""Nothing, a word, a number, an absolute path with an optional host, or an IP address. None needs quoting."""
 _NEEDS_PACEMAKER: Final = re.compile(
     r"ocf:pacemaker:(?!Dummy$).*|.*:(ClusterMon|Evms.*|NodeUtilization|Stateful|SysInfo|azure-events.*|clvmd?"
     r"|cmirrord|conntrackd|drbd|ethmonitor|galera|lvmlockd|lxd-info|machine-info|mariadb|mpathpersist|o2cb"
@@ -37,8 +36,21 @@ _SPAN_SEC_MAX: Final = 7 * 86400
 
 
 def is_secret(name: str, value: str) -> bool:
-    """Return whether a parameter may contain a password. A CIB does not mark passwords."""
-    return bool(value and (_SECRET_NAME.search(name) or _SECRET_VALUE.search(value)))
+    """Return whether a parameter may contain a password. Neither a CIB nor metadata marks passwords.
+
+    A password can be embedded in many ways, so only values of a few simple forms count as public, and lists
+    of such values and of NAME=VALUE.
+    """
+    items = (item.rpartition("=") for item in re.split(r",|\b \b" if name.endswith("list") else ",", value))
+    return bool(value) and any(
+        is_secret_name(f"{name} {key}") or not all(map(_PUBLIC_VALUE.fullmatch, (key, text)))
+        for key, _, text in items
+    )
+
+
+def is_secret_name(name: str) -> bool:
+    """Return whether the name of a parameter or of an attribute suggests a password."""
+    return _SECRET_NAME.search(name) is not None
 
 
 def agent_name(one: Configured) -> str:
@@ -85,7 +97,7 @@ def describe(loaded: Loaded, one: Configured, unit: str, result: Translation) ->
             lines.append(f"Credential={name}={name}")
             service.append(f"LoadCredential={name}:/{path}")
         else:
-            lines.append(f"Parameter={name}={_quoted(value)}")
+            lines.append(f"Parameter={name}={value}")
     if one.top.facts.kind is Kind.CLONE:
         # With this, Filesystem refuses to mount a local file system on several nodes.
         lines += [f"Meta=clone-max={one.top.facts.instances}", "Meta=globally-unique=false"]
@@ -132,8 +144,3 @@ def _monitor(
 
 def _seconds(msec: int) -> int:
     return min((max(msec, 0) + 999) // 1000, _SPAN_SEC_MAX)
-
-
-def _quoted(value: str) -> str:
-    is_plain = value.isprintable() and value == value.strip() and value[:1] != '"' and value[-1:] != "\\"
-    return value if is_plain else json.dumps(value)
