@@ -73,6 +73,21 @@ def test_an_instance_without_the_conflict_is_still_kept_apart(tmp_path: Path) ->
     assert "SeparateFrom=web@2.service\n" in call(tmp_path)
 
 
+def test_a_conflict_with_other_units_applies_to_later_instances(tmp_path: Path) -> None:
+    (tmp_path / "web@.service").write_text("[X-Fleet]\nConflicts=db.service cache@%i.service\n")
+    (tmp_path / "web@1.service").symlink_to("web@.service")
+    for name in "db", "cache@":
+        (tmp_path / f"{name}.service").write_text("[X-Fleet]\n")
+    found = json.loads(call(tmp_path, "--json=short"))
+    assert "SeparateFrom=db.service cache@%i.service\n" in found["files"]["etc/systemd/system/web@.service"]
+    assert found["dropped"] == []
+
+
+def test_a_comment_in_another_encoding(tmp_path: Path) -> None:
+    (tmp_path / "web.service").write_bytes(b"# caf\xe9\n[X-Fleet]\nGlobal=true\n")
+    assert "Instances=all" in call(tmp_path)
+
+
 HOSTILE = {
     "no unit files": lambda place: None,
     "larger than": lambda place: (place / "a.service").write_bytes(b"#" * (FILE_BYTES_MAX + 1)),

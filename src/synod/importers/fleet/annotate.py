@@ -86,6 +86,9 @@ class _Translator:
                 self.result.files[f"{path}.d/50-fleet.conf"] = "\n".join([*_section(keys), ""])
         else:
             self._place(unit, keys)
+            for option in _options(unit):
+                if self._names_one_unit(unit, option):
+                    keys.setdefault("SeparateFrom", {})[option.value] = None
             if unit.name in self.known or unit.name in self.open:
                 self._keep_apart(unit, _concrete(unit.name), keys)
             self.result.files[path] = self._rewrite(unit, keys)
@@ -151,16 +154,26 @@ class _Translator:
             self.result.dropped.append(option.remark("not a valid name or value for a node attribute"))
             return
         keys.setdefault("Where", {})[f"{name}={value}"] = None
-        self.result.commands.append(f"synodctl set-attribute NODE {name} {value}")
+        self.result.commands.append(f"# synodctl set-attribute NODE {name} {value}")
         what = f"{why or 'the unit runs only on nodes with this attribute'}: Where={name}={value}"
         self.result.changed.append(option.remark(what, hint or "set the attribute on the matching nodes"))
+
+    def _names_one_unit(self, unit: UnitFile, option: Option) -> bool:
+        """Whether a conflict can be copied as it is, so that it also applies to instances named later."""
+        other, own = _expanded(option.value, _concrete(unit.name)), template_of(unit.name)
+        return (
+            option.name == "Conflicts" and is_unit_name(other) and self._is_ours(other, unit.name)
+            and other == _concrete(other) and template_of(other) != own
+            and {unit.name, other, template_of(other)}.isdisjoint(self.everywhere)
+            and (own in self.units or not unit.is_link)
+        )  # fmt: skip
 
     def _keep_apart(self, unit: UnitFile, name: str, keys: Keys) -> None:
         """Expand the patterns of Conflicts= and Replaces= to a list of units in SeparateFrom=."""
         siblings = [one for one in self.units.values() if template_of(one.name) == template_of(name)]
         spread = [one.name for one in siblings if _is_spread(one) and _is_spread(unit)]
         for option in _options(unit):
-            if option.name not in ("Conflicts", "Replaces"):
+            if option.name not in ("Conflicts", "Replaces") or self._names_one_unit(unit, option):
                 continue
             if template_of(name) in self.everywhere or name in self.everywhere:
                 self.result.dropped.append(option.remark("has no effect on a unit that runs on every node"))
@@ -248,12 +261,13 @@ class _Translator:
 
 
 def _options(unit: UnitFile) -> list[Option]:
-    """List a unit's options under their current names. A line may hold several quoted values."""
+    """List a unit's options under their current names. A line may hold several quoted values or units."""
     return [
         Option(name=OLD_NAMES.get(one.key, one.key), value=value, file=unit.ini.path, line=one.line)
         for one in unit.ini.assignments
         if one.section == SECTION
-        for value in _values(one.value)
+        for text in _values(one.value)
+        for value in (text.split() if one.key.endswith(("Conflicts", "MachineOf")) else [text])
     ]
 
 

@@ -49,7 +49,8 @@ def _read(path: Path) -> UnitFile:
     for problem in ini.problems:
         if problem.is_fatal:
             raise ConfigError(f"{path}:{problem.line}: {problem.message}")
-    text = data.decode().removeprefix("\ufeff").replace("\r\n", "\n")
+    # Only a comment can still have invalid UTF-8.
+    text = data.decode(errors="replace").removeprefix("\ufeff").replace("\r\n", "\n")
     return UnitFile(name=UnitName(path.name), ini=ini, text=text, is_link=is_link)
 
 
