@@ -91,9 +91,19 @@ QUERIES = {
     ("status", "db"): ("show", {"unit": "db.service"}, {"instances": [{"node": "n", "state": "active"}]}),
     ("show", "db"): ("show", {"unit": "db.service"}, {}),
     ("get-attribute", "n"): ("list-nodes", {}, [{"name": "n", "attributes": {"rack": "r1"}}]),
+    ("check-attribute", "!a=1"): ("status", {}, {"node": "n", "nodes": [{"name": "n", "attributes": {}}]}),
     ("plan",): ("state", {"units": []}, {"node": "n", "active": [], "image": IMAGE}),
     ("why", "db"): ("why", {"unit": "db.service"}, {"text": "because", "nodes": {}}),
 }
+
+
+@pytest.mark.parametrize(("words", "status"), [
+    ("up>0 !up>1", 0), ("up>0 up>1", 1), ("!up=1", 1), ("unset>=0", 1), ("!unset<1", 0), ("up", 2),
+])  # fmt: skip
+def test_check_attribute(agent: ScriptedAgent, synodctl: Synodctl, words: str, status: int) -> None:
+    nodes = [{"name": f"n{number}", "attributes": {"up": str(number)}} for number in range(3)]
+    agent.answers(final(data={"node": "n1", "nodes": nodes}))
+    assert synodctl("check-attribute", *words.split()).status == status
 
 
 @pytest.mark.parametrize("words", CHANGES, ids=" ".join)

@@ -139,10 +139,8 @@ GROUPS: Final = (
     ),
     ("Problems", ("monitor", "is-healthy", "acknowledge", "reset-failed")),
     ("Units", ("start", "stop", "restart", "move", "adopt")),
-    (
-        "Nodes",
-        ("drain", "undrain", "set-role", "set-attribute", "get-attribute", "fence", "confirm-off", "remove"),
-    ),
+    ("Nodes", ("drain", "undrain", "set-role", "fence", "confirm-off", "remove")),
+    ("Node attributes", ("set-attribute", "get-attribute", "check-attribute")),
     ("Membership", ("init", "token", "list-tokens", "revoke-token", "rotate-keys", "join", "leave")),
     ("Sites and tickets", ("site", "list-sites", "ticket")),
     ("Cluster", ("pause", "resume", "poweroff", "set-property", "set-parent", "log")),

@@ -12,6 +12,7 @@ import click
 from synod.base.errors import (
     NoSuchObjectError,
     RefusedError,
+    SynodError,
     UsageError,
 )
 from synod.cli.common.names import Address, Node, Span
@@ -267,6 +268,27 @@ def get_attribute(session: Session, node: str, name: str | None) -> None:
         session.output.line(str(attributes[name]))
 
 
+@click.command("check-attribute")
+@click.argument("conditions", metavar="[!]CONDITION...", nargs=-1, required=True)
+@request_options
+@pass_session
+def check_attribute(session: Session, conditions: tuple[str, ...]) -> None:
+    """Fail unless the attributes of this node meet all conditions, such as 'pingd>0'."""
+    from synod.config.terms import parse_condition  # loads the model, which the other verbs do not need
+
+    try:
+        parsed = {text: parse_condition(text.removeprefix("!")) for text in conditions}
+    except ValueError as error:
+        raise UsageError(f"invalid condition: {error}") from None
+    status = an_object(session.query("status"))
+    own = next((row for row in objects(status.get("nodes", [])) if row.get("name") == status["node"]), {})
+    values = {name: str(value) for name, value in an_object(own.get("attributes", {})).items()}
+    for text, condition in parsed.items():
+        value = values.get(condition.attribute)
+        if condition.holds(value) == text.startswith("!"):
+            raise SynodError(f"{text} does not hold here: {condition.attribute} is {value or 'not set'}")
+
+
 @click.command("list-nodes")
 @request_options
 @data_options
@@ -281,7 +303,7 @@ def list_nodes(session: Session) -> None:
 
 
 COMMANDS = (init, token, join, remove, fence, confirm_off, list_nodes, drain, undrain, set_role,
-            set_attribute, get_attribute, pause, resume, poweroff)
+            set_attribute, get_attribute, check_attribute, pause, resume, poweroff)
 
 
 def print_nodes(output: Output, data: object, noun: str = "node") -> None:
