@@ -151,9 +151,11 @@ bench-import: host ## count the resources in CIBS= that import cib translates wi
 	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.cib_import --output $(BUILD)/bench $(CIBS)
 
 # make bench-failover KEYS=move,crash measures only these two of move, unfenced, crash and fenced.
+# With CIBS=DIR it also reports the percentage of bench-import.
 KEYS :=
 bench-failover: charts deb ## measure failovers and planned moves, compared with Pacemaker (11 minutes)
 	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.failover --keys "$(KEYS)" --output $(BUILD)/bench \
+		$(if $(filter command,$(origin CIBS)),--cibs $(CIBS)) \
 		$(if $(ROUNDS),--rounds $(ROUNDS))
 
 bench-log: charts ## compare the built-in log with etcd: throughput, latency, and downtime after a leader crash (3 minutes)

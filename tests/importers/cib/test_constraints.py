@@ -7,11 +7,13 @@ import pytest
 
 from synod.base.exits import ExitStatus
 from synod.cli.main import run
-from tests.importers.cib.imported import NODES, Imported, cib, pairs, services
+from tests.importers.cib.imported import NODES, Imported, cib, pairs, primitive, services
 
 PLACING = ("Nodes=", "AvoidNodes=", "Prefer", "ColocateWith=", "SeparateFrom=")
 ORDERING = ("After", "Requires", "Serialize")
-PROMOTABLE = f'<master id="m">{services("db")}</master>'
+PROMOTABLE = f'<master id="m">{primitive("db", "Stateful")}</master>'
+ROLE = "synod-ocf-promoted@db.service"
+LINK = f'<clone id="k">{primitive("link", "ethmonitor", interface="eth0", name="up")}</clone>'
 
 
 def at(score: str, node: str = "n1", subject: str = 'rsc="a"') -> str:
@@ -55,6 +57,32 @@ def test_a_group_has_its_score_once_and_its_ban_in_each_member(root: Path) -> No
     assert found.lines("b.service", *PLACING) == ["AvoidNodes=n2", "ColocateWith=a.service"]
 
 
+def on_link(head: str, *tests: str) -> str:
+    """Return a location whose rule has an expression for each OPERATION or OPERATION:VALUE."""
+    words = (test.replace(":", '" value="') for test in tests)
+    inner = "".join(f'<expression attribute="up" operation="{one}"/>' for one in words)
+    return f'<rsc_location id="l" rsc="a"><rule {head}>{inner}</rule></rsc_location>'
+
+
+BAN, CHECK = 'score="-INFINITY"', "HealthCheck=synodctl check-attribute"
+
+
+@pytest.mark.parametrize(("constraints", "lines"), [
+    (on_link(f'{BAN} boolean-op="or"', "not_defined", "lte:0"),
+     [f"{CHECK} up>=0 !up<=0", "Prefer=up<=0:-INFINITY", "Where=up>=0"]),
+    (on_link(BAN, "defined", "lt:1"), [f"{CHECK} !up<1", "Prefer=up<1:-INFINITY"]),
+    (on_link(BAN, "ne:1") + on_link('score="5"', "ne:1"), [f"{CHECK} !up!=1", "Prefer=up!=1:-INFINITY"]),
+    (on_link('score-attribute="up"', "defined"), ["Prefer=@up:1"]),
+    (on_link('score="5"', "gt:0"), ["Prefer=up>0:5"]),
+    (on_link(BAN, "gt:1", "lt:5"), []),
+    (on_link(BAN, "defined", "ne:1"), []),
+])  # fmt: skip
+def test_rules_about_connectivity(root: Path, constraints: str, lines: list[str]) -> None:
+    found = Imported(root, cib(LINK + services("a"), constraints))
+    assert found.lines("a.service", "HealthCheck=", "Where", *PLACING) == lines
+    assert ("a.service" in found.started) is bool(lines)
+
+
 def test_an_opt_in_cluster(root: Path) -> None:
     option = f"<crm_config>{pairs({'symmetric-cluster': 'false'}, 'cluster_property_set')}</crm_config>"
     found = Imported(root, cib(services("a", "b"), at("0") + at("0", "n3"), more=option))
@@ -66,6 +94,12 @@ def test_an_opt_in_cluster(root: Path) -> None:
 def test_a_restricted_clone_is_exclusive(root: Path, constraint: str, instances: str) -> None:
     found = Imported(root, cib(f'{services("a")}<clone id="b">{services("c")}</clone>', constraint))
     assert f"Instances={instances}" in found.lines("c.service")
+
+
+def test_the_replication_state_of_a_node_is_kept(root: Path) -> None:
+    nodes = f'<node id="1" uname="n1">{pairs({"db-data-status": "STREAMING|SYNC"})}</node>'
+    found = Imported(root, cib(PROMOTABLE, nodes=nodes))
+    assert found.commands[0] == "synodctl set-attribute n1 db-data-status 'STREAMING|SYNC'"
 
 
 def test_fully_qualified_node_names(root: Path) -> None:
@@ -97,8 +131,8 @@ def test_the_order_of_starts_wins_over_that_of_stops(root: Path) -> None:
         ' symmetrical="false"/>' for first, then in (("demote", "stop"), ("promote", "start"))
     )  # fmt: skip
     found = Imported(root, cib(PROMOTABLE + services("a"), orders))
-    assert found.lines("a.service", *ORDERING) == ["After=db-primary.service", "Requires=db-primary.service"]
-    assert "a.service stops before db-primary.service" in found.remarks("dropped")["order stop"]
+    assert found.lines("a.service", *ORDERING) == [f"After={ROLE}", f"Requires={ROLE}"]
+    assert f"a.service stops before {ROLE}" in found.remarks("dropped")["order stop"]
 
 
 @pytest.mark.parametrize(("order", "lines"), [
@@ -124,7 +158,7 @@ def test_other_orders(root: Path, order: str, lines: list[str]) -> None:
     '<rsc_ticket id="t" rsc="a" ticket="no/name"/>',
 ])  # fmt: skip
 def test_a_unit_that_has_lost_a_mandatory_constraint_is_not_started(root: Path, constraint: str) -> None:
-    bundle = '<bundle id="box"><podman image="x"/></bundle>'
+    bundle = '<bundle id="box"><podman image="x"/><network ip-range-start="192.0.2.1"/></bundle>'
     found = Imported(root, cib(services("a", "b") + bundle, constraint))
     assert "# synodctl start a.service  # it is incomplete" in found.commands
 
@@ -133,6 +167,6 @@ def test_a_ticket_of_booth_for_a_role(root: Path) -> None:
     state = '<tickets><ticket_state id="t" granted="true" expires="1700000000"/></tickets>'
     constraint = '<rsc_ticket id="c" rsc="m" rsc-role="Master" ticket="t" loss-policy="demote"/>'
     found = Imported(root, cib(PROMOTABLE, constraint, status=state))
-    assert [found.lines(f"{name}.service", "Ticket") for name in ("db", "db-primary")] == [[], ["Ticket=t"]]
+    assert [found.lines(unit, "Ticket") for unit in ("synod-ocf@db.service", ROLE)] == [[], ["Ticket=t"]]
     assert "booth" in found.remarks("incomplete")["ticket t"]
     assert not [command for command in found.commands if "grant" in command]

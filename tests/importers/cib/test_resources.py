@@ -9,6 +9,7 @@ import pytest
 from tests.importers.cib.imported import Imported, cib, meta, primitive, services
 
 OCF = "synod-ocf@r.service"
+ROLE = "synod-ocf-promoted@r.service"
 DISK = {"device": "-L data", "directory": "/srv/my-data/", "fstype": "ext4"}
 SERVICE = "[Service]\nExecStart=/bin/true\n"
 
@@ -90,29 +91,71 @@ def test_an_alias_and_a_kill_mode_of_a_packaged_unit(root: Path) -> None:
         assert "KillMode=mixed" in found.lines("mariadb.service")
 
 
-def test_a_promotable_resource_starts_only_when_both_units_were_written(root: Path) -> None:
-    """A package's unit of the same name would be a writable database on each node."""
-    text = cib(f'<master id="m">{primitive("redis", "redis")}</master>{services("web")}',
-               '<rsc_order id="o" first="m" then="web"/>')  # fmt: skip
-    (root / "usr/lib/systemd/system/redis.service").write_text(SERVICE)
-    found = Imported(root, text)
-    assert "cannot promote" in found.remarks("incomplete")["promotable resource m"]
-    assert [command[:2] for command in found.commands] == ["# "] * 3
-    assert "X-OCF" not in found.printed
-    (root / "etc/systemd/system/redis-primary.service").write_text(SERVICE)
-    assert Imported(root, text).started == ["redis.service", "redis-primary.service", "web.service"]
+def test_a_promotable_resource(root: Path) -> None:
+    operations = """<operations><op name="promote" timeout="30"/><op name="demote" timeout="2min"/>
+<op name="notify" timeout="60"/><op name="monitor" interval="16" role="Slave" timeout="10"/>
+<op name="monitor" interval="15" role="Master" timeout="11"/></operations>"""
+    settings = meta(promotable="true", notify="true", promoted_max="2")
+    found = Imported(root, cib(f'<clone id="m">{settings}{primitive("r", "redis", operations)}</clone>'))
+    assert found.lines(OCF)[4:] == [
+        "Promotable=yes", "Meta=master-max=2", "Notify=yes", "PromoteTimeoutSec=30", "DemoteTimeoutSec=120",
+        "NotifyTimeoutSec=60", "MonitorIntervalSec=16", "PromotedMonitorIntervalSec=15",
+        "MonitorTimeoutSec=11", "[X-Synod]", "Instances=all",
+    ]  # fmt: skip
+    assert found.lines(ROLE) == ["[X-Synod]", "Instances=2", "OnStopFailure=fence"]
+    assert (found.started, found.remarks("dropped")) == ([OCF, ROLE], {})
+
+
+@pytest.mark.parametrize(("goal", "started"), [("Started", 4), ("Unpromoted", 2), ("Stopped", 0)])
+def test_the_members_of_a_group_are_promoted_together(root: Path, goal: str, started: int) -> None:
+    group = f'<group id="g">{primitive("r", "Stateful")}{primitive("s", "Stateful")}</group>'
+    found = Imported(root, cib(f'<master id="m">{meta(target_role=goal)}{group}</master>'))
+    assert {f"After={ROLE}", f"ColocateWith={ROLE}"} <= set(found.lines("synod-ocf-promoted@s.service"))
+    assert len(found.started) == started
+
+
+def test_each_instance_of_a_unique_clone_is_a_unit(root: Path) -> None:
+    clone = f'<clone id="c">{meta(clone_max="5", clone_node_max="2")}{primitive("r", "Dummy")}</clone>'
+    constraints = """<rsc_order id="o" first="c" then="a"/>
+<rsc_location id="l" rsc="c" node="n1" score="-INFINITY"/>
+<rsc_colocation id="x" rsc="b" with-rsc="c" score="INFINITY"/>"""
+    found = Imported(root, cib(clone + services("a", "b"), constraints))
+    units = [f"synod-ocf@r:{number}.service" for number in range(5)]
+    assert found.started == [*units, "a.service"]
+    assert found.lines(units[4], "Meta=clone=", "Avoid", "Separate", "Instances") == [
+        "Meta=clone=4", "AvoidNodes=n1", f"SeparateFrom={units[0]} {units[2]}",
+    ]  # fmt: skip
+    assert f"RequiresAny={' '.join(units)}" in found.lines("a.service")
+
+
+def test_a_bundle_that_only_runs_a_container(root: Path) -> None:
+    bundle = """<bundle id="r"><podman image="proxy" replicas="2" options="--user=root"/>
+<network><port-mapping port="80" internal-port="8080"/></network>
+<storage><storage-mapping source-dir="/srv" target-dir="/data" options="ro"/></storage></bundle>"""
+    constraints = """<rsc_colocation id="x" rsc="a" with-rsc="r" score="INFINITY"/>
+<rsc_location id="l" rsc="r" node="n1" score="-INFINITY"/>"""
+    found = Imported(root, cib(bundle + services("a"), constraints))
+    expected = {"Agent=ocf:heartbeat:podman", "Parameter=image=proxy", "Instances=2", "AvoidNodes=n1"}
+    assert expected <= set(found.lines(OCF))
+    assert found.files[f"etc/credstore/{OCF}.run_opts"] == "-p 80:8080 -v /srv:/data:ro --user=root"
+    assert f"ColocateWith={OCF}" in found.lines("a.service")
+    assert found.started == [OCF, "a.service"]
 
 
 BY_NODE = """<instance_attributes><rule><expression attribute="#uname" operation="eq" value="n1"/></rule>
 <nvpair name="fake" value="1"/></instance_attributes>"""
 INCOMPLETE = {
-    "without Pacemaker": primitive("r", "ethmonitor"),
+    "without Pacemaker": primitive("r", "clvm"),
     "differ between nodes": primitive("r", "Dummy", BY_NODE),
     "cibsecret": primitive("r", "Dummy", fake="lrm://"),
     "invalid name": primitive("r", "Dummy", **{"a\nb": "c"}),
     "replace the agent": primitive("r", "../../../bin/sh"),
     "replace it": '<primitive id="r" class="upstart" type="r"/>',
-    "globally-unique": f'<clone id="c">{meta(globally_unique="true")}{primitive("r", "Dummy")}</clone>',
+    "globally-unique": f'<master id="c">{meta(globally_unique="true")}{primitive("r", "Stateful")}</master>',
+    "only an OCF agent": f'<master id="c">{services("r")}</master>',
+    "up to 56": f'<master id="c">{primitive("r" * 57, "Stateful")}</master>',
+    "CLUSTERIP": f'<clone id="c">{primitive("r", "IPaddr2", ip="192.0.2.1")}</clone>',
+    "inside a container": f'<bundle id="b"><podman/><network control-port="1"/>{services("r")}</bundle>',
 }
 
 

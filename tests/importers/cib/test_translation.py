@@ -344,10 +344,10 @@ def test_room_counts_where_it_did(tmp_path: Path, strategy: str, is_translated: 
 
 
 def test_a_role_is_a_unit_of_its_own(cib: Path) -> None:
-    """What is said of the primary goes to a second unit, which somebody has to write."""
+    """What is said of the primary goes to a second unit."""
     clone = """<clone id="pg-clone"><meta_attributes id="s"><nvpair id="s1" name="promotable" value="true"/>
 <nvpair id="s2" name="promoted-max" value="1"/><nvpair id="s3" name="promoted-node-max" value="1"/>
-</meta_attributes><primitive id="pg" class="systemd" type="postgresql@15-main"/></clone></resources>"""
+</meta_attributes><primitive id="pg" class="ocf" provider="heartbeat" type="pgsql"/></clone></resources>"""
     more = """<rsc_colocation id="r1" rsc="www" with-rsc="pg-clone" with-rsc-role="Master" score="INFINITY"/>
 <rsc_order id="r2" first="pg-clone" first-action="promote" then="www" then-action="start"/>
 <rsc_location id="r3" rsc="pg-clone"><rule id="r4" role="Promoted" score="100">
@@ -359,14 +359,12 @@ def test_a_role_is_a_unit_of_its_own(cib: Path) -> None:
         path.split("/")[3].removesuffix(".d"): text.split("[X-Synod]\n")[1].splitlines()
         for path, text in found["files"].items()
     }
-    base, primary = "postgresql@15-main.service", "postgresql-15-main-primary.service"
-    assert keys[primary] == [
-        f"After={base}", f"ColocateWith={base}", "Failback=yes", "Prefer=beta:100", f"Requires={base}",
-    ]  # fmt: skip
+    base, primary = "synod-ocf@pg.service", "synod-ocf-promoted@pg.service"
+    assert keys[primary] == ["Failback=yes", "Prefer=beta:100"]
     assert "AvoidNodes=alpha" in keys[base]
     both = f"synod-address@192.0.2.10-24.service {primary}"
     assert {f"ColocateWith={both}", f"Requires={both}"} <= set(keys["nginx.service"])
-    assert [one["what"] for one in found["incomplete"]] == ["promotable resource pg-clone"]
+    assert found["incomplete"] == []
 
 
 @pytest.mark.parametrize(("force", "is_killing"), [("true", True), ("safe", True), ("false", False)])

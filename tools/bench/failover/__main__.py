@@ -20,6 +20,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
+from bench import cib_import
 from bench.failover import move, trial
 from bench.failover.figures import (
     ADDRESS_START,
@@ -73,6 +74,8 @@ class Bench:
     """For each of Synod's moves, the seconds before each job; see ``jobs.waits``."""
     trouble: str = ""
     """Why the other system dropped out."""
+    imported: dict[str, float] = field(default_factory=dict)
+    """The figures of bench-import, if it has run."""
 
     def moves(self) -> None:
         """Let each system move the group from node to node, in turn. The lease has no part in a move."""
@@ -157,11 +160,13 @@ def main() -> int:
     parser.add_argument("--rounds", type=command.positive, default=5, help="runs of each kind (default: 5)")
     names = ",".join(key.name for key in _KEYS)
     parser.add_argument("--keys", default="", help=f"what to measure (default: {names})")
+    parser.add_argument("--cibs", type=Path, help="also count what is imported of the CIBs in a directory")
     return command.run(parser, _measure)
 
 
 def _measure(options: argparse.Namespace) -> int:
     begin, keys = time.monotonic(), command.select(_KEYS, options.keys, "key")
+    imported = cib_import.count(options.cibs) if options.cibs else {}
     loses_power = UNFENCED in keys or FENCED in keys
     with ExitStack() as stack:
         systems: list[System] = [
@@ -176,7 +181,7 @@ def _measure(options: argparse.Namespace) -> int:
             systems.append(Pacemaker(stack.enter_context(peer)))
         scratch = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="synod-bench-")))
         replies = {system.name: scratch / system.name for system in systems}
-        bench = Bench(systems=systems, rounds=options.rounds, replies=replies)
+        bench = Bench(systems=systems, rounds=options.rounds, replies=replies, imported=imported)
         bench.in_turn(lambda system, _: system.set_up(), rounds=1)
         if MOVE in keys:
             bench.moves()
@@ -213,6 +218,9 @@ def _report(bench: Bench, doubles: dict[str, list[Overlap]], absence: str, outpu
     print(f"chart: {picture}; all of it took {took:.0f} s")
     more: dict[str, int | float | str] = {f"{name}_overlaps": len(found) for name, found in doubles.items()}
     more |= {f"{system}_leaders_lost": count for system, count in bench.led.items()}
+    if bench.imported:
+        more["imported"] = bench.imported["complete_percent"]
+        more["imported_independent"] = bench.imported["independent_percent"]
     if absence:
         more["pacemaker_absent"] = absence
     broken = doubles[Ours.name] + doubles.get(OursFast.name, [])

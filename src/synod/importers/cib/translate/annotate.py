@@ -11,8 +11,9 @@ from typing import Final
 from synod.importers.cib.load import Loaded
 from synod.importers.cib.parse.resources import Configured
 from synod.importers.cib.parse.rules import is_true
-from synod.importers.cib.translate import reactions
+from synod.importers.cib.translate import ocf, reactions
 from synod.importers.cib.translate.constraints.colocations import translate_colocations
+from synod.importers.cib.translate.constraints.connectivity import measured_attributes
 from synod.importers.cib.translate.constraints.locations import translate_locations
 from synod.importers.cib.translate.constraints.orders import translate_orders
 from synod.importers.cib.translate.constraints.tickets import translate_tickets
@@ -42,6 +43,8 @@ _OF_EXCLUSIVE_UNITS: Final = (
     "Prefer", "PreferWith", "PreferApart", "Stickiness", "Priority", "OnStopFailure",
 )  # fmt: skip
 """Keys that a per-node unit does not need, because it has no other node to go to."""
+_OF_ROLES: Final = ("Priority", "Manage", "OnStopFailure", "FailureLimit", "FailureExpireSec")
+"""Keys of a promotable resource that also apply to its promoted role."""
 _QUORUM: Final = "no-quorum-policy"
 _POLICIES: Final = ("freeze", "stop")
 """The values of no-quorum-policy that OnQuorumLoss= also has."""
@@ -69,8 +72,11 @@ class _Translator:
         units.create()
         for unit, one in units.primitives.items():
             self._describe(unit, one)
+        for role, unit in result.bases.items():
+            for key in _OF_ROLES:
+                result.say(role, key, *result.units[unit].get(key, ()))
         translate_fencing(loaded, machine, nodes, result)
-        translate_locations(loaded, nodes, result)
+        translate_locations(loaded, nodes, measured_attributes(loaded, units.primitives, result), result)
         translate_colocations(loaded, result)
         translate_orders(loaded, result)
         translate_tickets(loaded, result)
@@ -79,7 +85,7 @@ class _Translator:
                 result.drop(element, f"constraint {element.id}", f"there is no resource {name}")
         named = {name for unit in result.units for name in result.listed(unit, "SeparateFrom", "Serialize")}
         for unit, one in units.primitives.items():
-            if one.top.facts.kind is Kind.CLONE:
+            if one.top.facts.kind is Kind.CLONE and not ocf.is_numbered(one):
                 self._count(unit, one.top, len(nodes.names), is_restricted=unit in named)
         for unit in result.units:
             self._end_processes(unit, machine)
@@ -124,7 +130,7 @@ class _Translator:
     def _count(self, unit: str, clone: Configured, nodes: int, *, is_restricted: bool) -> None:
         """Set Instances=. A clone becomes a per-node unit only if that loses none of its restrictions."""
         keys, limit = self.result.units[unit], clone.facts.instances
-        is_restricted |= any(key in keys for key in _NEED_GRANTS)
+        is_restricted |= any(key in keys for key in (*_NEED_GRANTS, "Where"))
         is_restricted |= any(term.endswith(":-INFINITY") for term in keys.get("Prefer", ()))
         if is_restricted or ("clone-max" in clone.meta and not 1 < nodes <= limit):
             allowed = len(keys.get("Nodes", ())) or nodes or limit
@@ -188,6 +194,10 @@ class _Translator:
         }  # fmt: skip
         if one.facts.id in self.result.primaries:
             translated |= {"promotable", "promoted-max", "master-max"}
+        if ocf.is_numbered(one):
+            translated |= {"globally-unique", "clone-node-max"}
+        elif one.top.facts.kind is Kind.CLONE:
+            translated.add("notify")
         defaults = self.loaded.options.resource_defaults
         for block in (*one.element.children, *defaults.children):
             names = translated if block.tag == "meta_attributes" else set()

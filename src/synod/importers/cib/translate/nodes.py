@@ -10,7 +10,7 @@ from synod.importers.cib.parse.document import Element
 from synod.importers.cib.parse.rules import is_true
 from synod.importers.cib.translate.ocf import is_secret_name
 from synod.importers.cib.translate.translation import Translation
-from synod.model.attributes import is_attribute_name, is_attribute_value, is_built_in
+from synod.model.attributes import assignment_problem
 
 
 @dataclass(slots=True, kw_only=True)
@@ -60,13 +60,12 @@ def translate_nodes(loaded: Loaded, result: Translation, *, counts_room: bool) -
 def _set(pair: Element, host: str, nodes: Nodes, result: Translation) -> None:
     name, value, node = pair.get("name") or "", pair.get("value") or "", nodes.names[host]
     nodes.permanent.add(name)
-    is_valid = is_attribute_name(name) and is_attribute_value(value) and not is_built_in(name)
     if name in ("standby", "maintenance"):
         result.commands += [f"synodctl drain {node}"] if is_true(value) else []
         result.tick(pair)
         if name == "maintenance" and is_true(value):
             result.change(pair, f"{host}: maintenance", "the node is drained; stop its resources by hand")
-    elif is_valid and not is_secret_name(name):
+    elif value and not assignment_problem(name, value) and not is_secret_name(name):
         nodes.attributes[host][name] = value
         options_end = ["--"] if value.startswith("-") else []
         result.commands.append(shlex.join(["synodctl", "set-attribute", *options_end, node, name, value]))

@@ -8,11 +8,11 @@ from typing import Final
 from synod.importers.cib.load import Loaded
 from synod.importers.cib.parse.dates import read_msec
 from synod.importers.cib.parse.document import Element
-from synod.importers.cib.parse.resources import Configured
+from synod.importers.cib.parse.resources import ROLES, Configured
 from synod.importers.cib.parse.rules import is_true
 from synod.importers.cib.status.on_fail import find_operation, operation_meta
 from synod.importers.cib.translate.translation import Translation
-from synod.planner.core.facts import Kind
+from synod.planner.core.facts import Kind, Role
 
 AGENT: Final = re.compile(r"ocf(:\w[\w.-]*){2}", re.ASCII)
 EXTERNAL_SECRET: Final = "lrm://"  # noqa: S105 (no secret)
@@ -24,13 +24,12 @@ _PUBLIC_VALUE: Final = re.compile(
     r"|\w[\w.+-]*|-\d+|([\w.-]+:(?!//))?/[\w./:+-]*|([\d.]+|[\da-f]*:[\da-f]*:[\da-f:.]*)(/[\d.]+)?",
     re.ASCII | re.IGNORECASE,
 )
-"""Nothing, a word, a number, an absolute path with an optional host, or an IP address. None needs quoting."""
+"""Nothing, a word, a number, an absolute path, HOST:/PATH, or an IP address. None needs quoting."""
 _NEEDS_PACEMAKER: Final = re.compile(
-    r"ocf:pacemaker:(?!Dummy$).*|.*:(ClusterMon|Evms.*|NodeUtilization|Stateful|SysInfo|azure-events.*|clvmd?"
-    r"|cmirrord|conntrackd|drbd|ethmonitor|galera|lvmlockd|lxd-info|machine-info|mariadb|mpathpersist|o2cb"
-    r"|openstack-.*|ovsmonitor|pgsqlms|pingd|rabbitmq-cluster|rabbitmq-server-ha|sg_persist|storage-mon)"
+    r"ocf:pacemaker:(?!(Dummy|Stateful|attribute|ifspeed|ping)$).*|.*:(ClusterMon|Evms.*|NodeUtilization"
+    r"|SysInfo|azure-events.*|clvmd?|cmirrord|drbd-attr|lvmlockd|o2cb|pingd|rabbitmq-cluster|storage-mon)"
 )
-"""Agents that need roles, Pacemaker's programs or its membership. Metadata does not tell."""
+"""Agents that need corosync, node health, or more of Pacemaker than the stand-ins provide."""
 _SPAN_SEC_MAX: Final = 7 * 86400
 """The longest time span that the template accepts."""
 
@@ -56,6 +55,12 @@ def is_secret_name(name: str) -> bool:
 def agent_name(one: Configured) -> str:
     """Return CLASS:PROVIDER:TYPE, or CLASS:TYPE."""
     return ":".join(filter(None, one.agent))
+
+
+def is_numbered(one: Configured) -> bool:
+    """Return whether a resource is, or is in, a globally unique clone with several instances."""
+    top = one.top.facts
+    return top.kind is Kind.CLONE and top.is_unique and top.instances > 1
 
 
 def common_parameters(loaded: Loaded, one: Configured) -> Mapping[str, str] | None:
@@ -99,8 +104,10 @@ def describe(loaded: Loaded, one: Configured, unit: str, result: Translation) ->
         else:
             lines.append(f"Parameter={name}={value}")
     if one.top.facts.kind is Kind.CLONE:
-        # With this, Filesystem refuses to mount a local file system on several nodes.
-        lines += [f"Meta=clone-max={one.top.facts.instances}", "Meta=globally-unique=false"]
+        lines += _clone_lines(loaded, one, result)
+    if one.agent[2] == "drbd":
+        hint = "handlers in drbd.conf that change the CIB, such as crm-fence-peer.sh, no longer work"
+        result.change(one.element, f"resource {one.facts.name}", hint)
     for task in "start", "stop":
         if seconds := timeout_sec(loaded, one, task, result):
             service.append(f"Timeout{task.title()}Sec={seconds}")
@@ -108,11 +115,35 @@ def describe(loaded: Loaded, one: Configured, unit: str, result: Translation) ->
     result.sections[unit] = [*lines, "[Service]", *service] if service else lines
 
 
+def _clone_lines(loaded: Loaded, one: Configured, result: Translation) -> Iterator[str]:
+    clone, tasks = one.top.facts, list[str]()
+    # With this, Filesystem refuses to mount a local file system on several nodes.
+    yield f"Meta=clone-max={clone.instances}"
+    yield f"Meta=globally-unique={'true' if is_numbered(one) else 'false'}"
+    if is_numbered(one):
+        yield from (f"Meta=clone={one.meta['clone']}", f"Meta=clone-node-max={clone.per_node}")
+        return
+    if clone.is_promotable:
+        tasks += "promote", "demote"
+        yield "Promotable=yes"
+        if clone.promoted > 1:
+            yield f"Meta=master-max={clone.promoted}"
+    if one.facts.notifies:
+        tasks.append("notify")
+        yield "Notify=yes"
+    for task in tasks:
+        if seconds := timeout_sec(loaded, one, task, result):
+            yield f"{task.title()}TimeoutSec={seconds}"
+
+
 def _obstacles(one: Configured, parameters: Mapping[str, str] | None) -> Iterator[str]:
     if _NEEDS_PACEMAKER.fullmatch(agent_name(one)):
         yield f"{agent_name(one)} does not work without Pacemaker or corosync, so replace or remove its unit"
-    elif one.top.facts.kind is Kind.CLONE and one.facts.notifies:
-        yield "its agent gets no notifications, so check that it works without them"
+    elif is_numbered(one) and one.facts.notifies:
+        yield "a globally-unique clone gets no notifications, so check that its agent works without them"
+    is_many = one.top.facts.kind is Kind.CLONE and one.top.facts.instances > 1
+    if is_many and one.agent[2] == "IPaddr2" and not is_true((parameters or {}).get("unique_clone_address")):
+        yield "a cloned address needs CLUSTERIP, which Linux 6.3 has removed, so check the kernel"
     if parameters is None:
         yield "its parameters differ between nodes, so write its Parameter= lines on each node"
     for name, value in (parameters or {}).items():
@@ -125,21 +156,29 @@ def _obstacles(one: Configured, parameters: Mapping[str, str] | None) -> Iterato
 def _monitor(
     loaded: Loaded, one: Configured, lines: list[str], service: list[str], result: Translation
 ) -> None:
-    """Add the most frequent monitor to the lines of [X-OCF] and of [Service]."""
-    monitors = {
-        read_msec(each.get("interval")): each
-        for each in one.operations
-        if each.get("name") == "monitor" and is_true(each.get("enabled"), default=True)
-        and (each.get("role") or "started").casefold() == "started"
-    }  # fmt: skip
-    interval = min(filter(None, monitors), default=0)
+    """Add the most frequent monitor of each role to the lines of [X-OCF] and of [Service]."""
+    monitors = _monitors(one, Role.STARTED, Role.UNPROMOTED)
+    interval, promoted = min(monitors, default=0), 0
     lines.append(f"MonitorIntervalSec={_seconds(interval) or 'infinity'}")
-    if seconds := max(timeout_sec(loaded, one, "monitor", result, each) for each in (0, interval)):
+    if one.top.facts.is_promotable and (promoted := min(_monitors(one, Role.PROMOTED), default=0)):
+        lines.append(f"PromotedMonitorIntervalSec={_seconds(promoted)}")
+    if seconds := max(timeout_sec(loaded, one, "monitor", result, each) for each in (0, interval, promoted)):
         lines.append(f"MonitorTimeoutSec={seconds}")
     for pair in monitors[interval].walk() if interval else ():
         if pair.get("name") == "OCF_CHECK_LEVEL" and (pair.get("value") or "").isdecimal():
             service.append(f"Environment=OCF_CHECK_LEVEL={pair.get('value')}")
             result.tick(pair)
+
+
+def _monitors(one: Configured, *roles: Role) -> dict[int, Element]:
+    """Return the recurring monitors of these roles, by their interval in ms."""
+    return {
+        interval: each
+        for each in one.operations
+        if each.get("name") == "monitor" and is_true(each.get("enabled"), default=True)
+        and ROLES.get((each.get("role") or "started").casefold()) in roles
+        and (interval := read_msec(each.get("interval"))) > 0
+    }  # fmt: skip
 
 
 def _seconds(msec: int) -> int:

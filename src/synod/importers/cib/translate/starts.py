@@ -6,9 +6,13 @@ down, because Pacemaker keeps it stopped or because it is incomplete.
 """
 
 import shlex
+from typing import Final
 
 from synod.importers.cib.translate.translation import Translation
 from synod.importers.cib.translate.units import PACKAGED
+
+NEEDS: Final = ("Requires", "RequiresAny", "ColocateWith")
+"""The keys that name the units without which a unit does not run."""
 
 
 def add_starts(result: Translation) -> None:
@@ -19,7 +23,7 @@ def add_starts(result: Translation) -> None:
         if unit in result.stopped:
             continue
         command = shlex.join(["synodctl", "start", unit])
-        needed = result.reach(unit, "Requires", "RequiresAny", "ColocateWith") if down else {}
+        needed = result.reach(unit, *NEEDS) if down else {}
         if obstacle := next((name for name in needed if name in down), ""):
             state = "stays stopped" if obstacle in result.stopped else "is incomplete"
             starts.append(f"# {command}  # {'it' if obstacle == unit else obstacle} {state}")

@@ -11,6 +11,8 @@ from synod.importers.result import Remark, Result
 from synod.planner.core.facts import Role
 
 _HEADER: Final = "# Made by synodctl import cib."
+_KEYS_OF_ROLE: Final = frozenset(("Requires", "After", "ColocateWith"))
+"""How the template of a promoted role depends on the unit of its resource. BindsTo= includes Requires=."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -30,8 +32,12 @@ class Translation(Result):
     """Unit -> the element of its resource."""
     names: dict[str, list[str]] = field(default_factory=dict)
     """Resource -> its units. A group or clone maps to the units of its members."""
-    primaries: dict[str, str] = field(default_factory=dict)
-    """Promotable resource -> the unit that represents its promoted role."""
+    primaries: dict[str, list[str]] = field(default_factory=dict)
+    """Promotable resource -> the units that represent its promoted role, one for each member."""
+    bases: dict[str, str] = field(default_factory=dict)
+    """The unit of a promoted role -> the unit of its resource."""
+    copies: dict[str, list[list[str]]] = field(default_factory=dict)
+    """Globally unique clone, or a resource in it -> the units of each instance."""
     used: set[int] = field(default_factory=set)
     """The id() of each element that was translated or already reported."""
     influence: dict[str, dict[bool, Element]] = field(default_factory=dict)
@@ -45,14 +51,16 @@ class Translation(Result):
                 known.append(value)
 
     def of(self, resource: str, role: Role = Role.UNKNOWN) -> list[str]:
-        """Return the units of a resource, or the unit that represents its promoted role."""
+        """Return the units of a resource, or those that represent its promoted role."""
         if role is Role.PROMOTED:
-            return [self.primaries[resource]] if resource in self.primaries else []
+            return self.primaries.get(resource, [])
         return self.names.get(resource, [])
 
     def listed(self, unit: str, *keys: str) -> list[str]:
         """Return the units that these keys of a unit name, without their numbers of instances."""
-        return [name.partition("+")[0] for key in keys for name in self.units[unit].get(key, ())]
+        names = [name.partition("+")[0] for key in keys for name in self.units[unit].get(key, ())]
+        is_implied = unit in self.bases and not _KEYS_OF_ROLE.isdisjoint(keys)
+        return [self.bases[unit], *names] if is_implied else names
 
     def reach(self, unit: str, *keys: str) -> dict[str, None]:
         """Return a unit, and the units that it names in these keys, directly or through other units."""

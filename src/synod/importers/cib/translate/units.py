@@ -9,13 +9,17 @@ from typing import Final
 from synod.base.ids import is_unit_name
 from synod.importers.cib.load import Loaded
 from synod.importers.cib.parse.resources import KINDS, Configured
-from synod.importers.cib.translate import native, ocf
+from synod.importers.cib.translate import bundles, native, ocf
 from synod.importers.cib.translate.machine import Machine
 from synod.importers.cib.translate.translation import Translation
+from synod.model.attributes import is_attribute_name
+from synod.model.spec import INSTANCES_MAX
 from synod.planner.core.facts import Kind, Resource, Role
 
 PACKAGED: Final = ("systemd", "service", "lsb")
 """The resource classes whose agent is a unit that is already installed."""
+_COPIES_MAX: Final = 64
+"""Instances of a globally unique clone. The lists in SeparateFrom= grow with the square of this number."""
 
 
 class Units:
@@ -26,7 +30,7 @@ class Units:
         self._machine = machine
         self._result = result
         self.primitives: dict[str, Configured] = {}
-        """Unit -> its primitive; for a clone the first instance."""
+        """Unit -> its primitive; for an anonymous clone the first instance."""
         ones = {one.facts.name: one for one in loaded.inventory.all.values() if not one.facts.is_orphan}
         self._claims = Counter(map(self._claim, ones.values()))
 
@@ -59,8 +63,7 @@ class Units:
         one, result = self._loaded.inventory.all[facts.id], self._result
         found: list[str] = []
         if facts.kind is Kind.BUNDLE:
-            hint = "run the container as a unit, see podman-systemd.unit(5)"
-            result.leave(one.element, f"bundle {facts.id}", hint)
+            found = self._add_bundle(one)
         elif facts.is_device or not one.element.line:
             pass  # see fencing.py; the attributes of a guest's implicit connection are reported as dropped
         elif facts.is_connection:
@@ -78,49 +81,82 @@ class Units:
         result, facts = self._result, one.facts
         members = [self._add(child) for child in facts.children if not child.is_device]
         found = [unit for units in members for unit in units]
-        for first, then in pairwise(found):
-            if facts.is_ordered:
-                result.say(then, "Requires", first)
-                result.say(then, "After", first)
-            if facts.is_colocated:
-                result.say(then, "ColocateWith", first)
+        self._chain(facts, found)
         if not all(members):
             result.leave(one.element, f"group {facts.name}", "add the members that have no unit", found)
         return found
 
+    def _chain(self, group: Resource, units: list[str]) -> None:
+        for first, then in pairwise(units):
+            if group.is_ordered:
+                self._result.say(then, "Requires", first)
+                self._result.say(then, "After", first)
+            if group.is_colocated:
+                self._result.say(then, "ColocateWith", first)
+
+    def _add_bundle(self, one: Configured) -> list[str]:
+        result, what = self._result, f"bundle {one.facts.id}"
+        if obstacle := bundles.obstacle(one.element):
+            result.leave(one.element, what, f"{obstacle}, so write a unit as in podman-systemd.unit(5)")
+            return []
+        found = self._add_primitive(bundles.container(self._loaded, one))
+        for unit in found:
+            result.say(unit, "Instances", str(min(one.facts.instances, INSTANCES_MAX)))
+            result.change(one.element, what, "its containers get a new name, so stop the old ones first")
+        return found
+
     def _add_clone(self, one: Configured) -> list[str]:
-        facts = one.facts
+        facts, what = one.facts, f"clone {one.facts.id}"
+        if facts.is_ordered:
+            self._result.drop(one.element, f"{what}: ordered", "its instances start at the same time")
+        if ocf.is_numbered(one):
+            if facts.is_promotable or facts.instances > _COPIES_MAX:
+                reason = "is promotable" if facts.is_promotable else f"has over {_COPIES_MAX} instances"
+                self._result.leave(one.element, what, f"it is globally-unique and {reason}; write its units")
+                return []
+            return self._add_copies(facts)
         found = self._add(facts.children[0])
-        if found and facts.is_unique and facts.instances > 1:
-            hint = "its instances differ (globally-unique), so write a unit for each"
-            self._result.leave(one.element, f"clone {facts.id}", hint, found)
         if found and facts.is_promotable:
             self._promote(one, found)
         return found
 
+    def _add_copies(self, clone: Resource) -> list[str]:
+        """Create the units of each instance of a globally unique clone."""
+        result, instances = self._result, clone.children[: clone.instances]
+        copies = result.copies[clone.id] = [self._add(child) for child in instances]
+        for inner in (inner for child in instances for inner in (child, *child.children)):
+            result.copies.setdefault(inner.name, []).append(result.of(inner.id))
+            result.names[inner.name] = [unit for units in result.copies[inner.name] for unit in units]
+        # clone-node-max=K: the instances form K sets, and a node runs at most one instance of each set.
+        heads, sets = [units[0] for units in copies if units], max(clone.per_node, 1)
+        for number, unit in enumerate(heads):
+            result.say(unit, "SeparateFrom", *heads[number % sets : number : sets])
+        found = [unit for units in copies for unit in units]
+        result.stopped.update(() if clone.per_node else found)
+        return found
+
     def _promote(self, one: Configured, units: list[str]) -> None:
-        """Add a second unit that represents the promoted role, colocated with the clone's units."""
-        facts, result = one.facts, self._result
-        primary = f"{units[0].rpartition('.')[0].replace('@', '-')}-primary.service"
-        for inner in facts, facts.children[0], *facts.children[0].children:
-            result.primaries |= {inner.id: primary, inner.name: primary}
-        result.origins[primary] = one.element
-        for key in "Requires", "After", "ColocateWith":
-            result.say(primary, key, *units)
-        if facts.promoted > 1:
-            result.say(primary, "Instances", str(facts.promoted))
-        goals = [self.primitives[unit].facts.next_role for unit in units]
-        if facts.promoted < 1 or Role.UNPROMOTED in goals:
-            result.stopped.add(primary)
-        what, both = f"promotable resource {facts.id}", [*units, primary]
-        # A package may have a unit with the resource's name, which would accept writes on every node. Only
-        # the second unit shows that an administrator has dealt with the roles.
-        if all(self._machine.units.find(unit).fragment for unit in both):
-            result.change(one.element, what, f"its agent is replaced by your {' and '.join(both)}")
+        """Add the instance of synod-ocf-promoted@.service for each unit of a promotable clone."""
+        facts, result, what = one.facts, self._result, f"promotable resource {one.facts.id}"
+        if any(self.primitives[unit].agent[0] != "ocf" for unit in units):
+            hint = "only an OCF agent can be promoted, so write its role as in ROLES in synod-unit(5)"
+            result.leave(one.element, what, hint, units)
             return
-        hint = (f"Synod cannot promote with an OCF agent, so write {' and '.join(both)} as in ROLES in"
-                " synod-unit(5), and import again")  # fmt: skip
-        result.leave(one.element, what, hint, both)
+        if not all(is_attribute_name(f"master-{self.primitives[unit].facts.name}") for unit in units):
+            result.leave(one.element, what, "use an id of up to 56 letters, digits and _.-", units)
+            return
+        roles = [unit.replace("@", "-promoted@", 1) for unit in units]
+        for unit, role in zip(units, roles, strict=True):
+            member = self.primitives[unit].facts
+            result.units[role], result.origins[role], result.bases[role] = {}, one.element, unit
+            result.primaries |= {member.id: [role], member.name: [role]}
+            if facts.promoted > 1:
+                result.say(role, "Instances", str(min(facts.promoted, INSTANCES_MAX)))
+            if facts.promoted < 1 or member.next_role is Role.UNPROMOTED:
+                result.stopped.add(role)
+        for inner in facts, facts.children[0]:
+            result.primaries |= {inner.id: roles, inner.name: roles}
+        self._chain(facts.children[0], roles)
 
     def _add_primitive(self, one: Configured) -> list[str]:
         result, what = self._result, f"resource {one.facts.name}"
@@ -138,7 +174,7 @@ class Units:
         result.units[unit], result.origins[unit], self.primitives[unit] = {}, one.element, one
         if found is not None:
             self._describe_native(one, found)
-        elif one.agent[0] == "ocf" and not one.top.facts.is_promotable:
+        elif one.agent[0] == "ocf":
             ocf.describe(self._loaded, one, unit, result)
         if one.agent[0] == "systemd" or unit.startswith("synod-address@"):  # these report their own failures
             result.tick(*(each for each in one.operations if each.get("name") == "monitor"))
@@ -150,10 +186,11 @@ class Units:
 
     def _name(self, one: Configured) -> str:
         """Return the unit of a resource that has no native unit. The name may be invalid."""
-        agent, name = one.agent[2] or "", re.sub(r"[^A-Za-z0-9_.-]", "_", one.facts.name)
-        if one.agent[0] not in PACKAGED and not one.top.facts.is_promotable:
+        if one.agent[0] not in PACKAGED:
+            name = re.sub(r"[^A-Za-z0-9_.-]", "_", one.facts.name)
+            name += f":{one.meta['clone']}" if ocf.is_numbered(one) else ""
             return f"synod-ocf@{name}.service" if ocf.AGENT.fullmatch(ocf.agent_name(one)) else ""
-        name = agent if one.agent[0] in PACKAGED else name
+        name = one.agent[2] or ""
         unit = name if is_unit_name(name) else f"{name}.service"
         # systemctl enable refuses an alias, and the alias may be missing on other nodes.
         return self._machine.units.cluster_name(unit) if is_unit_name(unit) else ""

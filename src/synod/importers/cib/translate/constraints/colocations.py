@@ -49,6 +49,10 @@ def _units(loaded: Loaded, element: Element, pair: Pair, result: Translation) ->
     theirs = result.of(pair.primary, pair.primary_role)
     what = f"colocation {element.id}"
     is_unpromoted = Role.UNPROMOTED in (pair.dependent_role, pair.primary_role)
+    if ours and pair.score >= INFINITY and pair.primary in result.copies:
+        hint = f"each instance of {pair.primary} is a unit, so name one in ColocateWith= of {ours[0]}"
+        result.leave(element, what, hint, ours)
+        return []
     if ours and theirs and not pair.attribute and not is_unpromoted:
         result.tick(element)
     elif abs(pair.score) < INFINITY or not ours or loaded.is_fence_device(pair.primary):

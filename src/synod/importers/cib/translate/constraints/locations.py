@@ -6,22 +6,18 @@ scores of a unit are added first. A rule that Prefer= cannot express is evaluate
 """
 
 from collections import defaultdict
+from collections.abc import Collection
 from dataclasses import dataclass, field
-from itertools import cycle
-from typing import Final
+from itertools import cycle, product
 
 from synod.importers.cib.load import Loaded
 from synod.importers.cib.parse.document import Element
+from synod.importers.cib.translate.constraints import connectivity
 from synod.importers.cib.translate.nodes import Nodes, node_name
 from synod.importers.cib.translate.translation import Translation
-from synod.model.attributes import INFINITY, MEASURE, Condition, Operator, format_score, is_built_in
+from synod.model.attributes import INFINITY, Condition, format_score
 from synod.planner.core.facts import Discovery, Location
 from synod.planner.core.scores import add, read_score
-
-_SIGNS: Final = {
-    "eq": Operator.EQUAL, "ne": Operator.UNEQUAL, "lt": Operator.LESS, "lte": Operator.AT_MOST,
-    "gt": Operator.GREATER, "gte": Operator.AT_LEAST,
-}  # fmt: skip
 
 
 @dataclass(slots=True, kw_only=True)
@@ -29,7 +25,7 @@ class _Scores:
     """The sum of the locations of a unit. Nodes have their names in Synod."""
 
     terms: dict[str | Condition, int] = field(default_factory=dict)
-    """A node or a condition -> its score."""
+    """A node, @ATTRIBUTE or a condition -> its score."""
     named: set[str] = field(default_factory=set)
     """The nodes that have any score. With symmetric-cluster=false, only these are allowed."""
     exclusive: set[str] | None = None
@@ -38,19 +34,46 @@ class _Scores:
     """Whether a ban might apply to a node that the CIB lacks, so that Nodes= has to list the others."""
 
 
-def translate_locations(loaded: Loaded, nodes: Nodes, result: Translation) -> None:
-    """Translate all locations. One that applies to no unit is left unmarked, so that it is reported."""
+def translate_locations(loaded: Loaded, nodes: Nodes, measured: set[str], result: Translation) -> None:
+    """Translate all locations. One that applies to no unit is left unmarked, so that it is reported.
+
+    ``measured`` has the node attributes that resource agents keep up to date.
+    """
     sums: dict[str, _Scores] = defaultdict(_Scores)
     for element in loaded.constraint_elements("rsc_location"):
         locations = loaded.constraints.located.get(id(element)) or _of_unknown_node(element)
         # Each resource of the constraint has a location for each rule.
         rules: list[Element | None] = [] if element.get("node") else list(element.all("rule"))
         for location, rule in zip(locations, cycle(rules or [None])):
-            if result.of(location.resource, location.role):
+            heads = result.heads(result.of(location.resource, location.role), "ColocateWith")
+            # In an opt-in cluster or with exclusive discovery, a score also allows a node.
+            is_plain = loaded.options.tunables.is_symmetric and location.discovery is not Discovery.EXCLUSIVE
+            if rule and _is_ban(rule) and (cases := connectivity.alternatives(rule, measured)):
+                for unit in heads:
+                    connectivity.ban(element, cases, unit, result)
+            elif rule and is_plain and (terms := _measured_terms(rule, measured)):
+                for unit, term in product(heads, terms):
+                    sums[unit].terms[term] = add(sums[unit].terms.get(term, 0), terms[term])
+                    result.change(element, f"location {element.id}", "a new score moves no running unit")
+            elif heads:
                 _add(element, rule, location, nodes, sums, result)
     for unit in result.units:
-        is_opt_in = not loaded.options.tunables.is_symmetric and unit not in result.primaries.values()
+        is_opt_in = not loaded.options.tunables.is_symmetric and unit not in result.bases
         _write(unit, sums[unit], nodes, result, is_opt_in=is_opt_in)
+
+
+def _is_ban(element: Element) -> bool:
+    return read_score(element.get("score")) <= -INFINITY
+
+
+def _measured_terms(rule: Element, measured: Collection[str]) -> dict[str | Condition, int]:
+    """Return the term of Prefer= for a rule about a measured attribute, or nothing."""
+    if connectivity.is_proportional(rule, measured):
+        return {f"@{rule.get('score-attribute')}": 1}
+    match connectivity.alternatives(rule, measured):
+        case [Condition() as only] if rule.get("score"):
+            return {only: read_score(rule.get("score"))}
+    return {}
 
 
 def _of_unknown_node(element: Element) -> list[Location]:
@@ -71,13 +94,13 @@ def _add(
         node_name(host): score for host, score in location.scores.items() if host in nodes.names or not rule
     }
     terms: dict[str | Condition, int] = {name: score for name, score in by_node.items() if name}
-    is_ban = read_score((rule or element).get("score")) <= -INFINITY
+    is_ban = _is_ban(rule or element)
     condition = _condition(rule, location, nodes) if rule else None
     tested = _attributes(rule) if rule else []
     if unset := [name for name in tested if name not in nodes.permanent and not name.startswith("#")]:
-        hint = f"nothing sets the node attribute {unset[0]}"
+        hint = f"the node attribute {unset[0]} is transient or not set"
         if is_ban:
-            result.leave(element, what, f"{hint}, so write a HealthCheck= or a Where= instead", units)
+            result.leave(element, what, f"{hint}, so write Where= and HealthCheck= for it", units)
             return
         result.change(element, what, hint)
     if rule and condition:
@@ -106,16 +129,9 @@ def _condition(rule: Element, location: Location, nodes: Nodes) -> Condition | N
     """Return the condition for a rule with one simple expression, if both select the same nodes."""
     if [child.tag for child in rule.children] != ["expression"] or rule.get("score") is None:
         return None
-    get = rule.children[0].get
-    name, value, sign = get("attribute") or "", get("value") or "", _SIGNS.get(get("operation") or "")
-    if sign is None or is_built_in(name) or value == MEASURE or get("value-source") is not None:
+    if (condition := connectivity.comparison(rule.children[0])) is None:
         return None
-    if sign.is_numeric and get("type") in ("string", "version"):
-        return None
-    try:
-        condition = Condition(attribute=name, operator=sign, value=value)
-    except ValueError:
-        return None
+    name = condition.attribute
     selected = {host for host, values in nodes.attributes.items() if condition.holds(values.get(name))}
     return condition if selected == location.scores.keys() & nodes.names.keys() else None
 
@@ -134,7 +150,8 @@ def _write(unit: str, scores: _Scores, nodes: Nodes, result: Translation, *, is_
     if "Nodes" not in result.units[unit]:
         result.say(unit, "AvoidNodes", *banned)
     for term, score in scores.terms.items():
-        if score and term not in banned:
+        is_ruled_out = f"{term}:-INFINITY" in result.units[unit].get("Prefer", ())
+        if score and term not in banned and not is_ruled_out:
             result.say(unit, "Prefer", f"{term}:{format_score(score)}")
             if -INFINITY < score < 0:
                 hint = "only -INFINITY rules a node out"

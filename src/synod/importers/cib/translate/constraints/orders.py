@@ -39,6 +39,8 @@ def translate_orders(loaded: Loaded, result: Translation) -> None:
             elif id(element) not in result.used or _is_of_starts(order):
                 result.drop(element, f"order {element.id}", "one of its resources has no unit")
         elif _is_of_starts(order) and not order.rules & IF_NEEDED_THERE:
+            if len(firsts) == 1 and firsts[0] in result.copies:  # any one instance is enough
+                providers = [result.tails(units, "Requires") for units in result.copies[firsts[0]]]
             for name in thens:
                 for then in result.heads(_units(result, name, order.then_action), "Requires"):
                     _order_starts(element, order, providers, then, result)
@@ -66,12 +68,13 @@ def _order_starts(
     """Start ``then`` after any one of the resources whose units are in ``providers``."""
     what, suffix = f"order {element.id}", ""
     result.tick(element)
+    count = f"+{order.minimum}" if isinstance(order, Gate) and order.minimum > 1 else ""
     if len(providers) > 1:
-        if "AfterAny" in result.units[then] or any(len(units) > 1 for units in providers):
+        if count or "AfterAny" in result.units[then] or any(len(units) > 1 for units in providers):
             result.change(element, what, f"{then} waits for all resources of the set")
         else:
             suffix = "Any"
-    count = f"+{order.minimum}" if isinstance(order, Gate) and order.minimum > 1 else ""
+        count = ""
     for first in (unit for units in providers for unit in units):
         if then in result.reach(first, *_ORDERING):
             hint = f"it closes a cycle, because {first} already starts after {then}"
