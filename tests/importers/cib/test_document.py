@@ -25,6 +25,7 @@ def refusal(path: Path, text: str | bytes) -> str:
         (BOMB, 1, "a document type or entity"),
         ('<?xml version="1.0"?>\n<!DOCTYPE cib SYSTEM "file:///etc/passwd">\n<cib/>', 2, "a document type"),
         ("<cib>\n<configuration>\n</cib>", 3, "invalid XML: mismatched tag"),
+        ('<?xml version="1.0" encoding="none"?><cib/>', 1, "invalid XML: unknown encoding"),
         ("", 1, "invalid XML: no element found"),
         ("<cib>\n&x;</cib>", 2, "invalid XML: undefined entity"),
         (b"<cib>\n\xff</cib>", 2, "invalid XML: not well-formed"),

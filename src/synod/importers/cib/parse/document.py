@@ -86,6 +86,8 @@ def read(path: Path) -> Element:
             raise ConfigError(f"{path}:{error.lineno}: {_other_format(head)}") from None
         reason = expat.errors.messages.get(error.code, str(error))
         raise ConfigError(f"{path}:{error.lineno}: invalid XML: {reason}") from None
+    except LookupError as error:
+        raise ConfigError(f"{path}:1: invalid XML: {error}") from None
     except ValueError as error:
         raise ConfigError(f"{path}:{error}") from None
     if root.tag != "cib":
