@@ -139,8 +139,13 @@ GROUPS: Final = (
     ),
     ("Problems", ("monitor", "is-healthy", "acknowledge", "reset-failed")),
     ("Units", ("start", "stop", "restart", "move", "adopt")),
-    ("Nodes", ("drain", "undrain", "set-role", "fence", "confirm-off", "remove")),
-    ("Node attributes", ("set-attribute", "get-attribute", "check-attribute")),
+    (
+        "Nodes",
+        (
+            "drain", "undrain", "set-role", "set-attribute", "get-attribute", "check-attribute", "fence",
+            "confirm-off", "remove",
+        ),
+    ),
     ("Membership", ("init", "token", "list-tokens", "revoke-token", "rotate-keys", "join", "leave")),
     ("Sites and tickets", ("site", "list-sites", "ticket")),
     ("Cluster", ("pause", "resume", "poweroff", "set-property", "set-parent", "log")),
