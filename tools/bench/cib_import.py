@@ -62,9 +62,9 @@ def outcomes(path: Path, machine: Machine, shipped: Mapping[str, bool]) -> Itera
     result = translate(loaded, machine)
     invalid = dict.fromkeys(_invalid_units(result), "error of verify")
     configured = loaded.inventory.all.values()
-    for one in configured:
-        if one.top.facts.is_promotable and not shipped.get(agent_name(one), True):
-            invalid |= dict.fromkeys(result.of(one.facts.name), "promotable, but its agent has no roles")
+    for each in configured:
+        if each.top.facts.is_promotable and not shipped.get(agent_name(each), True):
+            invalid |= dict.fromkeys(result.of(each.facts.name), "promotable, but its agent has no roles")
     resources = {one.facts.name: one for one in configured if not one.top.facts.is_orphan}
     for element in (one for one in loaded.configuration.walk() if one.tag == "primitive"):
         one = resources.get(element.id)
