@@ -50,6 +50,7 @@ def test_the_set_is_complete():
         "synod-lock-holders.service",
         "synod-mirror@.target",
         "synod-mount-users@.service",
+        "synod-ocf-promoted@.service",
         "synod-ocf@.service",
         "synod-pending@.target",
         "synod-pre.target",
@@ -68,7 +69,7 @@ def test_every_unit(name):
     assert not file.problems
     unit = load(name)
     # An address or a resource is an ordinary unit of the administrator's: isolate may stop it.
-    assert unit.is_true("Unit", "IgnoreOnIsolate") is not name.startswith(("synod-address@", "synod-ocf@"))
+    assert unit.is_true("Unit", "IgnoreOnIsolate") is not name.startswith(("synod-address@", "synod-ocf"))
     assert unit.value("Unit", "Description")
     assert all(word.startswith("man:") for word in unit.value("Unit", "Documentation").split())
 

@@ -21,7 +21,6 @@ from synod.model import adoption
 from synod.model.adoption import Annotations
 from synod.model.applications.inhibitors import InhibitorCommand
 from synod.model.applications.node_events import NodeEvent
-from synod.model.applications.resource_rules import ResourceRules
 from synod.model.applications.resources import ResourceCommand
 from synod.model.applications.state import ApplicationCommand, Applications
 from synod.model.commands import (
@@ -91,6 +90,7 @@ from synod.model.recovery import (
     note_failure,
     pause,
 )
+from synod.model.resources.rules import ResourceRules
 from synod.model.rows import NodeRow, Row, barred
 from synod.model.sites.commands import SiteCommand
 from synod.model.spec_index import Edges, SpecIndex

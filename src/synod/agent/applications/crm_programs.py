@@ -14,10 +14,10 @@ from zlib import crc32
 
 from synod.base.clones import Operation
 from synod.base.ids import NodeName
-from synod.model.applications.resource_rules import score_attribute
 from synod.model.applications.resources import SetResourceAttribute
 from synod.model.attributes import INFINITY
 from synod.model.commands import NodeState
+from synod.model.resources.rules import score_attribute
 from synod.model.rows import NodeRow
 from synod.model.state import ClusterState
 

@@ -14,6 +14,7 @@ from synod.config.annotation import Annotation, Mention
 from synod.config.finding import Finding
 from synod.config.keys import PULLING
 from synod.config.load import LoadedUnit
+from synod.config.ocf import is_resource
 from synod.config.verify.tickets import ticket_rules
 from synod.config.verify.view import View, at_mention, demands, eligible, rules_out_a_value
 from synod.model.attributes import INFINITY, NAME, Condition, Operator
@@ -212,7 +213,8 @@ def _idle_keys(spec: UnitSpec) -> Iterator[tuple[str, str]]:
         settings = ("HealthCheckIntervalSec", "HealthCheckTimeoutSec", "HealthCheckThreshold")
         yield from ((key, "without HealthCheck=") for key in settings)
     if not spec.is_exclusive:
-        used = ("FailureLimit", "FailureExpireSec", "OnUnitFailure") if spec.health_check else ()
+        is_checked = spec.health_check or is_resource(spec.unit)
+        used = ("FailureLimit", "FailureExpireSec", "OnUnitFailure") if is_checked else ()
         yield from ((key, "with Instances=all") for key in _EXCLUSIVE_KEYS if key not in used)
     elif not spec.is_managed:
         ours = ("OnUnitFailure", "OnStopFailure", "OnNodeShutdown")

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The replicated state of OCF resources: the instances of clones, and their recent notifications.
 
-resource_rules.py applies the commands, because that needs the rows of units and nodes.
+model/resources/rules.py applies the commands, because that needs the rows of units and nodes.
 """
 
 from collections.abc import Callable
