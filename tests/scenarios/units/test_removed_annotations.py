@@ -186,3 +186,24 @@ def test_a_change_of_an_instance_while_it_had_no_annotation_is_reported(is_agent
     world["b"].reload(world.specs)
     world.run(SEC)
     assert row(world, "db").observed["b"] == world["b"].services.show(u("db")).active
+
+
+def test_an_instance_that_starts_while_a_disconnected_node_lacks_its_annotation_is_reported() -> None:
+    world = cluster(spec("db", instances=None))
+    world.run(3 * SEC)
+    systemctl(world, "c", "start", "db")
+    world.run(SEC)
+    systemctl(world, "c", "stop", "db")
+    world.run(SEC)
+    machine, specs = world["c"], dict(world["c"].specs)
+    world.network.isolate(lambda name: name == "c", tuple(world.machines))
+    machine.kill_agent()
+    world.run(3 * SEC)
+    world.systemctl("c", "start", "db.service")
+    world.run(SEC)
+    forget(world, "c", "db")
+    assert "c" in where(world, "db")
+    machine.reload(specs)
+    world.run(SEC)
+    world.network.heal_all()
+    becomes(world, lambda: row(world, "db").observed.get(machine.name) == "active", "the log lists it")

@@ -209,7 +209,8 @@ class Reporter:
         # An annotation with a key that some member does not know waits for that member's upgrade.
         changed = [unit for unit in changed if not view.level_obstacle(view.specs[unit])]
         gone = [unit for unit in known if unit not in view.specs]
-        for unit in (*changed, *(unit for unit in view.specs if unit not in self._observed)):
+        outdated = [unit for unit in view.specs if self._observed.get(unit) != self._state(unit)]
+        for unit in (*changed, *outdated):
             if view.me in view.row(unit).observed or unit in self._omitted:
                 self.unit_seen(unit)  # it may have changed while this agent had no annotation for it
         to_report = [unit for unit in sorted([*changed, *gone]) if not view.jobs.is_stale(unit)]
