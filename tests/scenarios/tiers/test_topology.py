@@ -134,3 +134,35 @@ def test_a_child_that_was_off_finds_the_new_voter_although_the_old_one_is_gone()
     world["a"].power_cut()
     world["x"].power_on()
     world.run_until(lambda: world.is_settled(X), "x is back", 5 * SEC)
+
+
+def test_a_demoted_voter_that_misses_the_commit_of_the_new_mesh_becomes_a_child() -> None:
+    world = World(0, "abwxyz", [spec("db")])
+    world.roles = dict.fromkeys(map(NodeName, "wxyz"), RequestedRole.SATELLITE)
+    world.form()
+    world.run(3 * SEC)
+    world.synodctl("a", RoleRequest(node=B, role=RequestedRole.VOTER))
+    world.run_until(lambda: voters(world) == (A, B), "both vote")
+    world.synodctl("a", RoleRequest(node=B, role=RequestedRole.SATELLITE))
+    leader, demoted = node_of(world, "a"), node_of(world, "b").log_core
+    send = world.network.send
+
+    def lose_replies(source: NodeName, target: NodeName, data: bytes) -> None:
+        if source != B:
+            send(source, target, data)
+
+    def lose_commit(source: NodeName, target: NodeName, data: bytes) -> None:
+        if target != B or B in leader.log_core.electors:
+            send(source, target, data)
+
+    world.run_until(lambda: leader.log_core.voters == (A,), "a begins to demote b")
+    world.network.send = lose_replies  # type: ignore[method-assign]
+    world.run(300 * MSEC)  # a proposes the mesh before the demotion is committed
+    world.network.send = lose_commit  # type: ignore[method-assign]
+    world.run_until(lambda: leader.state.mesh == (A,) and not leader.log_core.learners, "a has removed b")
+    assert B in demoted.electors
+    assert demoted.commit_index < leader.state.mesh_index <= demoted.last_index
+    world.network.send = send  # type: ignore[method-assign]
+    world.network.reset(A, B)
+    becomes(world, lambda: parent_of(world, "b") == A, "b is a child", 3 * SEC)
+    converge(world, rest_usec=SEC)

@@ -71,6 +71,7 @@ class Topology:
         if view.state.mesh_index > self.mesh.index and view.is_member:
             self.mesh = MeshUpdate(index=view.state.mesh_index, nodes=view.state.mesh)
         is_outside = bool(self.mesh.nodes) and not self.is_parent and not view.is_leading
-        # A voter whose log ends before the entry of the mesh has missed its own demotion.
-        is_voter = view.me in log.electors and log.last_index >= self.mesh.index
+        # The mesh is committed, so it overrides older knowledge of this node's vote. The length of the log
+        # proves nothing: the leader may have dropped this node before it learned which entries count.
+        is_voter = view.me in log.electors and max(log.commit_index, log.voter_index) >= self.mesh.index
         view.set_child(is_child=is_outside and not is_voter)

@@ -72,6 +72,7 @@ class EtcdLog:
     voters: tuple[NodeName, ...] = ()
     learners: tuple[NodeName, ...] = ()
     electors: tuple[NodeName, ...] = ()
+    voter_index = Index(0)
     partner: NodeName | None = None
     is_founded = True
     is_external = True

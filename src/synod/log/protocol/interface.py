@@ -71,6 +71,10 @@ class LogCore(Protocol):
         """The nodes whose votes currently count; see Raft.electors."""
 
     @property
+    def voter_index(self) -> Index:
+        """The index of the newest configuration, committed or not, in which this node votes; 0 if none."""
+
+    @property
     def partner(self) -> NodeName | None:
         """The other of two voters, if proof that it is off would let this node continue alone."""
 

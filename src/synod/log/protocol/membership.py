@@ -102,6 +102,10 @@ class Views:
         """Return the configuration as of ``index``."""
         return next((view for begin, view in reversed(self._views) if begin <= index), self._views[0][1])
 
+    def voter_index(self, name: NodeName) -> Index:
+        """Return the index of the newest configuration in which a node votes, or 0."""
+        return next((begin for begin, view in reversed(self._views) if name in view.voters), Index(0))
+
     def open_after(self, index: Index) -> tuple[Configuration, ...]:
         """Return the configuration as of ``index``, followed by all later configurations."""
         if self.changed_at <= index:

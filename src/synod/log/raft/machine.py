@@ -181,6 +181,11 @@ class Raft:
         return self._state.electors
 
     @property
+    def voter_index(self) -> Index:
+        """The index of the newest configuration, committed or not, in which this node votes; 0 if none."""
+        return self._state.views.voter_index(self._state.name)
+
+    @property
     def partner(self) -> NodeName | None:
         """The other of two voters, if PeerOff for it would let this node continue alone.
 

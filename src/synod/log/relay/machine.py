@@ -191,6 +191,11 @@ class RelayedLog:
         return self.backend.electors
 
     @property
+    def voter_index(self) -> Index:
+        """The index of the newest configuration, committed or not, in which this node votes; 0 if none."""
+        return self.backend.voter_index
+
+    @property
     def partner(self) -> NodeName | None:
         """The other of two voters, if proof that it is off would let this node continue alone."""
         return self.backend.partner
