@@ -91,6 +91,15 @@ _DEVICE: Final = """<primitive id="switch" class="stonith" type="fence_synod_lab
 _FORM_SEC: Final = 60.0
 
 
+def primitive(name: str, agent: str, /, **parameters: str) -> str:
+    """Return the XML of a monitored resource of ocf:heartbeat:AGENT. The values are not escaped."""
+    pairs = (f'<nvpair id="{name}-{key}" name="{key}" value="{text}"/>' for key, text in parameters.items())
+    return f"""<primitive id="{name}" class="ocf" provider="heartbeat" type="{agent}">
+    <instance_attributes id="{name}-parameters">{"".join(pairs)}</instance_attributes>
+    <operations><op id="{name}-monitor" name="monitor" interval="{MONITOR_SEC}s"/></operations>
+</primitive>"""
+
+
 class Pacemaker(System):
     """A cluster of Pacemaker."""
 
@@ -98,7 +107,7 @@ class Pacemaker(System):
     lab_name: ClassVar[str] = "bfp"
     daemons: ClassVar[tuple[str, ...]] = ("corosync.service", "pacemaker.service")
 
-    def set_up(self) -> None:
+    def form(self) -> None:
         """Form the cluster, and configure it as an administrator without a fence device would."""
         address = self.cluster.lab.state.address
         nodes = "".join(_NODE.format(name=node, number=number, address=address(node))
@@ -106,12 +115,16 @@ class Pacemaker(System):
         self.cluster.everywhere("sh", "-c", _FORGET)
         for node in NODES:
             self.cluster.lab.write(node, "/etc/corosync/corosync.conf", _COROSYNC.format(nodes=nodes))
-        self.cluster.write_units(UNITS)
         self.cluster.everywhere("systemctl", "start", "corosync", "pacemaker")
         self.cluster.wait(self.is_whole, "all nodes online", timeout=_FORM_SEC)
         self._set("crm_config", "stonith-enabled", "false")
         self._set("crm_config", "stonith-action", "off")
         self._set("rsc_defaults", "resource-stickiness", "100")
+
+    def set_up(self) -> None:
+        """Form the cluster, and start the pair and the address."""
+        self.cluster.write_units(UNITS)
+        self.form()
         for scope, text in (("resources", _RESOURCES), ("constraints", _CONSTRAINTS)):
             self.cluster.ok(NODES[0], "cibadmin", "--replace", f"--scope={scope}", "--xml-pipe", stdin=text)
 
