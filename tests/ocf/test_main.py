@@ -136,6 +136,7 @@ def test_the_environment_and_its_secrets(host):
     for variable in ("fake=hunter2", "CRM_meta_clone_max=3", "CRM_meta_timeout=90000"):
         assert f"OCF_RESKEY_{variable}\n" in seen
     assert "NOTIFY_SOCKET" not in seen
+    assert "HA_debug=0\n" in seen
 
 
 def test_a_failed_monitor_ends_the_unit_outside_of_a_cluster(host):

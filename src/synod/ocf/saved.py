@@ -73,6 +73,7 @@ def configure(unit: str, paths: Paths, inherited: Mapping[str, str]) -> Saved:
     values |= {f"CRM_meta_{name}": value for name, value in _meta(resource, node).items()}
     environment = {name: value for name, value in inherited.items() if name not in _RUNNER_ONLY}
     environment["XDG_SESSION_CLASS"] = "none"  # else pam_systemd moves what su starts out of the unit
+    environment.setdefault("HA_debug", "0")  # pgsqlms logs debug messages if it is unset
     environment["HA_SBIN_DIR"] = str(paths.crm_programs)
     environment["PATH"] = f"{paths.crm_programs}:{inherited.get('PATH', os.defpath)}"
     environment |= api_environment(resource.agent, split_name(unit).instance or "", paths)
