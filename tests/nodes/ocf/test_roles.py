@@ -5,6 +5,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from harness import pgsqlms
 from harness.cluster import NODES, Cluster, boot, join_all
 from harness.packages import PACEMAKER_AND_POSTGRESQL
 from tests.nodes.conftest import RELEASES, deb
@@ -16,14 +17,8 @@ DB, DB_ROLE = "synod-ocf@db.service", "synod-ocf-promoted@db.service"
 CLONE = "[X-Synod]\nInstances=all\n[X-OCF]\nPromotable=yes\nNotify=yes\nMonitorIntervalSec=2\n"
 FILES = {
     f"{BASE}.d/r.conf": CLONE + "Agent=ocf:heartbeat:Recorded\nParameter=state=/run/state\n",
-    f"{DB}.d/r.conf": CLONE + """Agent=ocf:heartbeat:pgsqlms
-Parameter=bindir=/usr/lib/postgresql/17/bin
-Parameter=pgdata=/etc/postgresql/17/main
-Parameter=datadir=/var/lib/postgresql/17/main
-[X-Synod]
-Nodes=node1 node2
-""",
-}  # fmt: skip
+    f"{DB}.d/r.conf": pgsqlms.DROP_IN + "MonitorIntervalSec=2\n",
+}
 RECORDED = """#!/bin/sh
 name=$OCF_RESKEY_CRM_meta_notify_type-$OCF_RESKEY_CRM_meta_notify_operation
 [ $1 = notify ] || name=$1
@@ -34,18 +29,9 @@ if [ -e /run/fault-$1 ]; then . /run/fault-$1; fi
 """
 PREPARE = """set -e
 install /dev/stdin /usr/lib/ocf/resource.d/heartbeat/Recorded
-systemctl mask pacemaker corosync postgresql
+systemctl mask pacemaker corosync
 systemctl kill -s KILL pacemaker corosync || true
-cd /etc/postgresql/17/main
-echo disabled >start.conf
-echo 'host replication postgres 10.77.0.0/24 trust' >>pg_hba.conf
-[ $(uname -n) = node1 ] && peer=2 || peer=1
-echo "listen_addresses = '*'
-wal_retrieve_retry_interval = 500ms
-primary_conninfo = 'host=10.77.0.$peer application_name=$(uname -n)'" >conf.d/pair.conf
-systemctl stop postgresql@17-main
 """
-COPY = "rm -r ~/17/main && pg_basebackup -h 10.77.0.1 -c fast -D ~/17/main"
 
 
 @pytest.fixture(scope="module")
@@ -53,6 +39,7 @@ def nodes() -> Iterator[Cluster]:
     with boot("roles", release=RELEASES[-1], packages=PACEMAKER_AND_POSTGRESQL, deb=deb()) as cluster:
         cluster.wait_sec = 60
         cluster.everywhere("sh", "-c", PREPARE, stdin=RECORDED)
+        pgsqlms.prepare(cluster)
         join_all(cluster, is_fast=False)
         cluster.write_units(FILES)
         cluster.wait_reported([BASE, DB])
@@ -151,19 +138,15 @@ class TestStateful:
 
 def test_pgsqlms(nodes: Cluster) -> None:
     def sql(node: str, text: str) -> str:
-        return nodes.run(node, "runuser", "-u", "postgres", "--", "psql", "-Atc", text).stdout.strip()
+        return pgsqlms.query(nodes, node, text)
 
     def wait_for_standby(node: str) -> None:
         def score() -> str:
             rows = nodes.request("node3", "list-nodes")
             return next(row["attributes"].get("master-db") for row in rows if row["name"] == node)
 
-        nodes.wait(lambda: score() == "1000", f"{node} is a good standby", poll=0.5)
+        nodes.wait(lambda: score() == pgsqlms.STANDBY_SCORE, f"{node} is a good standby", poll=0.5)
 
-    control = ("runuser", "-u", "postgres", "--", "/usr/lib/postgresql/17/bin/pg_ctl", "-l", "/dev/null")
-    nodes.ok("node1", *control, "-D", "/etc/postgresql/17/main", "start")
-    nodes.ok("node2", "runuser", "-u", "postgres", "--", "sh", "-c", COPY)
-    nodes.ok("node1", *control, "-D", "/etc/postgresql/17/main", "stop")
     nodes.ok("node3", "synodctl", "start", "--wait", DB_ROLE)
     assert sql("node1", "CREATE TABLE t AS SELECT 7") == "SELECT 1"
     wait_for_standby("node2")
