@@ -150,10 +150,11 @@ CIBS := ../shared/peers/pacemaker-scheduler/xml
 bench-import: host ## count the resources in CIBS= that import cib translates without a hand-written line (a minute)
 	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.cib_import --output $(BUILD)/bench $(CIBS)
 
-# make bench-failover KEYS=move,crash measures only these two of move, unfenced, crash and fenced.
+# make bench-failover KEYS=move,crash measures only these two of move, unfenced, crash, fenced and promotion.
 # With CIBS=DIR it also reports the percentage of bench-import.
 KEYS :=
-bench-failover: charts deb ## measure failovers and planned moves, compared with Pacemaker (11 minutes)
+bench-failover: charts deb ## measure failovers, promotions and planned moves, compared with Pacemaker (16 minutes)
+	@tools/host-setup python3-psycopg2
 	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.failover --keys "$(KEYS)" --output $(BUILD)/bench \
 		$(if $(filter command,$(origin CIBS)),--cibs $(CIBS)) \
 		$(if $(ROUNDS),--rounds $(ROUNDS))

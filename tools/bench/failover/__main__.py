@@ -4,8 +4,8 @@
 Prints a table and, as the last line, one JSON object; the chart goes to build/bench/. The exit status is 0
 if everything was measured and Synod never ran a unit twice, and 1 otherwise. If the run could not begin, the
 exit status is as in synodctl(1). Without Debian's packages of Pacemaker, the tool prints a notice and
-measures only Synod. The labs are also removed on SIGTERM and Ctrl-C; after a SIGKILL, the next run removes
-them.
+measures only Synod, and no promotion. The labs are also removed on SIGTERM and Ctrl-C; after a SIGKILL, the
+next run removes them.
 """
 
 import argparse
@@ -30,28 +30,33 @@ from bench.failover.figures import (
     MOVE,
     MOVE_OVERHEAD,
     PLAIN,
+    PROMOTION,
     UNFENCED,
     UNFENCED_ADDRESS,
     Figures,
 )
 from bench.failover.ours import ADDRESS_UNIT, GROUP, PLAIN_APP, PLAIN_UNIT, Ours, OursFast
 from bench.failover.pacemaker import MONITOR_SEC, PACKAGES, Pacemaker
+from bench.failover.promotion import RELEASE, Database, OurDatabase, PacemakerDatabase
 from bench.failover.system import GROUP_ADDRESS, GROUP_UNITS, TIMER_SEC, UNITS, System
 from harness import chart, command, jobs
 from harness.cluster import boot
+from harness.packages import PACEMAKER_AND_POSTGRESQL
 from harness.results import Measure
+from harness.witness import journal
 from harness.witness.copies import Overlap, overlaps
 from synod.base.errors import SynodError
 from synod.lab import rootfs
 
-_KEYS: Final = (MOVE, UNFENCED, CRASH, FENCED)
+_KEYS: Final = (MOVE, UNFENCED, CRASH, FENCED, PROMOTION)
 _REASON_CHARACTERS_MAX: Final = 160
 _NOTES: Final = """\
 Runs alternate on one machine. The clock starts when the node's link goes down or the process is killed; a
 unit is active when PID 1 of its node says so. The client asks for the address every 10 ms.
 synod has its default settings, and synod_fast has LeaseSec=5s. The killed service has a dependent, also
 under plain systemd, and both are killed at the same phases of systemd's timers.
-The clock of a move starts before the administrator's command is executed."""
+The clock of a move starts before the administrator's command is executed.
+A promotion uses pgsqlms and the fence device, on Debian 13. Its client tries the address every 20 ms."""
 _NOTES_OF_PACEMAKER: Final = f"""\
 Without a fence device Pacemaker runs with stonith-enabled=false: it has no proof that a silent node is dead,
 and one that is only cut off keeps its copy. Synod waits until the node's watchdog must have ended the copy.
@@ -64,9 +69,9 @@ With the fence device it runs with stonith-action=off, as Synod does. All else a
 class Bench:
     """A run: who takes part, and what was seen."""
 
-    systems: list[System]
-    replies: dict[str, Path]
     rounds: int
+    systems: list[System] = field(default_factory=list)
+    replies: dict[str, Path] = field(default_factory=dict)
     figures: Figures = field(default_factory=Figures)
     led: dict[str, int] = field(default_factory=dict)
     """How many of the nodes that died were the one that decides for the others, by system."""
@@ -133,6 +138,20 @@ class Bench:
 
         self.in_turn(kill_process)
 
+    def promotions(self) -> None:
+        """Let each system lose the primary's node, in turn, while the other system is idle."""
+
+        def lose_primary(system: System, number: int) -> None:
+            assert isinstance(system, Database)
+            seconds, led = system.lose_primary()
+            self.figures.add(PROMOTION, system.name, seconds)
+            self._print_progress(number, PROMOTION, system.name, seconds, "it led" if led else "")
+            if number < self.rounds - 1:
+                system.rebuild_standby()
+
+        self.in_turn(lambda system, _: system.settle(), rounds=1)
+        self.in_turn(lose_primary)
+
     def in_turn(self, action: Callable[[System, int], None], rounds: int | None = None) -> None:
         """Do the same with each system, round after round; whoever Synod is compared with may drop out."""
         for number in range(self.rounds if rounds is None else rounds):
@@ -150,7 +169,7 @@ class Bench:
     def _print_progress(
         self, number: int, measure: Measure, system: str, seconds: float, note: str = ""
     ) -> None:
-        text = f"round {number + 1} of {self.rounds}: {measure.name:<8} {system:<10} {seconds:7.3f} s"
+        text = f"round {number + 1} of {self.rounds}: {measure.name:<9} {system:<10} {seconds:7.3f} s"
         print(f"{text}  {note}".rstrip(), flush=True)
 
 
@@ -166,27 +185,37 @@ def main() -> int:
 
 def _measure(options: argparse.Namespace) -> int:
     begin, keys = time.monotonic(), command.select(_KEYS, options.keys, "key")
-    imported = cib_import.count(options.cibs) if options.cibs else {}
+    bench = Bench(rounds=options.rounds, imported=cib_import.count(options.cibs) if options.cibs else {})
+    absence, doubles = "", {}
+    if any(key is not PROMOTION for key in keys):
+        if absence := _absence_of_pacemaker(options.release):
+            print(f"Pacemaker is not measured: {absence}", flush=True)
+        doubles = _measure_units(bench, keys, options, has_pacemaker=not absence)
+    if PROMOTION in keys and not absence:  # the package of pgsqlms depends on Pacemaker
+        _measure_promotions(bench, options)
+    return _report(bench, doubles, absence, options.output, time.monotonic() - begin)
+
+
+def _measure_units(
+    bench: Bench, keys: list[Measure], options: argparse.Namespace, *, has_pacemaker: bool
+) -> dict[str, list[Overlap]]:
+    """Measure the keys other than promotion; return the units that ran twice at once, by system."""
     loses_power = UNFENCED in keys or FENCED in keys
     with ExitStack() as stack:
-        systems: list[System] = [
+        bench.systems = [
             kind(stack.enter_context(boot(kind.lab_name, release=options.release, deb=options.deb)))
             for kind in ((Ours, OursFast) if loses_power else (Ours,))
         ]
-        absence = _absence_of_pacemaker(options.release)
-        if absence:
-            print(f"Pacemaker is not measured: {absence}", flush=True)
-        else:
+        if has_pacemaker:
             peer = boot(Pacemaker.lab_name, release=options.release, packages=PACKAGES)
-            systems.append(Pacemaker(stack.enter_context(peer)))
+            bench.systems.append(Pacemaker(stack.enter_context(peer)))
         scratch = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="synod-bench-")))
-        replies = {system.name: scratch / system.name for system in systems}
-        bench = Bench(systems=systems, rounds=options.rounds, replies=replies, imported=imported)
+        bench.replies = {system.name: scratch / system.name for system in bench.systems}
         bench.in_turn(lambda system, _: system.set_up(), rounds=1)
         if MOVE in keys:
             bench.moves()
         for system in bench.systems:
-            stack.enter_context(system.start_client(replies[system.name]))
+            stack.enter_context(system.start_client(bench.replies[system.name]))
         if UNFENCED in keys:
             bench.power_losses(UNFENCED, UNFENCED_ADDRESS)
         if CRASH in keys:
@@ -195,8 +224,25 @@ def _measure(options: argparse.Namespace) -> int:
             bench.in_turn(lambda system, _: system.enable_fencing(), rounds=1)
             bench.power_losses(FENCED, FENCED_ADDRESS)
         units = [*UNITS, *GROUP_UNITS]
-        doubles = {one.name: overlaps(one.cluster.copies(units, one.begin)) for one in bench.systems}
-    return _report(bench, doubles, absence, options.output, time.monotonic() - begin)
+        return {one.name: overlaps(one.cluster.copies(units, one.begin)) for one in bench.systems}
+
+
+def _measure_promotions(bench: Bench, options: argparse.Namespace) -> None:
+    """Boot nodes that have PostgreSQL, measure, and save their journals in the output directory."""
+
+    def save_journals(system: System) -> None:
+        for node in system.cluster.members:
+            text = system.cluster.read_journal(node, journal.text_command)
+            (options.output / f"promotion-{system.name}-{node}.log").write_text(text, encoding="utf-8")
+
+    with ExitStack() as stack:
+        bench.systems = []
+        for kind, deb in ((OurDatabase, options.deb), (PacemakerDatabase, None)):
+            lab = boot(kind.lab_name, release=RELEASE, packages=PACEMAKER_AND_POSTGRESQL, deb=deb)
+            bench.systems.append(kind(stack.enter_context(lab)))
+            stack.callback(save_journals, bench.systems[-1])
+        bench.in_turn(lambda system, _: system.set_up(), rounds=1)
+        bench.promotions()
 
 
 def _report(bench: Bench, doubles: dict[str, list[Overlap]], absence: str, output: Path, took: float) -> int:
@@ -223,7 +269,7 @@ def _report(bench: Bench, doubles: dict[str, list[Overlap]], absence: str, outpu
         more["imported_independent"] = bench.imported["independent_percent"]
     if absence:
         more["pacemaker_absent"] = absence
-    broken = doubles[Ours.name] + doubles.get(OursFast.name, [])
+    broken = doubles.get(Ours.name, []) + doubles.get(OursFast.name, [])
     if bench.trouble:
         more["pacemaker_trouble"] = bench.trouble
         print(f"bench-failover: Pacemaker dropped out: {bench.trouble}", file=sys.stderr)

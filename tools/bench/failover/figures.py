@@ -30,6 +30,8 @@ MOVE: Final = Measure(name="move", text="move of mount, service, address -> clie
                       goal="ratio of 5 or more")
 MOVE_OVERHEAD: Final = Measure(name="move_overhead", text="... beyond the units' own stops and starts",
                                unit="s", goal="at most 0.3")
+PROMOTION: Final = Measure(name="promotion", text="power loss of a primary -> write succeeds", unit="s",
+                           goal="ratio of 2 or more")
 
 
 class Figures(Comparison):
@@ -38,7 +40,7 @@ class Figures(Comparison):
     title = "Failovers, restarts and moves: Synod and Pacemaker on the same machine"
     heading = "seconds"
     measures = (UNFENCED, UNFENCED_ADDRESS, FENCED, FENCED_ADDRESS, ADDRESS_START, CRASH,
-                MOVE, MOVE_OVERHEAD)
+                MOVE, MOVE_OVERHEAD, PROMOTION)
     systems = (OURS, FAST, PEER, PLAIN)
     baseline, compared = OURS, (PEER,)
     summaries = ("median", "max")
@@ -49,7 +51,7 @@ class Figures(Comparison):
     def result(self, more: Mapping[str, object]) -> str:
         """Return the last line: ratios, medians, maxima, and ``more`` figures."""
         flat = {**self.flat("{}_{}_median_s", 3), **self.flat("{}_{}_max_s", 3, "max"), **more}
-        ratios = self.ratios((FENCED, UNFENCED, CRASH, MOVE), 3)
+        ratios = self.ratios((FENCED, UNFENCED, CRASH, MOVE, PROMOTION), 3)
         ratios |= {f"{one.name}_fast": self._quotient(one, PEER, FAST) for one in (FENCED, UNFENCED)}
         ratios["crash_vs_systemd"] = self._quotient(CRASH, OURS, PLAIN)
         return last_line("failover", flat, ratios)

@@ -43,7 +43,7 @@ def test_the_last_line_is_one_object_with_all_ratios(figures):
     assert json.loads(said) == {
         "bench": "failover",
         "ratios": {"fenced": 5.0, "unfenced": None, "crash": None, "move": None, "fenced_fast": None,
-                   "unfenced_fast": None, "crash_vs_systemd": 2.0},
+                   "unfenced_fast": None, "promotion": None, "crash_vs_systemd": 2.0},
         "figures": {
             "fenced_synod_median_s": 2.0, "fenced_synod_max_s": 6.0, "fenced_pacemaker_median_s": 10.0,
             "fenced_pacemaker_max_s": 12.0, "crash_synod_median_s": 0.5, "crash_synod_max_s": 0.5,
