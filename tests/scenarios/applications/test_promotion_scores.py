@@ -1,22 +1,47 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The annotation of synod-ocf-promoted@.service: a role that needs a score."""
+"""The shipped annotation of synod-ocf-promoted@.service: a role that needs a score."""
 
+from synod.config.annotation import parse_annotation
+from synod.config.ini import parse
 from synod.engine.protocol.requests import AttributeRequest
-from tests.scenarios.helpers import SEC, becomes, cluster, spec, synodctl, u, where
+from synod.sim.world import World
+from tests.generator.test_units import HOST, UNITS
+from tests.scenarios.helpers import SEC, becomes, behave, cluster, spec, synodctl, u, where
 
-ROLE = spec("role", binds_to="db", after="db", colocate_with="db", where="score>=0", prefer="@score:1")
-ADDRESS = spec("address", requires="role", after="role", colocate_with="role")
+DB, ROLE = "ocf@db", "role@db"  # the simulator ignores the behaviour of a unit named synod-*
+
+
+def clone() -> World:
+    file = parse((UNITS / "synod-ocf-promoted@.service").read_bytes().replace(b"synod-", b""), "role")
+    role = parse_annotation(u(ROLE), [file], HOST).spec
+    address = spec("address", requires=ROLE, after=ROLE, colocate_with=ROLE)
+    return cluster(spec(DB, instances=None), role, address)
+
+
+def rate(world: World, **scores: str) -> None:
+    for node, score in scores.items():
+        for name, value in (("ready-db", "yes"), ("master-db", score)):
+            synodctl(world, "a", AttributeRequest(node=node, name=name, value=value, is_runtime=True))
+        world.run(SEC)
 
 
 def test_a_start_waits_for_a_score_and_a_failover_takes_the_next_one() -> None:
-    world = cluster(spec("db", instances=None), ROLE, ADDRESS)
+    world = clone()
     start = world.systemctl("a", "start", u("address"))
     world.run(10 * SEC)
-    assert (where(world, "db"), where(world, "role")) == ("abc", "")
-    for node, score in (("a", "-INFINITY"), ("b", "5"), ("c", "100")):
-        synodctl(world, "a", AttributeRequest(node=node, name="score", value=score, is_runtime=True))
-        world.run(SEC)
+    assert (where(world, DB), where(world, ROLE)) == ("abc", "")
+    rate(world, a="-INFINITY", b="5", c="100")
     assert world.wait(start).status == 0
     assert where(world, "address") == "b"
     world["b"].power_cut()
     becomes(world, lambda: where(world, "address") == "c", "the role has moved")
+
+
+def test_a_node_that_has_declined_the_first_promotion_can_take_over() -> None:
+    world = clone()
+    rate(world, b="100", c="5")
+    behave(world, ROLE, "b", failures=1)
+    world.systemctl("a", "start", u("address"))
+    becomes(world, lambda: where(world, "address") == "c", "c is promoted instead")
+    world["c"].power_cut()
+    becomes(world, lambda: where(world, "address") == "b", "b takes over")
