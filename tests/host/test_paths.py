@@ -45,6 +45,7 @@ def test_these_names_are_what_units_and_the_generator_use():
         "generator_output": "/run/systemd/generator",
         "runtime_units": "/run/systemd/system",
         "local_units": "/etc/systemd/system",
+        "handover": "/etc/synod/handover.json",
         "ocf_root": "/usr/lib/ocf",
         "crm_programs": "/usr/lib/synod/crm",
         "quadlets": "/etc/containers/systemd",

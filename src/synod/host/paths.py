@@ -225,6 +225,19 @@ class Paths:
         return self.resource_saved(unit).with_name("control.sock")
 
     @property
+    def handover(self) -> Path:
+        """The imported units and their nodes, until ``synodctl handover finish``."""
+        return self.configuration / "handover.json"
+
+    def adoption_record(self, unit: str) -> Path:
+        """Return the file that lets an OCF unit or an address adopt what Pacemaker has started."""
+        return self.root / "run/synod-handover" / unit
+
+    def adoption_restart(self, unit: str) -> Path:
+        """Return the file that exists while the adopted daemons of an OCF unit may be outside of it."""
+        return self.adoption_record(unit).with_suffix(".restart")
+
+    @property
     def quadlets(self) -> Path:
         """The administrator's Quadlet files; see podman-systemd.unit(5)."""
         return self.root / "etc/containers/systemd"
