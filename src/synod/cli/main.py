@@ -128,6 +128,10 @@ LATER: Final[Mapping[str, tuple[str, str]]] = {
         "synod.cli.verbs.files.imports:take_over",
         "Import the configuration of another cluster manager.",
     ),
+    "handover": (
+        "synod.cli.verbs.handover.commands:handover",
+        "Adopt the resources that Pacemaker runs, without a restart.",
+    ),
     "lab": ("synod.cli.verbs.lab:lab", "Manage test clusters of systemd containers on this machine."),
 }
 """The verbs that are imported on demand: verb -> ("module:attribute", summary in --help)."""
@@ -153,7 +157,7 @@ GROUPS: Final = (
     ("Backup and recovery", ("backup", "restore", "recover")),
     (
         "Files and testing",
-        ("plan", "apply", "cat", "edit", "revert", "verify", "cat-config", "import", "lab"),
+        ("plan", "apply", "cat", "edit", "revert", "verify", "cat-config", "import", "handover", "lab"),
     ),
 )
 """The sections of --help, in order. Every verb is in exactly one section."""

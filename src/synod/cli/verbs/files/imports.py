@@ -29,13 +29,14 @@ def take_over() -> None:
 @take_over.command()
 @click.argument("file", metavar="FILE", type=click.Path(path_type=Path))
 @click.option("--plan", "plans", is_flag=True, help="Only print what Pacemaker would do; do not translate.")
+@click.option("--handover", "adopts", is_flag=True, help="Add the files for adopting the running resources.")
 @click.option("--now", metavar="TIME", default="", help="Use this as the current time.")
 @_target_option
 @quiet_option
 @json_option
 @no_pager_option
 @pass_session
-def cib(session: Session, file: Path, plans: bool, now: str, target: Path | None) -> None:
+def cib(session: Session, file: Path, plans: bool, adopts: bool, now: str, target: Path | None) -> None:
     """Translate a Pacemaker CIB into units, fence files and commands, and list the differences."""
     loaded = load_file(file, now)
     if plans:
@@ -48,7 +49,7 @@ def cib(session: Session, file: Path, plans: bool, now: str, target: Path | None
         else:
             _show(session, found)
         return
-    _translate(session, file, loaded, target)
+    _translate(session, file, loaded, target, adopts=adopts)
 
 
 def _show(session: Session, found: "Answer") -> None:
@@ -63,15 +64,19 @@ def _show(session: Session, found: "Answer") -> None:
         session.output.line(f"{node} would be fenced.")
 
 
-def _translate(session: Session, file: Path, loaded: Loaded, target: Path | None) -> None:
+def _translate(session: Session, file: Path, loaded: Loaded, target: Path | None, *, adopts: bool) -> None:
     """Print or write the translation of a CIB."""
     from synod.host.paths import Paths
+    from synod.importers.cib import handover
     from synod.importers.cib.translate.annotate import translate
     from synod.importers.cib.translate.machine import Machine
 
     if not loaded.configuration.line:
         raise ConfigError(f"{file}:1: the CIB has no <configuration>; run: cibadmin --query >cib.xml")
-    _deliver_result(session, translate(loaded, Machine(Paths.from_environment().root)), target)
+    found = translate(loaded, Machine(Paths.from_environment().root))
+    if adopts:
+        found.files |= handover.files(file, loaded, found)
+    _deliver_result(session, found, target)
 
 
 @take_over.command()
