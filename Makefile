@@ -36,6 +36,10 @@ demo-sites: containers charts deb ## show a ticket that moves and fails over bet
 	@tools/host-setup libfaketime
 	@PYTHONPATH=src:tools $(PYTHON) -B -m demo.sites --output $(BUILD)/demo-sites
 
+.PHONY: demo-migrate
+demo-migrate: containers deb ## migrate a Pacemaker cluster with a database, without a restart (2 minutes)
+	@PYTHONPATH=src:tools $(PYTHON) -B -m demo.migrate --output $(BUILD)/demo-migrate
+
 # tests/tiers.py selects the tests of each tier.
 TIER := $(PYTEST) --durations=20 --tier
 RUN_TIERS := PYTEST="$(PYTEST) --durations=20" tools/run-tiers $(BUILD)

@@ -41,3 +41,14 @@ def test_make_demo_sites_passes_all_its_checks() -> None:
     assert float(re.search(r"mdev = ([\d.]+)", result.stdout)[1]) >= 50  # the links are delayed
     assert "All agents of north freeze" in (ROOT / "build/demo-sites/timeline.svg").read_text()
     assert "demosites" not in remains.labs()
+
+
+@pytest.mark.system
+def test_make_demo_migrate_passes_all_its_checks() -> None:
+    result = subprocess.run(
+        ["make", "demo-migrate"], cwd=ROOT, capture_output=True, text=True, check=False, timeout=1200
+    )
+    assert result.returncode == 0, result.stdout[-4000:] + result.stderr[-2000:]
+    assert re.search(r"the processes (\d+, ){3,}\d+ are in synod-ocf@db.service", result.stdout)
+    assert re.search(r"it has all \d\d+ acknowledged rows", result.stdout)
+    assert "migrate" not in remains.labs()

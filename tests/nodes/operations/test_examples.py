@@ -2,13 +2,13 @@
 """Each recipe in examples/ works as written, with Debian's packages and the default settings."""
 
 import contextlib
-import subprocess
 from collections.abc import Callable, Iterator
 from itertools import chain, pairwise
 
 import pytest
 
 from harness.cluster import NODES, Cluster, boot, clock
+from harness.disk import attach, loop_device
 from harness.witness.copies import overlaps
 from harness.witness.journal import STARTING
 from tests.nodes.applications import test_groups
@@ -26,19 +26,9 @@ WORKERS = ("node1", "node2")
 
 
 @pytest.fixture(scope="module")
-def disk(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    """The major and minor number of a loop device with an empty file system."""
-
-    def run(*argv: str) -> str:
-        return subprocess.run(argv, capture_output=True, text=True, check=True, timeout=60).stdout.strip()
-
-    image = str(tmp_path_factory.mktemp("disk") / "image")
-    run("mkfs.ext4", "-q", "-L", "mariadb", image, "512M")
-    device = run("losetup", "--find", "--show", image)
-    try:
-        yield run("stat", "--format=%Hr:%Lr", device)
-    finally:
-        run("losetup", "--detach", device)
+def disk() -> Iterator[str]:
+    with loop_device("mariadb") as numbers:
+        yield numbers
 
 
 @pytest.fixture(scope="module")
@@ -49,10 +39,8 @@ def shop(disk: str) -> Iterator[Cluster]:
         cluster.ok("node3", "systemctl", "mask", "--now", "haproxy.service", "mariadb.service")
         for node in NODES:
             copy_examples(cluster, node)
-        for node in WORKERS:  # a container has no udev
-            rule = f"b /dev/disk/by-label/mariadb 0600 - - - {disk}\n"
-            cluster.lab.write(node, "/etc/tmpfiles.d/disk.conf", rule)
-            cluster.ok(node, "systemd-tmpfiles", "--create", "disk.conf")
+        for node in WORKERS:
+            attach(cluster, node, "mariadb", disk)
         with recipe(cluster, ".") as run_next:
             run_next()
         cluster.wait(lambda: len(cluster.status().get("voters", ())) == len(NODES), "all nodes vote")
