@@ -15,7 +15,7 @@ from synod.host.paths import Paths
 from synod.importers.cib.handover import Entry, Handover, instances, running_on
 from synod.importers.cib.load import Loaded
 from synod.importers.cib.translate.nodes import node_name
-from synod.model.attributes import is_attribute_name, is_attribute_value
+from synod.model.attributes import assignment_problem
 from synod.ocf.adoption import Process, Record, read_processes, select
 
 _WITHOUT_DAEMON: Final = re.compile(
@@ -80,7 +80,7 @@ class Survey:
         for pair in (pair for state in states for pair in state.walk() if pair.tag == "nvpair"):
             name, value = pair.get("name") or "", pair.get("value") or ""
             is_theirs = any(name == f"master-{one}" or name.startswith(f"{one}-") for one in resources)
-            if is_theirs and is_attribute_name(name) and is_attribute_value(value):
+            if is_theirs and not assignment_problem(name, value):
                 yield name, value
 
     def _step(self, entry: Entry, named: list[int] | None) -> Step:
