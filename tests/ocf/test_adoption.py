@@ -16,10 +16,11 @@ def prepare(host, identities=(), *, needs_restart=False):
     return paths
 
 
-def test_only_the_first_successful_start_adopts(host):
+@pytest.mark.parametrize("code", [1, 6, 7])
+def test_only_the_first_successful_start_adopts(host, code):
     paths = prepare(host)
-    host.faulty("monitor) exit 6;;")
-    assert finish(host.begin("run"))[0] == 6
+    host.faulty(f"monitor) exit {code};;")
+    assert finish(host.begin("run"))[0] == code
     host.faulty("")
     runner = host.start()
     assert host.actions() == "monitor monitor"

@@ -20,6 +20,7 @@ class Witness:
     running: str = ""
     history: tuple[str, ...] = ()
     is_ready: bool = False
+    adopts: bool = False
     must_stop: bool = False
     is_down: bool = False
     may_be_promoted: bool = False
@@ -34,6 +35,7 @@ class Witness:
         return [Request.STOP, Request.TICK, *requests, *map(Finished, codes)]
 
     def see(self, event):
+        self.adopts |= event is Request.ADOPT
         self.must_stop |= event is Request.STOP
         if event in (Request.RELOAD, Request.PROMOTE, Request.DEMOTE):
             self.asked |= {event}
@@ -68,7 +70,8 @@ class Witness:
                 self.asked -= {request}
             case Exit(status, is_stopped):
                 assert not self.running
-                assert is_stopped == (self.is_down or (self.history, event) == (("monitor",), Finished(5)))
+                is_untouched = self.history == ("monitor",) and (self.adopts or event == Finished(5))
+                assert is_stopped == (self.is_down or is_untouched)
                 assert is_stopped or status != 0
 
 

@@ -423,12 +423,16 @@ class Lifecycle:
             self._peers.set_role(role, has_failed=code not in _HEALTHY[role])
         if self._goal is Request.STOP:
             self._tear_down(Operation.STOP)
+        elif self._goal is Request.ADOPT and code not in _HEALTHY[role]:
+            # Pacemaker has just found it running. The parameters may be wrong, so neither start nor stop it.
+            self._fail(code, f"{text}; the resource was not adopted, see synod-from-pacemaker(7)")
+            self._end(is_stopped=True)
         elif code == NOT_RUNNING:
             self._begin(Operation.START)
         elif code in REFUSALS:
             self._fail(code, text)
             self._end(is_stopped=True)
-        elif self._goal is Request.ADOPT and code in _HEALTHY[role]:
+        elif self._goal is Request.ADOPT:
             self._should_be_promoted = role is Role.PROMOTED
             self._accept_if_healthy(code, text)
             self._become_ready()

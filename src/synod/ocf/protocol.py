@@ -31,7 +31,7 @@ class Request(Enum):
 
     START = auto()
     ADOPT = auto()
-    """Like START, but a resource that already runs is not restarted."""
+    """Take over a running resource. If the probe does not find it healthy, exit without another action."""
     STOP = auto()
     RELOAD = auto()
     PROMOTE = auto()

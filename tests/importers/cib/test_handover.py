@@ -54,7 +54,8 @@ def test_another_placement_needs_another_preparation(tmp_path):
     ("", MAINTENANCE, "1: the CIB does not say where"),
     (probed("n1", a=0) + probed("n2", a=0), MAINTENANCE, "2: resource a runs on n1 and n2"),
     (probed("n1", b=1), MAINTENANCE, "3: resource b has failed on n1"),
-], ids=["managed", "no-status", "twice", "failed"])  # fmt: skip
+    (probed("n1", unlisted=0), MAINTENANCE, ".*resource unlisted runs, but the import has no unit"),
+], ids=["managed", "no-status", "twice", "failed", "no-unit"])  # fmt: skip
 def test_an_uncertain_placement_is_refused(tmp_path, status, more, words):
     with pytest.raises(ConfigError, match=f"cib.xml:{words}"):
         imported(tmp_path, status, more)

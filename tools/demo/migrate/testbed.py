@@ -59,11 +59,13 @@ def set_up(cluster: Cluster, device: str) -> None:
     for name, text in ("writer", _WRITER), ("connection", f"sleep infinity | PGAPPNAME=idle {_PSQL}"):
         cluster.lab.write(CLIENT, f"/run/{name}.sh", text)
         cluster.ok(CLIENT, "systemd-run", f"--unit={name}", "sh", f"/run/{name}.sh")
+    idle = "select pid from pg_stat_activity where application_name = 'idle'"
+    cluster.wait(lambda: query(cluster, idle), "the idle connection exists")
 
 
 def query(cluster: Cluster, statement: str) -> list[str]:
     """Return the rows of a statement, which the client sends to the virtual address."""
-    return cluster.ok(CLIENT, "sh", "-c", _PSQL, stdin=statement).splitlines()
+    return cluster.ok(CLIENT, "sh", "-c", f"{_PSQL} -v ON_ERROR_STOP=1", stdin=statement).splitlines()
 
 
 def requests(cluster: Cluster) -> dict[str, bool]:

@@ -275,11 +275,14 @@ def get_attribute(session: Session, node: str, name: str | None) -> None:
 def check_attribute(session: Session, conditions: tuple[str, ...]) -> None:
     """Fail unless the attributes of this node meet all conditions, such as 'pingd>0'."""
     from synod.config.terms import parse_condition  # loads the model, which the other verbs do not need
+    from synod.model.attributes import is_built_in
 
     try:
         parsed = {text: parse_condition(text.removeprefix("!")) for text in conditions}
     except ValueError as error:
         raise UsageError(f"invalid condition: {error}") from None
+    if built_in := [one.attribute for one in parsed.values() if is_built_in(one.attribute)]:
+        raise UsageError(f"the attribute '{built_in[0]}' is built in; use Where= or Ticket= instead")
     status = an_object(session.query("status"))
     own = next((row for row in objects(status.get("nodes", [])) if row.get("name") == status["node"]), {})
     values = {name: str(value) for name, value in an_object(own.get("attributes", {})).items()}

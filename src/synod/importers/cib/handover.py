@@ -94,6 +94,18 @@ def require_settled(loaded: Loaded, source: str) -> None:
         raise ConfigError(f"{source}:{line}: resource {facts.name} {problem}, and import the CIB again")
 
 
+def require_units(loaded: Loaded, handover: Handover, source: str) -> None:
+    """Raise ConfigError for a running resource without an entry. A unit for it could start on any node."""
+    covered = {one.id for entry in handover.entries for one in instances(loaded, entry.resource)}
+    for one in loaded.inventory.all.values():
+        facts = one.facts
+        if facts.kind is Kind.PRIMITIVE and facts.active and not facts.is_device and facts.id not in covered:
+            raise ConfigError(
+                f"{source}:{one.element.line or loaded.status.line}: resource {facts.name} runs, but the "
+                "import has no unit for it; stop it unless it is new, and import the CIB again"
+            )
+
+
 def files(file: Path, loaded: Loaded, translation: Translation) -> dict[str, str]:
     """Return the drop-ins and handover.json for a CIB: relative path -> text. Raises ConfigError."""
     require_settled(loaded, str(file))
@@ -106,6 +118,7 @@ def files(file: Path, loaded: Loaded, translation: Translation) -> dict[str, str
         nodes=sorted(filter(None, map(node_name, hosts))),
         entries=_entries(loaded, translation),
     )
+    require_units(loaded, handover, str(file))
     texts = {str(Paths(root=Path()).handover): json.dumps(asdict(handover), indent=2) + "\n"}
     for entry in handover.entries:
         others = "".join(f" name!={node}" for node in handover.nodes if node not in entry.nodes)

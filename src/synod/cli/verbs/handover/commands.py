@@ -156,7 +156,10 @@ def _require_adopted(imported: Handover, status: Mapping[str, object]) -> None:
     attributes = {row["name"]: an_object(row["attributes"]) for row in objects(status["nodes"])}
     for node in imported.nodes:
         if attributes.get(node, {}).get(ATTRIBUTE) != imported.id:
-            raise RefusedError(f"{node} is not prepared; run there: synodctl handover prepare")
+            raise RefusedError(
+                f"{node} is not prepared; run 'synodctl handover prepare' there, or use --force if it has "
+                "rebooted without Pacemaker"
+            )
     active = _active(status)
     for unit, node in ((entry.unit, node) for entry in imported.entries for node in entry.nodes):
         if (unit, node) not in active:

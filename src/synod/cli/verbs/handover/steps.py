@@ -12,7 +12,7 @@ from synod.base.errors import RefusedError, UsageError
 from synod.cli.verbs.handover import programs
 from synod.config.ocf import is_resource
 from synod.host.paths import Paths
-from synod.importers.cib.handover import Entry, Handover, instances, running_on
+from synod.importers.cib.handover import Entry, Handover, instances, require_units, running_on
 from synod.importers.cib.load import Loaded
 from synod.importers.cib.translate.nodes import node_name
 from synod.model.attributes import assignment_problem
@@ -51,6 +51,7 @@ class Survey:
 
         Raises SynodError if the node differs from the import, or ``named`` from the node.
         """
+        require_units(self._loaded, handover, "cibadmin --query")
         for entry in handover.entries:
             is_here = self.node in running_on(self._loaded, entry.resource, is_role=entry.is_role)
             if is_here != (self.node in entry.nodes):
@@ -102,6 +103,7 @@ class Survey:
         )
 
     def _resource_step(self, entry: Entry, named: list[int] | None) -> Step:
+        """``named`` is None without --daemon, and empty for ``--daemon RESOURCE=none``."""
         inventory = self._loaded.inventory
         configured = inventory.all[next(instances(self._loaded, entry.resource)).id]
         for pid in named or ():

@@ -43,7 +43,7 @@ _OF_EXCLUSIVE_UNITS: Final = (
     "Prefer", "PreferWith", "PreferApart", "Stickiness", "Priority", "OnStopFailure",
 )  # fmt: skip
 """Keys that a per-node unit does not need, because it has no other node to go to."""
-_OF_ROLES: Final = ("Priority", "Manage", "OnStopFailure", "FailureLimit", "FailureExpireSec")
+_OF_ROLES: Final = ("Priority", "Manage", "OnStopFailure", "FailureLimit")
 """Keys of a promotable resource that also apply to its promoted role."""
 _QUORUM: Final = "no-quorum-policy"
 _POLICIES: Final = ("freeze", "stop")

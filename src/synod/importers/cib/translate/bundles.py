@@ -18,6 +18,8 @@ def obstacle(bundle: Element) -> str:
         return "Synod runs no resource agent inside a container"
     if any(one.get("ip-range-start") or one.get("source-dir-root") for one in bundle.walk()):
         return "each replica has its own address or directory"
+    if any(one.get("replicas-per-host") not in (None, "1") for one in bundle.walk()):
+        return "a node runs several replicas"
     return ""
 
 

@@ -8,7 +8,7 @@ from synod.base.ids import is_node_name
 from synod.importers.cib.load import Loaded
 from synod.importers.cib.parse.document import Element
 from synod.importers.cib.parse.rules import is_true
-from synod.importers.cib.translate.ocf import is_secret_name
+from synod.importers.cib.translate.ocf import is_secret
 from synod.importers.cib.translate.translation import Translation
 from synod.model.attributes import assignment_problem
 
@@ -65,7 +65,7 @@ def _set(pair: Element, host: str, nodes: Nodes, result: Translation) -> None:
         result.tick(pair)
         if name == "maintenance" and is_true(value):
             result.change(pair, f"{host}: maintenance", "the node is drained; stop its resources by hand")
-    elif value and not assignment_problem(name, value) and not is_secret_name(name):
+    elif value and not assignment_problem(name, value) and not is_secret(name, value.replace("|", ",")):
         nodes.attributes[host][name] = value
         options_end = ["--"] if value.startswith("-") else []
         result.commands.append(shlex.join(["synodctl", "set-attribute", *options_end, node, name, value]))

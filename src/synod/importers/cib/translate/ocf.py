@@ -42,14 +42,9 @@ def is_secret(name: str, value: str) -> bool:
     """
     items = (item.rpartition("=") for item in re.split(r",|\b \b" if name.endswith("list") else ",", value))
     return bool(value) and any(
-        is_secret_name(f"{name} {key}") or not all(map(_PUBLIC_VALUE.fullmatch, (key, text)))
+        _SECRET_NAME.search(f"{name} {key}") or not all(map(_PUBLIC_VALUE.fullmatch, (key, text)))
         for key, _, text in items
     )
-
-
-def is_secret_name(name: str) -> bool:
-    """Return whether the name of a parameter or of an attribute suggests a password."""
-    return _SECRET_NAME.search(name) is not None
 
 
 def agent_name(one: Configured) -> str:
@@ -106,8 +101,8 @@ def describe(loaded: Loaded, one: Configured, unit: str, result: Translation) ->
     if one.top.facts.kind is Kind.CLONE:
         lines += _clone_lines(loaded, one, result)
     if one.agent[2] == "drbd":
-        hint = "handlers in drbd.conf that change the CIB, such as crm-fence-peer.sh, no longer work"
-        result.change(one.element, f"resource {one.facts.name}", hint)
+        hint = "crm-fence-peer.sh can no longer exclude an outdated peer; use DRBD's quorum in drbd.conf"
+        result.leave(one.element, f"resource {one.facts.name}", hint, [unit])
     for task in "start", "stop":
         if seconds := timeout_sec(loaded, one, task, result):
             service.append(f"Timeout{task.title()}Sec={seconds}")
