@@ -13,13 +13,13 @@ HOST_PACKAGES := \
 	e2fsprogs etcd-server fence-agents git groff-base ipmitool iproute2 lintian man-db mmdebstrap \
 	nftables openipmi pybuild-plugin-pyproject python3-all python3-click python3-cryptography \
 	python3-dbus-fast python3-dbus-next python3-dev python3-docutils python3-msgpack python3-pyroute2 \
-	libsystemd-dev python3-dateutil python3-h11 python3-tabulate resource-agents \
+	libsystemd-dev python3-dateutil python3-h11 python3-psycopg2 python3-redis python3-tabulate resource-agents \
 	python3-pystemd python3-setuptools python3-uvloop python3-venv systemd-container
 
 # Only the package and real nodes need these, so a user who is not root can run the other tests without them.
 NODE_PACKAGES := \
 	debhelper debian-archive-keyring devscripts dh-python lintian mmdebstrap nftables pybuild-plugin-pyproject \
-	libsystemd-dev systemd-container
+	libsystemd-dev python3-psycopg2 python3-redis systemd-container
 IS_ROOT := $(filter 0,$(shell id -u))
 
 .PHONY: help demo check check-fast soak soak-scenarios deb setup bench-generator bench-compaction bench-failover bench-log bench-ordering bench-planner conformance faults faults-crowd faults-log faults-phases faults-survival clean

@@ -9,11 +9,12 @@ import pytest
 
 from harness.cluster import NODES, Cluster, boot, clock
 from harness.disk import attach, loop_device
+from harness.examples.document import COPY, copy_examples, following, read_blocks
+from harness.examples.pairs import PAIRS
 from harness.witness.copies import overlaps
 from harness.witness.journal import STARTING
 from tests.nodes.applications import test_groups
 from tests.nodes.conftest import deb
-from tests.nodes.operations.document import following, for_lab, read_blocks
 from tests.nodes.rack import test_standalone
 from tests.paths import ROOT
 
@@ -21,7 +22,6 @@ pytestmark = pytest.mark.system
 
 PACKAGES = ("curl", "haproxy", "mariadb-server", "podman")
 INSTALLED = "/usr/share/doc/synod/examples"
-COPY = "/root/examples"
 WORKERS = ("node1", "node2")
 
 
@@ -38,21 +38,13 @@ def shop(disk: str) -> Iterator[Cluster]:
         cluster.wait_sec = 90
         cluster.ok("node3", "systemctl", "mask", "--now", "haproxy.service", "mariadb.service")
         for node in NODES:
-            copy_examples(cluster, node)
+            copy_examples(cluster, node, cluster.path(node, INSTALLED))
         for node in WORKERS:
             attach(cluster, node, "mariadb", disk)
         with recipe(cluster, ".") as run_next:
             run_next()
         cluster.wait(lambda: len(cluster.status().get("voters", ())) == len(NODES), "all nodes vote")
         yield cluster
-
-
-def copy_examples(cluster: Cluster, node: str) -> None:
-    source = cluster.path(node, INSTALLED)
-    for file in (path for path in source.rglob("*") if path.is_file()):
-        copy = cluster.path(node, for_lab(f"{COPY}/{file.relative_to(source)}"))
-        copy.parent.mkdir(parents=True, exist_ok=True)
-        copy.write_text(for_lab(file.read_text()))
 
 
 @contextlib.contextmanager
@@ -83,7 +75,7 @@ def test_every_example_has_a_test() -> None:
         "test_counter": test_groups.test_the_counter_survives_kill_and_power_loss,
         "test_postgresql": test_standalone.test_postgresql,
     }
-    assert [name for name in names if f"test_{name}" not in tests] == []
+    assert [name for name in names if f"test_{name}" not in tests and name not in PAIRS] == []
 
 
 def test_haproxy(shop: Cluster) -> None:

@@ -9,10 +9,10 @@ import pytest
 
 from harness.builds import DEBS, copy_packages
 from harness.cluster import NODES, Cluster, boot, clock, join_all
+from harness.examples.document import following, read_blocks
 from harness.witness.copies import overlaps
 from synod.lab import machine
 from tests.nodes.conftest import deb
-from tests.nodes.operations.document import following, read_blocks
 from tests.paths import ROOT
 
 pytestmark = pytest.mark.system

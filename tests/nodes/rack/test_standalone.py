@@ -10,9 +10,9 @@ from typing import Any
 import pytest
 
 from harness.cluster import Cluster, boot
+from harness.examples.document import following, for_lab, read_blocks
 from synod.lab.rootfs import package_files
 from tests.nodes.conftest import deb
-from tests.nodes.operations.document import following, for_lab, read_blocks
 from tests.nodes.rack.power import IPMI, REDFISH, SYSTEM, Power, connected
 from tests.paths import ROOT
 

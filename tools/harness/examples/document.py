@@ -17,6 +17,7 @@ from harness.cluster import Cluster
 DOCUMENTATION_NETWORK: Final = "192.0.2."
 LAB_NETWORK: Final = "10.77.0."
 COMMAND_SEC: Final = 120
+COPY: Final = "/root/examples"
 
 _TITLE: Final = re.compile(r"^(?:#+ (.+)|(\S.*)\n[-=]{3,})$", re.M)
 _BLOCK: Final = re.compile(r"(?:^ +[\w,]+# .+\n)+", re.M)
@@ -25,6 +26,14 @@ _BLOCK: Final = re.compile(r"(?:^ +[\w,]+# .+\n)+", re.M)
 def for_lab(text: str) -> str:
     """Replace the documentation network by the lab's."""
     return text.replace(DOCUMENTATION_NETWORK, LAB_NETWORK)
+
+
+def copy_examples(cluster: Cluster, node: str, source: Path) -> None:
+    """Copy a directory of this machine to ``COPY`` on a node, with the lab's network in names and texts."""
+    for file in (path for path in source.rglob("*") if path.is_file()):
+        copy = cluster.path(node, for_lab(f"{COPY}/{file.relative_to(source)}"))
+        copy.parent.mkdir(parents=True, exist_ok=True)
+        copy.write_text(for_lab(file.read_text()))
 
 
 def read_blocks(path: Path) -> dict[str, list[str]]:
