@@ -21,6 +21,7 @@ from tests.nodes.conftest import deb
 
 pytestmark = pytest.mark.system
 
+SYNCHRONOUS = pytest.mark.parametrize("pair", [PLAIN.name, PGSQL.name], indirect=True)
 CHOICE_SEC = 30
 """Longer than any of the examples needs to promote a server that has just started."""
 
@@ -130,11 +131,8 @@ def test_partition_of_the_primary(shop: Cluster, pair: Pair, run: Run) -> None:
     assert diverged in run.probes[run.primary].lost()
 
 
-def test_a_stale_standby_is_not_promoted_after_both_reboot(shop: Cluster, pair: Pair, run: Run) -> None:
-    shop.cut_power(run.standby)
-    alone = run.client.next_write()
-    shop.cut_power(run.primary)
-    shop.power_on([run.standby])
+def check_that_the_standby_waits(shop: Cluster, pair: Pair, run: Run) -> None:
+    """The primary is off, and must get its role back when it returns."""
     shop.wait(lambda: shop.active(pair.server), "the stale server runs", poll=0.5)
     shop.wait(lambda: run.primary not in shop.show(pair.role)["placed_on"], "the grant has ended", poll=0.5)
     time.sleep(CHOICE_SEC)
@@ -147,10 +145,27 @@ def test_a_stale_standby_is_not_promoted_after_both_reboot(shop: Cluster, pair: 
     run.wait_primary(run.primary)
     run.wait_standby(run.standby)
     assert run.probes[run.standby].writes() == []
+
+
+def test_a_stale_standby_is_not_promoted_after_both_reboot(shop: Cluster, pair: Pair, run: Run) -> None:
+    shop.cut_power(run.standby)
+    alone = run.client.next_write()
+    shop.cut_power(run.primary)
+    shop.power_on([run.standby])
+    check_that_the_standby_waits(shop, pair, run)
     assert alone not in run.client.lost()
 
 
-@pytest.mark.parametrize("pair", [PLAIN.name, PGSQL.name], indirect=True)
+@SYNCHRONOUS
+def test_a_stale_standby_is_not_promoted_after_a_partition(shop: Cluster, pair: Pair, run: Run) -> None:
+    """Unlike a reboot, a partition leaves the standby running, with the attributes that it had."""
+    with shop.isolated([run.standby]):
+        run.client.next_write()
+        shop.cut_power(run.primary)
+    check_that_the_standby_waits(shop, pair, run)
+
+
+@SYNCHRONOUS
 def test_a_synchronous_standby_is_promoted_after_both_reboot(shop: Cluster, run: Run) -> None:
     shop.cut_power(run.primary)
     shop.cut_power(run.standby)
