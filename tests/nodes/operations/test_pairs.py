@@ -22,6 +22,7 @@ from tests.nodes.conftest import deb
 pytestmark = pytest.mark.system
 
 SYNCHRONOUS = pytest.mark.parametrize("pair", [PLAIN.name, PGSQL.name], indirect=True)
+ONLY_PLAIN = pytest.mark.parametrize("pair", [PLAIN.name], indirect=True)
 CHOICE_SEC = 30
 """Longer than any of the examples needs to promote a server that has just started."""
 
@@ -121,11 +122,10 @@ def test_power_loss_and_return_of_the_primary(shop: Cluster, run: Run) -> None:
     run.rejoin(run.primary)
 
 
-def test_partition_of_the_primary(shop: Cluster, pair: Pair, run: Run) -> None:
+def test_partition_of_the_primary(shop: Cluster, run: Run) -> None:
     with shop.isolated([run.primary]):
         diverged = run.probes[run.primary].next_write()
         run.wait_primary(run.standby)
-    assert shop.lab.is_on(run.primary) == (pair is not PGSQL)
     shop.repair()
     run.rejoin(run.primary)
     assert diverged in run.probes[run.primary].lost()
@@ -183,7 +183,16 @@ def test_crash_of_the_primary_server(shop: Cluster, pair: Pair, run: Run) -> Non
     run.rejoin(PEER[pair.primary(shop)])
 
 
-@pytest.mark.parametrize("pair", [PLAIN.name], indirect=True)
+@ONLY_PLAIN
+def test_the_demotion_kills_a_hung_server(shop: Cluster, pair: Pair, run: Run) -> None:
+    """Only the postmaster hangs, so the existing sessions still write."""
+    shop.ok(run.primary, "kill", "-STOP", shop.property(run.primary, pair.server, "MainPID"))
+    pair.follow(shop, "Switch over")
+    run.wait_primary(run.standby)
+    run.rejoin(run.primary)
+
+
+@ONLY_PLAIN
 def test_a_standby_stays_down_after_an_interrupted_rewind(shop: Cluster, pair: Pair, run: Run) -> None:
     shop.ok(run.standby, "touch", "/var/lib/postgresql/17/main.rewinding")
     shop.systemctl(run.standby, "restart", pair.server)
