@@ -112,6 +112,19 @@ def test_the_order_and_the_lists_of_a_switchover(seed):
     assert variables["notify_active_resource"] == "db:0 db:1 db:2"
 
 
+@pytest.mark.parametrize(("restarted", "listed"), [("a", "a"), ("abc", " ")])
+def test_a_primary_that_has_restarted_alone_is_listed_as_recovering(restarted, listed):
+    clone = Clone(0)
+    clone.ask("a", Request.PROMOTE)
+    for node in restarted:
+        clone.ask(node, Request.STOP)
+    for node in restarted:
+        clone.start(node)
+    clone.run()
+    clone.ask("a", Request.PROMOTE)
+    assert notify_variables(clone.finished[0][2], "db")["notify_master_uname"] == listed
+
+
 def test_the_survivors_hear_of_a_fenced_primary_before_the_promotion():
     clone = Clone(0)
     clone.ask("c", Request.PROMOTE)

@@ -48,7 +48,7 @@ class Members:
     stopping: tuple[str, ...] = ()
     """The active instances that have announced their stop, or have failed."""
     demoted: tuple[str, ...] = ()
-    """During a switchover: the node that was promoted until now. It is also in ``unpromoted``."""
+    """During a switchover or a recovery: the node that was promoted last. It is also in ``unpromoted``."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -148,12 +148,19 @@ def test_pgsqlms(nodes: Cluster) -> None:
         nodes.wait(lambda: score() == pgsqlms.STANDBY_SCORE, f"{node} is a good standby", poll=0.5)
 
     nodes.ok("node3", "synodctl", "start", "--wait", DB_ROLE)
-    assert sql("node1", "CREATE TABLE t AS SELECT 7") == "SELECT 1"
+    assert sql("node1", "CREATE TABLE t AS SELECT 7 AS n") == "SELECT 1"
     wait_for_standby("node2")
     nodes.ok("node3", "synodctl", "move", "--wait", DB_ROLE, "node2")
     assert "shutdown checkpoint" in nodes.journal("node2", "-u", DB), "it has recognized the switchover"
     wait_for_standby("node1")
     assert (sql("node1", "TABLE t"), sql("node1", "INSERT INTO t VALUES (8)")) == ("7", "")
+    before = nodes.invocation("node2", DB_ROLE)
+    shell(nodes, "node2", f"kill -9 $(head -1 {pgsqlms.PARAMETERS['datadir']}/postmaster.pid)")
+    nodes.wait(lambda: nodes.invocation("node2", DB_ROLE) != before and nodes.active(DB_ROLE), "a recovery")
+    assert sql("node2", "UPDATE t SET n = 9") == "UPDATE 1", "the crashed primary is promoted again"
+    assert "This is a master recovery" in nodes.journal("node2", "-u", DB)
+    nodes.wait(lambda: sql("node1", "TABLE t") == "9", "the standby follows", poll=0.5)
+    wait_for_standby("node1")
     nodes.cut_power("node2")
     nodes.wait(lambda: sql("node1", "INSERT INTO t VALUES (8)"), "node1 takes writes", poll=0.5)
     nodes.power_on()

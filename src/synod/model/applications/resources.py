@@ -72,6 +72,8 @@ class Resource:
     count: int = 0
     values: tuple[tuple[str, str], ...] = ()
     """What Pacemaker keeps as cluster properties, such as the address of the primary."""
+    last_primary: str = ""
+    """The node of the last completed promotion, until its incarnation ends or all instances have stopped."""
 
     def instance(self, node: str) -> Instance | None:
         """Return the instance of a node, which may have stopped."""
@@ -80,7 +82,12 @@ class Resource:
     def with_instance(self, instance: Instance) -> "Resource":
         """Return the resource with an instance added or replaced."""
         others = [one for one in self.instances if one.node != instance.node]
-        return replace(self, instances=tuple(sorted([*others, instance], key=lambda one: one.node)))
+        instances, report = sorted([*others, instance], key=lambda one: one.node), instance.report
+        last = self.last_primary if any(one.report.role.is_active for one in instances) else ""
+        is_confirmed = report.is_settled and not report.has_failed and not any(map(report.is_in, Operation))
+        if report.role is Role.PROMOTED and is_confirmed:
+            last = instance.node
+        return replace(self, instances=tuple(instances), last_primary=last)
 
     def with_notification(self, notification: Notification) -> "Resource":
         """Return the resource with a further notification."""
@@ -95,6 +102,8 @@ class Resource:
         instance, result = self.instance(node), self
         if instance is None or not event.ends_incarnation:
             return self
+        if self.last_primary == node:
+            result = replace(self, last_primary="")
         role, members = instance.report.role, members_of(list(self.instances))
         operations = {Role.PROMOTED: [Operation.DEMOTE, Operation.STOP], Role.UNPROMOTED: [Operation.STOP]}
         for operation in operations.get(role, []):

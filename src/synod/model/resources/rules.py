@@ -69,6 +69,9 @@ class ResourceRules:
     def members(self, node: str) -> Members:
         """Return the instances that the instance on ``node`` can expect to answer."""
         members = members_of(self._present(node))
+        if node == self.resource.last_primary and node in members.unpromoted:
+            # Also after a restart. pgsqlms would compare received WAL, of which a primary has none.
+            return replace(members, demoted=(node,))
         return replace(
             members, demoted=tuple(one for one in members.unpromoted if self._has_handed_over(one))
         )
