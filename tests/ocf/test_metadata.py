@@ -29,6 +29,8 @@ def test_a_valid_resource_and_a_removed_one_have_no_findings(host):
     ([*ADDRESS, "Parameter=flush_routes=maybe"], 4, "resource-parameter", "takes true or false"),
     (["heartbeat:Dummy", "Promotable=yes"], 2, "resource-roles", "has no roles"),
     (["heartbeat:redis", "Promotable=yes"], 2, "resource-roles", "add Notify=yes"),
+    (["heartbeat:redis", "Notify=yes"], 2, "resource-roles", "add Promotable=yes"),
+    (["heartbeat:redis", "Notify=yes", "Promotable=yes"], 2, "resource-roles", "add Instances=all"),
     (["heartbeat:redis", "Notify=perhaps"], 3, "bad-resource", "not a boolean"),
     ([*ADDRESS, "[Service]", "ExecCondition=/bin/true"], 5, "bad-resource", "would forget a failed stop"),
     ([*ADDRESS, "Agent="], 1, "bad-resource", "no resource agent"),

@@ -37,7 +37,7 @@ class MetadataCheck:
         resource = parse_resource(unit.name, unit.files)[0] if is_resource(unit.name) else None
         if resource is None:
             return
-        agent = resource.agent
+        agent, spec = resource.agent, unit.annotation.spec if unit.annotation else None
         if agent.value not in self._known:
             self._known[agent.value] = self._read(agent)
         metadata = self._known[agent.value]
@@ -49,9 +49,15 @@ class MetadataCheck:
             yield agent.finding(
                 unit.name, "resource-roles", f"{agent.value} has no roles", "remove Promotable="
             )
+        elif resource.notifies and not resource.is_promotable and "promote" in metadata.actions:
+            message = f"{agent.value} has roles, but no instance can be promoted"
+            yield agent.finding(unit.name, "resource-roles", message, "add Promotable=yes")
         elif resource.is_promotable and not resource.notifies and "notify" in metadata.actions:
             message = f"{agent.value} takes notifications, and may need them to change its role"
             yield agent.finding(unit.name, "resource-roles", message, "add Notify=yes")
+        elif resource.is_promotable and spec is not None and spec.instances == 1:
+            message = "the resource has a single instance, and therefore no standby"
+            yield agent.finding(unit.name, "resource-roles", message, "add Instances=all to [X-Synod]")
 
     def _read(self, agent: Setting) -> Metadata | str:
         """Return the metadata, or the end of a sentence that says why there is none."""

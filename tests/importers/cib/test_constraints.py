@@ -132,7 +132,7 @@ def test_the_order_of_starts_wins_over_that_of_stops(root: Path) -> None:
     )  # fmt: skip
     found = Imported(root, cib(PROMOTABLE + services("a"), orders))
     assert found.lines("a.service", *ORDERING) == [f"After={ROLE}", f"Requires={ROLE}"]
-    assert f"a.service stops before {ROLE}" in found.remarks("dropped")["order stop"]
+    assert f"a.service stops before {ROLE}" in found.remarks("incomplete")["order stop"]
 
 
 @pytest.mark.parametrize(("order", "lines"), [

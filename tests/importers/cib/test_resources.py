@@ -114,6 +114,16 @@ def test_the_members_of_a_group_are_promoted_together(root: Path, goal: str, sta
     assert len(found.started) == started
 
 
+def test_a_pair_as_in_the_guides_of_pgsqlms(root: Path) -> None:
+    pair = f'<master id="m">{meta(clone_max="2")}{primitive("r", "Stateful")}</master>'
+    constraints = """<rsc_location id="l" rsc="m" node="n3" score="-INFINITY"/>
+<rsc_order id="up" first="m" first-action="promote" then="a" then-action="start" symmetrical="false"/>
+<rsc_order id="down" first="m" first-action="demote" then="a" then-action="stop" symmetrical="false"/>"""
+    found = Imported(root, cib(pair + primitive("a", "Dummy"), constraints))
+    assert {"Instances=all", "AvoidNodes=n3"} <= set(found.lines(OCF))
+    assert "replicate through it" in found.remarks("incomplete")["order down"]
+
+
 def test_each_instance_of_a_unique_clone_is_a_unit(root: Path) -> None:
     clone = f'<clone id="c">{meta(clone_max="5", clone_node_max="2")}{primitive("r", "Dummy")}</clone>'
     constraints = """<rsc_order id="o" first="c" then="a"/>

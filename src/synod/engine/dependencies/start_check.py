@@ -553,5 +553,6 @@ class StartCheck:
         self._failed[unit] = (row.revision, since)
         outlook = Outlook.UNSATISFIABLE if since + FAILURE_USEC <= self._view.now else Outlook.WAITING
         return CheckResult(
-            outlook, f"{unit} has failed on {failed[0]}; start it with: systemctl start {unit}"
+            outlook,
+            f"{unit} has failed on {failed[0]} (see its journal); start it with: systemctl start {unit}",
         )

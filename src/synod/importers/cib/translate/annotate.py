@@ -132,7 +132,9 @@ class _Translator:
         keys, limit = self.result.units[unit], clone.facts.instances
         is_restricted |= any(key in keys for key in (*_NEED_GRANTS, "Where"))
         is_restricted |= any(term.endswith(":-INFINITY") for term in keys.get("Prefer", ()))
-        if is_restricted or ("clone-max" in clone.meta and not 1 < nodes <= limit):
+        unbanned = nodes - len(keys.get("AvoidNodes", ()))
+        candidates = (len(keys.get("Nodes", ())) or unbanned) if clone.facts.is_promotable else nodes
+        if is_restricted or ("clone-max" in clone.meta and not 1 < candidates <= limit):
             allowed = len(keys.get("Nodes", ())) or nodes or limit
             keys["Instances"] = [str(max(min(limit, allowed, INSTANCES_MAX), 1))]
             return

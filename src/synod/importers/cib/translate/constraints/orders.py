@@ -103,7 +103,11 @@ def _order_others(element: Element, order: Order | Gate, first: str, then: str, 
     if order.first_action in UP:
         result.drop(element, what, f"the stop of {then} does not wait for the start of {first}")
     elif is_reversed and order.then_action not in UP:
-        result.drop(element, what, f"{then} stops before {first}, not after it, because it starts after it")
+        hint = f"{then} stops before {first}, not after it, because it starts after it"
+        if first in result.bases:  # the guides of pgsqlms have this order for the address of the replication
+            result.leave(element, what, f"{hint}; a switchover fails if the standbys replicate through it")
+        else:
+            result.drop(element, what, hint)
     else:
         # With After= in either direction, a stop comes before a start.
         if not is_reversed and then not in result.reach(first, *_ORDERING):
