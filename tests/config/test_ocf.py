@@ -35,8 +35,9 @@ def test_later_lines_replace_and_reset():
 def test_timeouts():
     text = "MonitorIntervalSec=infinity\n[Service]\nTimeoutSec=2\nTimeoutStartSec=x\nTimeoutStopSec=0"
     assert parse(text)[0].timing == Timing(
-        start_usec=2_000_000, stop_usec=TIMEOUT_MAX, monitor_usec=20_000_000, interval_usec=None
-    )
+        start_usec=2_000_000, stop_usec=TIMEOUT_MAX, monitor_usec=20_000_000, interval_usec=None,
+        promoted_interval_usec=None,
+    )  # fmt: skip
 
 
 @pytest.mark.parametrize("line", [

@@ -98,4 +98,5 @@ def test_of_the_packaged_units_only_addresses_hooks_and_pushes_take_drop_ins() -
     stems = {stem for unit in units for stem in dropin_stems(unit.name)}
     accepted = {stem for stem in stems if not name_problem(f"{stem}.d/x.conf")}
     pushes = {f"synod-push@.{kind}" for kind in ("path", "service", "timer")}
-    assert accepted == {"synod-address@.service", "synod-event@.service", "synod-ocf@.service", *pushes}
+    resources = ("synod-ocf@.service", "synod-ocf-.service", "synod-ocf-promoted@.service")
+    assert accepted == {"synod-address@.service", "synod-event@.service", *resources, *pushes}

@@ -220,7 +220,7 @@ def test_attributes_that_are_refused(log: Log) -> None:
     assert refusal(node="c") == "'c' is not a node of this cluster"
     assert refusal(name="role") == "the attribute 'role' is built in"
     assert refusal(name="a b") == "'a b=r1' has an invalid attribute name or value"
-    assert refusal(value="a b") == "'rack=a b' has an invalid attribute name or value"
+    assert refusal(value="a;b") == "'rack=a;b' has an invalid attribute name or value"
     for number in range(ATTRIBUTES_MAX):
         assert not refusal(name=f"x{number}")
     assert refusal() == f"'a' already has the maximum of {ATTRIBUTES_MAX} attributes"
