@@ -55,7 +55,7 @@ check: setup ## the CI run: all tests that need no nodes, with reduced sweeps, a
 	@if tools/can-boot 2>/dev/null; then packaging/build-deb $(BUILD) && $(RUN_TIERS) thinned-rest smoke thinned-scenarios; \
 	else $(TIER) thinned,smoke; fi
 
-check-full: containers setup deb ## the whole suite, which consists of the next four shards (80 minutes)
+check-full: containers setup deb ## the whole suite, which consists of the next four shards (two hours or more)
 	@$(RUN_TIERS) $(SHARDS)
 
 check-no-nodes: containers setup ## shard: every test that boots no node, with all sweep values and seeds
