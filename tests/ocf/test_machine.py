@@ -76,7 +76,7 @@ class Witness:
 
 
 def fingerprint(machine):
-    names = ("state", "_goal", "_plan", "_way_back", "_should_be_promoted", "_was_start_refused")
+    names = ("state", "_goal", "_plan", "_after_notify", "_should_be_promoted", "_was_start_refused")
     return (*(getattr(machine, name) for name in names), machine._role, machine._peers.report.has_failed)
 
 

@@ -77,7 +77,7 @@ class Report:
     is_restarting: bool = False
     is_left_promoted: bool = False
     """Whether the runner has ended after a failed stop, and the last monitor showed a running primary."""
-    is_settled: bool = False
+    is_ready: bool = False
     """Whether the instance has started, and no longer waits for the starts of the others."""
     notification: Notification | None = None
     """Of the instance's last operation."""
@@ -102,7 +102,7 @@ class View:
     """Why the operation of that Report must not begin."""
     members: Members = Members()
     clone_max: int = 1
-    obstructing: tuple[str, ...] = ()
+    promoted_elsewhere: tuple[str, ...] = ()
     """The nodes whose promoted instances leave no room for a promotion."""
     awaited: tuple[str, ...] = ()
     """The nodes that have yet to handle this instance's notification."""
@@ -122,7 +122,8 @@ def parse_view(data: Mapping[str, Any]) -> View:
     return View(
         is_current=data["is_current"], serial=data["serial"], refusal=data["refusal"],
         members=_members(data), clone_max=data["clone_max"], awaited=tuple(data["awaited"]),
-        notification=_notification(data), number=data["number"], obstructing=tuple(data["obstructing"]),
+        notification=_notification(data), number=data["number"],
+        promoted_elsewhere=tuple(data["promoted_elsewhere"]),
     )  # fmt: skip
 
 

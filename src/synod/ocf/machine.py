@@ -127,7 +127,7 @@ _ENDING: Final = (Operation.DEMOTE, Operation.STOP)
 _RESTART: Final = (Operation.STOP, Operation.START)
 _HEALTHY: Final = {Role.UNPROMOTED: (SUCCESS, DEGRADED), Role.PROMOTED: (PROMOTED, DEGRADED_PROMOTED)}
 _PROMOTED_CODES: Final = (PROMOTED, FAILED_PROMOTED, DEGRADED_PROMOTED)
-_WAY_BACK: Final = {
+_AFTER_NOTIFY: Final = {
     State.BEFORE: Input.BACK_TO_BEFORE,
     State.AFTER: Input.BACK_TO_AFTER,
     State.IDLE: Input.DONE,
@@ -156,7 +156,7 @@ class Lifecycle:
         self._requests: tuple[Request, ...] = ()
         """Those without a Reply."""
         self._run: Run | None = None
-        self._way_back = Input.DONE
+        self._after_notify = Input.DONE
         self._wait_until = self._monitored_at = self._now = Usec(0)
         self._should_be_promoted = False
         self._last_monitor: int | None = None
@@ -173,7 +173,7 @@ class Lifecycle:
         while self._run is None and self._advance():
             pass
         if self._has_peers and self._peers.report != report:
-            self._effects.insert(0, self._peers.seal(now))
+            self._effects.insert(0, self._peers.assign_serial(now))
         return tuple(self._effects)
 
     @property
@@ -311,7 +311,7 @@ class Lifecycle:
 
     def _awaits_demotion(self) -> bool:
         """A former primary counts as promoted after its boot, until it has given up or was demoted."""
-        others = self._peers.view.obstructing if self._peers.view is not None else ()
+        others = self._peers.view.promoted_elsewhere if self._peers.view is not None else ()
         if others:
             self._show(Status(f"waiting for the demotion of the instance on {', '.join(others)}"))
         return bool(others)
@@ -357,7 +357,7 @@ class Lifecycle:
 
     def _notify(self, notification: Notification) -> None:
         if self._notifies:
-            self._way_back = _WAY_BACK[self.state]
+            self._after_notify = _AFTER_NOTIFY[self.state]
             self._go(Input.NOTIFY, Run("notify", self._timing.notify_usec, notification=notification))
         else:
             self._peers.acknowledge()
@@ -388,7 +388,7 @@ class Lifecycle:
             self._begin(*rest)
 
     def _become_ready(self) -> None:
-        self._peers.settle()
+        self._peers.set_ready()
         self._effects.append(PlainEffect.READY)
 
     # The results of actions
@@ -415,7 +415,7 @@ class Lifecycle:
                 if code != SUCCESS:
                     self._effects.append(Status(text, is_lasting=False))
                 self._peers.acknowledge()
-                self._go(self._way_back)
+                self._go(self._after_notify)
 
     def _probed(self, code: int | None, text: str) -> None:
         role = Role.PROMOTED if self._role is Role.PROMOTED else Role.UNPROMOTED

@@ -23,19 +23,19 @@ class Peers:
 
     def set_role(self, role: Role, *, has_failed: bool = False) -> None:
         """Record what an action has shown."""
-        is_settled = self.report.is_settled and role.is_active
-        self.report = replace(self.report, role=role, has_failed=has_failed, is_settled=is_settled)
+        is_ready = self.report.is_ready and role.is_active
+        self.report = replace(self.report, role=role, has_failed=has_failed, is_ready=is_ready)
 
-    def settle(self) -> None:
+    def set_ready(self) -> None:
         """Let the cluster choose an instance to promote."""
-        self.report = replace(self.report, is_settled=True)
+        self.report = replace(self.report, is_ready=True)
 
     def end(self, *, is_left_promoted: bool) -> None:
         """Record the end of the runner, after which the instance handles no notification."""
         self.set_role(Role.STOPPED)
         self.report = replace(self.report, is_restarting=False, is_left_promoted=is_left_promoted)
 
-    def seal(self, now: Usec) -> Report:
+    def assign_serial(self, now: Usec) -> Report:
         """Give a changed report its serial number, and return it."""
         self.report = replace(self.report, serial=max(now, self.report.serial + 1))
         return self.report

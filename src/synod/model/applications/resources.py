@@ -84,7 +84,7 @@ class Resource:
         others = [one for one in self.instances if one.node != instance.node]
         instances, report = sorted([*others, instance], key=lambda one: one.node), instance.report
         last = self.last_primary if any(one.report.role.is_active for one in instances) else ""
-        is_confirmed = report.is_settled and not report.has_failed and not any(map(report.is_in, Operation))
+        is_confirmed = report.is_ready and not report.has_failed and not any(map(report.is_in, Operation))
         if report.role is Role.PROMOTED and is_confirmed:
             last = instance.node
         return replace(self, instances=tuple(instances), last_primary=last)

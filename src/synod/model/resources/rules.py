@@ -73,10 +73,10 @@ class ResourceRules:
             # Also after a restart. pgsqlms would compare received WAL, of which a primary has none.
             return replace(members, demoted=(node,))
         return replace(
-            members, demoted=tuple(one for one in members.unpromoted if self._has_handed_over(one))
+            members, demoted=tuple(one for one in members.unpromoted if self._was_just_demoted(one))
         )
 
-    def _has_handed_over(self, node: str) -> bool:
+    def _was_just_demoted(self, node: str) -> bool:
         """Whether the node's demotion was the last change of any role, and no stop has followed it."""
         for one in reversed(self.resource.notifications):
             if one.node == node and one.operation is Operation.STOP:
@@ -88,7 +88,9 @@ class ResourceRules:
     def view(self, node: str) -> View:
         """Return the view of the instance on a node. The caller sets ``is_current``."""
         view = View(
-            members=self.members(node), clone_max=self._clone_max(), obstructing=self._obstructing(node)
+            members=self.members(node),
+            clone_max=self._clone_max(),
+            promoted_elsewhere=self._promoted_elsewhere(node),
         )
         own = self.resource.instance(node)
         if own is None or not self._nodes[own.node].is_same_boot(own.boot):
@@ -174,10 +176,10 @@ class ResourceRules:
         score = sender.attribute(score_attribute(self._name))
         if not Condition(attribute="score", operator=Operator.AT_LEAST, value="0").holds(score):
             return f"its promotion score is {score or 'not set'}"
-        others = self._obstructing(sender.name)
+        others = self._promoted_elsewhere(sender.name)
         return f"the resource is promoted on {', '.join(others)}" if others else ""
 
-    def _obstructing(self, node: str) -> tuple[str, ...]:
+    def _promoted_elsewhere(self, node: str) -> tuple[str, ...]:
         spec = self._role_row.spec if self._role_row is not None else None
         promoted_max = 1 if spec is None else spec.instances or INSTANCES_MAX
         others = tuple(
@@ -196,10 +198,10 @@ class ResourceRules:
         Otherwise the first instance to finish its start would be promoted, whatever its score.
         """
         name, instances, changed = f"ready-{self._name}", self.resource.instances, []
-        is_settled = any(one.report.is_settled and one.report.role.is_active for one in instances)
+        is_ready = any(one.report.is_ready and one.report.role.is_active for one in instances)
         for one in instances:
             node = self._nodes[one.node]
-            value = "yes" if is_settled and one.report.role.is_active and not one.report.has_failed else ""
+            value = "yes" if is_ready and one.report.role.is_active and not one.report.has_failed else ""
             if value != (node.attribute(name) or "") and not node.set_attribute(name, value, node.boot):
                 changed.append(one.node)
         return tuple(changed)
