@@ -12,3 +12,11 @@ PACEMAKER_AND_POSTGRESQL: Final = (
     "corosync", "pacemaker", "pacemaker-cli-utils", "resource-agents", "resource-agents-paf", "e2fsprogs",
     "kmod", "libpam-systemd", "postgresql", "psmisc",
 )  # fmt: skip
+MANAGEMENT: Final = (
+    "cockpit-bridge", "cockpit-system", "cockpit-ws", "libpam-systemd", "openssh-server", "polkitd",
+    "python3-apt", "python3-prometheus-client", "sudo",
+)  # fmt: skip
+"""What Cockpit, Ansible and Prometheus need on a node."""
+PACEMAKER_AND_PCS: Final = (
+    "corosync", "pacemaker", "pacemaker-cli-utils", "pcs", "python3-prometheus-client",
+)  # fmt: skip
