@@ -72,7 +72,7 @@ def test_all_pages_are_there() -> None:
         "synod-corosync.7.rst", "synod-dependency.7.rst", "synod-differences.7.rst",
         "synod-event@.service.8.rst", "synod-events.7.rst", "synod-fenced.8.rst",
         "synod-from-keepalived.7.rst", "synod-from-pacemaker.7.rst", "synod-generator.8.rst",
-        "synod-groups.7.rst",
+        "synod-groups.7.rst", "synod-history.7.rst",
         "synod-kubernetes.service.8.rst",
         "synod-lock.7.rst", "synod-ocf-promoted@.service.8.rst", "synod-ocf@.service.8.rst",
         "synod-operations.7.rst", "synod-quorum.7.rst",

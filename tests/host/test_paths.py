@@ -33,6 +33,7 @@ def test_these_names_are_what_units_and_the_generator_use():
         "locks": "/run/synod/locks",
         "state": "/var/lib/synod",
         "log": "/var/lib/synod/log",
+        "history": "/var/lib/synod/history/events.db",
         "fence_checks": "/var/lib/synod/fence-checks.json",
         "fence_socket": "/run/synod-fence/fenced.sock",
         "fence_configured": "/run/synod-fence/configured",

@@ -46,6 +46,7 @@ from synod.model.commands import (
     PowerOff,
     PreferParent,
     Proof,
+    RecordRequest,
     Release,
     RemoveNode,
     ReportDevices,
@@ -131,7 +132,7 @@ GOLDEN: list[tuple[Command, str]] = [
     (
         SetDesired(unit=DB, desired=Desired.STARTED, node=A, grants=(NewGrant(unit=DB, instance=0, node=B),),
              applied=7),
-        "9a09aa64622e73657276696365a773746172746564a161c0c2c2c29195aa64622e7365727669636500a162c2c007",
+        "9b09aa64622e73657276696365a773746172746564a161c0c2c2c29195aa64622e7365727669636500a162c2c007a0",
     ),
     (MoveUnit(unit=DB, node=B, along=(DB,)), "940aaa64622e73657276696365a16291aa64622e73657276696365"),
     (
@@ -173,6 +174,7 @@ GOLDEN: list[tuple[Command, str]] = [
     (SetProperty(name="Strategy", value="minimal"), "931ba85374726174656779a76d696e696d616c"),
     (GiveUpWaiting(unit=DB, node=A), "931caa64622e73657276696365a161"),
     (NoOp(), "911d"),
+    (RecordRequest(node=A, user="u", verb="v", subject="s", text="t"), "97cc89a161a175a176a173a174a0"),
     (PowerOff(nodes=(A,)), "922091a161"),
     (SetMesh(nodes=(A,)), "923891a161"),
     (PreferParent(nodes=(A,), parent="b", is_avoided=True), "943991a161a162c3"),

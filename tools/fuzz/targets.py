@@ -11,6 +11,10 @@ from pathlib import Path
 from typing import Any, Final
 
 from fuzz.values import NODES, UNITS, Builder, apply_commands, cluster, command_for
+from synod.agent.history.diagnostics import SELECTIONS, Selection
+from synod.agent.history.service import PAGES
+from synod.agent.history.store import Changes, Mark
+from synod.agent.member.calls import CALLS, Call, Clock, Result
 from synod.agent.member.inquiry import REPORTS, Report
 from synod.agent.sites import wire as sites
 from synod.base.codec import MalformedError
@@ -186,6 +190,9 @@ TARGETS: Final = {
         lambda data: merge_blocks([data, data]), (MalformedError,), lambda: [encode_block([b"", b"x"])]
     ),
     "inquiry": _codec(REPORTS.decode, REPORTS.encode, Report),
+    "calls": _codec(CALLS.decode, CALLS.encode, Call | Clock | Result),
+    "history": _codec(PAGES.decode, PAGES.encode, Mark | Changes),
+    "diagnostics": _codec(SELECTIONS.decode, SELECTIONS.encode, Selection),
     "site-links": _codec(sites.MESSAGES.decode, sites.MESSAGES.encode, sites.Message),
     "site-push": _codec(PUSHES.decode, PUSHES.encode, Push),
     "join-request": _codec(join.NODE_CODEC.decode, join.NODE_CODEC.encode, join.JoinRequest),

@@ -121,7 +121,7 @@ class Daemon:
         self._installer = Installer(paths, self._unit_monitor, is_refusing=settings.accept_files == "no")
         self.member: RunningMember | None = None
         self.degraded_mode: DegradedMode | None = None
-        self.events = RecoveryService(paths)
+        self.events = RecoveryService(paths, settings.history_usec)
         self._answers = Handlers(self)
         self.control = ControlServer(
             paths.agent_socket, self._answers.ask_waiter, self._answers.ask_method, self._answers.gone

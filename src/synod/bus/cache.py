@@ -35,7 +35,7 @@ class _PacedReader:
     async def pause(self) -> None:
         await asyncio.sleep(max(0.0, self._next_at - time.monotonic()))
 
-    async def read(self, method: str, params: dict[str, str]) -> Reply:
+    async def read(self, method: str, params: dict[str, Any]) -> Reply:
         began = time.monotonic()
         try:
             return await self._agent.request(method, params, timeout_sec=ANSWER_SEC)
@@ -94,14 +94,15 @@ class Cache:
             raise from_status(self._snapshot.status, self._snapshot.text)
         return self._snapshot.data
 
-    async def query(self, uid: int, method: str, unit: str) -> Reply:
+    async def query(self, uid: int, method: str, params: dict[str, Any]) -> Reply:
         """Return the reply to a query of synodctl. Users take turns at those that are not cached."""
+        unit = params.get("unit") or ""
         async with self._turns[uid], self._querying:
             expiry, reply = self._replies.get((method, unit), (0.0, self._snapshot))
             if expiry < time.monotonic():
                 await self._queries.pause()
                 replies = self._replies  # a change during the request replaces the mapping
-                reply = await self._queries.read(method, {"unit": unit})
-                if reply.data is not None:
+                reply = await self._queries.read(method, params)
+                if reply.data is not None and method != "history":  # its replies depend on more parameters
                     replies[method, unit] = time.monotonic() + REPLY_SEC, reply
             return reply

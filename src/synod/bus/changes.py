@@ -25,6 +25,10 @@ def _list(is_valid: Check) -> Check:
     return lambda value: isinstance(value, list) and len(value) <= ITEMS_MAX and all(map(is_valid, value))
 
 
+def _is_number(value: Any) -> bool:
+    return type(value) is int and 0 <= value < 1 << 63
+
+
 _TICKET_VERBS: Final = ("grant", "revoke", "move", "standby", "activate")
 _PARAMETERS: Final[dict[str, tuple[str, Check]]] = {
     "unit": ("a unit name with its suffix", _text(is_unit_name)),
@@ -36,6 +40,8 @@ _PARAMETERS: Final[dict[str, tuple[str, Check]]] = {
     "name": ("the name of an attribute", _text(str.isprintable)),
     "value": ("the value of an attribute", _text(str.isprintable)),
     "ids": (f"a list of up to {ITEMS_MAX} alarm IDs", _list(lambda value: type(value) is int)),
+    **dict.fromkeys(("since", "until", "lines"), ("a number", _is_number)),
+    "before": ("a list of numbers", _list(_is_number)),
     "wait": ("a boolean", lambda value: isinstance(value, bool)),
     "runtime": ("a boolean", lambda value: isinstance(value, bool)),
 }
@@ -65,5 +71,5 @@ async def authorize(service: Service, call: Call, method: str, params: Mapping[s
 async def change(service: Service, call: Call, method: str, **params: Any) -> None:
     """Authorize and commit a change. When this returns, the properties show it."""
     await authorize(service, call, method, params)
-    await service.agent.ask(method, params)
+    await service.agent.ask(method, params | {"uid": call.uid})
     await service.cache.refresh()

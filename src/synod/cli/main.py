@@ -29,6 +29,14 @@ LATER: Final[Mapping[str, tuple[str, str]]] = {
         "synod.cli.verbs.status.monitor:monitor",
         "Print the events of the cluster as they happen, until interrupted.",
     ),
+    "history": (
+        "synod.cli.verbs.history.listing:history",
+        "Show past events with their times, their causes, and who asked.",
+    ),
+    "report": (
+        "synod.cli.verbs.history.report:report",
+        "Collect the history, journals and settings of all nodes in an archive, without secrets.",
+    ),
     "is-healthy": (
         "synod.cli.verbs.status.problems:is_healthy",
         "Check the cluster as a monitoring plugin: exit with 0, 1 or 2.",
@@ -141,7 +149,7 @@ GROUPS: Final = (
         "Inspection",
         ("status", "list-nodes", "list-units", "list-tickets", "show", "why", "bounds", "quorum"),
     ),
-    ("Problems", ("monitor", "is-healthy", "acknowledge", "reset-failed")),
+    ("Problems", ("monitor", "history", "report", "is-healthy", "acknowledge", "reset-failed")),
     ("Units", ("start", "stop", "restart", "move", "adopt")),
     (
         "Nodes",

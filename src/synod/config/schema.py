@@ -100,6 +100,12 @@ def _lease(text: str) -> Usec:
     return span
 
 
+def _history(text: str) -> Usec:
+    if not (span := parse_span(text)):
+        raise ValueError("write a time span above 0, such as 30d")
+    return span
+
+
 SETTINGS: Final[tuple[Setting, ...]] = (
     Setting(
         section="Cluster",
@@ -200,6 +206,13 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         default="yes",
     ),
     Setting(
+        section="Agent",
+        key="HistorySec",
+        field="history_usec",
+        parse=_history,
+        default=parse_span("30d"),
+    ),
+    Setting(
         section=DEFAULTS,
         key="Where",
         field="where",
@@ -238,6 +251,7 @@ class Settings:
     prefix: str
     log_level: str
     accept_files: str
+    history_usec: Usec
     where: str
     stickiness: str
     failure_limit: str

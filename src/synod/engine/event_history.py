@@ -55,12 +55,21 @@ class EventHistory:
         self._leader = UNKNOWN_LEADER
         self._inquorate_since: Usec | None = None
         self._observed = (0, UNKNOWN_LEADER)
+        self.on_entry: Callable[[int, ClusterState, Command, Change, list[Event]], None] | None = None
+        """Gets the index of the previous entry, and the results of applying an entry."""
+
+    @property
+    def leader(self) -> str:
+        """The leader; "" once the quorum counts as lost, and UNKNOWN_LEADER before either is known."""
+        return self._leader
 
     def apply_entry(self, state: ClusterState, entry: Committed) -> tuple[ClusterState, Command, Change]:
         """Like cluster.replica.apply_entry(), and record the entry's events."""
         self._follow_snapshot(state)
         command = read_entry(entry)
         change, events = apply_with_events(state, command, entry.index)
+        if self.on_entry is not None:
+            self.on_entry(self._applied, state, command, change, events)
         self._applied = entry.index
         time = self._time_of_day() if events and self._registration is not None else 0
         for place, event in enumerate(events, 1 - len(events)):

@@ -266,7 +266,8 @@ class RequestRouter:
             case RestartUnits():
                 if not self._remote_jobs.submit(client, request.unit, "restart"):
                     # As with systemctl, restarting a unit that is not running starts it.
-                    self._start_requests.handle(client, StartUnits(unit=request.unit, is_waiting=True))
+                    start = StartUnits(unit=request.unit, is_waiting=True, user=request.user)
+                    self._start_requests.handle(client, start)
             case MoveTo():
                 self._move(client, request)
             case Adopt():

@@ -154,6 +154,11 @@ class Paths:
         return self.state / "etcd"
 
     @property
+    def history(self) -> Path:
+        """The database of synod-history(7)."""
+        return self.state / "history/events.db"
+
+    @property
     def fence_checks(self) -> Path:
         """Lists the nodes whose fence device has passed its check, for the next agent."""
         return self.state / "fence-checks.json"

@@ -207,6 +207,8 @@ class SetDesired:
     grants: tuple[NewGrant, ...] = ()
     """The grants for a start, planned in advance. They are void unless ``applied`` is the previous entry."""
     applied: int | None = None
+    user: str = ""
+    """Who has asked through synodctl or org.synod1, for the history. systemd names no user for its jobs."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -509,6 +511,20 @@ class NoOp:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class RecordRequest:
+    """Changes nothing. It tells the history that a user on ``node`` has made a request."""
+
+    node: NodeName
+    user: str
+    verb: str
+    subject: str
+    """The unit, ticket or node that the request is about, if any."""
+    text: str
+    failure: str = ""
+    """The error of a request that was recorded earlier."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Change:
     """The result of applying a command: the affected units and nodes, or a refusal."""
 
@@ -563,6 +579,7 @@ Command = (
     | SetProperty
     | GiveUpWaiting
     | NoOp
+    | RecordRequest
     | PowerOff
     | SetMesh
     | PreferParent

@@ -51,6 +51,7 @@ from synod.model.commands import (
     PowerOff,
     PreferParent,
     Proof,
+    RecordRequest,
     Release,
     RemoveNode,
     ReportDevices,
@@ -101,7 +102,8 @@ from synod.model.transaction import Transaction, is_needed
 _MOVING = "the cluster's log is being migrated; try again in a moment"
 _NoInputOfPlans = (
     Observe | Alarm | AddToken | RevokeToken | NoOp | ApplicationCommand | InhibitorCommand | PushCommand
-)
+    | RecordRequest
+)  # fmt: skip
 
 
 def _change_of(unit: UnitName, refusal: str) -> Change:
@@ -251,7 +253,9 @@ class ClusterState:
                 return _change_of(command.unit, take_or_end(self.rows, self.edges, command))
             case UnitExited():
                 return self._interrupt(command, index)
-            case SetTicket() | Pause() | ConfirmPause() | SetProperty() | CloseLog() | NoOp() | RotateKeys():
+            case NoOp() | RecordRequest():
+                return Change()
+            case SetTicket() | Pause() | ConfirmPause() | SetProperty() | CloseLog() | RotateKeys():
                 return Change(units=self._apply_cluster_command(command, index))
             case SetMesh() | PreferParent():
                 return self._change_tiers(command, index)
@@ -276,9 +280,7 @@ class ClusterState:
     # Cluster and nodes
 
     def _apply_cluster_command(
-        self,
-        command: SetTicket | Pause | ConfirmPause | SetProperty | CloseLog | NoOp | RotateKeys,
-        index: int,
+        self, command: SetTicket | Pause | ConfirmPause | SetProperty | CloseLog | RotateKeys, index: int
     ) -> tuple[UnitName, ...]:
         """Apply a command about the whole cluster, and return the affected units."""
         match command:
@@ -298,8 +300,6 @@ class ClusterState:
                 return ()
             case CloseLog():
                 self.successor = command.successor
-                return ()
-            case NoOp():
                 return ()
 
     def _found(self, command: InitCluster) -> Change:

@@ -25,7 +25,7 @@ from synod.base.usec import USEC_PER_SEC
 from synod.net.keys import TlsIdentity
 from synod.net.settings import StreamSettings
 from synod.net.sockets import explain, listen, plain_address, tune
-from synod.net.tls import ALPN_INQUIRY, ALPN_JOIN, ALPN_PEER, peer_of, server_context
+from synod.net.tls import ALPN_CALL, ALPN_INQUIRY, ALPN_JOIN, ALPN_PEER, peer_of, server_context
 from synod.tasks import spawn
 
 _PAUSE_SEC: Final = 0.1
@@ -266,7 +266,7 @@ class StreamServer:
             peer, certificate_fingerprint = peer_of(stream, self._authority_pem)
             transport.set_protocol(self._acceptor.accept_peer(peer, certificate_fingerprint, transport))
             return None
-        if protocol == ALPN_INQUIRY:
+        if protocol in (ALPN_INQUIRY, ALPN_CALL):
             peer_of(stream, self._authority_pem)  # refuses a client without a certificate
         if protocol in self.handlers:
             return partial(self.handlers[protocol], *_as_streams(transport))

@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The TLS 1.3 contexts. Both ends authenticate with a node certificate, except for a joining node.
 
-Four protocols share a port, and ALPN (RFC 7301) selects between them: ``synod/1`` between members,
+Five protocols share a port, and ALPN (RFC 7301) selects between them: ``synod/1`` between members,
 ``synod-inquiry/1`` between nodes that have no stream (agent/member/inquiry.py),
+``synod-call/1`` for the history and the journal of a member (agent/member/calls.py),
 ``synod-site/1`` between the nodes of different clusters (agent/sites/), and
 ``synod-join/1`` for a node that has no certificate yet. Python's ssl cannot require a certificate for only
 some of them. So the server makes the certificate optional, and OpenSSL verifies any certificate that is
@@ -24,6 +25,7 @@ from synod.net.keys import TlsIdentity
 ALPN_PEER: Final = "synod/1"
 ALPN_JOIN: Final = "synod-join/1"
 ALPN_INQUIRY: Final = "synod-inquiry/1"
+ALPN_CALL: Final = "synod-call/1"
 ALPN_SITE: Final = "synod-site/1"
 
 SERVER_NAME: Final = "synod"
@@ -47,7 +49,7 @@ def server_context(identity: TlsIdentity, foreign: Iterable[bytes] = ()) -> ssl.
     # A session ticket would let a removed node back in without presenting its certificate. Its two records
     # could also arrive at a peer that has already closed the connection.
     context.num_tickets = 0
-    context.set_alpn_protocols([ALPN_PEER, ALPN_JOIN, ALPN_INQUIRY, ALPN_SITE])
+    context.set_alpn_protocols([ALPN_PEER, ALPN_JOIN, ALPN_INQUIRY, ALPN_CALL, ALPN_SITE])
     return context
 
 

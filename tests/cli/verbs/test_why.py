@@ -162,8 +162,8 @@ def test_what_would_have_let_it_run(synodctl: Synodctl) -> None:
 @pytest.mark.parametrize(("when", "status", "said"), [
     ("1999-01-01", 5, "is not available: the local log only goes back to 2000-01-01 00:00:00 UTC"),
     ("1", 5, "after entry 1, no node of the cluster has an annotated unit 'db.service'"),
-    ("yesterday", 2, "'yesterday' is not a time"),
-    ("-soon", 2, "'soon' is not a time span"),
+    ("last night", 2, "'last night' is not a time"),
+    ("-soon", 2, "'-soon' is not a time"),
 ])  # fmt: skip
 @pytest.mark.usefixtures("history")
 def test_times_of_which_nothing_is_known(synodctl: Synodctl, when: str, status: int, said: str) -> None:

@@ -17,6 +17,7 @@ from synod.agent.applications.groups import GROUP_METHODS, GroupService
 from synod.agent.applications.locks import LOCK_METHODS, LockService
 from synod.agent.applications.recovery import RECOVERY_METHODS, RecoveryService
 from synod.agent.applications.resources import RESOURCE_METHODS, ResourceService
+from synod.agent.history.requests import RECORDED, record, user_of
 from synod.agent.local.control_socket import Client, Json
 from synod.agent.local.health import check_settings
 from synod.agent.local.jobs import JobRunner
@@ -226,7 +227,14 @@ class Handlers:
 
     async def ask_method(self, client: Client, method: str, params: Params) -> None:
         """Handle a request from synodctl."""
+        if method in RECORDED or method in ("start", "stop"):
+            params = {**params, "user": user_of(client, params)}
         await self._agent.begun()
+        await self._dispatch(client, method, params)
+        if method in RECORDED and self._agent.member is not None:
+            record(self._agent.member, client, method, params)
+
+    async def _dispatch(self, client: Client, method: str, params: Params) -> None:
         try:
             if self._agent.degraded_mode is not None:
                 await self._ask_degraded_mode(self._agent.degraded_mode, client, method, params)
@@ -406,13 +414,14 @@ def _image(state: ClusterState) -> str:
 
 
 def _request(method: str, params: Params) -> requests.Request:  # noqa: C901 (a table, one line per method)
+    user = _optional(params, "user") or ""
     match method:
         case "start":
-            return requests.StartUnits(unit=_unit(params), is_waiting=params.get("wait") is True)
+            return requests.StartUnits(unit=_unit(params), is_waiting=params.get("wait") is True, user=user)
         case "stop":
-            return requests.StopUnits(unit=_unit(params), is_waiting=params.get("wait") is True)
+            return requests.StopUnits(unit=_unit(params), is_waiting=params.get("wait") is True, user=user)
         case "restart":
-            return requests.RestartUnits(unit=_unit(params))
+            return requests.RestartUnits(unit=_unit(params), user=user)
         case "move":
             node = None if params.get("node") is None else _node(params)
             return requests.MoveTo(unit=_unit(params), node=node, is_waiting=params.get("wait") is True)

@@ -1,11 +1,13 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Connects the events and inhibitors of synod-events(7) to the running member, and serves their methods."""
+"""Connects events, inhibitors and the history to the running member, and serves their methods."""
 
 from collections.abc import Mapping
 from typing import Final, TypeVar
 
 from synod.agent.applications.events import EventStreams
 from synod.agent.applications.inhibitors import HolderWatch
+from synod.agent.history.diagnostics import DIAGNOSTIC_METHODS, Diagnostics
+from synod.agent.history.service import HistoryService
 from synod.agent.local.clock import wall_clock
 from synod.agent.local.control_socket import Client, Json
 from synod.agent.member.runtime import RunningMember
@@ -17,7 +19,7 @@ from synod.log.wal.wal import FILE
 from synod.model.applications.inhibitors import AcknowledgeFencing, AddInhibitor
 from synod.model.events.records import NOW, Cursor
 
-RECOVERY_METHODS: Final = ("events", "inhibit", "acknowledge-fencing")
+RECOVERY_METHODS: Final = ("events", "inhibit", "acknowledge-fencing", "history", *DIAGNOSTIC_METHODS)
 CATCH_UP_SEC: Final = 10.0
 """How long a request waits for a new agent's replay. Enough for several elections."""
 
@@ -25,9 +27,10 @@ _Value = TypeVar("_Value", int, str)
 
 
 class RecoveryService:
-    """The agent's side of org.synod1.Recovery."""
+    """The agent's side of synod-events(7) and synod-history(7)."""
 
-    def __init__(self, paths: Paths) -> None:
+    def __init__(self, paths: Paths, history_usec: int) -> None:
+        self._history_usec = history_usec
         self._paths = paths
         self._holders: HolderWatch | None = None
 
@@ -41,12 +44,16 @@ class RecoveryService:
             self._holders.stop()
         self._member, self._holders = member, HolderWatch(node.view, member.ask, paths.inhibitors)
         node.apply_entry = self._history.apply_entry
+        self._stored = HistoryService(node, self._history, member.calls, paths.history, self._history_usec)
+        self._diagnostics = Diagnostics(node.view.me, member.calls)
+        member.run_until_stopped(self._stored.run())
         member.observe(self._notice)
 
     def _notice(self) -> None:
         if self._history.observe() and self._holders is not None:
             self._holders.notice()
             self._streams.notice()
+            self._stored.notice()
 
     async def serve(self, client: Client, method: str, params: Mapping[str, Json]) -> None:
         """Serve one of RECOVERY_METHODS for the attached member. Raises SynodError.
@@ -55,7 +62,14 @@ class RecoveryService:
         """
         if method == "events":
             self._streams.serve(client, params.get("cursor", ""))
-            return
+        elif method == "history":
+            client.answer(0, data=await self._stored.query(params))
+        elif method in DIAGNOSTIC_METHODS:
+            client.answer(0, data=await self._diagnostics.fetch(method, params))
+        else:
+            await self._change_inhibitors(client, method, params)
+
+    async def _change_inhibitors(self, client: Client, method: str, params: Mapping[str, Json]) -> None:
         member = self._member
         if not await member.catch_up(CATCH_UP_SEC):
             raise NotQuorateError("this node has not reached a majority of the voters; nothing was changed")

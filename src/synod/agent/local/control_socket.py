@@ -62,6 +62,8 @@ class Client:
         self.is_waiter = True
         self.is_restricted = False
         self.is_answered = False
+        self.failure = ""
+        """The text of the final reply, if that reports an error."""
         self.last_status = ""
         self._writer = writer
         self._kept: dict[str, str] | None = None
@@ -74,12 +76,18 @@ class Client:
 
     def uid(self) -> int | None:
         """Return the effective uid with which the client connected, or None if the socket is closed."""
+        credentials = self.credentials()
+        return None if credentials is None else credentials[1]
+
+    def credentials(self) -> tuple[int, int] | None:
+        """Return the client's pid and uid(), or None if the socket is closed."""
         connection = self._writer.get_extra_info("socket")
         try:
             credentials = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _UCRED.size)
         except OSError:
             return None
-        return int(_UCRED.unpack(credentials)[1])
+        pid, uid, _ = _UCRED.unpack(credentials)
+        return pid, uid
 
     def defer_status(self, seconds: float = DEFER_STATUS_SEC) -> None:
         """Hold back a waiter's status and extend lines for ``seconds``. The final reply is not delayed."""
@@ -136,6 +144,7 @@ class Client:
         """Send the final reply and close the connection. Later output is dropped."""
         if self.is_answered:
             return
+        self.failure = (text or f"exit status {status}") if status else ""
         if self.is_waiter:
             self._write(f"exit {status} {_line(text)}\n")
         else:

@@ -95,6 +95,7 @@ class MembershipFiles:
         self._facts: Final = paths.state / "membership.json"
         self._ended: Final = paths.state / "ended"
         self._fence_checks: Final = paths.fence_checks
+        self._history: Final = paths.history.parent
 
     def load(self) -> Membership | None:
         """Read the membership; None if this machine is not a member. Raises LostError if it is unusable."""
@@ -167,7 +168,7 @@ class MembershipFiles:
         remove_file(self._facts)
         remove_file(self._ended)
         remove_file(self._fence_checks)
-        for directory in (self.log, self.record, self.keys):
+        for directory in (self.log, self.record, self.keys, self._history):
             remove_tree(directory)
 
     def forget_log(self) -> None:

@@ -5,9 +5,9 @@ import asyncio
 import contextlib
 import logging
 import socket
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 from dataclasses import replace
-from functools import partial
+from functools import cached_property, partial
 from typing import Final
 
 from synod.agent.local.clock import CoalescedTimer, hardware_id, wall_clock
@@ -15,6 +15,7 @@ from synod.agent.local.fencer import Fencer
 from synod.agent.local.installer import Installer, failures
 from synod.agent.local.unit_monitor import UnitMonitor
 from synod.agent.local.watchdog import HardwareMonitor, WatchdogMonitor
+from synod.agent.member.calls import Calls
 from synod.agent.member.certificate import CertificateRenewal
 from synod.agent.member.discovery import Discovery
 from synod.agent.member.enrollment import JoinAuthorizer, choose_issuers
@@ -134,6 +135,15 @@ class RunningMember:
         self._sleep, self.unit_names = SleepInhibitor(), UnitNames(node.view, unit_monitor, self.ask)
         self._tasks: list[asyncio.Task[None]] = []
 
+    @cached_property
+    def calls(self) -> Calls:
+        """The calls between members. They are served from the first use on."""
+        return Calls(self._identity, self._streams)
+
+    def run_until_stopped(self, work: Coroutine[None, None, None]) -> None:
+        """Start a task that stop() cancels."""
+        self._tasks = [*(task for task in self._tasks if not task.done()), spawn(work)]
+
     def _make_gossip(self, journal: Journal) -> GossipService:
         service = GossipService(
             node=self.membership.node,
@@ -192,7 +202,7 @@ class RunningMember:
         self._gossip_service.start("", self.membership.port, datagrams)
         self._streams.start("", self.membership.port, streams)
         work = (self._keep_members(), self._keep_files(), self._migration.run(), own_link.run())
-        self._tasks = [spawn(one) for one in (*work, self.certificate.run(), self.discovery.run())]
+        self._tasks += [spawn(one) for one in (*work, self.certificate.run(), self.discovery.run())]
         self._tasks += [spawn(self._installer.run(self.node.view, self.ask)), spawn(self.unit_names.run())]
         self._tasks += [spawn(self.keys.run(gossip.publish)), spawn(self._prober.run())]
 

@@ -24,6 +24,9 @@ from synod.tasks import spawn
 SOCKETS_MAX: Final = 32
 """The open sockets of a user. Each may buffer a reply, or wait in the message bus for its receiver."""
 _CHUNK_BYTES: Final = 1 << 16
+_QUERY_PARAMETERS: Final = {
+    "show": ("unit",), "why": ("unit",), "history": ("name", "since", "until", "lines", "before"),
+}  # fmt: skip
 
 
 class Control(Interface):
@@ -44,7 +47,7 @@ class Control(Interface):
         if not isinstance(params, dict):
             raise UsageError("the parameters are not a JSON object")
         if name in QUERIES:
-            validate(name, params, ("unit",) if name in ("show", "why") else ())
+            validate(name, params, _QUERY_PARAMETERS.get(name, ()))
         elif name in CHANGES:
             await authorize(self.service, call, name, params)
         else:
@@ -73,11 +76,11 @@ class Control(Interface):
             writer.write(json.dumps(line).encode() + b"\n")
 
         if name in QUERIES:
-            reply = await self.service.cache.query(uid, name, params.get("unit") or "")
+            reply = await self.service.cache.query(uid, name, params)
         else:
             try:
                 reply = await self.service.agent.request(
-                    name, params, timeout_sec=None, progress=lambda text: send(status=text)
+                    name, params | {"uid": uid}, timeout_sec=None, progress=lambda text: send(status=text)
                 )
             except SynodError as error:
                 reply = Reply(status=error.exit_status, text=str(error), data=None)

@@ -57,7 +57,7 @@ class Job(Interface):
 
         with ExitStack() as stack:
             stack.enter_context(self._limit.held(call.uid))
-            request = spawn(self._request(method, params | {"wait": True}, progress))
+            request = spawn(self._request(method, params | {"wait": True, "uid": call.uid}, progress))
             request.add_done_callback(lambda _: is_received.set())
             await is_received.wait()
             if request.done() and (reply := request.result()).status:

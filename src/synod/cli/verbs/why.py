@@ -17,7 +17,7 @@ from synod.cli.common.client import BAD_REPLY, BadReplyError
 from synod.cli.common.names import Node
 from synod.cli.common.options import Session, data_options, pass_session, request_options
 from synod.cli.common.reasons import condensed
-from synod.cli.verbs.history import recall
+from synod.cli.verbs.past_state import recall
 from synod.cli.verbs.unit import an_object, objects, unit_argument
 from synod.model.attributes import format_score
 from synod.planner.whatif.counterfactual import Answer, Counterfactual, counterfactual

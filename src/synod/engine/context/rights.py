@@ -60,6 +60,7 @@ def required(command: Command, sender: NodeName) -> Right:  # noqa: C901 (a tabl
             | ReportNames()
             | commands.Observe()
             | commands.ClearAlarm()
+            | commands.RecordRequest()
             | commands.Release()
             | commands.StartLock()
             | commands.ConfirmPause()

@@ -13,7 +13,7 @@ committed long after the reply and undo a later stop.
 """
 
 from collections.abc import Callable, Container, Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from synod.base.exits import ExitStatus
@@ -369,6 +369,8 @@ class DesiredStateProposer:
                 set_desired = self._prefetch.start_command(unit)
             else:
                 set_desired = SetDesired(unit=unit, desired=desired, node=self._view.me)
+            if isinstance(request, PendingCommand):
+                set_desired = replace(set_desired, user=request.user)
             self._proposals.put(set_desired, settled, timeout_usec=Usec(request.deadline - self._view.now))
 
     def _note_committed(self, request: PendingRequest, cause: RequestInput) -> None:

@@ -262,8 +262,9 @@ class PendingCommand(PendingRequest):
 
     def __init__(
         self, client: int, unit: UnitName, received_at: Usec, deadline: Usec, grace_until: Usec,
-        *, desired: Desired, is_waiting: bool,
+        *, desired: Desired, is_waiting: bool, user: str = "",
     ) -> None:  # fmt: skip
         super().__init__(client, unit, received_at, deadline, grace_until)
         self.desired: Final = desired
         self.is_waiting: Final = is_waiting
+        self.user: Final = user

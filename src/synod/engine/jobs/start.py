@@ -143,6 +143,7 @@ class StartRequests:
                 command = PendingCommand(
                     client, unit, now, deadline, grace_until,
                     desired=Desired.STOPPED if is_stop else Desired.STARTED, is_waiting=request.is_waiting,
+                    user=request.user,
                 )  # fmt: skip
                 self.waiters.enter(command)
                 self._proposer.begin(command)

@@ -148,6 +148,7 @@ class StartUnits:
 
     unit: UnitName
     is_waiting: bool
+    user: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -156,6 +157,7 @@ class StopUnits:
 
     unit: UnitName
     is_waiting: bool
+    user: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -163,6 +165,7 @@ class RestartUnits:
     """``synodctl restart UNIT``, on every node that runs it."""
 
     unit: UnitName
+    user: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

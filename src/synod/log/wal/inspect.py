@@ -6,15 +6,17 @@ snapshot is read after the log, so it can only be newer than the log, as after a
 two files.
 """
 
+import shlex
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, fields, is_dataclass
 from pathlib import Path
 from typing import BinaryIO
 
 from synod.base.codec import MalformedError
 from synod.base.errors import NoSuchObjectError, NotPermittedError, StorageError
 from synod.base.ids import Index
+from synod.base.usec import USEC_PER_SEC
 from synod.log.protocol.delivery import Delivery
 from synod.log.protocol.effects import Committed, Persist
 from synod.log.protocol.entries import Entry, HardState
@@ -22,7 +24,7 @@ from synod.log.protocol.snapshot import Snapshot
 from synod.log.wal import archive, snapshots
 from synod.log.wal.frames import Identity
 from synod.log.wal.replay import begin, read_log, unusable
-from synod.log.wal.times import CompactedError, entry_at
+from synod.log.wal.times import CompactedError, entry_at, moments, show
 from synod.model.commands import Command
 from synod.model.replicas.encoding import decode_command
 from synod.model.snapshot import decode_state
@@ -159,18 +161,18 @@ def dump(path: Path) -> Iterator[Fact]:
         owner, base = replay.identity, replay.stored.base[0]
         yield Fact(f"log of node '{owner.node}' of cluster '{owner.cluster}' after entry {base}",
                    {"node": owner.node, "cluster": owner.cluster, "after": base})
-        offset = replay.end
+        offset, times = replay.end, moments(path)
         for frame in frames:
             yield Fact(f"frame {frame.number} at {offset}", {"frame": frame.number, "offset": offset})
             for write in frame.writes:
-                yield from _describe(write)
+                yield from _describe(write, times)
             offset = replay.end
         if replay.torn_bytes:
             yield Fact(f"{replay.torn_bytes} bytes of an incomplete write at {replay.end}",
                        {"torn_bytes": replay.torn_bytes, "offset": replay.end})
 
 
-def _describe(write: Persist) -> Iterator[Fact]:
+def _describe(write: Persist, times: Mapping[int, float]) -> Iterator[Fact]:
     if write.hard_state is not None:
         hard = write.hard_state
         yield Fact(f"  term {hard.term}, vote {hard.vote or '-'}, committed {hard.commit}, "
@@ -180,8 +182,10 @@ def _describe(write: Persist) -> Iterator[Fact]:
         yield Fact(f"  truncated from {write.truncate_from}", {"cut_from": write.truncate_from})
     for entry in write.entries:
         text, data = _content(entry)
-        yield Fact(f"  entry {entry.index} of term {entry.term}: {text}",
-                   {"entry": entry.index, "term": entry.term, **data})
+        moment = times.get(entry.index, 0)
+        when = f" at {show(moment)}" if moment else ""
+        yield Fact(f"  entry {entry.index} of term {entry.term}{when}: {text}",
+                   {"entry": entry.index, "term": entry.term, "time": round(moment * USEC_PER_SEC), **data})
 
 
 def _content(entry: Entry) -> tuple[str, Mapping[str, object]]:
@@ -194,10 +198,30 @@ def _content(entry: Entry) -> tuple[str, Mapping[str, object]]:
         text += f" from {req.client} ({req.boot}, {req.seq})"
         data |= {"client": req.client, "boot": req.boot, "seq": req.seq}
     try:
-        command = str(decode_command(entry.payload)) if entry.payload else ""
+        command = _format_command(decode_command(entry.payload)) if entry.payload else ""
     except MalformedError:
         command = ""  # written by a newer version, or by a host that is not an agent
     return f"{text}: {command}" if command else text, data | {"command": command}
+
+
+def _format_command(command: Command) -> str:
+    return f"{type(command).__name__} {_format_value(command)[1:-1]}".rstrip()
+
+
+def _format_value(value: object) -> str:
+    """Format a part of a command. Fields with their defaults, and the contents of bytes, are left out."""
+    if is_dataclass(value):
+        given = [one.name for one in fields(value) if getattr(value, one.name) != one.default]
+        return "{" + " ".join(f"{name}={_format_value(getattr(value, name))}" for name in given) + "}"
+    match value:
+        case tuple():
+            return f"[{' '.join(map(_format_value, value))}]"
+        case bytes():
+            return f"({len(value)} bytes)"
+        case bool():
+            return "yes" if value else "no"
+        case _:
+            return "-" if value is None else shlex.quote(str(value))
 
 
 def _state(log: Path, snapshot: Snapshot) -> ClusterState:

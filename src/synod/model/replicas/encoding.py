@@ -82,6 +82,7 @@ COMMANDS: Final = Codec(
         132: RecordPush,
         135: ReportInstance,
         136: SetResourceAttribute,
+        137: commands.RecordRequest,
         # Parts of the above.
         64: commands.SpecReport,
         65: UnitSpec,

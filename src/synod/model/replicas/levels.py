@@ -57,6 +57,7 @@ COMMAND_LEVELS: Final[dict[type, int]] = {
     commands.PowerOff: 1,
     commands.PreferParent: 1,
     pushes.RecordPush: 1,
+    commands.RecordRequest: 1,
     commands.Release: 1,
     groups.RemoveGroupDaemon: 1,
     inhibitors.RemoveInhibitor: 1,

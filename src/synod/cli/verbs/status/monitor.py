@@ -7,7 +7,6 @@ import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
-from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
 
@@ -15,10 +14,10 @@ import click
 
 from synod.base.errors import ConfigError, IndefiniteError, NoAgentError, NotPermittedError, UsageError
 from synod.base.exits import ExitStatus
-from synod.base.usec import USEC_PER_SEC
 from synod.cli.common.client import BAD_REPLY, QUERY_USEC, AgentError, BadReplyError, Question, stream
 from synod.cli.common.options import Session, data_options, pass_session, request_options
 from synod.cli.common.output import Output
+from synod.cli.common.times import format_time
 from synod.cli.verbs.status.hooks import Hooks
 from synod.cli.verbs.unit import objects
 from synod.model.events.records import Event, EventKind, parse_cursor
@@ -26,8 +25,8 @@ from synod.model.events.records import Event, EventKind, parse_cursor
 RETRY_SEC: Final = 0.5
 """The interval between attempts to reach the next agent."""
 _CURSOR_LENGTH_MAX: Final = 256
-_KIND_WIDTH: Final = max(map(len, EventKind))
-_FAULTS: Final = (
+KIND_WIDTH: Final = max(map(len, EventKind))
+FAULTS: Final = (
     EventKind.NODE_LOST, EventKind.NODE_FENCED, EventKind.UNIT_FAILED, EventKind.ALARM_RAISED,
     EventKind.QUORUM_LOST, EventKind.GAP,
 )  # fmt: skip
@@ -111,10 +110,9 @@ def _print(output: Output, event: Event) -> None:
     if output.is_json:
         output.data(event.as_data())
     else:
-        moment = datetime.fromtimestamp(event.time / USEC_PER_SEC, UTC)
-        when = f"{moment:%FT%T}.{moment.microsecond // 1000:03}Z" if event.time else "-"
-        line = f"{when:<24} {event.kind:<{_KIND_WIDTH}} {event.text}"
-        output.line(line, like="failed" if event.kind in _FAULTS else "")
+        when = format_time(event.time) if event.time else "-"
+        line = f"{when:<24} {event.kind:<{KIND_WIDTH}} {event.text}"
+        output.line(line, like="failed" if event.kind in FAULTS else "")
     sys.stdout.flush()
 
 

@@ -6,17 +6,16 @@ shows where a unit was placed, not whether it was up. The agent is queried only 
 """
 
 import re
-import time
 from base64 import b64encode
 from pathlib import Path
 
 from synod.base.errors import NoSuchObjectError, SynodError, UsageError
 from synod.base.ids import Index, UnitName
-from synod.base.usec import USEC_PER_SEC, parse_span
+from synod.base.usec import USEC_PER_SEC
 from synod.cli.common.options import Session
+from synod.cli.common.times import parse_time
 from synod.cli.verbs.unit import an_object
 from synod.host.paths import Paths
-from synod.importers.cib.parse.dates import read_moment
 from synod.log.wal.inspect import look_back
 from synod.log.wal.times import moment_of, show
 from synod.log.wal.wal import FILE
@@ -69,17 +68,10 @@ def parse_when(text: str) -> Index | float:
     """
     if _ENTRY.fullmatch(text):
         return Index(int(text))
-    if text.startswith("-"):
-        try:
-            return time.time() - parse_span(text[1:]) / USEC_PER_SEC
-        except ValueError as error:
-            raise UsageError(str(error)) from None
-    moment = read_moment(text)
-    if moment is None:
-        raise UsageError(
-            f"'{text}' is not a time; write for example '2026-12-18 15:04', -15min, or a log entry's number"
-        )
-    return moment.timestamp()
+    try:
+        return parse_time(text) / USEC_PER_SEC
+    except UsageError as error:
+        raise UsageError(f"{error}, or a log entry's number") from None
 
 
 def _agreed(session: Session) -> int:

@@ -1,0 +1,273 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The history on disk, in SQLite. All methods block, and raise StorageError. Times are µs since 1970.
+
+Nodes copy each other's records. Of two records of the same event the one with the better time is kept, so
+the stores converge in any order. No decision depends on a store.
+"""
+
+import secrets
+import shutil
+import sqlite3
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import closing, contextmanager
+from dataclasses import dataclass, fields
+from enum import IntEnum
+from itertools import pairwise
+from operator import attrgetter
+from pathlib import Path
+from typing import Final
+
+from synod.base.errors import StorageError
+
+RECORDS_MAX: Final = 250_000
+"""About 60 MiB. Beyond that the oldest records are deleted before their time."""
+PAGE_RECORDS: Final = 1000
+"""The most records in a reply. Encoding them delays the agent by a few milliseconds."""
+FREE_BYTES_MIN: Final = 128 << 20
+"""With less free space nothing is written, because the log needs the rest."""
+TIME_MAX: Final = (1 << 63) - 1
+
+
+class Precision(IntEnum):
+    """How a record got its time."""
+
+    REPLAY = 0
+    """A starting agent has applied an older entry, so the time is only an upper bound."""
+    FOLLOWER = 1
+    """The time is late if the node was cut off or paused."""
+    EXACT = 2
+    """The leader has applied the entry, or a node has recorded an event of its own."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Record:
+    """An event with the fields of synod-history(7). ``entry``, ``place`` and ``observer`` identify it."""
+
+    time: int
+    entry: int
+    place: int
+    """The number of the event within its entry; the time for an event that is not in the log."""
+    observer: str = ""
+    """The node of an event that is not in the log."""
+    precision: int
+    clock: str
+    kind: str
+    text: str
+    node: str = ""
+    unit: str = ""
+    ticket: str = ""
+    source: str = ""
+    reason: str = ""
+    cause: str = ""
+    requester: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Span:
+    """The entries after ``after`` up to ``last``, all of whose events were recorded."""
+
+    after: int
+    last: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Mark:
+    """How far a store has been copied: its random ID, and the serial number of a record in it."""
+
+    store: str = ""
+    serial: int = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Changes:
+    """The records after a mark. Only the last page has ``spans``, because only then are they complete."""
+
+    records: tuple[Record, ...]
+    mark: Mark
+    spans: tuple[Span, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Query:
+    """Selects the last ``lines`` records of a unit or node, or of all, that sort before ``before``."""
+
+    name: str = ""
+    since: int = 0
+    before: tuple[int, int, int] = (TIME_MAX, 0, 0)
+    """A time, an entry and a place."""
+    lines: int = PAGE_RECORDS
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Found:
+    """The selected records, the oldest first."""
+
+    records: list[Record]
+    kept_since: int
+    """The time before which records were deleted or never received; 0 if the beginning is kept."""
+    gaps: list[tuple[int, int]]
+    """The periods in which events may be missing."""
+    is_name_known: bool
+
+
+_NAMES: Final = tuple(field.name for field in fields(Record))
+_COLUMNS: Final = ", ".join(_NAMES)
+_SCHEMA: Final = f"""
+CREATE TABLE records (
+    serial INTEGER PRIMARY KEY AUTOINCREMENT, {_COLUMNS}, UNIQUE (entry, place, observer));
+CREATE INDEX by_time ON records (time, entry, place);
+CREATE TABLE spans (after, last);
+CREATE TABLE marks (peer PRIMARY KEY, store, serial);
+CREATE TABLE facts (store, deleted_before);
+"""
+_MERGE: Final = f"""
+INSERT OR REPLACE INTO records ({_COLUMNS}) SELECT {", ".join(f":{name}" for name in _NAMES)}
+WHERE NOT EXISTS (
+    SELECT 1 FROM records WHERE (entry, place, observer) = (:entry, :place, :observer)
+    AND (precision, -time) >= (:precision, -:time))
+"""  # noqa: S608 (only constants are formatted)
+_SELECT: Final = f"SELECT {_COLUMNS}, serial FROM records "  # noqa: S608
+_NAMED: Final = _SELECT + "WHERE ? IN ('', unit, node, source)"
+_DAMAGE: Final = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
+
+
+class Store:
+    """The history of one node. It has no connection between calls, so it needs no memory then."""
+
+    def __init__(self, path: Path, records_max: int = RECORDS_MAX) -> None:
+        self._path = path
+        self._records_max = records_max
+
+    def add(self, records: Sequence[Record], spans: Sequence[Span], oldest: int) -> None:
+        """Store this node's records of some spans, and delete all records from before ``oldest``."""
+        with self._transaction(needs_space=True) as database:
+            known = _spans(database)
+            # A replayed entry may be so old that its records were deleted.
+            _merge(database, (
+                one for one in records
+                if one.precision or not any(span.after < one.entry <= span.last for span in known)
+            ))  # fmt: skip
+            _add_spans(database, spans)
+            self._prune(database, oldest)
+
+    def changes(self, mark: Mark) -> Changes:
+        """Return the next page for a node that copies this store. A mark of another store means "all"."""
+        with self._transaction() as database:
+            (store,) = database.execute("SELECT store FROM facts").fetchone()
+            serial = mark.serial if mark.store == store else 0
+            clause = "WHERE serial > ? ORDER BY serial LIMIT ?"
+            rows = database.execute(_SELECT + clause, (serial, PAGE_RECORDS)).fetchall()
+            return Changes(
+                records=tuple(map(_record, rows)),
+                mark=Mark(store=store, serial=rows[-1][-1] if rows else serial),
+                spans=_kept_spans(database) if len(rows) < PAGE_RECORDS else (),
+            )
+
+    def mark(self, peer: str) -> Mark:
+        """Return how far a peer's store has been copied."""
+        with self._transaction() as database:
+            row = database.execute("SELECT store, serial FROM marks WHERE peer = ?", (peer,)).fetchone()
+            return Mark(store=row[0], serial=row[1]) if row else Mark()
+
+    def copy(self, peer: str, changes: Changes, oldest: int) -> None:
+        """Merge a page of a peer. A time before ``oldest`` replaces none, as that clock may be wrong."""
+        with self._transaction(needs_space=True) as database:
+            _merge(database, (one for one in changes.records if one.time >= oldest))
+            if any(one.time < oldest for one in changes.records):
+                database.execute("UPDATE facts SET deleted_before = max(deleted_before, ?)", (oldest,))
+            _add_spans(database, changes.spans)
+            mark = peer, changes.mark.store, changes.mark.serial
+            database.execute("INSERT OR REPLACE INTO marks VALUES (?, ?, ?)", mark)
+
+    def find(self, query: Query) -> Found:
+        """Answer a query."""
+        with self._transaction() as database:
+            rows = database.execute(
+                f"{_NAMED} AND time >= ? AND (time, entry, place) < (?, ?, ?) "
+                "ORDER BY time DESC, entry DESC, place DESC LIMIT ?",
+                (query.name, query.since, *query.before, query.lines),
+            ).fetchall()
+            is_known = bool(rows or database.execute(f"{_NAMED} LIMIT 1", (query.name,)).fetchone())
+            (kept_since,) = database.execute("SELECT deleted_before FROM facts").fetchone()
+            gaps = [
+                _period(database, earlier.last, later.after)
+                for earlier, later in pairwise((Span(0, 0), *_spans(database)))
+                if earlier.last < later.after
+            ]
+            return Found(
+                records=[_record(row) for row in reversed(rows)], is_name_known=is_known,
+                kept_since=kept_since, gaps=[gap for gap in gaps if gap[0] or not kept_since],
+            )  # fmt: skip
+
+    def _prune(self, database: sqlite3.Connection, oldest: int) -> None:
+        (count,) = database.execute("SELECT count(*) FROM records").fetchone()
+        if count > self._records_max:
+            first_kept = "SELECT time FROM records ORDER BY time LIMIT 1 OFFSET ?"
+            oldest = max(oldest, database.execute(first_kept, (count - self._records_max,)).fetchone()[0])
+        if database.execute("DELETE FROM records WHERE time < ?", (oldest,)).rowcount:
+            database.execute("UPDATE facts SET deleted_before = ?", (oldest,))
+
+    @contextmanager
+    def _transaction(self, *, needs_space: bool = False) -> Iterator[sqlite3.Connection]:
+        """Open the store. A damaged file is renamed, so that the next call begins a new one."""
+        try:
+            if needs_space and shutil.disk_usage(self._path.parent).free < FREE_BYTES_MIN:
+                raise StorageError(f"less than {FREE_BYTES_MIN >> 20} MiB are free for '{self._path}'")
+            try:
+                with closing(sqlite3.connect(self._path)) as database, database:
+                    if not database.execute("PRAGMA user_version").fetchone()[0]:
+                        database.executescript(f"BEGIN; {_SCHEMA} PRAGMA user_version = 1;")
+                        database.execute("INSERT INTO facts VALUES (?, 0)", (secrets.token_hex(8),))
+                    yield database
+            except sqlite3.DatabaseError as error:
+                if getattr(error, "sqlite_errorcode", 0) & 0xFF in _DAMAGE:
+                    self._path.replace(self._path.with_suffix(".damaged"))
+                raise
+        except (sqlite3.Error, OSError, OverflowError) as error:
+            raise StorageError(f"cannot use '{self._path}': {error}") from None
+
+
+def as_data(record: Record) -> dict[str, str | int]:
+    """Return the fields by name."""
+    return dict(zip(_NAMES, attrgetter(*_NAMES)(record), strict=True))
+
+
+def _record(row: sqlite3.Row) -> Record:
+    return Record(**dict(zip(_NAMES, row, strict=False)))
+
+
+def _merge(database: sqlite3.Connection, records: Iterable[Record]) -> None:
+    database.executemany(_MERGE, map(as_data, records))
+
+
+def _spans(database: sqlite3.Connection) -> list[Span]:
+    return [Span(*row) for row in database.execute("SELECT after, last FROM spans ORDER BY after")]
+
+
+def _kept_spans(database: sqlite3.Connection) -> tuple[Span, ...]:
+    """Return the spans without the entries whose records were deleted."""
+    is_pruned, first = database.execute(
+        "SELECT deleted_before, (SELECT coalesce(min(entry), ?) FROM records) FROM facts", (TIME_MAX,)
+    ).fetchone()
+    floor = first - 1 if is_pruned else 0
+    return tuple(Span(max(span.after, floor), span.last) for span in _spans(database) if span.last > floor)
+
+
+def _add_spans(database: sqlite3.Connection, spans: Sequence[Span]) -> None:
+    known, joined = _spans(database), list[Span]()
+    for span in sorted((*known, *spans), key=attrgetter("after")):
+        if joined and span.after <= joined[-1].last:
+            joined[-1] = Span(joined[-1].after, max(joined[-1].last, span.last))
+        else:
+            joined.append(span)
+    if joined != known:
+        database.execute("DELETE FROM spans")
+        database.executemany("INSERT INTO spans VALUES (?, ?)", map(attrgetter("after", "last"), joined))
+
+
+def _period(database: sqlite3.Connection, last: int, after: int) -> tuple[int, int]:
+    """Return the times of the log's records around the missing entries; 0 or TIME_MAX if there is none."""
+    logged = "SELECT time FROM records WHERE observer = '' AND entry"
+    begin = database.execute(f"{logged} <= ? ORDER BY entry DESC LIMIT 1", (last,)).fetchone()
+    end = database.execute(f"{logged} > ? ORDER BY entry LIMIT 1", (after,)).fetchone()
+    return begin[0] if begin else 0, end[0] if end else TIME_MAX

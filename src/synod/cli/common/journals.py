@@ -1,0 +1,47 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Fetches the journal or the report of any node through the local agent (agent/history/diagnostics.py)."""
+
+import json
+import zlib
+from base64 import b64decode
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any, Final
+
+from synod.cli.common.client import BAD_REPLY, CHANGE_USEC, BadReplyError, Question, ask
+from synod.cli.common.options import Session
+
+EXPANDED_BYTES_MAX: Final = 128 << 20
+"""Limits the memory that the compressed data of another node may take."""
+_ZLIB_OR_GZIP: Final = 32 + zlib.MAX_WBITS
+
+
+@dataclass(frozen=True, slots=True)
+class NodeJournal:
+    """Entries as journalctl prints them in JSON. The node's clock is ``offset_usec`` ahead of ours."""
+
+    entries: list[dict[str, Any]]
+    offset_usec: int
+    error_usec: int
+    """The most by which the offset is wrong."""
+
+
+def read_journal(session: Session, node: str, since: int, until: int, units: Sequence[str]) -> NodeJournal:
+    """Return host.journal_reader.read_entries() of a node; the times are on its clock. Raises SynodError."""
+    data, offset, error = fetch(session, "journal", node=node, since=since, until=until, units=list(units))
+    try:
+        return NodeJournal([dict(json.loads(line)) for line in data.splitlines()], offset, error)
+    except (ValueError, TypeError):
+        raise BadReplyError(BAD_REPLY) from None
+
+
+def fetch(session: Session, method: str, **params: object) -> tuple[bytes, int, int]:
+    """Return the expanded data, the clock's offset and its error. Raises SynodError. Threads may call it."""
+    timeout = session.timeout_usec or CHANGE_USEC
+    question = Question(method=method, params=params, timeout_usec=timeout, is_query=True)
+    reply: Any = ask(question, lambda _: None).data
+    try:
+        data = zlib.decompressobj(_ZLIB_OR_GZIP).decompress(b64decode(reply["data"]), EXPANDED_BYTES_MAX)
+        return data, int(reply["offset_usec"]), int(reply["error_usec"])
+    except (ValueError, TypeError, KeyError, zlib.error):
+        raise BadReplyError(BAD_REPLY) from None

@@ -1,0 +1,62 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Points in time on the command line and in the output, as microseconds since 1970 (synod-history(7))."""
+
+import re
+import time
+from datetime import UTC, datetime, timedelta
+from typing import Final
+
+import click
+
+from synod.base.errors import UsageError
+from synod.base.usec import USEC_PER_SEC, parse_span
+from synod.cli.common.options import Command
+
+_RELATIVE: Final = re.compile(r"-(.+)|(.+) ago")
+_OF_DAY: Final = re.compile(r"(today|yesterday|) ?(\d\d:\d\d.*|)")
+_SECONDS: Final = re.compile(r"@\d{1,11}|\d{9,11}", re.ASCII)
+
+
+def parse_time(text: str) -> int:
+    """Parse a date and time, in UTC unless it has a zone, or a time relative to now. Raises UsageError."""
+    try:
+        return max(_parse(text.strip().removesuffix(" UTC")), 1)
+    except (ValueError, OverflowError):
+        raise UsageError(
+            f"'{text:.80}' is not a time; write for example '2026-12-18 15:04', 'yesterday 22:00' or -15min"
+        ) from None
+
+
+def _parse(text: str) -> int:
+    if text == "now":
+        return time.time_ns() // 1000
+    if relative := _RELATIVE.fullmatch(text):
+        return time.time_ns() // 1000 - parse_span(relative[1] or relative[2])
+    if _SECONDS.fullmatch(text):
+        return int(text.removeprefix("@")) * USEC_PER_SEC
+    if text and (day := _OF_DAY.fullmatch(text)):
+        text = f"{datetime.now(UTC) - timedelta(days=day[1] == 'yesterday'):%F} {day[2] or '00:00'}"
+    moment = datetime.fromisoformat(text)
+    return round(moment.replace(tzinfo=moment.tzinfo or UTC).timestamp() * USEC_PER_SEC)
+
+
+def parse_period(since: str | None, until: str | None) -> tuple[int, int]:
+    """Parse the values of ``period_options``; a missing one is 0. Raises UsageError."""
+    begin, end = (0 if text is None else parse_time(text) for text in (since, until))
+    if 0 < end < begin:
+        raise UsageError(f"--until {format_time(end)} is before --since {format_time(begin)}; exchange them")
+    return begin, end
+
+
+def period_options(command: Command) -> Command:
+    """Add --since and --until to a command."""
+    command = click.option("--until", metavar="TIME", help="Leave out what happened after this time.")(
+        command
+    )
+    return click.option("--since", metavar="TIME", help="Leave out what happened before this time.")(command)
+
+
+def format_time(usec: int) -> str:
+    """Format a time in UTC with milliseconds, in a form that parse_time() accepts."""
+    seconds, fraction = divmod(usec, USEC_PER_SEC)
+    return f"{time.strftime('%FT%T', time.gmtime(seconds))}.{fraction // 1000:03}Z"

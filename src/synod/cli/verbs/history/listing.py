@@ -1,0 +1,83 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""``synodctl history``: prints what has happened, why, and who asked for it."""
+
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import Any
+
+import click
+from click.shell_completion import CompletionItem
+
+from synod.cli.common.client import AgentError
+from synod.cli.common.names import Node, Unit
+from synod.cli.common.options import Session, data_options, pass_session, request_options
+from synod.cli.common.times import format_time, parse_period, period_options
+from synod.cli.verbs.status.monitor import FAULTS, KIND_WIDTH
+from synod.cli.verbs.unit import an_object, objects
+
+
+def _complete(context: click.Context, parameter: click.Parameter, incomplete: str) -> list[CompletionItem]:
+    return [
+        item for kind in (Unit(), Node()) for item in kind.shell_complete(context, parameter, incomplete)
+    ]
+
+
+@click.command()
+@click.argument("name", metavar="[UNIT|NODE]", required=False, shell_complete=_complete)
+@period_options
+@click.option(
+    "-n", "--lines", metavar="N", type=click.IntRange(1, 10**9), help="Print only the last N events."
+)
+@request_options
+@data_options
+@pass_session
+def history(
+    session: Session, name: str | None, since: str | None, until: str | None, lines: int | None
+) -> None:
+    """Show past events with their times, their causes, and who asked."""
+    begin, end = parse_period(since, until)
+    data = read_history(session, "" if name is None else _resolve(session, name), begin, end, lines or 0)
+    if session.output.is_json:
+        session.output.data(data)
+        return
+    for event in data["events"]:
+        session.output.line(format_event(event), like="failed" if event["kind"] in FAULTS else "")
+    if not data["events"]:
+        session.output.note("No events.")
+    for warning in data["warnings"]:
+        session.output.warning(warning)
+
+
+def _resolve(session: Session, name: str) -> str:
+    """Return the full name of a unit. A node's name, or an unknown name, stays unchanged."""
+    unit = Unit().convert(name, None, None)
+    return next((one for one in (name, unit) if _is_known(session, one)), name) if unit != name else name
+
+
+def _is_known(session: Session, name: str) -> bool:
+    with suppress(AgentError):  # the query for the events reports the error
+        session.query("history", {"name": name, "before": [0, 0, 0]})
+        return True
+    return False
+
+
+def read_history(session: Session, name: str, since: int, until: int, lines: int = 0) -> dict[str, Any]:
+    """Return the JSON OUTPUT of synod-history(7). An empty or 0 argument is no limit. Raises SynodError."""
+    params = {"name": name, "since": since, "until": until, "lines": lines}
+    data: dict[str, Any] = dict(an_object(session.query("history", params)))
+    events, before = objects(data.get("events")), data.pop("before", None)
+    while before and len(events) != lines:
+        rest = {"before": before, "lines": max(lines - len(events), 0)}
+        page = an_object(session.query("history", params | rest))
+        events[:0], before = objects(page.get("events")), page.get("before")
+    return data | {"events": events}
+
+
+def format_event(event: Mapping[str, Any]) -> str:
+    """Return the line of an event."""
+    notes = [
+        f"{label}{event[key]}" for label, key in (("cause: ", "cause"), ("by ", "requester")) if event[key]
+    ]
+    notes += [] if event["is_time_exact"] else ["at or before this time"]
+    line = f"{format_time(event['time'])} {event['kind']:<{KIND_WIDTH}} {event['text']}"
+    return f"{line} ({'; '.join(notes)})" if notes else line

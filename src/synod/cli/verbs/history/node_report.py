@@ -1,0 +1,132 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The files that ``synodctl report`` collects on one node. It works without the agent too.
+
+Secrets stay out because each source is known to have none: no key, no log file and no fence device is read,
+and only listed settings of a unit keep their values. In addition, mask() is applied to all text.
+"""
+
+import json
+import platform
+import re
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+from synod import __version__
+from synod.base.errors import SynodError
+from synod.cli.common.client import QUERY_USEC, Question, ask
+from synod.cli.common.times import format_time
+from synod.config import ini
+from synod.config.dropins import scan
+from synod.config.settings import settings_files
+from synod.host.journal_reader import ENTRIES_MAX, read_entries, run_at_low_priority
+from synod.host.paths import Paths
+
+OMITTED: Final = "(omitted)"
+PROGRAM_SEC: Final = 10.0
+_QUERIES: Final = ("status", "list-nodes", "list-units", "list-tickets", "list-sites", "quorum", "bounds")
+_PROGRAMS: Final = {
+    "systemd-version.txt": ("systemctl", "--version"),
+    "jobs.txt": ("systemctl", "list-jobs"),
+    "boots.txt": ("journalctl", "--quiet", "--list-boots"),
+    "addresses.txt": ("ip", "address"),
+}
+_PUBLIC_SECTIONS: Final = (
+    "Unit",
+    "Install",
+    "Timer",
+    "X-Synod",
+    "Cluster",
+    "Log",
+    "Etcd",
+    "Agent",
+    "Defaults",
+)
+_PRIVATE_KEYS: Final = re.compile(r"HealthCheck|X-.*|(Condition|Assert)(Environment|KernelCommandLine)")
+_PUBLIC_KEYS: Final = re.compile(
+    r"\w+Sec|Type|Restart|RemainAfterExit|Kill\w+|Agent|Promotable|Notify|Where"
+)
+_SECRETS: Final = re.compile(
+    r"""(?<=://)[^/\s@"]+(?=@)"""  # the user and password of a URL
+    r"""|(?:(?<=password=)|(?<=passwd=)|(?<=secret=)|(?<=token=))[^\s"\\]+"""
+    r"""|(?<=\.)[a-z2-7]{26}(?=\.[0-9a-f]{32})""",  # the secret of a join token
+    re.IGNORECASE,
+)
+
+
+def collect(paths: Paths, since: int, until: int) -> dict[str, str]:
+    """Return the text of each file by its name. ``errors.txt`` says which files are missing, and why."""
+    units = annotated_units(paths.root)
+    sources: dict[str, Callable[[], str]] = {
+        "journal.txt": lambda: "".join(_journal_lines(read_entries(since, until, list(units)))),
+        "versions.txt": _versions,
+        "synod.conf.txt": lambda: "".join(map(public_settings, settings_files(paths.root))),
+        "units.txt": lambda: "".join(f"## {name}\n{text}\n" for name, text in units.items()),
+        **{f"{method}.json": partial(_query, method) for method in _QUERIES},
+        **{name: partial(_output, argv) for name, argv in _PROGRAMS.items()},
+    }
+    files, errors = {}, ""
+    with ThreadPoolExecutor(len(sources)) as pool:  # a hung agent or PID 1 then costs a single timeout
+        for name, future in [(name, pool.submit(source)) for name, source in sources.items()]:
+            try:
+                files[name] = mask(future.result())
+            except (SynodError, OSError) as error:
+                errors += f"{name}: {error}\n"
+    return files | ({"errors.txt": mask(errors)} if errors else {})
+
+
+def mask(text: str) -> str:
+    """Replace what looks like a password or a token."""
+    return _SECRETS.sub(OMITTED, text)
+
+
+def public_settings(path: Path) -> str:
+    """Return a unit file or synod.conf without comments, and without the values that may be secret."""
+    try:
+        parsed = ini.parse(path.read_bytes() if path.is_file() else b"", str(path))
+    except OSError as error:
+        return f"# {path}: {error.strerror}\n"
+    lines = {0: f"# {path}"} | {header.line: f"[{header.name}]" for header in parsed.headers}
+    for one in parsed.assignments:
+        is_public = one.section in _PUBLIC_SECTIONS and not _PRIVATE_KEYS.fullmatch(one.key)
+        value = one.value if is_public or _PUBLIC_KEYS.fullmatch(one.key) or not one.value else OMITTED
+        lines[one.line] = f"{one.key}={value}" if one.key.isalnum() else OMITTED
+    return "".join(f"{line}\n" for _, line in sorted(lines.items()))
+
+
+def annotated_units(root: Path) -> dict[str, str]:
+    """Return the public_settings() of all files of each unit that has an [X-Synod] section."""
+    index, found = scan(root), {}
+    for name in index.unit_names():
+        files = index.find(name)
+        text = "".join(
+            public_settings(path) for path in (files.fragment, *files.dropins) if path is not None
+        )
+        if "\n[X-Synod]\n" in text:
+            found[name] = text
+    return found
+
+
+def _journal_lines(entries: bytes) -> Iterator[str]:
+    lines = entries.splitlines()
+    if len(lines) >= ENTRIES_MAX:
+        yield f"-- Only the last {ENTRIES_MAX} entries; use --until for earlier ones.\n"
+    for entry in map(json.loads, lines):
+        program = f"{entry.get('SYSLOG_IDENTIFIER', '')}[{entry.get('_PID', '')}]"
+        yield f"{format_time(int(entry['__REALTIME_TIMESTAMP']))} {program}: {entry.get('MESSAGE')}\n"
+
+
+def _versions() -> str:
+    system = platform.freedesktop_os_release()["PRETTY_NAME"]
+    return f"Synod {__version__}\nPython {platform.python_version()}\nLinux {platform.release()}\n{system}\n"
+
+
+def _query(method: str) -> str:
+    question = Question(method=method, params={}, timeout_usec=QUERY_USEC, is_query=True)
+    return json.dumps(ask(question, lambda _: None).data, indent=1) + "\n"
+
+
+def _output(argv: tuple[str, ...]) -> str:
+    return run_at_low_priority(argv, PROGRAM_SEC).decode(errors="replace")

@@ -1,0 +1,86 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The history on disk: merging, gaps, retention and damage."""
+
+from itertools import permutations
+from pathlib import Path
+
+import pytest
+
+from synod.agent.history.service import PAGES
+from synod.agent.history.store import PAGE_RECORDS, Precision, Query, Record, Span, Store
+from synod.base.errors import StorageError
+
+
+def record(entry: int, time: int = 0, precision: int = Precision.FOLLOWER, **more: str) -> Record:
+    return Record(
+        time=time or entry, entry=entry, place=0, precision=precision, clock="a", kind="k", text="", **more
+    )
+
+
+def filled(path: Path, after: int, last: int, oldest: int = 0, **options: int) -> Store:
+    store = Store(path, **options)
+    store.add([record(entry) for entry in range(after + 1, last + 1)], [Span(after, last)], oldest)
+    return store
+
+
+def copy(source: Store, target: Store, oldest: int = 0) -> int:
+    changes = PAGES.decode(PAGES.encode(source.changes(target.mark("peer"))))
+    target.copy("peer", changes, oldest)
+    return len(changes.records)
+
+
+def times(store: Store, **query: object) -> list[int]:
+    return [one.time for one in store.find(Query(**query)).records]
+
+
+def test_the_best_time_wins_in_any_order(tmp_path: Path) -> None:
+    store = Store(tmp_path / "a")
+    versions = ((5, Precision.REPLAY), (20, Precision.FOLLOWER), (30, Precision.FOLLOWER))
+    for entry, order in enumerate(permutations(versions)):
+        store.add([record(entry, *version) for version in order], [], 0)
+    store.add([record(0, 40, Precision.EXACT)], [], 0)
+    assert times(store) == [20] * 5 + [40]
+
+
+def test_a_gap_is_reported_until_the_last_page_of_a_peer_is_copied(tmp_path: Path) -> None:
+    last = PAGE_RECORDS + 20
+    peer, store = filled(tmp_path / "a", 0, last), filled(tmp_path / "b", 0, 10)
+    filled(tmp_path / "b", last - 1, last)
+    assert store.find(Query()).gaps == [(10, last)]
+    assert (copy(peer, store), bool(store.find(Query()).gaps)) == (PAGE_RECORDS, True)
+    assert (copy(peer, store), store.find(Query()).gaps) == (20, [])
+    copy(store, peer)
+    assert copy(peer, store) == 0
+    assert copy(filled(tmp_path / "new", 0, 3), store) == 3, "a mark does not apply to a peer's new store"
+
+
+def test_deleted_records_are_reported_and_do_not_return(tmp_path: Path) -> None:
+    store = filled(tmp_path / "a", 0, 9, oldest=8)
+    store.add([record(1, 100, Precision.REPLAY)], [Span(0, 9)], 8)
+    copy(filled(tmp_path / "b", 0, 9), store, 8)
+    assert (times(store), store.find(Query()).kept_since) == ([8, 9], 8)
+    copy(store, new := Store(tmp_path / "c"))
+    assert new.find(Query()).gaps == [(0, 8)]
+
+
+def test_the_number_of_records_is_limited(tmp_path: Path) -> None:
+    store = filled(tmp_path / "a", 0, 9, records_max=3)
+    assert (times(store), store.find(Query()).kept_since) == ([7, 8, 9], 7)
+
+
+def test_selection(tmp_path: Path) -> None:
+    store = Store(tmp_path / "a")
+    store.add([record(1, unit="x"), record(2, node="n"), record(3, source="n"), record(4, 3)], [], 0)
+    assert (times(store, name="x"), times(store, name="n"), times(store, lines=1)) == ([1], [2, 3], [3])
+    assert times(store, since=2, before=(3, 4, 0)) == [2, 3]
+    assert [store.find(Query(name=name, since=9)).is_name_known for name in "ny"] == [True, False]
+
+
+def test_a_damaged_file_is_kept_and_its_events_are_copied_again(tmp_path: Path) -> None:
+    peer, store = filled(tmp_path / "a", 0, 2), Store(tmp_path / "b.db")
+    copy(peer, store)
+    (tmp_path / "b.db").write_text("not a database" * 100)
+    with pytest.raises(StorageError, match=r"b\.db"):
+        times(store)
+    copy(peer, store)
+    assert (times(store), (tmp_path / "b.damaged").exists()) == ([1, 2], True)
