@@ -88,6 +88,7 @@ def test_all_nodes_name_the_user_of_a_request(trio: Cluster) -> None:
     for node in NODES:
         trio.wait(lambda node=node: last in trio.ok(node, "synodctl", "history", "node1", "-n", "2"), last)
     assert len({one["kind"] for one in events(trio, "node1") if "node9" in one["text"]}) in (0, 2)
+    trio.ok("node3", "synodctl", "undrain", "node2")
 
 
 def test_bad_input_and_old_data_are_named(trio: Cluster) -> None:

@@ -11,7 +11,7 @@ from synod.engine.node import Node
 from synod.engine.protocol import requests
 from synod.model.commands import RecordRequest, TicketVerb
 from tests.scenarios.applications.event_world import EventWorld
-from tests.scenarios.helpers import SEC, on, spec, synodctl, systemctl, u
+from tests.scenarios.helpers import SEC, behave, on, spec, synodctl, systemctl, u
 
 DB = spec("db", prefer="a:10 b:5")
 WEB = on("web", "c", requires="db", after="db")
@@ -75,6 +75,7 @@ def test_a_dependent_unit_stops_and_returns_for_the_requests_about_its_provider(
 )
 def test_a_move_names_its_user(request_: requests.Request, verb: str, subject: str, cause: str) -> None:
     world = running()
+    behave(world, "db", start_usec=SEC)  # a stop of web for less than 0.1 s would not be reported
     world.ask(request_, verb, subject)
     line = f"request {subject.removesuffix('.service')}||alice@b"
     assert world.lines() == {line, *interrupted(f"{cause}|alice@b", "db", "web")}
