@@ -38,10 +38,10 @@ def read_entries(since: int, until: int, units: Sequence[str]) -> bytes:
 
 
 def run_at_low_priority(argv: Sequence[str], timeout_sec: float) -> bytes:
-    """Return the output of a program, which does not inherit the agent's nice value. Raises SynodError."""
+    """Return the output of a program, whose nice value is 15 even if ours is -15. Raises SynodError."""
     try:
         done = subprocess.run(
-            ("nice", "-n", "15", *argv), stdin=subprocess.DEVNULL, capture_output=True, timeout=timeout_sec,
+            ("nice", "-n", "30", *argv), stdin=subprocess.DEVNULL, capture_output=True, timeout=timeout_sec,
             check=False, start_new_session=True,
         )  # fmt: skip
     except subprocess.TimeoutExpired:

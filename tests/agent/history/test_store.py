@@ -63,6 +63,21 @@ def test_deleted_records_are_reported_and_do_not_return(tmp_path: Path) -> None:
     assert new.find(Query()).gaps == [(0, 8)]
 
 
+def test_what_a_wrong_clock_has_deleted_is_copied_again(tmp_path: Path) -> None:
+    peer, store = filled(tmp_path / "a", 0, 2), Store(tmp_path / "b")
+    copy(peer, store)
+    for oldest in (100, 0):
+        store.add([], [], oldest)
+    copy(peer, store)
+    assert (times(store), store.find(Query()).kept_since) == ([1, 2], 0)
+
+
+def test_a_better_time_keeps_a_known_cause(tmp_path: Path) -> None:
+    store = Store(tmp_path / "a")
+    store.add([record(1, 9, cause="known"), record(1, 8)], [], 0)
+    assert store.find(Query()).records == [record(1, 8, cause="known")]
+
+
 def test_the_number_of_records_is_limited(tmp_path: Path) -> None:
     store = filled(tmp_path / "a", 0, 9, records_max=3)
     assert (times(store), store.find(Query()).kept_since) == ([7, 8, 9], 7)

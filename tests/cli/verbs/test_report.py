@@ -35,4 +35,5 @@ def test_only_listed_settings_keep_their_values(tmp_path: Path) -> None:
 def test_passwords_and_tokens_are_masked_in_any_text() -> None:
     token = new_token("0" * 64)
     assert token.secret not in mask(f"join with {token.text}.")
+    assert "hunter2" not in mask("""db.service:2: [X-Synod] HealthCheck=: 'check "hunter2" >x' is wrong""")
     assert mask('"https://u:p@etcd/ DB_PASSWORD=x"') == '"https://(omitted)@etcd/ DB_PASSWORD=(omitted)"'

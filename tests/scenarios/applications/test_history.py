@@ -87,6 +87,14 @@ def test_a_takeover_is_not_attributed_to_the_user_who_started_the_unit() -> None
     assert world.lines(20) == interrupted("loss of a|", "db", "web")
 
 
+def test_a_start_after_an_undrain_is_not_attributed_to_the_drain() -> None:
+    world = running()
+    world.ask(requests.Drain(node="c", is_drained=True), "drain", "c")
+    assert "unit-stopped web|drain of c|alice@b" in world.lines()
+    world.ask(requests.Drain(node="c", is_drained=False), "undrain", "c")
+    assert "unit-started web|c is available again|" in world.lines()
+
+
 def test_a_ticket_is_the_cause_of_a_stop_and_of_the_next_start() -> None:
     world = RecordingWorld(spec("db", tickets=("t",)))
     synodctl(world, "a", requests.TicketRequest(ticket="t", verb=TicketVerb.GRANT, at_usec=0))

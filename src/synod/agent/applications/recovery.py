@@ -37,23 +37,23 @@ class RecoveryService:
     def attach(self, member: RunningMember) -> None:
         """Follow a new member, which must not have applied an entry yet."""
         node, paths = member.node, self._paths
-        self._history = EventHistory(node, member.membership.cluster_id, wall_clock)
+        self._events = EventHistory(node, member.membership.cluster_id, wall_clock)
         log = paths.record if node.log_core.is_external else paths.log
-        self._streams = EventStreams(self._history, log / FILE)
+        self._streams = EventStreams(self._events, log / FILE)
         if self._holders is not None:
             self._holders.stop()
         self._member, self._holders = member, HolderWatch(node.view, member.ask, paths.inhibitors)
-        node.apply_entry = self._history.apply_entry
-        self._stored = HistoryService(node, self._history, member.calls, paths.history, self._history_usec)
+        node.apply_entry = self._events.apply_entry
+        self._history = HistoryService(node, self._events, member.calls, paths.history, self._history_usec)
         self._diagnostics = Diagnostics(node.view.me, member.calls)
-        member.run_until_stopped(self._stored.run())
+        member.run_until_stopped(self._history.run())
         member.observe(self._notice)
 
     def _notice(self) -> None:
-        if self._history.observe() and self._holders is not None:
+        if self._events.observe() and self._holders is not None:
             self._holders.notice()
             self._streams.notice()
-            self._stored.notice()
+            self._history.notice()
 
     async def serve(self, client: Client, method: str, params: Mapping[str, Json]) -> None:
         """Serve one of RECOVERY_METHODS for the attached member. Raises SynodError.
@@ -63,7 +63,7 @@ class RecoveryService:
         if method == "events":
             self._streams.serve(client, params.get("cursor", ""))
         elif method == "history":
-            client.answer(0, data=await self._stored.query(params))
+            client.answer(0, data=await self._history.query(params))
         elif method in DIAGNOSTIC_METHODS:
             client.answer(0, data=await self._diagnostics.fetch(method, params))
         else:
@@ -74,7 +74,7 @@ class RecoveryService:
         if not await member.catch_up(CATCH_UP_SEC):
             raise NotQuorateError("this node has not reached a majority of the voters; nothing was changed")
         command = self._addition(params) if method == "inhibit" else self._acknowledgment(params)
-        _, cursor = self._history.read(Cursor(NOW))
+        _, cursor = self._events.read(Cursor(NOW))
         status, text = (0, "") if command is None else await member.ask(Commit(command=command))
         client.answer(status, text, str(cursor))
 

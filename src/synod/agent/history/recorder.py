@@ -14,6 +14,8 @@ from synod.model.state import ClusterState
 
 PENDING_MAX: Final = 50_000
 """The most records that wait for a stalled disk. Beyond that they are dropped, which leaves a gap."""
+TEXT_BYTES_MAX: Final = 600
+"""Any member can put long texts into the log, and a page of records must fit a call."""
 
 
 class Recorder:
@@ -64,7 +66,7 @@ class Recorder:
         self, previous: int, state: ClusterState, command: Command, change: Change, events: Sequence[Event]
     ) -> None:
         if len(self._records) > PENDING_MAX:
-            self.take()
+            self._records, self._spans = [], []
         if previous != self._applied:  # a snapshot has replaced entries, so what is remembered may be wrong
             self._causes = Causes()
         if self._spans and self._spans[-1].last == previous:
@@ -81,6 +83,11 @@ class Recorder:
         return Record(
             time=time, entry=self._applied, place=place, clock=view.me,
             precision=precision if view.is_registered else Precision.REPLAY, kind=str(event.kind),
-            text=event.text, node=event.node, unit=event.unit, ticket=event.ticket, source=event.source,
-            reason=event.reason, cause=cause.text, requester=cause.requester,
+            text=_cut(event.text), node=_cut(event.node), unit=_cut(event.unit), ticket=event.ticket,
+            source=event.source, reason=_cut(event.reason), cause=_cut(cause.text),
+            requester=cause.requester,
         )  # fmt: skip
+
+
+def _cut(text: str) -> str:
+    return text.encode()[:TEXT_BYTES_MAX].decode(errors="ignore")

@@ -75,7 +75,7 @@ class HistoryService:
             self._unsaved.set()
 
     async def run(self) -> None:
-        """Save and copy until cancelled. The next agent derives unsaved records from the log again."""
+        """Save and copy until cancelled. The next agent derives the unsaved records of entries again."""
         copying = spawn(self._keep_copying())
         try:
             while await self._unsaved.wait():
@@ -90,7 +90,7 @@ class HistoryService:
         """Return the data of synod-history(7), JSON OUTPUT. Raises SynodError."""
         query, state = _parse_query(params), self._node.state
         await self._save()
-        warnings = [] if params.get("before") else await self._complete()
+        warnings = [] if params.get("before") else await self._copy_and_warn()
         found = await self._in_thread(lambda: self._store.find(query))
         if not (
             found.is_name_known or not query.name or query.name in state.rows or query.name in state.nodes
@@ -116,7 +116,7 @@ class HistoryService:
     def _is_following(self) -> bool:
         return self._node.log_core.quorate and self._node.view.is_registered
 
-    async def _complete(self) -> list[str]:
+    async def _copy_and_warn(self) -> list[str]:
         """Copy from the other nodes for a short time. Return why the history may still be incomplete."""
         copies = self._copy_all()
         if copies:

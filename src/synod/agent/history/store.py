@@ -118,13 +118,14 @@ CREATE TABLE records (
 CREATE INDEX by_time ON records (time, entry, place);
 CREATE TABLE spans (after, last);
 CREATE TABLE marks (peer PRIMARY KEY, store, serial);
-CREATE TABLE facts (store, deleted_before);
+CREATE TABLE facts (store, deleted_before, oldest);
 """
+# An empty value does not replace a known one: an agent that has restarted may have forgotten a cause.
 _MERGE: Final = f"""
-INSERT OR REPLACE INTO records ({_COLUMNS}) SELECT {", ".join(f":{name}" for name in _NAMES)}
-WHERE NOT EXISTS (
-    SELECT 1 FROM records WHERE (entry, place, observer) = (:entry, :place, :observer)
-    AND (precision, -time) >= (:precision, -:time))
+INSERT OR REPLACE INTO records ({_COLUMNS})
+SELECT {", ".join(f"coalesce(nullif(:{name}, ''), {name}, '')" for name in _NAMES)}
+FROM facts LEFT JOIN records ON (entry, place, observer) = (:entry, :place, :observer)
+WHERE serial IS NULL OR (precision, -time) < (:precision, -:time)
 """  # noqa: S608 (only constants are formatted)
 _SELECT: Final = f"SELECT {_COLUMNS}, serial FROM records "  # noqa: S608
 _NAMED: Final = _SELECT + "WHERE ? IN ('', unit, node, source)"
@@ -145,7 +146,8 @@ class Store:
             # A replayed entry may be so old that its records were deleted.
             _merge(database, (
                 one for one in records
-                if one.precision or not any(span.after < one.entry <= span.last for span in known)
+                if one.precision != Precision.REPLAY
+                or not any(span.after < one.entry <= span.last for span in known)
             ))  # fmt: skip
             _add_spans(database, spans)
             self._prune(database, oldest)
@@ -174,7 +176,8 @@ class Store:
         with self._transaction(needs_space=True) as database:
             _merge(database, (one for one in changes.records if one.time >= oldest))
             if any(one.time < oldest for one in changes.records):
-                database.execute("UPDATE facts SET deleted_before = max(deleted_before, ?)", (oldest,))
+                skipped = "UPDATE facts SET deleted_before = max(deleted_before, ?), oldest = ?"
+                database.execute(skipped, (oldest, oldest))
             _add_spans(database, changes.spans)
             mark = peer, changes.mark.store, changes.mark.serial
             database.execute("INSERT OR REPLACE INTO marks VALUES (?, ?, ?)", mark)
@@ -200,12 +203,20 @@ class Store:
             )  # fmt: skip
 
     def _prune(self, database: sqlite3.Connection, oldest: int) -> None:
+        if database.execute("SELECT oldest > ? FROM facts", (oldest,)).fetchone()[0]:
+            # The clock was set back, or HistorySec= was raised. Peers may still have the deleted records.
+            kept = _kept_spans(database)
+            database.execute("DELETE FROM marks")
+            database.execute("DELETE FROM spans")
+            _add_spans(database, kept)
+            database.execute("UPDATE facts SET deleted_before = 0, oldest = 0")
+        limit = oldest
         (count,) = database.execute("SELECT count(*) FROM records").fetchone()
         if count > self._records_max:
             first_kept = "SELECT time FROM records ORDER BY time LIMIT 1 OFFSET ?"
-            oldest = max(oldest, database.execute(first_kept, (count - self._records_max,)).fetchone()[0])
-        if database.execute("DELETE FROM records WHERE time < ?", (oldest,)).rowcount:
-            database.execute("UPDATE facts SET deleted_before = ?", (oldest,))
+            limit = max(oldest, database.execute(first_kept, (count - self._records_max,)).fetchone()[0])
+        if database.execute("DELETE FROM records WHERE time < ?", (limit,)).rowcount:
+            database.execute("UPDATE facts SET deleted_before = ?, oldest = ?", (limit, oldest))
 
     @contextmanager
     def _transaction(self, *, needs_space: bool = False) -> Iterator[sqlite3.Connection]:
@@ -217,7 +228,7 @@ class Store:
                 with closing(sqlite3.connect(self._path)) as database, database:
                     if not database.execute("PRAGMA user_version").fetchone()[0]:
                         database.executescript(f"BEGIN; {_SCHEMA} PRAGMA user_version = 1;")
-                        database.execute("INSERT INTO facts VALUES (?, 0)", (secrets.token_hex(8),))
+                        database.execute("INSERT INTO facts VALUES (?, 0, 0)", (secrets.token_hex(8),))
                     yield database
             except sqlite3.DatabaseError as error:
                 if getattr(error, "sqlite_errorcode", 0) & 0xFF in _DAMAGE:

@@ -26,7 +26,7 @@ _PROVIDERS_MAX: Final = 32
 
 @dataclass(frozen=True, slots=True)
 class Cause:
-    """A noun phrase such as "drain of node1", and who asked for it: "USER@NODE", "NODE" or ""."""
+    """A phrase such as "drain of node1", and who asked for it: "USER@NODE", "NODE" or ""."""
 
     text: str = ""
     requester: str = ""
@@ -34,6 +34,8 @@ class Cause:
     """The unit with which an instance has stopped. The instance returns for the same cause as that unit."""
     ticket: str = ""
     """The ticket for lack of which an instance has stopped."""
+    node: str = ""
+    """The node that was no longer available to an instance."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,6 +52,7 @@ class Causes:
         """The last start or stop request that has reached each unit."""
         self._requesters: dict[tuple[str, str], str] = {}
         """Who asked last, by the verb and its object."""
+        self._unrecorded: list[tuple[str, str]] = []
         self._stops: dict[tuple[str, str], _Dated] = {}
         """The last stop by unit and node, until the next start. The node of an exclusive unit is ""."""
         self._starts: dict[str, Cause] = {}
@@ -67,18 +70,23 @@ class Causes:
     def _follow_requesters(self, command: Command) -> None:
         """A RecordRequest follows the command of its request. Until then the requester is unknown."""
         match command:
-            case commands.RecordRequest(failure="") if (command.verb, command.subject) in self._requesters:
-                key = command.verb, command.subject
-                self._requesters[key] = self._requesters[key] or _requester(command)
+            case commands.RecordRequest(failure="") if (command.verb, command.subject) in self._unrecorded:
+                self._requesters |= dict.fromkeys(self._unrecorded, _requester(command))
+                self._unrecorded = []
             case commands.DrainNode():
-                self._requesters["drain", command.node] = ""
+                self._expect_record("drain", command.node)
             case commands.MoveUnit():
-                for unit in (command.unit, *command.along):
-                    self._requesters["move", unit] = ""
-            case commands.SetTicket() | commands.MirrorTicket():
-                self._requesters["ticket", command.ticket] = ""
+                self._expect_record("move", command.unit, *command.along)
+            case commands.SetTicket():
+                self._expect_record("ticket", command.ticket)
+            case commands.MirrorTicket():  # an expiry or another site may have caused it
+                self._requesters.pop(("ticket", command.ticket), None)
             case _:
                 pass
+
+    def _expect_record(self, verb: str, *subjects: str) -> None:
+        self._unrecorded = [(verb, subject) for subject in subjects]
+        self._requesters |= dict.fromkeys(self._unrecorded, "")
 
     def _request(
         self, state: ClusterState, command: Command, change: Change
@@ -114,7 +122,7 @@ class Causes:
 
     def _stop_cause(self, state: ClusterState, row: Row, event: Event) -> Cause:
         if event.reason == "fenced":
-            return Cause(f"loss of {event.node}")
+            return Cause(f"loss of {event.node}", node=event.node)
         own = self._decision(state, row, NodeName(event.node))
         if own is not None:
             return own
@@ -124,7 +132,9 @@ class Causes:
         for provider in _providers(state, row):
             stop = self._stops.get((provider.unit, ""))
             causes = [self._decision(state, provider, grant.node) for grant in provider.grants.values()]
-            cause = next(filter(None, causes), stop.cause if stop and not provider.is_seen_up else None)
+            cause = causes[0] if causes and all(causes) else None  # any other instance would still serve
+            if cause is None and stop is not None and not provider.is_seen_up:
+                cause = stop.cause
             if cause is not None:
                 return replace(cause, provider=provider.unit)
         return Cause()
@@ -140,13 +150,13 @@ class Causes:
         if node is None or row.spec is None:
             return None
         if node.state in (NodeState.LOST, NodeState.FENCED):
-            return Cause(f"loss of {name}")
+            return Cause(f"loss of {name}", node=name)
         if node.state is NodeState.LEAVING:
-            return Cause(f"{'shutdown' if node.is_going_off else 'departure'} of {name}")
-        if node.is_drained and not row.is_per_node:
-            return Cause(f"drain of {name}", self._requesters.get(("drain", name), ""))
+            return Cause(f"{'shutdown' if node.is_going_off else 'departure'} of {name}", node=name)
+        if node.is_drained and not row.is_per_node and name not in row.staying_on:
+            return Cause(f"drain of {name}", self._requesters.get(("drain", name), ""), node=name)
         if obstacle := barred(row.spec, node):
-            return Cause(f"exclusion of {name}: {obstacle}")
+            return Cause(f"exclusion of {name}: {obstacle}", node=name)
         if row.pin not in (None, name):
             return Cause(f"move of {row.unit} to {row.pin}", self._requesters.get(("move", row.unit), ""))
         return None
@@ -166,6 +176,8 @@ class Causes:
             return self._starts.get(stop.cause.provider) or Cause(f"start of {stop.cause.provider}")
         if ticket := stop.cause.ticket:
             return Cause(f"grant of the ticket {ticket}", self._requesters.get(("ticket", ticket), ""))
+        if stop.cause.node == event.node:
+            return Cause(f"{event.node} is available again")
         return stop.cause if row.revision < stop.index else Cause()
 
     def _current_request(self, row: Row) -> Cause:

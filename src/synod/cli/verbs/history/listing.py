@@ -56,7 +56,7 @@ def _resolve(session: Session, name: str) -> str:
 
 def _is_known(session: Session, name: str) -> bool:
     with suppress(AgentError):  # the query for the events reports the error
-        session.query("history", {"name": name, "before": [0, 0, 0]})
+        session.query("history", {"name": name, "before": [0, 0, 0]})  # selects no event
         return True
     return False
 

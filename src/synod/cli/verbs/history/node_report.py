@@ -17,6 +17,7 @@ from typing import Final
 from synod import __version__
 from synod.base.errors import SynodError
 from synod.cli.common.client import QUERY_USEC, Question, ask
+from synod.cli.common.output import clean
 from synod.cli.common.times import format_time
 from synod.config import ini
 from synod.config.dropins import scan
@@ -50,6 +51,7 @@ _PUBLIC_KEYS: Final = re.compile(
 )
 _SECRETS: Final = re.compile(
     r"""(?<=://)[^/\s@"]+(?=@)"""  # the user and password of a URL
+    r"|(?<=HealthCheck=).+"  # an error about this key quotes the command
     r"""|(?:(?<=password=)|(?<=passwd=)|(?<=secret=)|(?<=token=))[^\s"\\]+"""
     r"""|(?<=\.)[a-z2-7]{26}(?=\.[0-9a-f]{32})""",  # the secret of a join token
     re.IGNORECASE,
@@ -71,7 +73,7 @@ def collect(paths: Paths, since: int, until: int) -> dict[str, str]:
     with ThreadPoolExecutor(len(sources)) as pool:  # a hung agent or PID 1 then costs a single timeout
         for name, future in [(name, pool.submit(source)) for name, source in sources.items()]:
             try:
-                files[name] = mask(future.result())
+                files[name] = future.result() if name.endswith(".json") else mask(future.result())
             except (SynodError, OSError) as error:
                 errors += f"{name}: {error}\n"
     return files | ({"errors.txt": mask(errors)} if errors else {})
@@ -110,12 +112,11 @@ def annotated_units(root: Path) -> dict[str, str]:
 
 
 def _journal_lines(entries: bytes) -> Iterator[str]:
-    lines = entries.splitlines()
-    if len(lines) >= ENTRIES_MAX:
-        yield f"-- Only the last {ENTRIES_MAX} entries; use --until for earlier ones.\n"
-    for entry in map(json.loads, lines):
+    yield f"-- At most the last {ENTRIES_MAX} entries of the period.\n"
+    for entry in map(json.loads, entries.splitlines()):
         program = f"{entry.get('SYSLOG_IDENTIFIER', '')}[{entry.get('_PID', '')}]"
-        yield f"{format_time(int(entry['__REALTIME_TIMESTAMP']))} {program}: {entry.get('MESSAGE')}\n"
+        time = format_time(int(entry["__REALTIME_TIMESTAMP"]))
+        yield clean(f"{time} {program}: {entry.get('MESSAGE')}") + "\n"
 
 
 def _versions() -> str:
@@ -125,7 +126,15 @@ def _versions() -> str:
 
 def _query(method: str) -> str:
     question = Question(method=method, params={}, timeout_usec=QUERY_USEC, is_query=True)
-    return json.dumps(ask(question, lambda _: None).data, indent=1) + "\n"
+    return json.dumps(_masked(ask(question, lambda _: None).data), indent=1) + "\n"
+
+
+def _masked(value: object) -> object:
+    if isinstance(value, dict):
+        return {key: _masked(item) for key, item in value.items()}
+    if isinstance(value, list):
+        return list(map(_masked, value))
+    return mask(value) if isinstance(value, str) else value
 
 
 def _output(argv: tuple[str, ...]) -> str:

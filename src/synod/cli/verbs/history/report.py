@@ -21,6 +21,7 @@ from synod.base.exits import ExitStatus
 from synod.base.usec import USEC_PER_MSEC, parse_span
 from synod.cli.common.journals import fetch
 from synod.cli.common.options import Session, pass_session, request_options
+from synod.cli.common.output import clean
 from synod.cli.common.times import format_time, parse_period, parse_time, period_options
 from synod.cli.verbs.history.listing import format_event, read_history
 from synod.cli.verbs.history.node_report import collect, mask
@@ -77,7 +78,7 @@ def _add_history(session: Session, archive: tarfile.TarFile, since: int, until: 
     except SynodError as error:
         return [f"The history is missing: {error}"]
     lines = [*map(format_event, data["events"]), *data["warnings"]]
-    _add(archive, "history.txt", mask("".join(f"{line}\n" for line in lines)))
+    _add(archive, "history.txt", mask("".join(f"{clean(line)}\n" for line in lines)))
     return []
 
 
