@@ -113,6 +113,10 @@ LATER: Final[Mapping[str, tuple[str, str]]] = {
         "synod.cli.verbs.applications.group:group",
         "Send lines to a process group, or print its messages.",
     ),
+    "inventory": (
+        "synod.cli.verbs.ansible.inventory:inventory",
+        "Print the nodes as an Ansible inventory, grouped by attribute and by unit.",
+    ),
     "backup": ("synod.cli.verbs.recovery:backup", "Write the cluster's state to a file."),
     "restore": (
         "synod.cli.verbs.recovery:restore",
@@ -155,7 +159,7 @@ GROUPS: Final = (
         "Nodes",
         (
             "drain", "undrain", "set-role", "set-attribute", "get-attribute", "check-attribute", "fence",
-            "confirm-off", "remove",
+            "confirm-off", "remove", "inventory",
         ),
     ),
     ("Membership", ("init", "token", "list-tokens", "revoke-token", "rotate-keys", "join", "leave")),

@@ -15,6 +15,7 @@ from harness.witness.copies import overlaps
 from harness.witness.journal import STARTING
 from tests.nodes.applications import test_groups
 from tests.nodes.conftest import deb
+from tests.nodes.operations import test_ansible
 from tests.nodes.rack import test_standalone
 from tests.paths import ROOT
 
@@ -72,6 +73,7 @@ def fail_over(cluster: Cluster, *units: str) -> None:
 def test_every_example_has_a_test() -> None:
     names = [path.parent.name for path in (ROOT / "examples").glob("*/README.md")]
     tests = globals() | {
+        "test_ansible": test_ansible.test_the_cluster_is_built_once,
         "test_counter": test_groups.test_the_counter_survives_kill_and_power_loss,
         "test_postgresql": test_standalone.test_postgresql,
     }
