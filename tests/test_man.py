@@ -76,7 +76,8 @@ def test_all_pages_are_there() -> None:
         "synod-kubernetes.service.8.rst",
         "synod-lock.7.rst", "synod-ocf-promoted@.service.8.rst", "synod-ocf@.service.8.rst",
         "synod-operations.7.rst", "synod-quorum.7.rst",
-        "synod-scale.7.rst", "synod-security.7.rst", "synod-sites.7.rst", "synod-unit.5.rst",
+        "synod-scale.7.rst", "synod-security.7.rst", "synod-simulate.7.rst",
+        "synod-sites.7.rst", "synod-unit.5.rst",
         "synod.3.rst", "synod.7.rst",
         "synod.conf.5.rst", "synod.fence.5.rst", "synodctl.1.rst", "synodd.8.rst",
     ]  # fmt: skip

@@ -131,6 +131,10 @@ LATER: Final[Mapping[str, tuple[str, str]]] = {
         "synod.cli.verbs.files.verify:verify",
         "Check annotations and fence devices, without the agent.",
     ),
+    "simulate": (
+        "synod.cli.verbs.simulate.command:simulate",
+        "Predict what stops and what moves if nodes fail, for the cluster or for a directory.",
+    ),
     "cat-config": (
         "synod.cli.verbs.files.settings:cat_config",
         "Print the settings of this node and their origin.",
@@ -169,7 +173,10 @@ GROUPS: Final = (
     ("Backup and recovery", ("backup", "restore", "recover")),
     (
         "Files and testing",
-        ("plan", "apply", "cat", "edit", "revert", "verify", "cat-config", "import", "handover", "lab"),
+        (
+            "plan", "apply", "cat", "edit", "revert", "verify", "simulate", "cat-config", "import",
+            "handover", "lab",
+        ),
     ),
 )
 """The sections of --help, in order. Every verb is in exactly one section."""

@@ -282,6 +282,10 @@ class World:
         """A digest of everything that happened so far."""
         return self._trace.digest
 
+    def replace_checkers(self, *checkers: Checker) -> None:
+        """Call only these checkers from now on. The usual ones need the log from its first entry."""
+        self._checkers = checkers
+
     def _note(self, template: str, *values: object) -> None:
         self._trace.add(self.clock.now, *values)
         self._say(template, *values)

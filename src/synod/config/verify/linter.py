@@ -69,7 +69,7 @@ def verify(
     host, run = load_host(root), generator_run(root)
     index, findings = _scan(root)
     host = replace(host, resolve=index.cluster_name)
-    units = _load_all(index, host)
+    units = load_all(index, host)
     subjects = dict.fromkeys(units)
     if files is not None:
         subjects = dict.fromkeys(
@@ -141,7 +141,8 @@ def _view(units: Mapping[UnitName, LoadedUnit], index: UnitIndex, host: Host) ->
     return View(units=units, index=index, host=host, named=named, pairs=pairs, has_tickets=has_tickets)
 
 
-def _load_all(index: UnitIndex, host: Host) -> dict[UnitName, LoadedUnit]:
+def load_all(index: UnitIndex, host: Host) -> dict[UnitName, LoadedUnit]:
+    """Load all units, and the instances that they name. An unused template gets SAMPLE_INSTANCE."""
     names = dict.fromkeys(index.unit_names())
     for name in tuple(names):
         parts = split_name(name)

@@ -27,7 +27,7 @@ from synod.engine.protocol.requests import (
 )
 from synod.gossip import events as gossip
 from synod.log.protocol.effects import Ask, CancelRequests, Persist
-from synod.model.commands import RequestedRole
+from synod.model.commands import FENCE_TIMEOUT_USEC, RequestedRole
 from synod.model.spec import UnitSpec
 from synod.model.unit_state import mirror_of
 from synod.sim.core.clock import Alarm, Rng, Timekeeper
@@ -102,6 +102,7 @@ class Machine(Protocol):
     """Switches this node to the next log, after the current log was closed."""
     switch_off: Callable[[NodeName, str], None]
     """Powers off the target of a working fence device. It boots again unless the action is "off"."""
+    fence_usec: int
     incarnation: str
     is_reexecuting: bool
     """Whether PID 1 is re-executing, so that it accepts no calls and sends no signals."""
@@ -162,7 +163,8 @@ class Agent:
     def start(self) -> None:
         """Start the agent: listen on the network, start the log and gossip, and read the units."""
         self._network.attach(self.machine.name, self)
-        self.step(events.DevicesLoaded(targets=tuple(self.machine.devices)))
+        timeout = Usec(max(FENCE_TIMEOUT_USEC, self.machine.fence_usec))
+        self.step(events.DevicesLoaded(targets=tuple(self.machine.devices), timeout_usec=timeout))
         self.step(events.HardwareWatchdogRead(timeout_usec=self.machine.hardware_watchdog_usec))
         self.step(events.WatchdogChecked(is_running=self.machine.watchdog.is_running))
         self.step(events.Tick())
@@ -443,7 +445,8 @@ class Agent:
                 self.step(events.FenceReported(order=order, is_confirmed=behaviour == "works", text=text))
 
         if behaviour != "hangs":
-            self._clock.after(self._rng.between(50 * USEC_PER_MSEC, FENCE_USEC), report)
+            span = self.machine.fence_usec or self._rng.between(50 * USEC_PER_MSEC, FENCE_USEC)
+            self._clock.after(span, report)
 
     def _put_file(  # noqa: C901 (a table, one line per kind)
         self, effect: _FileEffect

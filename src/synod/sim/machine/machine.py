@@ -117,6 +117,8 @@ class Machine:
         """Whether a test forges the agent's files. The checkers then ignore this machine's processes."""
         self.devices: dict[NodeName, str] = {}
         """The fence devices that this machine can use: each works, fails or hangs."""
+        self.fence_usec = 0
+        """The time that these devices take; 0 for a random time."""
         self.switch_off: Callable[[NodeName, str], None] = lambda _, __: None
         """Powers off the target of a working fence device."""
         self.ask_service: Callable[[Ask | CancelRequests], None] = lambda _: None

@@ -15,7 +15,7 @@ from synod.model.unit_state import DOWN_STATES, DRAIN, LocalUnit
 from synod.sim.core.clock import Timekeeper
 from synod.sim.machine.pid1_jobs import Job, Listener, blockers, is_conflicting, merge, outcome, transaction
 from synod.sim.machine.pid1_state import Environment, Unit, Waiter
-from synod.sim.machine.unit_files import Behaviour, UnitFile, UnitFiles
+from synod.sim.machine.unit_files import Behaviour, UnitFile, UnitFiles, is_helper
 
 _UP: Final = ("active", "activating")
 
@@ -81,7 +81,7 @@ class ServiceManager:
             for unit in self._units.values()
             if unit.waiter is not None and unit.waiter.verb in ("place", "want")
         }
-        return any(not name.startswith("synod-") and name not in waiting for name in self._jobs)
+        return any(not is_helper(name) and name not in waiting for name in self._jobs)
 
     # Requests
 
@@ -118,6 +118,12 @@ class ServiceManager:
                 listener("done")
 
         self._enqueue(dict(left), *(lambda _, unit=unit: done(unit) for unit in list(left)))
+
+    def set_active(self, unit: UnitName) -> None:
+        """Make a unit active without a job or a signal, as if it had started before the simulation began."""
+        known = self._unit(unit)
+        known.active, known.is_populated = "active", not is_helper(unit)
+        known.sub = "running" if known.is_populated else "active"
 
     def shut_down(self, listener: Callable[[], None]) -> None:
         """Stop everything in order; nothing is started any more."""
@@ -296,7 +302,7 @@ class ServiceManager:
         if unit.file.asks_at_start:
             self._move(name, "activating", "start")
             self._wait(name, unit.file.asks_at_start)
-        elif name.startswith("synod-"):
+        elif is_helper(name):
             self._move(name, "active", "active")
         else:
             self._move(name, "activating", "start")

@@ -12,7 +12,7 @@ from synod.base.ids import Epoch, NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
 from synod.model.saved_state import SavedState, format_saved_state, parse_saved_state
 from synod.model.spec import UnitSpec
-from synod.model.unit_state import DRAIN, bound_of, gate_of, hold_of, mirror_of
+from synod.model.unit_state import DRAIN, bound_of, gate_of, hold_of, mirror_of, subject_of
 
 LEASE: Final = "lease"
 GRANT: Final = "grant/"
@@ -52,8 +52,7 @@ class UnitFile:
     @property
     def subject(self) -> UnitName:
         """The unit that an instance of a Synod template refers to; for any other unit, the unit itself."""
-        prefix, _, instance = self.unit.partition("@")
-        return UnitName(instance.rpartition(".")[0]) if prefix.startswith("synod-") else self.unit
+        return subject_of(self.unit)
 
 
 @dataclass(slots=True, kw_only=True)
@@ -125,6 +124,11 @@ def part_of(unit: UnitName, owner: UnitName) -> UnitFile:
     )
 
 
+def is_helper(unit: UnitName) -> bool:
+    """Whether a unit only connects jobs to the agent. synod-address@ and synod-ocf@ are ordinary units."""
+    return unit == DRAIN or subject_of(unit) != unit
+
+
 def of_synod(unit: UnitName) -> UnitFile | None:
     """Return one of Synod's own units."""
     prefix, _, rest = unit.partition("@")
@@ -180,7 +184,7 @@ class UnitFiles:
         """Read the annotations again; templates stay loaded."""
         self.specs = dict(specs)
         self._reverse = None
-        for unit in [unit for unit in self._loaded if not unit.startswith("synod-")]:
+        for unit in [unit for unit in self._loaded if not is_helper(unit)]:
             del self._loaded[unit]
         listened_to = {name for spec in specs.values() for name in spec.reload_propagated_from}
         remote = {unit for unit, spec in specs.items() if spec.nodes and self.node not in spec.nodes}

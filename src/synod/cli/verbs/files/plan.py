@@ -95,14 +95,14 @@ def show(session: Session, found: Proposal, *, has_id: bool = True) -> list[Outc
     plan_id = found.plan_id if found.files and has_id else None
     annotations = {one.unit: one.spec for one in found.edits if one.spec is not None or one.was_annotated}
     outcomes = roll_out(found.state, annotations, found.here, found.active)
-    downs = downtimes(found.state, outcomes, _times(session, outcomes))
+    interrupted = [one.unit for one in outcomes if one.action in (Action.RESTART, Action.MOVE)]
+    downs = downtimes(found.state, outcomes, query_times(session, interrupted))
     _print(session, outcomes, downs, found.edits, plan_id)
     return outcomes
 
 
-def _times(session: Session, outcomes: Sequence[Outcome]) -> Mapping[UnitName, Times]:
-    """Query the stop and start durations of the units that would restart or move."""
-    units = [one.unit for one in outcomes if one.action in (Action.RESTART, Action.MOVE)]
+def query_times(session: Session, units: Sequence[UnitName]) -> Mapping[UnitName, Times]:
+    """Query the stop and start durations of those of the units that this node has."""
     answer = an_object(session.query("times", {"units": units})) if units else {}
     known = {UnitName(unit): an_object(one) for unit, one in answer.items()}
     return {unit: Times(stop=_span(one.get("stop")), start=_span(one.get("start")))
