@@ -135,7 +135,7 @@ $(BUILD)/fuzz/.ready: tools/fuzz/requirements.txt | host
 	$(BUILD)/fuzz/venv/bin/pip install -q --disable-pip-version-check -r tools/fuzz/requirements.txt
 	touch $@
 
-deb: host ## build the packages synod, synod-fence and python3-synod in build/, if a source file has changed
+deb: host ## build the Debian packages in build/, if a source file has changed
 	@tools/host-setup $(NODE_PACKAGES)
 	@packaging/build-deb $(BUILD)
 

@@ -31,7 +31,7 @@ from tests.paths import GOLDEN, ROOT
 
 PAGES = sorted((ROOT / "man").glob("*.rst"))
 NAMES = {tuple(page.name.split(".rst")[0].rsplit(".", 1)) for page in PAGES}
-# As packaging/debian/rules calls rst2man.
+# As packaging/install calls rst2man.
 DOCUTILS = {"halt_level": 2, "report_level": 2, "strip_comments": True, "datestamp": None,
             "generator": None, "output_encoding": "unicode"}  # fmt: skip
 

@@ -11,7 +11,7 @@ import pytest
 
 from tests.paths import ROOT
 
-PROGRAM = ROOT / "packaging/tree/usr/sbin/fence_synod_lab"
+PROGRAM = ROOT / "src/synod/lab/fence_synod_lab"
 SECRET = "0123456789abcdef"
 
 

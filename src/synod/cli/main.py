@@ -197,6 +197,8 @@ class Verbs(click.Group):
         try:
             command: click.Command = getattr(import_module(module), attribute)
         except ModuleNotFoundError as error:
+            if error.name == "synod.lab":
+                raise SynodError(f"'{cmd_name}' needs the package synod-lab; install it") from None
             raise SynodError(f"'{cmd_name}' needs the Python module '{error.name}'; install it") from None
         if isinstance(command, click.Group):
             # The default differs between releases of click. A missing verb must be a usage error with all of

@@ -16,6 +16,7 @@ from pathlib import Path
 from synod.lab import cgroup
 from synod.lab.state import OUTSIDE, LabState, namespace_file
 
+_FENCE_AGENT = Path(__file__).with_name("fence_synod_lab")
 _PATH = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 _JOIN = 'set -eu; while [ "$1" != -- ]; do echo $$ >"$1"; shift; done; shift; '
@@ -47,7 +48,7 @@ def disk(state: LabState, node: str) -> Path:
 
 
 def format_disk(state: LabState, node: str) -> None:
-    """Create the node's disk, with its host name, a new machine ID and an /etc/hosts of all nodes."""
+    """Create the node's disk, with its host name, a new machine ID, /etc/hosts and the fence agent."""
     etc = disk(state, node) / "upper/etc"
     etc.mkdir(parents=True)
     for name in ("work", "root"):
@@ -57,6 +58,12 @@ def format_disk(state: LabState, node: str) -> None:
     (etc / "hostname").write_text(f"{node}\n", encoding="utf-8")
     # Not "uninitialized": systemd would treat that as a first boot and enable all units (machine-id(5)).
     (etc / "machine-id").write_text(f"{uuid.uuid4().hex}\n", encoding="utf-8")
+    # The nodes have only the packages of a production node, and those lack the lab's fence agent.
+    agent = disk(state, node) / "upper/usr/sbin" / _FENCE_AGENT.name
+    agent.parent.mkdir(parents=True)
+    agent.write_bytes(_FENCE_AGENT.read_bytes())
+    for path in (agent, *agent.parents[:2]):
+        path.chmod(0o755)
 
 
 def boot_command(state: LabState, node: str) -> tuple[str, ...]:

@@ -7,7 +7,6 @@ measurement. They are set with cibadmin(8) and crm_attribute(8).
 """
 
 import xml.etree.ElementTree as ET
-from pathlib import Path
 from typing import ClassVar, Final
 
 from bench.failover.figures import PEER
@@ -27,8 +26,6 @@ from synod.lab import fence
 PACKAGES: Final = ("corosync", "pacemaker", "pacemaker-cli-utils", "resource-agents")
 MONITOR_SEC: Final = 10
 
-_AGENT: Final = Path(__file__).parents[3] / "packaging/tree/usr/sbin/fence_synod_lab"
-_INSTALL_AGENT: Final = "cat >/usr/sbin/fence_synod_lab && chmod 755 /usr/sbin/fence_synod_lab"
 # The packages have started a cluster of one on each node; an orderly stop of it would take 20 s.
 _FORGET: Final = """set -e
 systemctl kill --signal=KILL pacemaker corosync
@@ -144,10 +141,8 @@ class Pacemaker(System):
         self.cluster.ok(NODES[0], "crm_resource", "--wait")
 
     def enable_fencing(self) -> None:
-        """Install the agent, and make it a device of the cluster."""
+        """Make the lab's power switch a device of the cluster."""
         switch = fence.start(self.cluster.lab.name)
-        agent = _AGENT.read_text(encoding="utf-8")
-        self.cluster.everywhere("sh", "-c", _INSTALL_AGENT, stdin=agent)
         device = _DEVICE.format(address=switch.address, port=switch.port, token=switch.token,
                                 nodes=" ".join(NODES))
         self.cluster.ok(NODES[0], "cibadmin", "--create", "--scope=resources", "--xml-pipe", stdin=device)
