@@ -14,7 +14,7 @@ HOST_PACKAGES := \
 	nftables openipmi pybuild-plugin-pyproject python3-all python3-click python3-cryptography \
 	python3-dbus-fast python3-dbus-next python3-dev python3-docutils python3-msgpack python3-pyroute2 \
 	libsystemd-dev python3-dateutil python3-h11 python3-psycopg2 python3-redis python3-tabulate resource-agents \
-	python3-pystemd python3-setuptools python3-uvloop python3-venv systemd-container
+	python3-pexpect python3-pystemd python3-setuptools python3-uvloop python3-venv systemd-container
 
 # Only the package and real nodes need these, so a user who is not root can run the other tests without them.
 NODE_PACKAGES := \
@@ -138,6 +138,11 @@ $(BUILD)/fuzz/.ready: tools/fuzz/requirements.txt | host
 deb: host ## build the Debian packages in build/, if a source file has changed
 	@tools/host-setup $(NODE_PACKAGES)
 	@packaging/build-deb $(BUILD)
+
+.PHONY: rpm
+rpm: host ## build the source RPM and the binary RPMs in build/rpm/, if a source file has changed
+	@tools/host-setup rpm python3-build python3-installer python3-wheel
+	@packaging/build-rpm $(BUILD)
 
 bench-generator: setup ## measure the generator's run time by number of unit files
 	@PYTHONPATH=src:tools $(VENV)/bin/python -B -m bench.generator

@@ -71,7 +71,7 @@ def test_spelling() -> None:
 
 
 @pytest.mark.parametrize(
-    "program", [ROOT / ".ci/run", ROOT / "tools/host-setup", ROOT / "packaging/build-deb"]
+    "program", [ROOT / ".ci/run", ROOT / "tools/host-setup", *sorted(ROOT.glob("packaging/build-*"))]
 )
 def test_shell_syntax(program: Path) -> None:
     run(shutil.which("bash") or "bash", "-n", program)

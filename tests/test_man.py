@@ -79,7 +79,7 @@ def test_all_pages_are_there() -> None:
         "synod-scale.7.rst", "synod-security.7.rst", "synod-simulate.7.rst",
         "synod-sites.7.rst", "synod-unit.5.rst",
         "synod.3.rst", "synod.7.rst",
-        "synod.conf.5.rst", "synod.fence.5.rst", "synodctl.1.rst", "synodd.8.rst",
+        "synod.conf.5.rst", "synod.directives.7.rst", "synod.fence.5.rst", "synodctl.1.rst", "synodd.8.rst",
     ]  # fmt: skip
 
 

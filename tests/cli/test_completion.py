@@ -23,7 +23,7 @@ compopt() { printf 'compopt %s\\n' "$*"; }
 complete() { :; }
 source "$1"
 COMP_LINE=$2 COMP_POINT=${#2}
-_synodctl
+_synodctl synodctl "${2##*[ :=]}"
 printf '%s\\n' ${COMPREPLY[@]+"${COMPREPLY[@]}"}
 """
 
@@ -72,7 +72,7 @@ def test_units_and_nodes_are_those_of_the_cluster(complete: Complete, agent: Scr
     agent.answers(final(data=[{"unit": name} for name in names]))
     assert complete("synodctl start d") == ["db.service"]
     assert complete("synodctl start ") == ["db.service", "job@b.service", "job@a.service"]
-    assert complete("synodctl start job@a") == ["a.service"]  # bash replaces what follows the "@"
+    assert complete("synodctl start job@a") == ["job@a.service"]
     agent.answers(final(data=[{"name": "node1"}, {"name": "node2"}]))
     assert complete("synodctl move db.service ") == ["node1", "node2"]
     assert complete("synodctl drain node2") == ["node2"]

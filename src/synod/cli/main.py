@@ -208,19 +208,19 @@ class Verbs(click.Group):
 
     def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:
         """Offer verbs and options, without importing any of the verbs."""
-        verbs = [CompletionItem(name) for name in self.list_commands(ctx) if name.startswith(incomplete)]
+        names = (name for name in self.list_commands(ctx) if name.startswith(incomplete))
+        verbs = [CompletionItem(name, help=self._summary(name)) for name in names]
         return verbs + click.Command.shell_complete(self, ctx, incomplete)
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """Write the verbs by group, without importing any of them."""
         for title, names in GROUPS:
-            rows = []
-            for name in names:
-                command = self.commands.get(name)
-                line = command.get_short_help_str(limit=200) if command is not None else LATER[name][1]
-                rows.append((name, line))
             with formatter.section(title):
-                formatter.write_dl(rows)
+                formatter.write_dl([(name, self._summary(name)) for name in names])
+
+    def _summary(self, name: str) -> str:
+        command = self.commands.get(name)
+        return command.get_short_help_str(limit=200) if command is not None else LATER[name][1]
 
 
 @click.group(cls=Verbs, no_args_is_help=False, context_settings=SETTINGS)

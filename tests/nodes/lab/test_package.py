@@ -87,8 +87,8 @@ def test_the_same_sources_make_the_same_package_anywhere_and_only_once(tmp_path:
 
 
 def test_lintian_finds_no_error(deb: Path) -> None:
-    done = subprocess.run(("lintian", "--allow-root", "--fail-on=error", *package_files(deb)), text=True,
-                          capture_output=True, check=False, timeout=300)
+    done = subprocess.run(("lintian", "--allow-root", "--fail-on=error", *deb.parent.glob("*_all.deb")),
+                          text=True, capture_output=True, check=False, timeout=300)
     assert done.returncode == 0, done.stdout
 
 
@@ -119,10 +119,24 @@ def test_only_a_boot_removes_the_watchdogs_deadline(lab: Lab) -> None:
     assert shell(lab, script).stdout == "1\n0"
 
 
-def test_bash_completes_what_the_program_knows(lab: Lab) -> None:
-    script = (". /usr/share/bash-completion/completions/synodctl; "
-              "COMP_LINE='synodctl lab ki' COMP_POINT=15; _synodctl; echo ${COMPREPLY[@]}")
-    assert lab.exec("node1", ("bash", "-c", script)).stdout == "kill\n"
+@pytest.mark.parametrize(("line", "word"), [("synodctl log mi", "migrate"), ("fencectl conf", "confirm")])
+def test_bash_completes_what_the_program_knows(lab: Lab, line: str, word: str) -> None:
+    program = line.split()[0]
+    script = (f". /usr/share/bash-completion/completions/{program}; "
+              f"COMP_LINE='{line}' COMP_POINT={len(line)}; _{program}; echo ${{COMPREPLY[@]}}")
+    assert lab.exec("node1", ("bash", "-c", script)).stdout == f"{word}\n"
+
+
+def test_a_node_has_the_simulator_but_the_lab_is_a_package_of_its_own(lab: Lab, deb: Path) -> None:
+    shell(lab, "python3 -c 'import synod.sim.world'")
+    done = shell(lab, "synodctl lab up", check=False)
+    assert (done.returncode, done.stderr) == (1, "synodctl: 'lab' needs the package synod-lab; install it\n")
+    shutil.copy(next(deb.parent.glob("synod-lab_*.deb")), Cluster(lab).path("node1", "/root/lab.deb"))
+    # The node lacks systemd-container. The package replaces the fence agent that the lab has copied.
+    shell(lab, "cp /usr/sbin/fence_synod_lab /root && dpkg --force-depends --install /root/lab.deb")
+    shell(lab, "synodctl lab list && /usr/lib/python3/dist-packages/synod/lab/fence_synod_lab -o metadata")
+    shell(lab, "dpkg --purge synod-lab && mv /root/fence_synod_lab /usr/sbin")
+    assert shell(lab, "synodctl lab up", check=False).stderr == done.stderr
 
 
 def test_an_upgrade_replaces_the_agent_and_touches_no_other_unit(lab: Lab, deb: Path) -> None:
