@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from synod.cli.common.options import with_json_mode
-from synod.cli.common.reasons import without_subject
+from synod.host.status.reasons import without_subject
 from tests.cli.scripted_agent import TIMEOUT_SEC, ScriptedAgent, Synodctl, final
 from tests.paths import SRC
 

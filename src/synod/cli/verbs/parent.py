@@ -11,8 +11,8 @@ from synod.base.errors import IndefiniteError, NoAgentError, TimedOutError, Usag
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.cli.common.names import Node
 from synod.cli.common.options import Session, pass_session, request_options
-from synod.cli.common.reasons import abridged
 from synod.cli.verbs.unit import Rows, objects
+from synod.host.status.reasons import abridged
 
 POLL_SEC: Final = 0.25
 """The interval between two queries, each of which lists all nodes."""

@@ -15,8 +15,8 @@ from synod.cli.common.names import Node, Unit
 from synod.cli.common.options import Session, data_options, pass_session, request_options
 from synod.cli.common.output import NOTHING, Output
 from synod.cli.common.output import error as print_error
-from synod.cli.common.reasons import NAMES_MAX, first_names, without_subject
 from synod.host.paths import Paths
+from synod.host.status.reasons import NAMES_MAX, first_names, without_subject
 
 unit_argument = click.argument("unit", type=Unit())
 units_argument = click.argument("units", metavar="UNIT...", type=Unit(), nargs=-1, required=True)

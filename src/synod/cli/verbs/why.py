@@ -16,11 +16,11 @@ from synod.base.ids import NodeName, UnitName
 from synod.cli.common.client import BAD_REPLY, BadReplyError
 from synod.cli.common.names import Node
 from synod.cli.common.options import Session, data_options, pass_session, request_options
-from synod.cli.common.reasons import condensed
 from synod.cli.verbs.past_state import recall
 from synod.cli.verbs.unit import an_object, objects, unit_argument
+from synod.host.status.reasons import condensed
 from synod.model.attributes import format_score
-from synod.planner.whatif.counterfactual import Answer, Counterfactual, counterfactual
+from synod.planner.whatif.counterfactual import Answer, Counterfactual, as_sentence, counterfactual
 from synod.planner.whatif.dry_run import DryRun
 
 
@@ -55,7 +55,7 @@ def why(session: Session, unit: str, node: str | None, when: str | None) -> None
         session.output.data(answer | {"counterfactual": data, "proved": least.is_proved})
         return
     session.output.line(condensed(str(answer.get("text", ""))))
-    if said := _sentence(least, node, is_past=when is not None):
+    if said := as_sentence(least, node, is_past=when is not None):
         session.output.line(said)
     rows = [_node_row(name, an_object(row)) for name, row in nodes.items()]
     if rows:
@@ -84,23 +84,6 @@ def _data(found: Counterfactual) -> Mapping[str, object]:
         {"text": one.text, "otherwise": one.otherwise, "command": one.verb} for one in found.suggestions
     ]
     return {"node": found.node, "constraints": constraints}
-
-
-def _sentence(least: Answer, node: str | None, *, is_past: bool) -> str:
-    """Describe where the unit would run after which changes; empty if there is nothing to suggest."""
-    found = least.found
-    if found is None:
-        more = "" if least.is_proved else ", but the search was incomplete"
-        let = "have let" if is_past else "let"
-        return f"No change was found that would {let} it run on {node}{more}." if node is not None else ""
-    if not found.suggestions:
-        return ""
-    conditions = " and ".join(one.otherwise for one in found.suggestions)
-    verbs = "; ".join(one.verb for one in found.suggestions if one.verb)
-    more = "" if least.is_proved else " (the search was incomplete, so fewer changes may be enough)"
-    if is_past:
-        return f"It would have run on {found.node} if {conditions}{more}."
-    return f"It would run on {found.node} if {conditions}{more}{f': {verbs}' if verbs else '.'}"
 
 
 def _node_row(name: str, node: Mapping[str, object]) -> tuple[object, ...]:

@@ -73,6 +73,23 @@ def counterfactual(dry_run: DryRun, unit: UnitName, node: NodeName | None = None
     return search.prove(search.guess())
 
 
+def as_sentence(least: Answer, node: str | None, *, is_past: bool) -> str:
+    """Describe where the unit would run after which changes; empty if there is nothing to suggest."""
+    found = least.found
+    if found is None:
+        more = "" if least.is_proved else ", but the search was incomplete"
+        let = "have let" if is_past else "let"
+        return f"No change was found that would {let} it run on {node}{more}." if node is not None else ""
+    if not found.suggestions:
+        return ""
+    conditions = " and ".join(one.otherwise for one in found.suggestions)
+    verbs = "; ".join(one.verb for one in found.suggestions if one.verb)
+    more = "" if least.is_proved else " (the search was incomplete, so fewer changes may be enough)"
+    if is_past:
+        return f"It would have run on {found.node} if {conditions}{more}."
+    return f"It would run on {found.node} if {conditions}{more}{f': {verbs}' if verbs else '.'}"
+
+
 class _Search:
     """The state of a single query. A site is a node on which the unit is asked to run."""
 

@@ -12,8 +12,8 @@ import click
 from synod.base.errors import NotConfiguredError, NotQuorateError
 from synod.cli.common.client import BAD_REPLY, AgentError, BadReplyError
 from synod.cli.common.options import Session, json_option, pass_session, request_options
-from synod.cli.verbs.status.problems import NO_MEMBER, Data
 from synod.cli.verbs.unit import an_object, objects
+from synod.host.status.problems import NO_MEMBER, Data
 
 
 @click.command()

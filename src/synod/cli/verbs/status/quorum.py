@@ -7,8 +7,8 @@ import click
 
 from synod.base.errors import NotQuorateError
 from synod.cli.common.options import Session, data_options, pass_session, request_options
-from synod.cli.verbs.status.problems import NO_QUORUM, Data
 from synod.cli.verbs.unit import an_object
+from synod.host.status.problems import NO_QUORUM, Data
 
 
 @click.command()

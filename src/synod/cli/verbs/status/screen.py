@@ -16,13 +16,14 @@ from synod.cli.common.client import AgentError, Answer
 from synod.cli.common.names import Unit
 from synod.cli.common.options import Session, data_options, pass_session, request_options
 from synod.cli.common.output import Output
-from synod.cli.common.reasons import without_subject
 from synod.cli.verbs.cluster import print_nodes
 from synod.cli.verbs.sites.listing import print_sites
-from synod.cli.verbs.status import problems
-from synod.cli.verbs.status.problems import Data, Problem
+from synod.cli.verbs.status.problems import find_problems
 from synod.cli.verbs.status.watch import watch
 from synod.cli.verbs.unit import UNKNOWN, Rows, an_object, local_fallback, objects, print_units, span
+from synod.host.status import problems
+from synod.host.status.problems import Data, Problem
+from synod.host.status.reasons import without_subject
 
 NODES_MAX: Final = 20
 UNITS_MAX: Final = 20
@@ -61,7 +62,7 @@ def _show_cluster(session: Session, *, is_brief: bool = False) -> Answer:
     with local_fallback(output, _print_local):
         answer = session.inquire("status")
     data = an_object(answer.data)
-    found = problems.find_problems(data)
+    found = find_problems(data)
     if data.get("member") is not True:
         if output.is_json:
             output.data(data)

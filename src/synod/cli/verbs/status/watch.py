@@ -15,7 +15,7 @@ import click
 from synod.base.errors import NoAgentError, TimedOutError
 from synod.base.health import Health
 from synod.cli.common.output import Output
-from synod.cli.verbs.status.problems import Problem, as_data
+from synod.host.status.problems import Problem, as_data
 
 INTERVAL_SEC: Final = 1.0
 """Short enough to follow a failover. Each query makes the agent check every unit."""
