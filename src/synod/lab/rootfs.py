@@ -76,7 +76,7 @@ def prepare(release: str, packages: Sequence[str], deb: Path | None) -> tuple[st
 
 
 def package_files(deb: Path) -> tuple[Path, ...]:
-    """Return the files of Synod's other packages that ``deb`` depends on, followed by ``deb``.
+    """Return the files of Synod's other packages that ``deb`` needs, also indirectly, followed by ``deb``.
 
     They are in the directory of ``deb``, under the names that the build gave them. Raises UsageError if a
     file is missing, and LabError if ``deb`` is not a Debian package.
@@ -90,7 +90,7 @@ def package_files(deb: Path) -> tuple[Path, ...]:
     for file in files:
         if not file.is_file():
             raise UsageError(f"'{deb}' needs {file.name} in the same directory; try: make deb")
-    return (*files, deb)
+    return (*dict.fromkeys(needed for file in files for needed in package_files(file)), deb)
 
 
 def in_overlay(layers: Sequence[str], node: Path, argv: Sequence[str], *, what: str, timeout: float,
