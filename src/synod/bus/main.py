@@ -9,6 +9,7 @@ from synod.bus.interfaces.job import Job
 from synod.bus.interfaces.locks import Locks
 from synod.bus.interfaces.manager import Manager
 from synod.bus.interfaces.objects import Node, Ticket, Unit
+from synod.bus.interfaces.queries import Queries
 from synod.bus.interfaces.recovery import Recovery
 from synod.bus.interfaces.standard import STANDARD_INTERFACES
 from synod.bus.server import BaseInterface, run_server
@@ -22,6 +23,7 @@ INTERFACES: Final[tuple[type[Interface], ...]] = (
     Node,
     Ticket,
     Manager,
+    Queries,
     Groups,
     Recovery,
     Locks,

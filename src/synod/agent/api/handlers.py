@@ -311,6 +311,8 @@ class Handlers:
                 client.answer(0, data=await self._serve_plan(self._agent.require_member(), method, params))
             case "snapshot":
                 client.answer(0, data=snapshot(self._agent.require_member().node))
+            case "public-state":
+                client.answer(0, data=_public_state(self._agent.require_member()))
             case "wait-change":
                 await self._change_waits.wait(self._agent.require_member(), params.get("mark"))
                 client.answer(0)
@@ -402,15 +404,30 @@ class Handlers:
                 data = views.show(node, unit) if method == "show" else views.why(node, unit)
                 if data is None:
                     raise NoSuchObjectError(node.state.absence(unit))
-                if method == "why":  # every user may ask, and placement needs neither of these parts
-                    public = replace(node.state, files=FileStore(), applications=Applications())
-                    data["state"] = _image(public)
+                if method == "why":
+                    data["state"] = _public_image(node.state)
                 client.answer(0, data=data)
 
 
 def _image(state: ClusterState) -> str:
     """Encode the state in base64 for the dry runs of synodctl, without the hashes of join tokens."""
     return b64encode(encode_state(replace(state, tokens={}))).decode("ascii")
+
+
+def _public_image(state: ClusterState) -> str:
+    """Encode the state for any user. Placement needs neither the files nor the state of applications."""
+    return _image(replace(state, files=FileStore(), applications=Applications()))
+
+
+def _public_state(member: RunningMember) -> Json:
+    """Return what synod-bus.service needs to predict an operation."""
+    node = member.node
+    return {
+        "node": node.view.me,
+        "state": _public_image(node.state),
+        "reachable": [name for name in node.state.nodes if node.view.is_reachable(name)],
+        "is_current": node.log_core.quorate and node.view.is_registered,
+    }
 
 
 def _request(method: str, params: Params) -> requests.Request:  # noqa: C901 (a table, one line per method)

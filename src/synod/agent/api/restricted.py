@@ -20,7 +20,7 @@ from synod.base.exits import ExitStatus
 from synod.host.public_methods import CHANGES, QUERIES
 
 API_METHODS: Final = frozenset({
-    *QUERIES, *CHANGES, "snapshot", "wait-change",
+    *QUERIES, *CHANGES, "snapshot", "wait-change", "public-state",
     *GROUP_METHODS,
     "lock", "lock-holder",
     "events", "inhibit", "acknowledge-fencing",

@@ -1,0 +1,136 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""org.synod1.Queries: status, dependencies, explanations, plans and history, for a user interface.
+
+The planner runs here, on a copy of the replicated state, because it would delay the agent's heartbeats.
+"""
+
+import asyncio
+import json
+from base64 import b64decode
+from collections import defaultdict
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+from synod.base.errors import NotQuorateError, RefusedError, UsageError
+from synod.base.exits import ExitStatus
+from synod.base.ids import NodeName, UnitName
+from synod.bus.callers import Call
+from synod.bus.changes import validate
+from synod.bus.declarations import method
+from synod.bus.server import printable
+from synod.bus.service import Interface, Service
+from synod.client.errors import from_status
+from synod.config.keys import LIST_KEYS
+from synod.host.public_methods import CHANGES
+from synod.host.status.problems import as_data, list_problems
+from synod.host.status.reasons import condensed
+from synod.model.commands import MoveUnit
+from synod.model.snapshot import decode_state
+from synod.model.spec import UNIT_LISTS
+from synod.planner.whatif.counterfactual import as_sentence, counterfactual
+from synod.planner.whatif.dry_run import DryRun
+from synod.planner.whatif.operations import Operation, command_for, predict
+
+Table = list[list[Any]]
+_ResultT = TypeVar("_ResultT")
+
+
+class Queries(Interface):
+    """Answers the queries of cockpit-synod(7)."""
+
+    NAME = "org.synod1.Queries"
+
+    def __init__(self, service: Service) -> None:
+        super().__init__(service)
+        self._turns: dict[int, asyncio.Lock] = defaultdict(asyncio.Lock)
+        self._history_turns: dict[int, asyncio.Lock] = defaultdict(asyncio.Lock)
+        self._computing = asyncio.Lock()
+
+    async def _ask(self, call: Call, name: str, **params: Any) -> Any:
+        """Return the data of a query, or raise its error. ``status`` also has data without a quorum."""
+        reply = await self.service.cache.query(call.uid, name, params)
+        if reply.data is None or reply.status not in (ExitStatus.SUCCESS, ExitStatus.NOT_QUORATE):
+            raise from_status(reply.status, reply.text)
+        return reply.data
+
+    async def _compute(
+        self, call: Call, work: Callable[[Any], _ResultT], name: str, **params: Any
+    ) -> _ResultT:
+        """Pass the data of a query to ``work`` in a thread, so that calls about locks do not wait for it.
+
+        Users take turns, and the service holds one decoded state at a time.
+        """
+        async with self._turns[call.uid], self._computing:
+            if call.gone.done():
+                raise RefusedError("the caller has disconnected")
+            return await asyncio.to_thread(work, await self._ask(call, name, **params))
+
+    @method("", "s json")
+    async def describe(self, call: Call) -> str:
+        """See ``synodctl status --json=short``."""
+        is_registered = (await self.service.cache.require())["registered"]
+        status = await self._ask(call, "status")
+        return json.dumps(status | as_data(list_problems(status)) | {"registered": is_registered})
+
+    @method("", "a(sss) dependencies")
+    async def list_dependencies(self, call: Call) -> Table:
+        """List the dependencies of the adopted annotations."""
+        return await self._compute(call, _dependencies, "public-state")
+
+    @method("s name", "s text, s suggestion, a(sibsa(is)) nodes")
+    async def explain_unit(self, call: Call, name: str) -> list[Any]:
+        """See ``synodctl why``."""
+        validate("why", {"unit": name}, ("unit",))
+        return await self._compute(call, _explanation, "why", unit=name)
+
+    @method("s operation, s subject, s node", "s target, a(ssasass) units")
+    async def plan(self, call: Call, verb: str, subject: str, node: str) -> tuple[str, Table]:
+        """Predict the effect of an operation."""
+        if verb not in tuple(Operation):
+            raise UsageError(f"{verb!r:.80} has no plan; use one of: {', '.join(Operation)}")
+        if node and verb != Operation.MOVE:
+            raise UsageError(f"'{verb}' takes no target node; pass an empty string")
+        _, allowed = CHANGES[verb]
+        validate(verb, {allowed[0]: subject} | ({"node": node} if node else {}), allowed)
+        return await self._compute(
+            call, lambda data: _plan(data, Operation(verb), subject, NodeName(node) or None), "public-state"
+        )
+
+    @method("s name, t since, t until, u lines", "s json")
+    async def read_history(self, call: Call, name: str, since: int, until: int, lines: int) -> str:
+        """See ``synodctl history --json=short``."""
+        params = {"name": name, "since": since, "until": until, "lines": lines}
+        validate("history", params, tuple(params))
+        # Not in the queue of the cache: this query may wait for a lost node, and Describe must not.
+        async with self._history_turns[call.uid]:
+            return json.dumps(await self.service.agent.ask("history", params))
+
+
+def _dependencies(data: Any) -> Table:
+    rows = decode_state(b64decode(data["state"])).rows
+    keys = {key: field for key, field in LIST_KEYS.items() if field in UNIT_LISTS}
+    specs = [row.spec for _, row in sorted(rows.items()) if row.spec is not None and row.reports]
+    return [[spec.unit, key, other] for spec in specs for key in keys for other in getattr(spec, keys[key])]
+
+
+def _explanation(why: Any) -> list[Any]:
+    suggestion = ""
+    if "quorate" not in why:  # the agent sets this member only without a quorum
+        answer = counterfactual(DryRun(b64decode(why["state"])), UnitName(why["unit"]))
+        suggestion = as_sentence(answer, None, is_past=False)
+    nodes = [
+        [name, row["score"], row["placed"], row["blocked"],
+         [[reason["points"], reason["text"]] for reason in row["reasons"]]]
+        for name, row in why["nodes"].items()
+    ]  # fmt: skip
+    return list(printable([condensed(why["text"]), suggestion, nodes]))
+
+
+def _plan(data: Any, operation: Operation, subject: str, node: NodeName | None) -> tuple[str, Table]:
+    if not data["is_current"]:
+        raise NotQuorateError("this node has no quorum, or has not caught up yet; ask another node")
+    state = decode_state(b64decode(data["state"]))
+    command = command_for(state, operation, subject, node, here=data["node"], reachable=data["reachable"])
+    outcomes = predict(state, command)
+    units = [[one.unit, one.action.value, list(one.before), list(one.after), one.reason] for one in outcomes]
+    return command.node if isinstance(command, MoveUnit) else "", printable(units)
