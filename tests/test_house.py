@@ -61,6 +61,7 @@ def test_spelling() -> None:
         "man",
         "docs",
         "units",
+        "cockpit",
         "generators",
         "libexec",
         "README.md",

@@ -67,6 +67,7 @@ def every_page() -> pytest.MarkDecorator:
 
 def test_all_pages_are_there() -> None:
     assert [page.name for page in PAGES] == [
+        "cockpit-synod.7.rst",
         "fence_synod_lab.8.rst", "fencectl.1.rst",
         "org.synod1.5.rst", "org.synod1.Fence.5.rst", "synod-address@.service.8.rst",
         "synod-corosync.7.rst", "synod-dependency.7.rst", "synod-differences.7.rst",
