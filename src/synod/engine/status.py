@@ -5,6 +5,7 @@ These functions only read this node's state. Without a quorum, they report the s
 their units as unknown.
 """
 
+from collections.abc import Iterator
 from dataclasses import fields
 from typing import Final
 
@@ -91,8 +92,21 @@ def _is_proved_off(node: Node, row: NodeRow) -> bool | None:
 
 def list_units(node: Node) -> list[Json]:
     """Describe every annotated unit of the cluster, sorted by name."""
-    rows = sorted(node.state.rows.items())
-    return [describe_unit(node, row) for _, row in rows if row.reports or row.grants]
+    with node.start_check.caching():
+        return list(iterate_units(node))
+
+
+def iterate_units(node: Node) -> Iterator[Json]:
+    """Yield the items of list_units(). The node may take steps between two items."""
+    for unit in sorted(node.state.rows):
+        row = node.state.rows.get(unit)
+        if row is not None and (row.reports or row.grants):
+            yield describe_unit(node, row)
+
+
+def has_current_state(node: Node) -> bool:
+    """Whether the node follows the log of a quorum, so that it knows the present state of the cluster."""
+    return node.log_core.quorate and node.view.is_current and not node.trouble
 
 
 def list_tickets(node: Node) -> list[Json]:
@@ -201,8 +215,11 @@ def why(node: Node, unit: UnitName) -> dict[str, Json] | None:
     return {"unit": unit, "text": f"{reason}{pause}", "nodes": scores}
 
 
-def status(node: Node, *troubles: str) -> dict[str, Json]:
-    """Describe the cluster as this node sees it. ``troubles`` are additional warnings from the host."""
+def status(node: Node, *troubles: str, units: list[Json] | None = None) -> dict[str, Json]:
+    """Describe the cluster as this node sees it. ``troubles`` are additional warnings from the host.
+
+    ``units`` is the result of list_units(), if the caller has it already.
+    """
     voters: list[Json] = list(node.log_core.voters)
     troubles += tuple(LinkStatus(node.view, node.suspicions).warnings)
     troubles += (*_failed_teardowns(node), *tier_warnings(node), *_retained_locks(node))
@@ -222,7 +239,7 @@ def status(node: Node, *troubles: str) -> dict[str, Json]:
         "lease": lease_state(node),
         "nodes": list_nodes(node),
         "sites": list_sites(node),
-        "units": list_units(node),
+        "units": list_units(node) if units is None else units,
         "alarms": _alarms(node),
         "inhibitors": _inhibitors(node),
         "warnings": [*filter(None, troubles), *_newcomers(node), *_warnings(node), *_version_warnings(node)],

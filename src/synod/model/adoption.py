@@ -210,6 +210,8 @@ def claims(row: Row, nodes: Nodes, specs: SpecIndex) -> list[NodeName]:
 
 def conflict(row: Row, nodes: Nodes, specs: SpecIndex) -> str:
     """Describe the conflict that blocks starts and stops of a unit, and how to resolve it; "" if none."""
+    if not row.found and len(row.grants) <= 1:  # the usual case; Instances= is at least 1
+        return ""
     most = limit(row, nodes, specs)
     if row.spec is None or not row.spec.is_exclusive or most is None or _is_unwanted(row):
         return ""

@@ -13,6 +13,7 @@ from synod.agent.api.gate_first import GateFirst
 from synod.agent.api.long_waits import LongWaits
 from synod.agent.api.sites import SITE_METHODS, serve_sites
 from synod.agent.api.snapshots import ChangeWaits, snapshot
+from synod.agent.api.unit_list import describe_units
 from synod.agent.applications.groups import GROUP_METHODS, GroupService
 from synod.agent.applications.locks import LOCK_METHODS, LockService
 from synod.agent.applications.recovery import RECOVERY_METHODS, RecoveryService
@@ -47,8 +48,7 @@ from synod.net.tokens import LIFETIME_USEC, LIFETIME_USEC_MAX, is_token_id
 Params = Mapping[str, Json]
 WAITER_VERBS: Final = ("place", "want", "release", "reload", "drain", "unmanaged")
 _LISTS: Final = {
-    "list-nodes": views.list_nodes, "list-units": views.list_units, "list-tickets": views.list_tickets,
-    "list-sites": views.list_sites,
+    "list-nodes": views.list_nodes, "list-tickets": views.list_tickets, "list-sites": views.list_sites,
 }  # fmt: skip
 
 
@@ -310,7 +310,7 @@ class Handlers:
             case "state" | "daemon-reload" | "times":
                 client.answer(0, data=await self._serve_plan(self._agent.require_member(), method, params))
             case "snapshot":
-                client.answer(0, data=snapshot(self._agent.require_member().node))
+                client.answer(0, data=await snapshot(self._agent.require_member().node))
             case "wait-change":
                 await self._change_waits.wait(self._agent.require_member(), params.get("mark"))
                 client.answer(0)
@@ -371,24 +371,31 @@ class Handlers:
         active: list[Json] = [unit for unit in units if (await self._agent.jobs.read_retrying(unit)).is_up]
         return {"node": node.view.me, "image": _image(node.state), "active": active}
 
+    async def _status(self, member: RunningMember) -> dict[str, Json]:
+        node = member.node
+        troubles = await self._agent.jobs.trouble(), *self._agent.warnings()
+        units = await describe_units(node)
+        more: dict[str, Json] = {
+            "version": __version__,
+            "certificate_expires": int(member.certificate.expiry.timestamp()) * USEC_PER_SEC,
+            "gossip": member.gossip,
+            "refused": member.refused,
+            "watchdog": node.watchdog_state,
+            "hardware_watchdog": member.hardware_watchdog.read()[0].value,
+            "log": member.membership.log,
+            "log_moves": member.membership.moves,
+            "generation": member.membership.generation,
+        }
+        return views.status(node, *troubles, *member.warnings, units=units) | more
+
     async def _view(self, client: Client, member: RunningMember, method: str, params: Params) -> None:
         node = member.node
         match method:
             case "status":
-                troubles = await self._agent.jobs.trouble(), *self._agent.warnings()
-                more: dict[str, Json] = {
-                    "version": __version__,
-                    "certificate_expires": int(member.certificate.expiry.timestamp()) * USEC_PER_SEC,
-                    "gossip": member.gossip,
-                    "refused": member.refused,
-                    "watchdog": node.watchdog_state,
-                    "hardware_watchdog": member.hardware_watchdog.read()[0].value,
-                    "log": member.membership.log,
-                    "log_moves": member.membership.moves,
-                    "generation": member.membership.generation,
-                }
-                report = views.status(node, *troubles, *member.warnings)
-                client.answer(views.exit_of_health(node), data=report | more)
+                report = await self._status(member)
+                client.answer(views.exit_of_health(node), data=report)
+            case "list-units":
+                client.answer(0, data=await describe_units(node))
             case _ if method in _LISTS:
                 client.answer(0, data=_LISTS[method](node))
             case "list-tokens":

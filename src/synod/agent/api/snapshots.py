@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 from typing import Final
 
+from synod.agent.api.unit_list import describe_units
 from synod.agent.local.control_socket import Json
 from synod.agent.member.runtime import RunningMember
 from synod.engine import status as views
@@ -18,10 +19,12 @@ WAIT_SEC: Final = 5.0
 """``wait-change`` also returns after this time, because the mark omits details such as suspicions."""
 
 
-def snapshot(node: Node) -> Json:
+async def snapshot(node: Node) -> Json:
     """Return the data of ``status`` that needs no I/O, with ``tickets``, ``registered`` and ``mark``."""
+    mark = _mark(node)  # first, so that a change during the description causes another snapshot
+    units = await describe_units(node)
     more: dict[str, Json] = {"tickets": views.list_tickets(node), "registered": node.view.is_registered}
-    return views.status(node) | more | {"mark": _mark(node)}
+    return views.status(node, units=units) | more | {"mark": mark}
 
 
 def _mark(node: Node) -> Json:

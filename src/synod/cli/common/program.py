@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Runs synodctl or fencectl, and maps each error to a message and an exit status."""
 
+import gc
 import signal
 import sys
 from collections.abc import Callable, Sequence
@@ -24,6 +25,7 @@ Dispatch = Callable[[Sequence[str]], object]
 
 def run_and_exit(program: str, dispatch: Dispatch) -> NoReturn:
     """Run a program with the arguments of this process, and exit."""
+    gc.freeze()  # otherwise the exit searches all modules for garbage, which takes a tenth of a short run
     # Exit silently when the reader closes the pipe, as other command-line tools do.
     signal.signal(signal.SIGPIPE, signal.SIG_DFL)
     for stream in (sys.stdout, sys.stderr):

@@ -12,7 +12,8 @@ A unit is *wanted* if its desired state is started and no recorded failure preve
 (``Row.is_wanted``).
 """
 
-from collections.abc import Container
+from collections.abc import Container, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from enum import Enum, auto
 from typing import Final
@@ -125,6 +126,16 @@ class StartCheck:
         """
         self._failed: dict[UnitName, tuple[int, Usec]] = {}
         """For each failed per-node unit: its revision, and when this node first noticed the failure."""
+        self._cache: dict[UnitName, CheckResult] | None = None
+
+    @contextmanager
+    def caching(self) -> Iterator[None]:
+        """Evaluate each provider only once during a block, in which the node must not take a step."""
+        self._cache = {}
+        try:
+            yield
+        finally:
+            self._cache = None
 
     def share_unprepared(self, units: Container[UnitName]) -> None:
         """Keep a reference to the restarting units that must wait for the commit of their gate's request."""
@@ -370,6 +381,7 @@ class StartCheck:
         if holders:
             return CheckResult(Outlook.UP, f"{unit} runs on {', '.join(holders)}")
         if unit in path:
+            self._cache = None  # in a cycle, a result depends on the path
             cycle = " -> ".join([*path[path.index(unit) :], unit])
             return CheckResult(
                 Outlook.UNSATISFIABLE, f"the units wait for each other: {cycle}", is_cycle=True
@@ -464,7 +476,9 @@ class StartCheck:
 
         If the provider has completed and will not run again, the result is UNSATISFIABLE.
         """
-        result = self.evaluate(unit, path)
+        result = (self._cache or {}).get(unit) or self.evaluate(unit, path)
+        if self._cache is not None:
+            self._cache[unit] = result
         has_finished = result.outlook is Outlook.WAITING and self._view.row(unit).is_done
         return (
             CheckResult(Outlook.UNSATISFIABLE, result.text)
