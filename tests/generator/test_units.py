@@ -36,6 +36,8 @@ def test_the_set_is_complete():
         "synod-bus.service",
         "synod-drain.service",
         "synod-event@.service",
+        "synod-exporter.service",
+        "synod-exporter.socket",
         "synod-fence-bus.service",
         "synod-fenced.path",
         "synod-fenced.service",
@@ -253,8 +255,9 @@ def test_systemd_verifies_annotated_units_with_their_dropins(installed, tmp_path
 
 
 @needs_systemd
-def test_the_agent_is_confined(installed):
-    done = analyze(installed, "security", "--offline=yes", "--threshold=35", "--no-pager", "synod.service")
+@pytest.mark.parametrize(("name", "exposure"), [("synod.service", 35), ("synod-exporter.service", 10)])
+def test_the_service_is_confined(installed, name, exposure):
+    done = analyze(installed, "security", "--offline=yes", f"--threshold={exposure}", "--no-pager", name)
     assert done.returncode == 0, done.stdout[-400:]
 
 

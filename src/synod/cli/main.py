@@ -41,6 +41,10 @@ LATER: Final[Mapping[str, tuple[str, str]]] = {
         "synod.cli.verbs.status.problems:is_healthy",
         "Check the cluster as a monitoring plugin: exit with 0, 1 or 2.",
     ),
+    "metrics": (
+        "synod.cli.verbs.metrics.command:metrics",
+        "Print the metrics of this node and its cluster, in the format of Prometheus.",
+    ),
     "quorum": (
         "synod.cli.verbs.status.quorum:quorum",
         "Show the votes, the quorum, and how many more nodes may be lost.",
@@ -157,7 +161,7 @@ GROUPS: Final = (
         "Inspection",
         ("status", "list-nodes", "list-units", "list-tickets", "show", "why", "bounds", "quorum"),
     ),
-    ("Problems", ("monitor", "history", "report", "is-healthy", "acknowledge", "reset-failed")),
+    ("Problems", ("monitor", "history", "report", "is-healthy", "metrics", "acknowledge", "reset-failed")),
     ("Units", ("start", "stop", "restart", "move", "adopt")),
     (
         "Nodes",

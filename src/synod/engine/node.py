@@ -25,6 +25,7 @@ Invariants:
   that it stops its exclusive units if an armed watchdog would otherwise reset the machine.
 """
 
+from collections import Counter
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Final, assert_never
@@ -58,6 +59,7 @@ from synod.model.applications.local_locks import LocalLock
 from synod.model.commands import (
     CloseLog,
     Command,
+    Fenced,
     NodeState,
     Origin,
     PreferParent,
@@ -132,6 +134,9 @@ class Node:
             lease=lease or LeaseTiming(),
             watchdog_deadline=watchdog_deadline,
         )
+        self.commit_latency: Final = self._components.proposals.latency
+        self.fencings: Final[Counter[tuple[NodeName, str]]] = Counter()
+        """The number of Fenced entries outside a replay, by node and proof."""
         self._unit_router = UnitRouter(self.view, self._components)
         self._peer_router = PeerRouter(self.view, self._components, self._log, members or {})
         self.tiers: Final = self._peer_router.tiers
@@ -487,6 +492,8 @@ class Node:
             self._close(entry.index, entry.term)
         elif isinstance(command, SetNode) and not change.refusal:
             self._components.failure_detector.applied(command)
+        elif isinstance(command, Fenced) and not change.refusal and self.view.is_registered:
+            self.fencings[command.node, command.proof.value] += 1
 
     def denied(self, req: ReqId, reason: str) -> None:
         """Settle a proposal that the leader will never accept."""

@@ -29,7 +29,7 @@ async def test_a_loss_of_the_quorum_between_two_slices_leaves_no_old_state_in_th
 @pytest.mark.parametrize("last", ["", "missing", "p", "q"])
 def test_cached_providers_change_no_description(last: str) -> None:
     needs = {"p": "q r", "q": "s", "r": "s", "s": last}
-    world = cluster(*(spec(name, requires=names, after=names) for name, names in needs.items()), nodes="a")
+    world = cluster(*(spec(name, requires=names, after=names) for name, names in needs.items()))
     node = node_of(world, "a")
     uncached = list(iterate_units(node))
     assert len(uncached) == len(needs)
@@ -39,6 +39,6 @@ def test_cached_providers_change_no_description(last: str) -> None:
 def test_the_work_for_a_chain_of_stopped_units_is_linear() -> None:
     chain = [spec(f"u{number}", requires=f"u{number - 1}" if number else "") for number in range(20)]
     profile = cProfile.Profile()
-    profile.runcall(list_units, node_of(cluster(*chain, nodes="a"), "a"))
+    profile.runcall(list_units, node_of(cluster(*chain), "a"))
     (calls,) = (one.callcount for one in profile.getstats() if " evaluate " in str(one.code))
     assert len(chain) <= calls <= 2 * len(chain)

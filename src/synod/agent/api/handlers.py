@@ -31,11 +31,13 @@ from synod.base.exits import ExitStatus
 from synod.base.ids import SITE_TOKEN_PREFIX, NodeName, UnitName, is_node_name, is_unit_name
 from synod.base.usec import USEC_PER_SEC, Usec, format_span
 from synod.engine import status as views
+from synod.engine.measurements import describe_measurements
 from synod.engine.protocol import requests
 from synod.engine.protocol.events import ClientGone, RequestReceived
 from synod.engine.quorum_status import describe_quorum
 from synod.host.journal import Journal
 from synod.host.public_methods import QUERIES
+from synod.log.runtime.clock import now
 from synod.model.applications.state import Applications
 from synod.model.attributes import check_property
 from synod.model.commands import PreferParent, RequestedRole
@@ -309,6 +311,9 @@ class Handlers:
                 await self._view(client, self._agent.require_member(), method, params)
             case "state" | "daemon-reload" | "times":
                 client.answer(0, data=await self._serve_plan(self._agent.require_member(), method, params))
+            case "metrics":
+                member = self._agent.require_member()
+                client.answer(0, data=await self._status(member) | describe_measurements(member.node, now()))
             case "snapshot":
                 client.answer(0, data=await snapshot(self._agent.require_member().node))
             case "wait-change":

@@ -19,6 +19,7 @@ from typing import Final
 from synod.base.ids import NodeName, UnitName
 from synod.base.messages import PRIORITY_ERROR, MessageId
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
+from synod.engine.context.histogram import Histogram
 from synod.engine.context.rights import Right, denial, required
 from synod.engine.context.view import NO_UNIT, NodeView
 from synod.log.protocol.entries import ReqId
@@ -46,6 +47,7 @@ class _Pending:
     settled: Settled
     deadline: Usec
     retry_at: Usec
+    proposed_at: Usec
     refusal: Change | None = None
     """The outcome at the deadline, if this node lacks the right."""
 
@@ -63,6 +65,8 @@ class Proposals:
         self._desired: dict[UnitName, tuple[int, Desired]] = {}
         """The desired state last proposed for each unit, with the proposal's number."""
         self._now = Usec(0)
+        self.latency: Final = Histogram()
+        """The times from put() until the entry was applied, of the commands that were not refused."""
         self.boot_time_usec = 0
         """When the monotonic time was 0, in microseconds since 1970. No decision may depend on it."""
 
@@ -98,7 +102,7 @@ class Proposals:
             self._desired[command.unit] = (self._sequence, command.desired)
         proposal = self._pending[self._sequence] = _Pending(
             command, encode_command(command), settled, Usec(self._now + timeout_usec),
-            Usec(self._now + RETRY_USEC),
+            Usec(self._now + RETRY_USEC), self._now,
         )  # fmt: skip
         if not self._view.level_obstacle(command):
             self._send(self._sequence, proposal)
@@ -113,6 +117,8 @@ class Proposals:
         if req is not None and (req.client, req.boot) == (self._client, self._boot):
             proposal = self._pending.pop(req.seq, None)
             if proposal is not None:
+                if change is not None and not change.refusal:
+                    self.latency.add(self._now - proposal.proposed_at)
                 proposal.settled(change)
 
     def tick(self) -> None:

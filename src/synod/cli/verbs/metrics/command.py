@@ -1,0 +1,28 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""``synodctl metrics``."""
+
+import sys
+
+import click
+from prometheus_client import generate_latest
+
+from synod.base.errors import SynodError
+from synod.cli.common.options import Session, pass_session, request_options
+from synod.cli.verbs.metrics.families import Scrape
+from synod.cli.verbs.unit import an_object
+
+
+@click.command()
+@request_options
+@pass_session
+def metrics(session: Session) -> None:
+    """Print the metrics of this node and its cluster, in the format of Prometheus."""
+    try:
+        _print(Scrape(an_object(session.query("metrics"))))
+    except SynodError:
+        _print(Scrape(None))  # a file for a collector must show the failure too
+        raise
+
+
+def _print(scrape: Scrape) -> None:
+    sys.stdout.write(generate_latest(scrape).decode())
