@@ -14,7 +14,7 @@ HOST_PACKAGES := \
 	nftables openipmi pybuild-plugin-pyproject python3-all python3-click python3-cryptography \
 	python3-dbus-fast python3-dbus-next python3-dev python3-docutils python3-msgpack python3-pyroute2 \
 	libsystemd-dev python3-dateutil python3-h11 python3-psycopg2 python3-redis python3-tabulate resource-agents \
-	python3-pystemd python3-setuptools python3-uvloop python3-venv systemd-container
+	python3-prometheus-client python3-pystemd python3-setuptools python3-uvloop python3-venv systemd-container
 
 # Only the package and real nodes need these, so a user who is not root can run the other tests without them.
 NODE_PACKAGES := \
@@ -165,6 +165,13 @@ bench-failover: charts deb ## measure failovers, promotions and planned moves, c
 
 bench-log: charts ## compare the built-in log with etcd: throughput, latency, and downtime after a leader crash (3 minutes)
 	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.log --output $(BUILD)/bench
+
+# make bench-status KEYS=status,lease UNITS=100 measures only these two of status, scrape, lease, status_vs_pcs and
+# simulation, with fewer units.
+.PHONY: bench-status
+bench-status: host deb ## measure status and a scrape with 1,000 units, status against pcs, and simulate (some minutes)
+	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.status --keys "$(KEYS)" --units $(UNITS) --output $(BUILD)/bench \
+		$(if $(ROUNDS),--rounds $(ROUNDS))
 
 .PHONY: bench-fence
 bench-fence: host ## measure the time that synod-fenced adds to a fence agent, and its memory (20 seconds)

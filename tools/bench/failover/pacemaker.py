@@ -22,6 +22,7 @@ from bench.failover.system import (
     System,
 )
 from harness.cluster import NODES
+from harness.pacemaker import start_pacemaker
 from synod.lab import fence
 
 PACKAGES: Final = ("corosync", "pacemaker", "pacemaker-cli-utils", "resource-agents")
@@ -29,31 +30,6 @@ MONITOR_SEC: Final = 10
 
 _AGENT: Final = Path(__file__).parents[3] / "packaging/tree/usr/sbin/fence_synod_lab"
 _INSTALL_AGENT: Final = "cat >/usr/sbin/fence_synod_lab && chmod 755 /usr/sbin/fence_synod_lab"
-# The packages have started a cluster of one on each node; an orderly stop of it would take 20 s.
-_FORGET: Final = """set -e
-systemctl kill --signal=KILL pacemaker corosync
-systemctl stop pacemaker corosync
-rm -rf /var/lib/pacemaker/cib/* /var/lib/corosync/*
-"""
-_COROSYNC: Final = """totem {{
-    version: 2
-    cluster_name: bench
-}}
-quorum {{
-    provider: corosync_votequorum
-}}
-logging {{
-    to_syslog: yes
-}}
-nodelist {{
-{nodes}}}
-"""
-_NODE: Final = """    node {{
-        name: {name}
-        nodeid: {number}
-        ring0_addr: {address}
-    }}
-"""
 _UNIT: Final = f"""<primitive id="{{name}}" class="systemd" type="{{name}}">
     <operations><op id="{{name}}-monitor" name="monitor" interval="{MONITOR_SEC}s"/></operations>
 </primitive>"""
@@ -109,13 +85,7 @@ class Pacemaker(System):
 
     def form(self) -> None:
         """Form the cluster, and configure it as an administrator without a fence device would."""
-        address = self.cluster.lab.state.address
-        nodes = "".join(_NODE.format(name=node, number=number, address=address(node))
-                        for number, node in enumerate(NODES, 1))
-        self.cluster.everywhere("sh", "-c", _FORGET)
-        for node in NODES:
-            self.cluster.lab.write(node, "/etc/corosync/corosync.conf", _COROSYNC.format(nodes=nodes))
-        self.cluster.everywhere("systemctl", "start", "corosync", "pacemaker")
+        start_pacemaker(self.cluster)
         self.cluster.wait(self.is_whole, "all nodes online", timeout=_FORM_SEC)
         self._set("crm_config", "stonith-enabled", "false")
         self._set("crm_config", "stonith-action", "off")

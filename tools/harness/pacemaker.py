@@ -1,0 +1,48 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Starts corosync and Pacemaker on the nodes of a lab that has their packages."""
+
+from typing import Final
+
+from harness.cluster import NODES, Cluster
+
+# The packages have started a cluster of one on each node; an orderly stop of it would take 20 s.
+_FORGET: Final = """set -e
+systemctl kill --signal=KILL pacemaker corosync || true  # they may not be running
+systemctl stop pacemaker corosync
+rm -rf /var/lib/pacemaker/cib/* /var/lib/corosync/*
+"""
+_COROSYNC: Final = """totem {{
+    version: 2
+    cluster_name: bench
+}}
+quorum {{
+    provider: corosync_votequorum
+}}
+logging {{
+    to_syslog: yes
+}}
+nodelist {{
+{nodes}}}
+"""
+_NODE: Final = """    node {{
+        name: {name}
+        nodeid: {number}
+        ring0_addr: {address}
+    }}
+"""
+
+
+def reset_pacemaker(cluster: Cluster) -> None:
+    """End the daemons on all nodes, and delete their state."""
+    cluster.everywhere("sh", "-c", _FORGET)
+
+
+def start_pacemaker(cluster: Cluster) -> None:
+    """Start a cluster of three nodes with an empty configuration. It has no coordinator yet on return."""
+    address = cluster.lab.state.address
+    nodes = "".join(_NODE.format(name=node, number=number, address=address(node))
+                    for number, node in enumerate(NODES, 1))
+    reset_pacemaker(cluster)
+    for node in NODES:
+        cluster.lab.write(node, "/etc/corosync/corosync.conf", _COROSYNC.format(nodes=nodes))
+    cluster.everywhere("systemctl", "start", "corosync", "pacemaker")
