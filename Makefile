@@ -14,12 +14,17 @@ HOST_PACKAGES := \
 	nftables openipmi pybuild-plugin-pyproject python3-all python3-click python3-cryptography \
 	python3-dbus-fast python3-dbus-next python3-dev python3-docutils python3-msgpack python3-pyroute2 \
 	libsystemd-dev python3-dateutil python3-h11 python3-psycopg2 python3-redis python3-tabulate resource-agents \
+	python3-prometheus-client \
 	python3-pexpect python3-pystemd python3-setuptools python3-uvloop python3-venv systemd-container
 
 # Only the package and real nodes need these, so a user who is not root can run the other tests without them.
 NODE_PACKAGES := \
 	debhelper debian-archive-keyring devscripts dh-python lintian mmdebstrap nftables pybuild-plugin-pyproject \
 	libsystemd-dev python3-psycopg2 python3-redis systemd-container
+# Large packages for the tests that make check leaves out.
+FULL_PACKAGES := \
+	ansible-core chromium chromium-driver fish graphviz openssh-client prometheus python3-build python3-installer \
+	python3-selenium python3-wheel rpm rpmlint zsh
 IS_ROOT := $(filter 0,$(shell id -u))
 
 .PHONY: help demo check check-fast soak soak-scenarios deb setup bench-generator bench-compaction bench-failover bench-log bench-ordering bench-planner conformance faults faults-crowd faults-log faults-phases faults-survival clean
@@ -55,10 +60,10 @@ check: setup ## the CI run: all tests that need no nodes, with reduced sweeps, a
 	@if tools/can-boot 2>/dev/null; then packaging/build-deb $(BUILD) && $(RUN_TIERS) thinned-rest smoke thinned-scenarios; \
 	else $(TIER) thinned,smoke; fi
 
-check-full: containers setup deb ## the whole suite, which consists of the next four shards (two hours or more)
+check-full: containers setup-full deb ## the whole suite, which consists of the next four shards (two hours or more)
 	@$(RUN_TIERS) $(SHARDS)
 
-check-no-nodes: containers setup ## shard: every test that boots no node, with all sweep values and seeds
+check-no-nodes: containers setup-full ## shard: every test that boots no node, with all sweep values and seeds
 	@$(TIER) no-nodes
 
 check-trixie: containers setup deb ## shard: the tests on the shared lab of Debian 13
@@ -67,7 +72,7 @@ check-trixie: containers setup deb ## shard: the tests on the shared lab of Debi
 check-bookworm: containers setup deb ## shard: the tests on the shared lab of Debian 12
 	@$(TIER) bookworm
 
-check-own-labs: containers setup deb ## shard: the test modules that boot their own lab
+check-own-labs: containers setup-full deb ## shard: the test modules that boot their own lab
 	@$(TIER) own-labs
 
 # Not part of check-full, because Debian unstable changes without a commit of ours.
@@ -171,6 +176,13 @@ bench-failover: charts deb ## measure failovers, promotions and planned moves, c
 bench-log: charts ## compare the built-in log with etcd: throughput, latency, and downtime after a leader crash (3 minutes)
 	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.log --output $(BUILD)/bench
 
+# make bench-status KEYS=status,lease UNITS=100 measures only these two of status, scrape, lease, status_vs_pcs and
+# simulation, with fewer units.
+.PHONY: bench-status
+bench-status: host deb ## measure status and a scrape with 1,000 units, status against pcs, and simulate (some minutes)
+	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.status --keys "$(KEYS)" --units $(UNITS) --output $(BUILD)/bench \
+		$(if $(ROUNDS),--rounds $(ROUNDS))
+
 .PHONY: bench-fence
 bench-fence: host ## measure the time that synod-fenced adds to a fence agent, and its memory (20 seconds)
 	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.fence --output $(BUILD)/bench $(if $(ROUNDS),--rounds $(ROUNDS))
@@ -244,6 +256,10 @@ faults-phases: host deb ## inject every fault in every phase of a dependency, on
 	@PYTHONPATH=src:tools $(PYTHON) -B -m faults.phases --faults "$(PHASE_FAULTS)" --deb $(BUILD)/synod_*_all.deb --output $(BUILD)/faults-phases
 
 setup: charts $(VENV)/.ready ## install the host packages and create the tests' virtual environment
+
+.PHONY: setup-full
+setup-full: setup
+	@tools/host-setup $(FULL_PACKAGES)
 
 .PHONY: host
 host:
