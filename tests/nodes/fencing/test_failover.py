@@ -7,6 +7,7 @@ Without a fence device, a lost node's units move once its lease and its watchdog
 import os
 import signal
 import time
+from base64 import b64decode
 from collections.abc import Callable, Iterator
 
 import pytest
@@ -14,6 +15,7 @@ import pytest
 from harness.cluster import NODES, Cluster, join_all
 from harness.witness.stamps import Copy, copies, install, overlaps
 from synod.lab.cluster import Lab
+from synod.model.snapshot import decode_state
 from tests.nodes.conftest import LABS, RELEASES, deb
 
 pytestmark = [pytest.mark.system, pytest.mark.smoke]
@@ -109,7 +111,16 @@ def lead_from(cluster: Cluster, wanted: Callable[[str], bool]) -> None:
             return
         cluster.ok(leader(cluster), "systemctl", "restart", "synod.service")
         cluster.settle()
+        cluster.wait(lambda: are_watchdogs_announced(cluster), "the new agent has announced its watchdog")
     raise AssertionError("leadership does not move")
+
+
+def are_watchdogs_announced(cluster: Cluster) -> bool:
+    """A restarted agent is online a moment earlier. A power loss in between needs confirm-off."""
+    status, data = cluster.ask("node1", "state")
+    if status:
+        return False
+    return all(row.has_watchdog for row in decode_state(b64decode(data["image"])).nodes.values())
 
 
 @pytest.mark.parametrize("is_leading", [False, True])
