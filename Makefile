@@ -10,7 +10,7 @@ PYTEST := $(VENV)/bin/python -B -m pytest -q -p no:cacheprovider
 
 HOST_PACKAGES := \
 	build-essential dbus dbus-daemon debhelper debian-archive-keyring devscripts dh-python dpkg-dev \
-	e2fsprogs etcd-server fence-agents git groff-base ipmitool iproute2 lintian man-db mmdebstrap \
+	e2fsprogs etcd-server fence-agents git groff-base ipmitool iproute2 libfaketime lintian man-db mmdebstrap \
 	nftables openipmi pybuild-plugin-pyproject python3-all python3-click python3-cryptography \
 	python3-dbus-fast python3-dbus-next python3-dev python3-docutils python3-msgpack python3-pyroute2 \
 	libsystemd-dev python3-dateutil python3-h11 python3-psycopg2 python3-redis python3-tabulate resource-agents \
@@ -20,7 +20,7 @@ HOST_PACKAGES := \
 # Only the package and real nodes need these, so a user who is not root can run the other tests without them.
 NODE_PACKAGES := \
 	debhelper debian-archive-keyring devscripts dh-python lintian mmdebstrap nftables pybuild-plugin-pyproject \
-	libsystemd-dev python3-psycopg2 python3-redis systemd-container
+	libfaketime libsystemd-dev python3-psycopg2 python3-redis systemd-container
 # Large packages for the tests that make check leaves out.
 FULL_PACKAGES := \
 	ansible-core chromium chromium-driver fish graphviz openssh-client prometheus python3-build python3-installer \

@@ -70,6 +70,7 @@ def test_all_pages_are_there() -> None:
         "cockpit-synod.7.rst",
         "fence_synod_lab.8.rst", "fencectl.1.rst",
         "org.synod1.5.rst", "org.synod1.Fence.5.rst", "synod-address@.service.8.rst",
+        "synod-analyze.7.rst",
         "synod-corosync.7.rst", "synod-dependency.7.rst", "synod-differences.7.rst",
         "synod-event@.service.8.rst", "synod-events.7.rst", "synod-exporter.8.rst", "synod-fenced.8.rst",
         "synod-from-keepalived.7.rst", "synod-from-pacemaker.7.rst", "synod-generator.8.rst",

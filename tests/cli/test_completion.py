@@ -51,7 +51,8 @@ def complete(tmp_path: Path, root: Path) -> Complete:
 
 def test_every_verb_is_offered(complete: Complete) -> None:
     assert sorted(complete("synodctl ")) == sorted(name for _, names in GROUPS for name in names)
-    lists = ["list-nodes", "list-units", "list-tickets", "list-tokens", "list-sites", "list-locks"]
+    lists = ["list-nodes", "list-units", "list-tickets", "list-dependencies"]
+    lists += ["list-tokens", "list-sites", "list-locks"]
     assert complete("synodctl list-") == lists
     assert complete("synodctl log ") == ["check", "dump", "migrate"]
 

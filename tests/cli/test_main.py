@@ -83,6 +83,8 @@ QUERIES = {
     ("list-units",): ("list-units", {}, []),
     ("list-nodes",): ("list-nodes", {}, []),
     ("list-tokens",): ("list-tokens", {}, []),
+    ("list-dependencies",): ("list-dependencies", {}, []),
+    ("dot",): ("list-dependencies", {}, []),
     ("list-locks",): ("list-locks", {}, []),
     ("list-sites",): ("list-sites", {}, []),
     ("list-tickets",): ("list-tickets", {}, []),

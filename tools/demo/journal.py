@@ -9,13 +9,14 @@ from typing import Final
 from demo.record import Change, Gap, Mark, Moment, Step
 from harness.witness import journal
 from synod.base.messages import MessageId
+from synod.host import unit_messages
 
 _STEPS: Final = {
-    journal.STARTING: Step.STARTING,
-    journal.STARTED: Step.STARTED,
-    journal.STOPPING: Step.STOPPING,
-    journal.STOPPED: Step.STOPPED,
-    journal.FAILED: Step.FAILED,
+    unit_messages.STARTING: Step.STARTING,
+    unit_messages.STARTED: Step.STARTED,
+    unit_messages.STOPPING: Step.STOPPING,
+    unit_messages.STOPPED: Step.STOPPED,
+    unit_messages.FAILED: Step.FAILED,
 }
 _CHANGES: Final = {
     MessageId.NODE_LOST.value: Change.LOST,
@@ -44,20 +45,20 @@ def marks_command(place: Path, since: int) -> tuple[str, ...]:
 
 def moments(node: str, text: str) -> list[Moment]:
     """Read what ``moments_command`` printed on behalf of a node."""
-    return [Moment(usec=journal.stamp(entry), node=node, unit=entry["UNIT"], step=_step(entry))
+    return [Moment(usec=unit_messages.stamp(entry), node=node, unit=entry["UNIT"], step=_step(entry))
             for entry in journal.entries(text)]
 
 
 def messages(text: str, since: int) -> list[str]:
     """Read the texts that ``messages_command`` printed, from ``since`` on."""
     return [str(entry.get("MESSAGE", "")) for entry in journal.entries(text)
-            if journal.stamp(entry) >= since]
+            if unit_messages.stamp(entry) >= since]
 
 
 def marks(text: str) -> list[Mark]:
     """Read what ``marks_command`` printed on behalf of any node."""
     found = [(entry, _ON_A_NODE.fullmatch(entry["MESSAGE"])) for entry in journal.entries(text)]
-    return [Mark(usec=journal.stamp(entry), node=said["node"], change=_CHANGES[entry["MESSAGE_ID"]],
+    return [Mark(usec=unit_messages.stamp(entry), node=said["node"], change=_CHANGES[entry["MESSAGE_ID"]],
                  reason=said["reason"])
             for entry, said in found if said is not None]
 
@@ -74,4 +75,4 @@ def _step(entry: dict[str, str]) -> Step:
     step = _STEPS[entry["MESSAGE_ID"]]
     if step is Step.FAILED and entry.get("JOB_RESULT") == "dependency":
         return Step.REFUSED
-    return Step.SKIPPED if journal.is_skipped(entry) else step
+    return Step.SKIPPED if unit_messages.is_skipped(entry) else step

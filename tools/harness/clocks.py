@@ -5,11 +5,17 @@ import shutil
 from pathlib import Path
 from typing import Final
 
-from harness.cluster import Cluster
+from harness.cluster import UNIT_DIRECTORY, Cluster
 from synod.lab.process import LabError
 
 LIBRARY: Final = next(Path("/usr/lib").glob("*/faketime/libfaketime.so.1"), None)
 _COPY: Final = "/usr/local/lib/libfaketime.so"
+_SLEEP_WITH_SELECT: Final = (
+    "import functools, select, time; time.sleep = functools.partial(select.select, (), (), ())\n"
+)
+"""With libfaketime 0.9.10, time.sleep() raises EINVAL. The agent calls it when it waits for a program."""
+_NO_SOCKET_OPTIONS: Final = "SystemCallFilter=~setsockopt:0"
+"""The call succeeds without an effect."""
 
 
 def shift_agent_clock(cluster: Cluster, node: str, offset: str) -> None:
@@ -21,5 +27,19 @@ def shift_agent_clock(cluster: Cluster, node: str, offset: str) -> None:
     # Otherwise Python's threads spin, and the agent stalls for seconds: findings/libfaketime-timed-waits.sh
     variables += " FAKETIME_FORCE_MONOTONIC_FIX=0"
     cluster.write_units({"synod.service.d/clock.conf": f"[Service]\nEnvironment={variables}\n"}, [node])
-    # With libfaketime 0.9.10, time.sleep() raises EINVAL. A starting agent sometimes calls it.
+    cluster.lab.write(node, "/usr/lib/python3/dist-packages/faketime.pth", _SLEEP_WITH_SELECT)
     cluster.wait(lambda: cluster.systemctl(node, "restart", "synod.service") == 0, f"{node}'s agent starts")
+
+
+def shift_journal_clock(cluster: Cluster, node: str, offset: str) -> None:
+    """Like shift_agent_clock(), and give the node's journal the same offset. The node boots again."""
+    shift_agent_clock(cluster, node, offset)
+    shifted = cluster.path(node, f"{UNIT_DIRECTORY}/synod.service.d/clock.conf").read_text()
+    # With SO_TIMESTAMP, the kernel would add the true time to each message.
+    files = {
+        "systemd-journald.service.d/clock.conf": f"{shifted}SystemCallFilter=\n{_NO_SOCKET_OPTIONS}\n",
+        "systemd-journald.socket.d/clock.conf": "[Socket]\nTimestamping=off\n",
+    }
+    cluster.write_units(files, [node])
+    cluster.lab.kill(node)
+    cluster.lab.boot(node)

@@ -8,6 +8,7 @@ from typing import Final
 from harness.cluster import Cluster
 from harness.witness import journal
 from synod.base.errors import SynodError
+from synod.host import unit_messages
 
 TIMED: Final = ("bash", "-c", 'echo "${EPOCHREALTIME/[.,]/}"; exec "$@" >&2', "bash")
 """Prints the time in microseconds, and executes its arguments."""
@@ -35,11 +36,11 @@ def jobs(entries: Iterable[dict[str, str]], units: Sequence[str], begin: int) ->
     Raises SynodError if the journal entries from ``begin`` on lack a job, or show another order.
     """
     times: Mapping[tuple[str, str], int] = {
-        (one["UNIT"], one.get("MESSAGE_ID", "")): journal.stamp(one)
-        for one in entries if journal.stamp(one) >= begin
+        (one["UNIT"], one.get("MESSAGE_ID", "")): unit_messages.stamp(one)
+        for one in entries if unit_messages.stamp(one) >= begin
     }  # fmt: skip
-    expected = [("stop", unit, journal.STOPPING, journal.STOPPED) for unit in reversed(units)]
-    expected += [("start", unit, journal.STARTING, journal.STARTED) for unit in units]
+    expected = [("stop", unit, unit_messages.STOPPING, unit_messages.STOPPED) for unit in reversed(units)]
+    expected += [("start", unit, unit_messages.STARTING, unit_messages.STARTED) for unit in units]
     found: list[Job] = []
     for verb, unit, first, last in expected:
         job = Job(text=f"{verb} {unit}", begin=times.get((unit, first), 0), end=times.get((unit, last), 0))

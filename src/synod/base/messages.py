@@ -15,6 +15,11 @@ PRIORITY_WARNING: Final = 4
 PRIORITY_NOTICE: Final = 5
 PRIORITY_INFO: Final = 6
 
+STREAM_PEER: Final = "SYNOD_STREAM_PEER"
+"""The field with the peer whose stream is lost, or is back. ``synodctl plot`` reads it."""
+STREAM_SILENCE: Final = "SYNOD_SILENCE_USEC"
+"""The field with the time since the last data arrived. Only the record of a loss has it."""
+
 
 class MessageId(StrEnum):
     """The MESSAGE_ID= of each kind of event.

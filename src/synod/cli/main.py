@@ -58,6 +58,16 @@ LATER: Final[Mapping[str, tuple[str, str]]] = {
         "synod.cli.verbs.why:why",
         "Explain why a unit runs where it does, or why it is not running, node by node.",
     ),
+    "list-dependencies": (
+        "synod.cli.verbs.analyze.commands:list_dependencies",
+        "Show the units that a unit requires or wants, and where they run.",
+    ),
+    "dot": ("synod.cli.verbs.analyze.commands:dot", "Print the dependency graph for Graphviz."),
+    "critical-chain": (
+        "synod.cli.verbs.analyze.commands:critical_chain",
+        "Show for which units a start has waited, and how long each took.",
+    ),
+    "plot": ("synod.cli.verbs.analyze.commands:plot", "Draw a start or a failover across the nodes as SVG."),
     "plan": (
         "synod.cli.verbs.files.plan:plan",
         "Show which units would start, stop or move if the unit files were installed.",
@@ -162,6 +172,7 @@ GROUPS: Final = (
         ("status", "list-nodes", "list-units", "list-tickets", "show", "why", "bounds", "quorum"),
     ),
     ("Problems", ("monitor", "history", "report", "is-healthy", "metrics", "acknowledge", "reset-failed")),
+    ("Analysis", ("list-dependencies", "dot", "critical-chain", "plot")),
     ("Units", ("start", "stop", "restart", "move", "adopt")),
     (
         "Nodes",

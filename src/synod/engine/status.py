@@ -26,6 +26,7 @@ from synod.model import adoption
 from synod.model.attributes import PROPERTIES, inhibit_max_usec, value_of
 from synod.model.commands import NodeState, RequestedRole
 from synod.model.rows import NodeRow, Row
+from synod.model.spec import UNIT_LISTS
 from synod.model.tickets import Ticket
 from synod.planner.whatif.explain import as_data
 
@@ -107,6 +108,17 @@ def iterate_units(node: Node) -> Iterator[Json]:
 def has_current_state(node: Node) -> bool:
     """Whether the node follows the log of a quorum, so that it knows the present state of the cluster."""
     return node.log_core.quorate and node.view.is_current and not node.trouble
+
+
+def list_dependencies(node: Node) -> list[Json]:
+    """Like list_units(), and add ``dependencies``: the units that each key, such as BindsTo, names."""
+    rows = [row for _, row in sorted(node.state.rows.items()) if row.reports or row.grants]
+    return [describe_unit(node, row) | {"dependencies": _dependencies(row)} for row in rows]
+
+
+def _dependencies(row: Row) -> Json:
+    lists = {field: getattr(row.spec, field, ()) for field in UNIT_LISTS}
+    return {field.title().replace("_", ""): list(units) for field, units in lists.items() if units}
 
 
 def list_tickets(node: Node) -> list[Json]:

@@ -134,7 +134,7 @@ class JournalHandler(logging.Handler):
         self._journal = journal
 
     def emit(self, record: logging.LogRecord) -> None:
-        """Write one record."""
+        """Write one record, with the SYNOD_ fields in its ``extra``."""
         self._journal.send(
             self.format(record),
             priority=_priority(record.levelno),
@@ -142,6 +142,7 @@ class JournalHandler(logging.Handler):
             CODE_LINE=record.lineno,
             CODE_FUNC=record.funcName,
             SYNOD_LOGGER=record.name,
+            **{name: value for name, value in vars(record).items() if name.startswith("SYNOD_")},
         )
 
 

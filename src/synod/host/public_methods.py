@@ -5,7 +5,7 @@ from typing import Final
 
 QUERIES: Final = (
     "status", "list-nodes", "list-units", "list-tickets", "list-locks", "bounds", "show", "why", "quorum",
-    "list-sites", "history", "metrics",
+    "list-sites", "list-dependencies", "history", "metrics",
 )  # fmt: skip
 """Open to all users."""
 

@@ -136,6 +136,8 @@ class StreamPool:
         self._parents: Collection[NodeName] = ()
         self._is_idle = False
         self._streams: dict[NodeName, Stream] = {}
+        self.last_arrivals: dict[NodeName, float] = {}
+        """For each peer, the loop time of the last data on the stream that has ended last."""
         self._unconfirmed: dict[NodeName, list[Connection]] = {}
         self._dialers: dict[NodeName, list[Dialer]] = {}
         """For each wanted peer with a known address, the dialer of each link."""
@@ -554,6 +556,7 @@ class StreamPool:
             self._streams[peer].detach(connection)
         if is_last:
             del self._streams[peer]
+            self.last_arrivals[peer] = connection.arrived
             for pending in self._pending_dials(peer):
                 if not pending.is_confirmed:
                     pending.close(reason)  # the peer would add it to the stream that has ended here

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 import pytest
 
 from harness.cluster import Cluster
-from harness.witness.journal import STOPPED, STOPPING
+from synod.host.unit_messages import STOPPED, STOPPING
 
 pytestmark = pytest.mark.system
 

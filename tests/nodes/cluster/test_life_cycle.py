@@ -9,7 +9,7 @@ import pytest
 
 from harness.builds import DPKG_INSTALL, copy_packages
 from harness.cluster import NODES, Cluster
-from harness.witness.journal import STARTED, STOPPED, STOPPING
+from synod.host.unit_messages import STARTED, STOPPED, STOPPING
 from tests.nodes.conftest import ONE_RELEASE, deb
 
 pytestmark = pytest.mark.system

@@ -6,8 +6,8 @@ from base64 import b64decode
 import pytest
 
 from harness.cluster import Cluster
-from harness.witness.journal import STARTED, STOPPED
 from synod.base.ids import UnitName
+from synod.host.unit_messages import STARTED, STOPPED
 from synod.model.snapshot import decode_state
 
 pytestmark = pytest.mark.system

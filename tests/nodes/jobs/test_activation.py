@@ -8,7 +8,7 @@ from itertools import pairwise
 import pytest
 
 from harness.cluster import NODES, Cluster
-from harness.witness.journal import STARTED, STARTING
+from synod.host.unit_messages import STARTED, STARTING
 
 pytestmark = pytest.mark.system
 

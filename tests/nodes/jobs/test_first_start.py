@@ -4,7 +4,7 @@
 import pytest
 
 from harness.cluster import NODES, Cluster
-from harness.witness.journal import STARTING
+from synod.host.unit_messages import STARTING
 
 pytestmark = pytest.mark.system
 

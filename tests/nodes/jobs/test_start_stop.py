@@ -6,7 +6,7 @@ import json
 import pytest
 
 from harness.cluster import NODES, Cluster
-from harness.witness.journal import STARTED, STOPPED, STOPPING
+from synod.host.unit_messages import STARTED, STOPPED, STOPPING
 
 pytestmark = [pytest.mark.system, pytest.mark.smoke]
 

@@ -12,7 +12,7 @@ from harness.disk import attach, loop_device
 from harness.examples.document import COPY, copy_examples, following, read_blocks
 from harness.examples.pairs import PAIRS
 from harness.witness.copies import overlaps
-from harness.witness.journal import STARTING
+from synod.host.unit_messages import STARTING
 from tests.nodes.applications import test_groups
 from tests.nodes.conftest import deb
 from tests.nodes.operations import test_ansible

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from harness.cluster import NODES, Cluster
-from harness.witness.journal import STARTED, STOPPED, STOPPING
+from synod.host.unit_messages import STARTED, STOPPED, STOPPING
 from tests.nodes.conftest import ONE_RELEASE
 
 pytestmark = pytest.mark.system

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 import pytest
 
 from harness.cluster import NODES, Cluster, at_once, boot, join_all
-from harness.witness.journal import STARTED, STOPPED
+from synod.host.unit_messages import STARTED, STOPPED
 from tests.nodes.conftest import ONE_RELEASE, deb
 
 pytestmark = pytest.mark.system

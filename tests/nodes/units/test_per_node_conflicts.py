@@ -6,7 +6,7 @@ import subprocess
 import pytest
 
 from harness.cluster import Cluster
-from harness.witness.journal import STARTING, STOPPED
+from synod.host.unit_messages import STARTING, STOPPED
 
 pytestmark = pytest.mark.system
 

@@ -6,7 +6,7 @@ import time
 import pytest
 
 from harness.cluster import Cluster
-from harness.witness.journal import STARTED
+from synod.host.unit_messages import STARTED
 from tests.nodes.conftest import ONE_RELEASE, SPARES
 
 pytestmark = [pytest.mark.system, ONE_RELEASE]

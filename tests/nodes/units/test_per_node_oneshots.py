@@ -4,7 +4,7 @@
 import pytest
 
 from harness.cluster import Cluster
-from harness.witness.journal import STARTED, STARTING
+from synod.host.unit_messages import STARTED, STARTING
 
 pytestmark = pytest.mark.system
 

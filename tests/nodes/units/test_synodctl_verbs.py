@@ -8,7 +8,7 @@ from textwrap import dedent
 import pytest
 
 from harness.cluster import NODES, Cluster
-from harness.witness.journal import STARTED, STARTING, STOPPED, STOPPING
+from synod.host.unit_messages import STARTED, STARTING, STOPPED, STOPPING
 from tests.nodes.conftest import ONE_RELEASE, ROOT
 
 pytestmark = [pytest.mark.system, ONE_RELEASE]

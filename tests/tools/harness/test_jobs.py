@@ -4,8 +4,8 @@
 import pytest
 
 from harness.jobs import jobs, waits
-from harness.witness.journal import STARTED, STARTING, STOPPED, STOPPING
 from synod.base.errors import SynodError
+from synod.host.unit_messages import STARTED, STARTING, STOPPED, STOPPING
 
 
 def entries(unit: str, *seconds: int) -> list[dict[str, str]]:

@@ -12,6 +12,7 @@ from bench.scale.testbed import POLL_SEC, SERF_UNIT, Testbed
 from harness.cluster import Cluster, at_once, clock
 from harness.results import OURS, Measure
 from harness.witness import journal
+from synod.host import unit_messages
 
 _PAUSE_SEC: Final = (1.0, 3.0)
 """The range of the pause before a power loss, so that losses fall at any phase of heartbeats and probes."""
@@ -96,5 +97,5 @@ def _read(cluster: Cluster, node: str, begin: int) -> list[Record]:
     """Return the records of both systems from ``begin`` on. A sync of the journal would delay commits."""
     units = (f"_SYSTEMD_UNIT={unit}" for unit in ("synod.service", SERF_UNIT))
     text = cluster.ok(node, "journalctl", "--output=json", f"--since=@{begin // 1_000_000}", *units)
-    return [Record((journal.stamp(entry) - begin) / 1e6, str(entry["MESSAGE"]))
-            for entry in journal.entries(text) if journal.stamp(entry) >= begin]
+    return [Record((unit_messages.stamp(entry) - begin) / 1e6, str(entry["MESSAGE"]))
+            for entry in journal.entries(text) if unit_messages.stamp(entry) >= begin]

@@ -9,10 +9,11 @@ from dataclasses import dataclass
 from typing import Final
 
 from demo.record import Change, Command, Mark, Moment, Request, Step
-from demo.timeline import lanes, svg
+from demo.timeline import lanes
 from demo.timeline.lanes import Segment, Span
 from demo.timeline.palette import BOLD, FONT, LEFT, RIGHT, UNITS
 from harness.witness.silence import Silence
+from synod.cli.verbs.analyze import svg
 
 ROW: Final = 19.0
 UNIT: Final = 22.0

@@ -3,7 +3,7 @@
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
-from typing import Final, TypeVar
+from typing import TypeVar
 
 from demo.record import Change, Mark, Moment, Step
 
@@ -111,15 +111,6 @@ def _is_free(row: int, box: Box, before: Iterable[tuple[Box, int]]) -> bool:
         if place > row and other.is_crossed_by(box.stem):
             return False
     return True
-
-
-def ticks(seconds: float, most: int) -> list[float]:
-    """Return round numbers of seconds from 0 up to ``seconds``: at least one, at most ``most``."""
-    step: float = next(size for size in _STEPS if seconds / size < most)
-    return [round(number * step, 3) for number in range(int(seconds / step) + 1)]
-
-
-_STEPS: Final = tuple(mantissa * 10.0**exponent for exponent in range(-3, 6) for mantissa in (1, 2, 5))
 
 
 def _segment(begin: Moment, end: int) -> Segment:

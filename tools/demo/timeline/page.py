@@ -10,10 +10,11 @@ from dataclasses import dataclass
 from typing import Final
 
 from demo.record import OUTSIDE, Change, Gap, Mark, Moment, Recording, Scenario
-from demo.timeline import bars, lanes, svg
+from demo.timeline import bars, lanes
 from demo.timeline.bars import Window
 from demo.timeline.lanes import Segment, Span
 from demo.timeline.palette import DEFINITIONS, FONT, LEFT, LINE, MARGIN, RIGHT, STYLE, WIDTH, legend
+from synod.cli.verbs.analyze import svg
 
 _PAD: Final = 4.0
 _TICKS_MAX: Final = 12
@@ -202,7 +203,7 @@ def _evidence(window: Window, gaps: Sequence[Gap], top: float, bottom: float) ->
 
 def _grid(window: Window, origin: int, top: float, bottom: float) -> list[str]:
     elements = []
-    for seconds in lanes.ticks((window.end - origin) / 1e6, _TICKS_MAX):
+    for seconds in svg.ticks((window.end - origin) / 1e6, _TICKS_MAX):
         x = window.x(origin + round(seconds * 1e6))
         elements += [svg.line(x, top, x, bottom + 3, "grid"),
                      svg.text(x, bottom + 15, f"{seconds:g} s", "axis")]

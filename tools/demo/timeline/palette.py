@@ -3,7 +3,7 @@
 
 from typing import Final
 
-from demo.timeline import svg
+from synod.cli.verbs.analyze import svg
 
 WIDTH: Final = 1180.0
 LEFT: Final = 96.0

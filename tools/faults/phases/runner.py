@@ -17,6 +17,7 @@ from faults.phases.checks import DOWN, STARTING, STOPPING_NOW, UP, Answer, Outco
 from harness.cluster import Cluster, at_once
 from harness.witness import journal
 from synod.base.errors import SynodError
+from synod.host import unit_messages
 from synod.lab import process
 
 Roles = dict[cells.Phase, tuple[str, ...]]
@@ -24,8 +25,9 @@ Typed = dict[cells.Phase, list[Future[Answer]]]
 
 UNITS: Final = {phase.unit(role): (phase, role) for phase in PHASES for role in ALL}
 _STATES: Final = {
-    journal.STARTING: STARTING, journal.STARTED: UP, journal.STOPPING: STOPPING_NOW, journal.STOPPED: DOWN,
-    journal.INACTIVE: DOWN, journal.ENDED: DOWN, journal.FAILED: DOWN,
+    unit_messages.STARTING: STARTING, unit_messages.STARTED: UP, unit_messages.STOPPING: STOPPING_NOW,
+    unit_messages.STOPPED: DOWN, unit_messages.INACTIVE: DOWN, unit_messages.ENDED: DOWN,
+    unit_messages.FAILED: DOWN,
 }  # fmt: skip
 _TEMPLATES: Final = tuple(f"synod-{name}@*" for name in ("gate", "await", "hold", "mirror", "bound"))
 _ANSWER_SEC: Final = 60.0
@@ -250,8 +252,8 @@ class Runner:
         for node in dict.fromkeys(HOMES.values()):
             text = self._cluster.read_journal(node, journal.reader, int(since * 1e6), *matches)
             for entry in journal.entries(text):
-                (phase, role), when = UNITS[entry["UNIT"]], journal.stamp(entry) / 1e6
-                if HOMES[role] == node and when >= since and not journal.is_skipped(entry):
+                (phase, role), when = UNITS[entry["UNIT"]], unit_messages.stamp(entry) / 1e6
+                if HOMES[role] == node and when >= since and not unit_messages.is_skipped(entry):
                     found[phase].append(Step(when=when, role=role, state=_STATES[entry["MESSAGE_ID"]]))
         return found
 

@@ -2,7 +2,7 @@
 """Builds journalctl commands for the journal on a node's disk, and parses their output.
 
 The journal can be read while the node is off. PID 1 timestamps its own messages, so their order does not
-depend on when journald processed them. The message ids are those of systemd (sd-messages.h).
+depend on when journald processed them.
 """
 
 import json
@@ -11,23 +11,12 @@ from pathlib import Path
 from typing import Final
 
 from harness.witness.copies import Event, Step
+from synod.host.unit_messages import ENDED, INACTIVE, STARTED, STARTING, STOPPED, is_skipped, stamp
 from synod.lab import machine
 from synod.lab.state import LabState
 
-STARTING: Final = "7d4958e842da4a758f6c1cdc7b36dcc5"
-STARTED: Final = "39f53479d3a045ac8e11786248231fbf"
-STOPPING: Final = "de5b426a63be47a7b6ac3eaac82e2f6f"
-STOPPED: Final = "9d1aaa27d60140bd96365438aad20286"
-FAILED: Final = "be02cf6855d2428ba40df7e9d022f03d"
-INACTIVE: Final = "7ad2d189f7e94e70a38c781354912448"
-"""With success; no job asked for it."""
-ENDED: Final = "d9b373ed55a64feb8242e02dbe79a49c"
-"""Inactive or failed, with a result."""
-
 _STEPS: Final = {STARTING: Step.STARTING, STARTED: Step.ACTIVE, STOPPED: Step.GONE, INACTIVE: Step.GONE,
                  ENDED: Step.GONE}
-_SKIPPED: Final = (" was skipped because ", " skipped, unmet condition ", " skipped, no trigger condition ")
-"""The first text is that of systemd 252, and the others are those of 257.13."""
 _LAST_LINES: Final = 20
 
 
@@ -71,13 +60,3 @@ def events(node: str, text: str) -> list[Event]:
 def entries(text: str) -> list[dict[str, str]]:
     """Read what a ``reader`` printed."""
     return [json.loads(line) for line in text.splitlines() if line.startswith("{")]
-
-
-def stamp(entry: dict[str, str]) -> int:
-    """Return when a message was written, by its writer's own word if there is one."""
-    return int(entry.get("_SOURCE_REALTIME_TIMESTAMP") or entry["__REALTIME_TIMESTAMP"])
-
-
-def is_skipped(entry: dict[str, str]) -> bool:
-    """Return whether a start job found its conditions unmet: only the text tells it from a start."""
-    return entry["MESSAGE_ID"] == STARTED and any(text in entry["MESSAGE"] for text in _SKIPPED)

@@ -51,6 +51,7 @@ Params = Mapping[str, Json]
 WAITER_VERBS: Final = ("place", "want", "release", "reload", "drain", "unmanaged")
 _LISTS: Final = {
     "list-nodes": views.list_nodes, "list-tickets": views.list_tickets, "list-sites": views.list_sites,
+    "list-dependencies": views.list_dependencies,
 }  # fmt: skip
 
 
@@ -306,7 +307,7 @@ class Handlers:
                 )
             case (
                 "status" | "list-nodes" | "list-units" | "list-tickets" | "list-tokens" | "show" | "why"
-                | "bounds" | "quorum" | "list-sites"
+                | "bounds" | "quorum" | "list-sites" | "list-dependencies"
             ):  # fmt: skip
                 await self._view(client, self._agent.require_member(), method, params)
             case "state" | "daemon-reload" | "times":

@@ -15,8 +15,9 @@ from typing import Final, Protocol
 from synod.agent.member.membership import Member
 from synod.base.codec import MalformedError, TooLargeError
 from synod.base.ids import NodeName
+from synod.base.messages import STREAM_PEER, STREAM_SILENCE
 from synod.base.refusals import Refusals
-from synod.base.usec import USEC_PER_MSEC
+from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
 from synod.engine.protocol.codec import decode_message, encode_message
 from synod.engine.protocol.effects import Connect, SetStreams
 from synod.engine.protocol.events import CopyRefused, Event, PeerConnected, PeerLost, Received
@@ -82,6 +83,7 @@ class Streams:
         self.watch: Watch | None = None
         self._receivers: dict[int, Callable[[NodeName, bytes], None]] = {}
         self._listeners: list[Callable[[NodeName], None]] = []
+        self._interrupted: set[NodeName] = set()
         self.was_accepted = False
         """Whether a peer has ever had a stream to this agent."""
         self.on_failure: Callable[[NodeName], None] = lambda _: None
@@ -256,6 +258,9 @@ class Streams:
         self.was_accepted = True
         member, kind = self._members[peer], self._pool.kind_of(peer)
         assert kind is not None
+        if peer in self._interrupted:
+            self._interrupted.remove(peer)
+            _logger.info("Connected to '%s' again.", peer, extra={STREAM_PEER: peer})
         for listener in self._listeners:
             listener(peer)
         if self.watch is not None:
@@ -285,7 +290,10 @@ class Streams:
             is_routine = reason == CLOSED_BY_PEER or reason.endswith(UNWANTED)
             _logger.log(logging.DEBUG if is_routine else logging.INFO, "Stream to '%s' %s.", peer, reason)
         else:
-            _logger.info("Stream to '%s' lost: %s", peer, reason)
+            silence_sec = asyncio.get_running_loop().time() - self._pool.last_arrivals[peer]
+            fields = {STREAM_PEER: peer, STREAM_SILENCE: round(silence_sec * USEC_PER_SEC)}
+            _logger.info("Stream to '%s' lost: %s", peer, reason, extra=fields)
+            self._interrupted.add(peer)
             self.on_failure(peer)
         self._feed(PeerLost(peer=peer, is_silent=reason.startswith(SILENCE), is_hung=reason.endswith(HUNG)))
         if self.watch is not None:

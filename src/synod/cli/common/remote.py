@@ -25,7 +25,7 @@ _READS_INPUT: Final = ("join", "site", "group", "lock", "lab")
 """For other verbs, ssh must not consume the input of the script that has called synodctl."""
 _CHANGES_NOTHING: Final = (
     *QUERIES, "monitor", "get-attribute", "list-tokens", "plan", "cat", "cat-config", "verify",
-    "check-attribute", "inventory",
+    "check-attribute", "inventory", "dot", "critical-chain", "plot",
 )  # fmt: skip
 
 

@@ -107,6 +107,8 @@ class Connection(asyncio.Protocol):
         self._decoder = FrameDecoder(settings.frame_bytes_max)
         self._unanswered = 0
         self.opened = self._heard = self._sent = self._checked = self._now()
+        self.arrived = self.opened
+        """Like ``heard``, but a stall of the loop does not advance it."""
 
     @property
     def heard(self) -> float:
@@ -240,7 +242,7 @@ class Connection(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         """Record the arrival time, and pass complete frames to the owner."""
-        self._heard = self._now()
+        self._heard = self.arrived = self._now()
         try:
             frames = self._decoder.feed(data)
             hello = decode_hello(frames.pop(0).payload) if frames and not self.is_confirmed else None

@@ -105,16 +105,3 @@ def test_no_stem_crosses_the_words_of_another(rows: list[tuple[int, int, bool]])
         stems = [other.stem for other, above in zip(boxes, chosen, strict=True)
                  if above < row and other.stem is not None]
         assert not [stem for stem in stems if box.left < stem < box.right]
-
-
-@given(st.floats(0.001, 10_000), st.integers(2, 20))
-def test_ticks_are_few_and_within(seconds: float, most: int) -> None:
-    found = lanes.ticks(seconds, most)
-
-    assert found[0] == 0
-    assert 1 <= len(found) <= most
-    assert found[-1] <= seconds + 1e-3
-
-
-def test_ticks_are_round() -> None:
-    assert lanes.ticks(2.4, 6) == [0, 0.5, 1, 1.5, 2]

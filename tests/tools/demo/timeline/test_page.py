@@ -6,8 +6,9 @@ from xml.etree import ElementTree
 import pytest
 
 from demo.record import OUTSIDE, Change, Command, Gap, Mark, Moment, Recording, Request, Scenario, Step
-from demo.timeline import page, palette, svg
+from demo.timeline import page, palette
 from harness.witness.silence import Silence
+from synod.cli.verbs.analyze import svg
 
 SPACE = "{http://www.w3.org/2000/svg}"
 SECOND = 1_000_000

@@ -6,6 +6,7 @@ from typing import Final
 
 CHARACTER: Final = 0.58
 """Width of an average character in ems: generous, since the viewer's font is not known."""
+_STEPS: Final = tuple(mantissa * 10.0**exponent for exponent in range(-3, 10) for mantissa in (1, 2, 5))
 
 
 def rect(x: float, y: float, width: float, height: float, kind: str, title: str = "") -> str:
@@ -34,6 +35,12 @@ def text(x: float, y: float, words: str, kind: str) -> str:
 def width(words: str, size: float) -> float:
     """Return about how wide a line of text is."""
     return len(words) * size * CHARACTER
+
+
+def ticks(seconds: float, most: int) -> list[float]:
+    """Return round numbers of seconds from 0 up to ``seconds``: at least one, at most ``most``."""
+    step: float = next(size for size in _STEPS if seconds / size < most)
+    return [round(number * step, 3) for number in range(int(seconds / step) + 1)]
 
 
 def document(page_width: float, page_height: float, title: str, style: str, elements: list[str]) -> str:

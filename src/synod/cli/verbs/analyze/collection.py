@@ -1,0 +1,125 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Fetches the dependency graph, the history and the journals through the local agent."""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+from itertools import islice
+from typing import Any, Final
+
+from synod.base.errors import NoSuchObjectError, NotPermittedError, SynodError
+from synod.base.usec import USEC_PER_SEC
+from synod.cli.common.client import BAD_REPLY, BadReplyError
+from synod.cli.common.journals import NodeJournal, read_journal
+from synod.cli.common.options import Session
+from synod.cli.verbs.analyze.graph import ORDERINGS, Graph
+from synod.cli.verbs.analyze.incident import Incident, PastEvent, find_incident
+from synod.cli.verbs.analyze.timeline import REPORT_USEC, Timeline, build_timeline
+from synod.cli.verbs.unit import objects
+from synod.model.events.records import EventKind
+
+PAGES_MAX: Final = 10
+"""The most pages of the history that are searched for an origin: the failover of 3,000 units."""
+LOOK_BACK_USEC: Final = 900 * USEC_PER_SEC
+"""Journals are read from this long before the first event, which reports only the end of a job or wait."""
+READERS_MAX: Final = 8
+_ABSENT: Final = ("lost", "fenced", "off", "left")
+"""A request to a node in these states would only time out."""
+
+
+def read_graph(session: Session) -> Graph:
+    """Return the present graph. Raises SynodError."""
+    rows = objects(session.query("list-dependencies"))
+    try:
+        return Graph.from_data(rows)
+    except (KeyError, TypeError, AttributeError):
+        raise BadReplyError(BAD_REPLY) from None
+
+
+def read_timeline(session: Session, unit: str | None, node: str | None, since: int, until: int) -> Timeline:
+    """Return the timeline of the last start that matches; None and 0 match anything. Raises SynodError."""
+    reader = _Reader(session)
+    incident = reader.incident(reader.last_start(unit, node, since, until))
+    graph = read_graph(session)
+    timeline = build_timeline(incident, reader.journals(incident, graph), graph)
+    return replace(timeline, warnings=list(dict.fromkeys([*reader.warnings, *timeline.warnings])))
+
+
+class _Reader:
+    """Sends the queries for a timeline, and collects the warnings."""
+
+    def __init__(self, session: Session) -> None:
+        self._session = session
+        self._nodes = {str(row.get("name")): row for row in objects(session.query("list-nodes"))}
+        self.warnings: list[str] = []
+
+    def _pages(self, params: Mapping[str, object]) -> Iterator[list[PastEvent]]:
+        """Return the pages of the history, the newest first."""
+        while True:
+            data: Any = self._session.query("history", params)
+            try:
+                events = list(map(PastEvent.from_data, data["events"]))
+                self.warnings += data["warnings"]
+                params = {**params, "before": data["before"]}
+            except (KeyError, TypeError):
+                raise BadReplyError(BAD_REPLY) from None
+            yield events
+            if not params["before"]:
+                return
+
+    def last_start(self, unit: str | None, node: str | None, since: int, until: int) -> PastEvent:
+        for page in self._pages({"name": unit or node or "", "since": since, "until": until}):
+            starts = [one for one in page if one.kind == EventKind.UNIT_STARTED and node in (None, one.node)]
+            if starts:
+                return max(reversed(starts), key=lambda one: one.index)
+        if node is not None and node not in self._nodes:
+            raise NoSuchObjectError(f"'{node}' is not a node of this cluster; see: synodctl list-nodes")
+        words = [f"of '{unit}'" if unit else "of a unit", f"on '{node}'" if node else ""]
+        what = " ".join(filter(None, [*words, "in that period" if since or until else ""]))
+        raise NoSuchObjectError(f"the history has no start {what}; see: synodctl history")
+
+    def incident(self, start: PastEvent) -> Incident:
+        history: list[PastEvent] = []
+        # An earlier event has a later time if the clock of an earlier leader was ahead.
+        for page in islice(self._pages({"until": start.time + LOOK_BACK_USEC}), PAGES_MAX):
+            history[:0] = page
+            incident = find_incident(history, start)
+            if incident.is_complete:
+                return incident
+        if start.cause:
+            self.warnings.append(f"The {start.cause} is too far back in the history, so it is not shown.")
+        return incident
+
+    def journals(self, incident: Incident, graph: Graph) -> dict[str, NodeJournal]:
+        events, session = incident.events, self._session
+        units = sorted(graph.reachable({one.unit for one in incident.changes}, ORDERINGS))
+        named = {name for one in events for name in (one.node, one.clock)}
+        nodes = [
+            name for name, row in self._nodes.items()
+            if row.get("state") not in _ABSENT and (name in named or not row.get("child"))
+        ]  # fmt: skip
+        # A period is given on the node's own clock, so read an empty period first to learn the offset.
+        probes = self._from_each(nodes, lambda node: read_journal(session, node, 1, 1, ()))
+        times = [one.time - (probes[one.clock].offset_usec if one.clock in probes else 0) for one in events]
+
+        def read(node: str) -> NodeJournal:
+            offset = probes[node].offset_usec
+            since, until = min(times) + offset - LOOK_BACK_USEC, max(times) + offset + REPORT_USEC
+            journal = read_journal(session, node, max(since, 1), max(until, 1), units)
+            best = min(journal, probes[node], key=lambda one: one.error_usec)
+            return replace(best, entries=journal.entries)
+
+        return self._from_each(list(probes), read)
+
+    def _from_each(self, nodes: Sequence[str], read: Callable[[str], NodeJournal]) -> dict[str, NodeJournal]:
+        with self._session.output.waiting("the journals"), ThreadPoolExecutor(READERS_MAX) as pool:
+            futures = {node: pool.submit(read, node) for node in nodes}
+        journals = {}
+        for node, future in futures.items():
+            try:
+                journals[node] = future.result()
+            except NotPermittedError:
+                raise
+            except SynodError as error:
+                self.warnings.append(f"Cannot read the journal of {node}: {error}.")
+        return journals
