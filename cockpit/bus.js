@@ -61,7 +61,7 @@ export class Reader {
     /** Return the object of `synodctl status --json=short`. */
     async status() {
         const status = JSON.parse(...await this.#call("Describe", "", [], STATUS_TIMEOUT_MSEC));
-        if (status.quorate && !status.registered)
+        if (status.quorate && !status.is_current)
             throw new Error("the agent of this node has not caught up with the cluster yet");
         return status;
     }

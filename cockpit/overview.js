@@ -36,8 +36,8 @@ function health({ status }) {
 }
 
 function nodes({ status, propose }) {
-    const rows = status.nodes.map(({ name, state, role, leader }) => {
-        const [verb, text] = state === "drained" ? ["undrain", "Undrain"] : ["drain", "Drain"];
+    const rows = status.nodes.map(({ name, state, role, leader, drained }) => {
+        const [verb, text] = drained ? ["undrain", "Undrain"] : ["drain", "Drain"];
         const attributes = { "aria-label": `${text} ${name}`, isDisabled: !status.quorate };
         return [
             name,

@@ -60,6 +60,8 @@ class Cache:
         self._snapshots, self._refreshing = _PacedReader(agent), asyncio.Lock()
         self._queries, self._querying = _PacedReader(agent), asyncio.Lock()
         self._turns: dict[int, asyncio.Lock] = defaultdict(asyncio.Lock)
+        self._history, self._reading_history = _PacedReader(agent), asyncio.Lock()
+        self._history_turns: dict[int, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._replies: dict[tuple[str, str], tuple[float, Reply]] = {}
 
     async def follow(self) -> None:
@@ -96,6 +98,10 @@ class Cache:
 
     async def query(self, uid: int, method: str, params: dict[str, Any]) -> Reply:
         """Return the reply to a query of synodctl. Users take turns at those that are not cached."""
+        if method == "history":  # it may wait for a lost node or a disk, and the other queries must not
+            async with self._history_turns[uid], self._reading_history:
+                await self._history.pause()
+                return await self._history.read(method, params)
         unit = params.get("unit") or ""
         async with self._turns[uid], self._querying:
             expiry, reply = self._replies.get((method, unit), (0.0, self._snapshot))
@@ -103,6 +109,6 @@ class Cache:
                 await self._queries.pause()
                 replies = self._replies  # a change during the request replaces the mapping
                 reply = await self._queries.read(method, params)
-                if reply.data is not None and method != "history":  # its replies depend on more parameters
+                if reply.data is not None:
                     replies[method, unit] = time.monotonic() + REPLY_SEC, reply
             return reply

@@ -5,7 +5,7 @@ from synod.base.usec import Usec
 from synod.engine.context.histogram import BOUNDS_USEC
 from synod.engine.node import Node
 from synod.engine.quorum_status import describe_quorum
-from synod.engine.status import has_current_state, list_tickets
+from synod.engine.status import list_tickets
 from synod.engine.unit_status import Json
 from synod.model.commands import Proof
 
@@ -14,7 +14,6 @@ def describe_measurements(node: Node, now: Usec) -> dict[str, Json]:
     """Return the data for synod-exporter(8). ``now`` is on the engine's clock; times are in microseconds."""
     latency = node.commit_latency
     return {
-        "is_current": has_current_state(node),
         "quorum": describe_quorum(node),
         "tickets": list_tickets(node),
         "lease_age_usec": node.lease.age_at(now),

@@ -125,15 +125,10 @@ class Node:
         self._log = LogAdapter(self.view, self.log_core)
         self._compaction = Compaction(self.view, self._log.post, growth_bytes_min)
         self._components = Components(
-            self.view,
-            self.log_core,
-            self._log,
-            gates=dict(gates),
-            up_files=up_files,
-            saved_states=dict(saved_states or {}),
-            lease=lease or LeaseTiming(),
+            self.view, self.log_core, self._log, gates=dict(gates), up_files=up_files,
+            saved_states=dict(saved_states or {}), lease=lease or LeaseTiming(),
             watchdog_deadline=watchdog_deadline,
-        )
+        )  # fmt: skip
         self.commit_latency: Final = self._components.proposals.latency
         self.fencings: Final[Counter[tuple[NodeName, str]]] = Counter()
         """The number of Fenced entries outside a replay, by node and proof."""

@@ -100,6 +100,7 @@ from synod.model.tiers import parents
 from synod.model.transaction import Transaction, is_needed
 
 _MOVING = "the cluster's log is being migrated; try again in a moment"
+_TableCommand = ApplicationCommand | InhibitorCommand | SiteCommand | ResourceCommand
 _NoInputOfPlans = (
     Observe | Alarm | AddToken | RevokeToken | NoOp | ApplicationCommand | InhibitorCommand | PushCommand
     | RecordRequest
@@ -253,8 +254,6 @@ class ClusterState:
                 return _change_of(command.unit, take_or_end(self.rows, self.edges, command))
             case UnitExited():
                 return self._interrupt(command, index)
-            case NoOp() | RecordRequest():
-                return Change()
             case SetTicket() | Pause() | ConfirmPause() | SetProperty() | CloseLog() | RotateKeys():
                 return Change(units=self._apply_cluster_command(command, index))
             case SetMesh() | PreferParent():
@@ -264,9 +263,9 @@ class ClusterState:
             case _:
                 return self._change_tables(command, index)
 
-    def _change_tables(
-        self, command: ApplicationCommand | InhibitorCommand | SiteCommand | ResourceCommand, index: int
-    ) -> Change:
+    def _change_tables(self, command: _TableCommand | NoOp | RecordRequest, index: int) -> Change:
+        if isinstance(command, NoOp | RecordRequest):
+            return Change()
         if isinstance(command, ResourceCommand):
             return self.resource(command.resource).apply(command)
         if isinstance(command, SiteCommand):

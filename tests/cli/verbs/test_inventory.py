@@ -15,7 +15,7 @@ def node(name: str, state: str = "online", **attributes: str) -> dict[str, objec
 
 def status(*nodes: dict[str, object], **places: list[str]) -> dict[str, object]:
     units = [{"unit": f"{name}.service", "placed_on": names} for name, names in places.items()]
-    return {"member": True, "quorate": True, "nodes": nodes, "units": units}
+    return {"member": True, "is_current": True, "nodes": nodes, "units": units}
 
 
 def test_groups_and_variables(agent: ScriptedAgent, synodctl: Synodctl) -> None:
@@ -45,7 +45,7 @@ def test_a_reported_value_is_no_template(agent: ScriptedAgent, synodctl: Synodct
     assert '"rack": {"__ansible_unsafe": "{{ 1 }}"}' in synodctl("inventory").out
 
 
-@pytest.mark.parametrize(("lacking", "exit_status"), [("quorate", 8), ("member", 6)])
+@pytest.mark.parametrize(("lacking", "exit_status"), [("is_current", 8), ("member", 6)])
 def test_old_data_are_not_printed(
     agent: ScriptedAgent, synodctl: Synodctl, lacking: str, exit_status: int
 ) -> None:

@@ -71,7 +71,7 @@ def add_device(lab: Lab) -> None:
 
 def test_the_same_sources_make_the_same_package_anywhere_and_only_once(tmp_path: Path) -> None:
     # On copies: the working tree may change at any moment.
-    folders = "src", "units", "generators", "libexec", "man", "examples", "packaging"
+    folders = "src", "units", "generators", "libexec", "man", "examples", "cockpit", "packaging"
     for name in ("pyproject.toml", "LICENSE", *folders):
         for copy in ("one", "two"):
             (tmp_path / copy).mkdir(exist_ok=True)
@@ -81,7 +81,8 @@ def test_the_same_sources_make_the_same_package_anywhere_and_only_once(tmp_path:
         command = (tmp_path / copy / "packaging/build-deb", tmp_path / copy / "build")
         subprocess.run(command, check=True, timeout=300)
         (path,) = (tmp_path / copy / "build").glob("synod_*_all.deb")
-        built.append(([file.read_bytes() for file in package_files(path)], path.stat().st_mtime_ns))
+        files = sorted(path.parent.glob("*_all.deb"))
+        built.append(([file.read_bytes() for file in files], path.stat().st_mtime_ns))
     assert built[0] == built[2]
     assert built[0][0] == built[1][0]
 

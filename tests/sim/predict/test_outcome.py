@@ -9,6 +9,7 @@ from synod.base.ids import NodeName
 from synod.base.usec import Usec
 from synod.engine.protocol.requests import AttributeRequest, Drain, MoveTo, PauseAll, StartUnits
 from synod.model.applications.inhibitors import AddInhibitor
+from synod.model.placement import Share
 from synod.model.snapshot import decode_state, encode_state
 from synod.model.tickets import Ticket
 from synod.sim.core.clock import Rng
@@ -80,6 +81,12 @@ def test_an_instance_that_was_stopped_by_hand_stays_down() -> None:
     world = started(cluster(on("cache", "b", "c", instances=None)))
     systemctl(world, "b", "stop", "cache")
     assert [one.result for one in compare(world, FailureKind.PARTITION, C).units] == [Result.ISOLATED]
+
+
+def test_a_unit_that_needs_two_instances_is_degraded_by_the_loss_of_one() -> None:
+    web = replace(WEB, nodes=(C,), shares=(Share(unit=u("db"), count=2),))
+    world = started(cluster(on("db", "a", "b", instances=2), web))
+    assert compare(world, FailureKind.KILL, A).lost_units == [u("web")]
 
 
 def test_a_second_loss_ends_the_quorum() -> None:

@@ -307,14 +307,11 @@ class Handlers:
                 )
             case (
                 "status" | "list-nodes" | "list-units" | "list-tickets" | "list-tokens" | "show" | "why"
-                | "bounds" | "quorum" | "list-sites" | "list-dependencies"
+                | "bounds" | "quorum" | "list-sites" | "list-dependencies" | "metrics"
             ):  # fmt: skip
                 await self._view(client, self._agent.require_member(), method, params)
             case "state" | "daemon-reload" | "times":
                 client.answer(0, data=await self._serve_plan(self._agent.require_member(), method, params))
-            case "metrics":
-                member = self._agent.require_member()
-                client.answer(0, data=await self._status(member) | describe_measurements(member.node, now()))
             case "snapshot":
                 client.answer(0, data=await snapshot(self._agent.require_member().node))
             case "public-state":
@@ -402,6 +399,8 @@ class Handlers:
             case "status":
                 report = await self._status(member)
                 client.answer(views.exit_of_health(node), data=report)
+            case "metrics":
+                client.answer(0, data=await self._status(member) | describe_measurements(node, now()))
             case "list-units":
                 client.answer(0, data=await describe_units(node))
             case _ if method in _LISTS:
@@ -439,7 +438,7 @@ def _public_state(member: RunningMember) -> Json:
         "node": node.view.me,
         "state": _public_image(node.state),
         "reachable": [name for name in node.state.nodes if node.view.is_reachable(name)],
-        "is_current": node.log_core.quorate and node.view.is_registered,
+        "is_current": views.has_current_state(node),
     }
 
 

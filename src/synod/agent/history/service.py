@@ -107,10 +107,11 @@ class HistoryService:
             warnings.append(f"Earlier events are missing: {kept}.")
         warnings += [_gap_text(*gap) for gap in found.gaps if query.since < gap[1] and gap[0] < until]
         first = found.records[0] if len(found.records) == query.lines else None
+        before: Json = [first.time, first.entry, first.place] if first else None
         return {
             "events": list(map(_event, found.records)), "kept_since": found.kept_since, "warnings": warnings,
             "is_current": self._is_following() and not self._trouble,
-            "before": [first.time, first.entry, first.place] if first else None,
+            "before": before,
         }  # fmt: skip
 
     def _is_following(self) -> bool:

@@ -42,11 +42,10 @@ class Queries(Interface):
 
     def __init__(self, service: Service) -> None:
         super().__init__(service)
-        self._turns: dict[int, asyncio.Lock] = defaultdict(asyncio.Lock)
-        self._history_turns: dict[int, asyncio.Lock] = defaultdict(asyncio.Lock)
-        self._computing = asyncio.Lock()
+        self._turns: dict[tuple[int, str], asyncio.Lock] = defaultdict(asyncio.Lock)
+        self._computing: dict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
 
-    async def _ask(self, call: Call, name: str, **params: Any) -> Any:
+    async def _ask(self, call: Call, name: str, /, **params: Any) -> Any:
         """Return the data of a query, or raise its error. ``status`` also has data without a quorum."""
         reply = await self.service.cache.query(call.uid, name, params)
         if reply.data is None or reply.status not in (ExitStatus.SUCCESS, ExitStatus.NOT_QUORATE):
@@ -58,9 +57,9 @@ class Queries(Interface):
     ) -> _ResultT:
         """Pass the data of a query to ``work`` in a thread, so that calls about locks do not wait for it.
 
-        Users take turns, and the service holds one decoded state at a time.
+        Users take turns at each query. So few decoded states exist, and no plan waits for an explanation.
         """
-        async with self._turns[call.uid], self._computing:
+        async with self._turns[call.uid, name], self._computing[name]:
             if call.gone.done():
                 raise RefusedError("the caller has disconnected")
             return await asyncio.to_thread(work, await self._ask(call, name, **params))
@@ -68,9 +67,8 @@ class Queries(Interface):
     @method("", "s json")
     async def describe(self, call: Call) -> str:
         """See ``synodctl status --json=short``."""
-        is_registered = (await self.service.cache.require())["registered"]
         status = await self._ask(call, "status")
-        return json.dumps(status | as_data(list_problems(status)) | {"registered": is_registered})
+        return json.dumps(status | as_data(list_problems(status)))
 
     @method("", "a(sss) dependencies")
     async def list_dependencies(self, call: Call) -> Table:
@@ -101,9 +99,7 @@ class Queries(Interface):
         """See ``synodctl history --json=short``."""
         params = {"name": name, "since": since, "until": until, "lines": lines}
         validate("history", params, tuple(params))
-        # Not in the queue of the cache: this query may wait for a lost node, and Describe must not.
-        async with self._history_turns[call.uid]:
-            return json.dumps(await self.service.agent.ask("history", params))
+        return json.dumps(await self._ask(call, "history", **params))
 
 
 def _dependencies(data: Any) -> Table:

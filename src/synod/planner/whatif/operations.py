@@ -12,7 +12,7 @@ from synod.base.errors import NoSuchObjectError, RefusedError
 from synod.base.ids import NodeName, UnitName
 from synod.model.commands import Command, Desired, DrainNode, NodeState, SetDesired
 from synod.model.placement import Share
-from synod.model.rows import Row, barred
+from synod.model.rows import NodeRow, Row, barred
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.model.transaction import stopping_cause
@@ -149,12 +149,7 @@ class _Prediction:
         return list(self._before[row.unit])
 
     def _serves(self, provider: UnitName, spec: UnitSpec, up: Homes) -> bool:
-        """Whether enough instances of a provider are in ``up``, on the right nodes, for a dependent."""
-        share = spec.share_of(provider) or Share(unit=provider)
-        nodes = (self._state.nodes[name] for name in up.get(provider, ()))
-        return share.count <= sum(
-            all(term.holds(node.attribute(term.attribute)) for term in share.where) for node in nodes
-        )
+        return is_served(spec, provider, [self._state.nodes[name] for name in up.get(provider, ())])
 
     def _obstacle(self, unit: UnitName) -> str:
         """Return for which other unit a unit waits, or ""."""
@@ -200,3 +195,11 @@ class _Prediction:
 
 def _up_on(row: Row) -> tuple[NodeName, ...]:
     return tuple(sorted(node for node, state in row.observed.items() if state in UP_STATES))
+
+
+def is_served(spec: UnitSpec, provider: UnitName, nodes: list[NodeRow]) -> bool:
+    """Whether a provider's instances on ``nodes`` are enough for a dependent, and on the right nodes."""
+    share = spec.share_of(provider) or Share(unit=provider)
+    return share.count <= sum(
+        all(term.holds(node.attribute(term.attribute)) for term in share.where) for node in nodes
+    )

@@ -9,6 +9,7 @@ from synod.base.errors import NotQuorateError
 from synod.base.ids import NodeName, UnitName
 from synod.engine.node import Node
 from synod.model.commands import Desired
+from synod.planner.whatif.operations import is_served
 from synod.sim.predict.model import ClusterModel, Placement
 from synod.sim.predict.simulation import Simulation, Transition
 
@@ -69,8 +70,9 @@ class Outcome:
 
     @property
     def lost_units(self) -> list[UnitName]:
-        """The units that the cluster no longer provides."""
-        return [one.unit for one in self.units if one.result in (Result.STOPS, Result.ISOLATED)]
+        """The units that the cluster no longer provides, or that lack a required unit."""
+        lost = Result.STOPS, Result.ISOLATED, Result.DEGRADED
+        return [one.unit for one in self.units if one.result in lost]
 
 
 def settle(model: ClusterModel) -> tuple[ClusterModel, dict[UnitName, str]]:
@@ -104,13 +106,14 @@ def predict(model: ClusterModel, kind: FailureKind, nodes: tuple[NodeName, ...])
     simulation.settle(simulation.reaction_usec)
     quorate = tuple(one.name for one in machines if one.agent and one.agent.node.log_core.quorate)
     after, units = simulation.placement, []
+    serving = {unit: tuple(one for one in new if one in (quorate or new)) for unit, new in after.items()}
     for unit, old in before.items():
         new, transitions = after[unit], simulation.recorder.transitions.get(unit, [])
         if old and not new:
             result, reason = Result.STOPS, _why_down(simulation.leader, unit)
         elif new and quorate and set(new).isdisjoint(quorate):
             result, reason = Result.ISOLATED, "it runs only on nodes without the quorum"
-        elif new and (missing := _lost_providers(model, unit, before, after)):
+        elif new and (missing := _lost_providers(model, unit, before, serving)):
             result, reason = Result.DEGRADED, f"it keeps running without {', '.join(missing)}"
         elif transitions:
             result, reason = _change(old, new), ""
@@ -138,7 +141,15 @@ def _change(old: tuple[NodeName, ...], new: tuple[NodeName, ...]) -> Result:
 
 def _lost_providers(model: ClusterModel, unit: UnitName, before: Placement, after: Placement) -> list[str]:
     spec = model.state.rows[unit].spec
-    return [name for name in (spec.needed if spec else ()) if before.get(name) and not after[name]]
+    if spec is None:
+        return []
+    nodes = model.state.nodes
+
+    def any_serves(providers: tuple[UnitName, ...], placement: Placement) -> bool:
+        return any(is_served(spec, one, [nodes[at] for at in placement.get(one, ())]) for one in providers)
+
+    choices = [*((name,) for name in spec.needed), spec.requires_any]
+    return [" or ".join(one) for one in choices if any_serves(one, before) and not any_serves(one, after)]
 
 
 def _downtime(before: tuple[NodeName, ...], transitions: Sequence[Transition]) -> int | None:

@@ -40,6 +40,8 @@ from synod.sim.world import World
 QUIET_USEC: Final = 1 * USEC_PER_SEC
 """The time without a change after which a cluster has settled: several reports, plans and commits."""
 POLL_USEC: Final = 250 * USEC_PER_MSEC
+JOB_WAIT_USEC_MAX: Final = 600 * USEC_PER_SEC
+"""DependencyTimeoutSec= may be a week, which would take hours to simulate."""
 LIMIT_USEC: Final = Usec(3600 * USEC_PER_SEC)
 """The longest simulated time for settling. It takes minutes to compute."""
 _SNAPSHOT_TERM: Final = Term(1)
@@ -206,7 +208,7 @@ class Simulation:
         """Return for how long a job may wait for a provider. With Wants=, its unit then still starts."""
         machines = (machine for machine in self.world.machines.values() if machine.is_on)
         waiting = (spec for one in machines for unit, spec in one.specs.items() if one.services.job_of(unit))
-        return max((spec.dependency_timeout_usec for spec in waiting), default=0)
+        return min(max((spec.dependency_timeout_usec for spec in waiting), default=0), JOB_WAIT_USEC_MAX)
 
 
 def _modelled_part(original: ClusterState) -> ClusterState:

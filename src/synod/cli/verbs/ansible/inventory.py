@@ -29,8 +29,8 @@ def inventory(session: Session) -> None:
     status = an_object(answer.data)
     if status.get("member") is not True:
         raise NotConfiguredError(str(status.get("trouble") or NO_MEMBER))
-    if status.get("quorate") is not True:
-        raise NotQuorateError("no quorum: this node cannot tell where the units are; ask another node")
+    if status.get("is_current") is not True:
+        raise NotQuorateError("this node has no quorum, or has not caught up yet; ask another node")
     data, warnings = build_inventory(status)
     for warning in warnings:
         session.output.warning(warning)

@@ -5,6 +5,7 @@ The files are copied into a temporary root with Synod's templates. So the rules 
 are those of a node, and the units and settings of this machine have no influence.
 """
 
+import stat
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import count
@@ -14,7 +15,7 @@ from typing import Final
 
 import synod
 from synod.base.errors import ConfigError, UsageError
-from synod.base.ids import NodeName, is_node_name, is_unit_name
+from synod.base.ids import UNIT_TYPES, NodeName, is_node_name, is_unit_name
 from synod.config.dropins import scan
 from synod.config.finding import Severity
 from synod.config.ini import FILE_BYTES_MAX
@@ -154,14 +155,14 @@ def _sources(directory: Path) -> Iterator[tuple[str, Path]]:
             prefix, _, kind = stem.rpartition(".")
             service = f"{prefix}.service" if kind in ("container", "kube") else f"{prefix}-{kind}.service"
             yield f"etc/systemd/system/{name.replace(stem, service, 1)}", path
-        elif is_unit_name(stem):
+        elif is_unit_name(stem) or (stem in UNIT_TYPES and stem != name):
             yield f"etc/systemd/system/{name}", path
 
 
 def _read(path: Path) -> bytes:
     """Return a file's contents. Anything but a regular file counts as empty, like a link to /dev/null."""
     try:
-        if not path.is_file():
+        if not stat.S_ISREG(path.stat().st_mode):
             return b""
         with path.open("rb") as file:
             return file.read(FILE_BYTES_MAX + 1)

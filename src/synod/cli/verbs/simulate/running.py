@@ -22,8 +22,10 @@ def read_cluster(session: Session) -> tuple[ClusterModel, list[str]]:
 
     Raises SynodError without an agent or a quorum, and if etcd keeps the log.
     """
-    state = propose(session, {}, ()).state
     status = an_object(session.inquire("status").data)
+    state = propose(session, {}, ()).state
+    if status.get("is_current") is False:
+        raise RefusedError("this node has not caught up with the log yet; try again, or ask another node")
     voters, leader = status.get("voters"), status.get("leader")
     if status.get("log") == ETCD:
         raise RefusedError(
