@@ -91,7 +91,7 @@ QUERIES = {
     ("quorum",): ("quorum", {}, {"quorate": True, "voters": []}),
     ("status",): ("status", {}, {"member": True, "quorate": True, "nodes": [], "units": [], "alarms": []}),
     ("status", "db"): ("show", {"unit": "db.service"}, {"instances": [{"node": "n", "state": "active"}]}),
-    ("inventory",): ("status", {}, {"member": True, "quorate": True, "nodes": [], "units": []}),
+    ("inventory",): ("status", {}, {"member": True, "is_current": True, "nodes": [], "units": []}),
     ("show", "db"): ("show", {"unit": "db.service"}, {}),
     ("get-attribute", "n"): ("list-nodes", {}, [{"name": "n", "attributes": {"rack": "r1"}}]),
     ("check-attribute", "!a=1"): ("status", {}, {"node": "n", "nodes": [{"name": "n", "attributes": {}}]}),

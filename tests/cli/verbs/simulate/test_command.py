@@ -134,7 +134,7 @@ STATUS = {"voters": ["a", "b", "c"], "leader": "c", "log": "embedded"}
 
 def test_the_running_cluster(synodctl: Synodctl, agent: ScriptedAgent, state_reply: bytes) -> None:
     times = {"db.service": {"start": {"usec": 3 * SEC, "is_measured": True}}}
-    agent.answers(state_reply, final(data=STATUS), final(data=times))
+    agent.answers(final(data=STATUS), state_reply, final(data=times))
     report = simulate(synodctl, "--kill a")
     assert (report["leader"], report["nodes"]) == ("c", ["a", "b", "c"])
     assert report["failures"][0]["units"][0]["down_usec"] == pytest.approx(8.5 * SEC, abs=0.7 * SEC)
@@ -147,11 +147,12 @@ def test_the_running_cluster(synodctl: Synodctl, agent: ScriptedAgent, state_rep
     ("--kill a no-such-directory", {}, "does not exist"),
     ("--kill a", {"log": "etcd"}, "no model of etcd"),
     ("--kill a", {"leader": ""}, "try again"),
+    ("--kill a", {"is_current": False}, "has not caught up"),
 ])  # fmt: skip
 def test_refusals_for_the_running_cluster(
     synodctl: Synodctl, agent: ScriptedAgent, state_reply: bytes, words: str, status: Any, text: str
 ) -> None:
-    agent.answers(state_reply, final(data=STATUS | status), final(data={}))
+    agent.answers(final(data=STATUS | status), state_reply, final(data={}))
     ran = synodctl("simulate", *words.split())
     assert (ran.status > 0, ran.out, ran.err.count("\n")) == (True, "", 1)
     assert text in ran.err
