@@ -201,7 +201,7 @@ def test_a_killed_agent_moves_nothing(pair: Cluster) -> None:
     home, before = holder(pair), newest(pair, "web")
     for node in NODES:
         pair.kill_agent(node)
-    pair.settle()
+        pair.settle()
     assert newest(pair, "web").run == before.run
     assert pair.active("web.service") == [home]
 
