@@ -93,10 +93,11 @@ def test_a_mask_stays_and_the_other_files_are_installed(tmp_path: Path) -> None:
     assert (paths.local_units / "b.service").is_symlink()
 
 
-def test_of_the_packaged_units_only_addresses_hooks_and_pushes_take_drop_ins() -> None:
+def test_of_the_packaged_units_only_those_that_administrators_configure_take_drop_ins() -> None:
     units = (Path(__file__).parents[2] / "units").iterdir()
     stems = {stem for unit in units for stem in dropin_stems(unit.name)}
     accepted = {stem for stem in stems if not name_problem(f"{stem}.d/x.conf")}
     pushes = {f"synod-push@.{kind}" for kind in ("path", "service", "timer")}
     resources = ("synod-ocf@.service", "synod-ocf-.service", "synod-ocf-promoted@.service")
-    assert accepted == {"synod-address@.service", "synod-event@.service", *resources, *pushes}
+    exporter = ("synod-exporter.socket", "synod-exporter.service")
+    assert accepted == {"synod-address@.service", "synod-event@.service", *resources, *pushes, *exporter}

@@ -324,7 +324,7 @@ def test_an_upgrade_of_the_package_touches_no_unit(running: Cluster) -> None:
     for node in NODES[:2]:
         copy_packages(running, node, deb())
         agent = running.agent(node)
-        running.ok(node, *DPKG_INSTALL)
+        running.ok(node, *DPKG_INSTALL, timeout=180)
         running.settle()
         assert running.agent(node) != agent
         assert before == (

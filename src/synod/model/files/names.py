@@ -19,7 +19,7 @@ _OWN: Final = re.compile(
     r"synod(?:-|-(?:mirror|bound|await|gate|hold|pending|drain|watchdog|pre|health"
     r"|bus|fence-|fence-bus|fenced|groups|hooks|kubernetes|lock-|lock-holders|mount-|mount-users))?[.@]"
 )
-"""Synod's units except synod-address@, -event@ and -push@, and the prefixes whose drop-ins apply to them."""
+"""Synod's units except those that users configure, and the prefixes whose drop-ins apply to them."""
 
 
 def stem_of(name: str) -> str:
