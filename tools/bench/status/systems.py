@@ -44,7 +44,7 @@ def run_under_synod(cluster: Cluster, count: int) -> None:
         files[names[first]] += f"Requires={' '.join(names[first + 1 : first + GROUP])}\n"
     cluster.place(files)
     for name in names[::GROUP]:
-        cluster.request(NODES[0], "start", unit=name, wait=True)
+        cluster.ok(NODES[0], "synodctl", "start", "--wait", name)
 
     def active() -> int:
         return sum(one["state"] == "active" for row in cluster.rows().values() for one in row["instances"])
