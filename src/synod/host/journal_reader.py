@@ -13,7 +13,7 @@ from synod.base.errors import SynodError, TimedOutError
 from synod.base.usec import USEC_PER_SEC
 
 ENTRIES_MAX: Final = 20_000
-"""Only the newest entries are read. Compressed, they take about a megabyte."""
+"""Only the newest entries are read, because the size of a reply to another node is limited."""
 READ_SEC: Final = 20.0
 SERVICES: Final = (
     "synod.service", "synod-bus.service", "synod-drain.service", "synod-fenced.service",
@@ -28,7 +28,7 @@ def read_entries(since: int, until: int, units: Sequence[str]) -> bytes:
 
     The times are microseconds since 1970, and are rounded outwards to seconds; 0 means no limit.
     """
-    # With --since, --lines selects the oldest entries in some versions, unless the order is reversed.
+    # In reverse order, --lines counts from the end of the period.
     argv = ["journalctl", "--quiet", "--output=json", "--reverse", f"--lines={ENTRIES_MAX}"]
     argv += [f"--since=@{since // USEC_PER_SEC}"] if since else []
     argv += [f"--until=@{until // USEC_PER_SEC + 1}"] if until else []

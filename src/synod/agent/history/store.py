@@ -20,9 +20,9 @@ from typing import Final
 from synod.base.errors import StorageError
 
 RECORDS_MAX: Final = 250_000
-"""About 60 MiB. Beyond that the oldest records are deleted before their time."""
+"""Bounds the size of the file. Further records displace the oldest, regardless of HistorySec=."""
 PAGE_RECORDS: Final = 1000
-"""The most records in a reply. Encoding them delays the agent by a few milliseconds."""
+"""The most records in a reply, which bounds the time for which encoding it blocks the agent's loop."""
 FREE_BYTES_MIN: Final = 128 << 20
 """With less free space nothing is written, because the log needs the rest."""
 TIME_MAX: Final = (1 << 63) - 1
