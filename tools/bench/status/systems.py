@@ -60,10 +60,14 @@ def run_under_pacemaker(cluster: Cluster, count: int) -> None:
 
     print(f"starting {count} units under Pacemaker", flush=True)
     cluster.write_units(_units(count))
+    # Pacemaker needs minutes to start 100 units. Its probes find active ones, which stickiness then keeps.
+    for index, name in enumerate(_units(count)):
+        cluster.ok(NODES[index % len(NODES)], "systemctl", "start", name)
     start_pacemaker(cluster)
     cluster.wait(lambda: f"Online: [ {' '.join(NODES)} ]" in shown(), "all nodes are online", poll=1)
     resources = "".join(f'<primitive id="{name}" class="systemd" type="{name}"/>' for name in _units(count))
     cluster.ok(NODES[0], "crm_attribute", "--name=stonith-enabled", "--update=false")
+    cluster.ok(NODES[0], "crm_attribute", "--type=rsc_defaults", "--name=resource-stickiness", "--update=50")
     replace = ("cibadmin", "--replace", "--scope=resources", "--xml-pipe")
     cluster.ok(NODES[0], *replace, stdin=f"<resources>{resources}</resources>")
     cluster.wait(lambda: shown().count("Started node") == count, f"Pacemaker runs {count} units", poll=2)
