@@ -87,6 +87,15 @@ def test_a_takeover_is_not_attributed_to_the_user_who_started_the_unit() -> None
     assert world.lines(20) == interrupted("loss of a|", "db", "web")
 
 
+def test_a_provider_that_returns_without_a_stop_does_not_pass_on_the_cause_of_its_old_start() -> None:
+    world = running(on("db", "a"), on("web", "c", binds_to="db", after="db"))
+    world.network.isolate(lambda name: name == "a", tuple(world.machines))
+    world.run_until(lambda: not world.active(u("web")), "web stops")
+    world.run(SEC // 5)
+    world.network.heal_all()
+    assert world.lines(10) == {"unit-stopped web|loss of a|", "unit-started web|db is available again|"}
+
+
 def test_a_start_after_an_undrain_is_not_attributed_to_the_drain() -> None:
     world = running()
     world.ask(requests.Drain(node="c", is_drained=True), "drain", "c")

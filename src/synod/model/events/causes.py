@@ -113,7 +113,9 @@ class Causes:
         if event.kind == EventKind.UNIT_STOPPED:
             cause = self._stop_cause(state, row, event)
             self._stops[key] = _Dated(state.applied, cause)
-            self._starts.pop(row.unit, None)
+            # A provider may return without a stop. Its earlier start then explains nothing.
+            for unit in (row.unit, cause.provider):
+                self._starts.pop(unit, None)
             return cause
         cause = self._starts[row.unit] = self._start_cause(state, row, event, self._stops.get(key))
         if event.kind == EventKind.UNIT_STARTED:
@@ -172,8 +174,8 @@ class Causes:
             return Cause()  # systemd may have started it at boot
         if stop is None or request.index > stop.index:
             return Cause(f"exit of {row.causes[-1]}") if row.causes else self._current_request(row)
-        if stop.cause.provider:
-            return self._starts.get(stop.cause.provider) or Cause(f"start of {stop.cause.provider}")
+        if provider := stop.cause.provider:
+            return self._starts.get(provider) or Cause(f"{provider} is available again")
         if ticket := stop.cause.ticket:
             return Cause(f"grant of the ticket {ticket}", self._requesters.get(("ticket", ticket), ""))
         if stop.cause.node == event.node:

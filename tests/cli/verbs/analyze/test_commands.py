@@ -28,6 +28,7 @@ class Recording:
 
     def __init__(self, agent: ScriptedAgent) -> None:
         self.agent, self.offsets = agent, {"node2": 0, "node3": 3600_002_107}
+        self.gaps: dict[int, str] = {}
         self.data: dict[str, list[Any]] = {}
         for key, row in map(json.loads, (GOLDEN / "analyze/failover.jsonl").read_text().splitlines()):
             self.data.setdefault(key, []).append(row)
@@ -45,10 +46,11 @@ class Recording:
         reply = {"journal": self._journal, "history": self._history}.get(method)
         connection.sendall(reply(**params) if reply else final(data=self.data[method]))
 
-    def _history(self, before: int | None = None, **_: object) -> bytes:
+    def _history(self, before: int | None = None, since: int = 0, **_: object) -> bytes:
         events = self.data["history"][:before]
         rest = max(len(events) - PAGE_EVENTS, 0)
-        return final(data={"events": events[rest:], "warnings": [], "before": rest or None})
+        warnings = [text for end, text in self.gaps.items() if since < end]
+        return final(data={"events": events[rest:], "warnings": warnings, "before": rest or None})
 
     def _journal(self, node: str, since: int, until: int, **_: object) -> bytes:
         if node not in self.data:
@@ -90,6 +92,11 @@ def test_the_picture_names_a_node_that_does_not_answer(recording: Recording, syn
     texts = {text.text for text in ElementTree.fromstring(ran.out).findall("{*}text")}
     assert {warning, "web.service", "detect", "clock +3600.002s ± 3ms"} <= texts
     assert warning in ran.err
+
+
+def test_a_gap_before_the_failover_causes_no_warning(recording: Recording, synodctl: Synodctl) -> None:
+    recording.gaps = {LAST_REPLY - 86400_000_000: "An old gap.", NEXT_REPLY + 86400_000_000: "A later gap."}
+    assert json.loads(synodctl("plot", "--json").out)["warnings"] == ["A later gap."]
 
 
 def test_a_stream_that_came_back_does_not_begin_the_outage(recording: Recording, synodctl: Synodctl) -> None:

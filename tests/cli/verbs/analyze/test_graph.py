@@ -25,7 +25,7 @@ def replies() -> list[bytes]:
     quorate = final(data=list_dependencies(node_of(world, "a")))
     world["b"].power_cut()
     world["c"].power_cut()
-    world.run(3 * SEC)
+    world.run(10 * SEC)
     return [quorate, final(data=list_dependencies(node_of(world, "a")))]
 
 
@@ -70,6 +70,7 @@ def test_no_quorum(agent: ScriptedAgent, replies: list[bytes], synodctl: Synodct
     ran = synodctl(verb, "web")
     assert "no quorum" in ran.err
     assert "unknown on b" in ran.out
+    assert "inactive" not in ran.out  # a has stopped db, which may now run elsewhere
 
 
 def test_dot_selects_edges(synodctl: Synodctl) -> None:

@@ -1,6 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Timelines from the history of the real engine in the simulator, which has no journal."""
 
+from dataclasses import replace
+
+import pytest
+
 from synod.agent.history.service import _event
 from synod.cli.verbs.analyze.graph import Graph
 from synod.cli.verbs.analyze.incident import PastEvent, find_incident
@@ -61,6 +65,14 @@ def test_an_earlier_move_with_the_same_cause_is_left_out() -> None:
     timeline = last_timeline(world)
     assert before < timeline.begin < timeline.end
     assert [one.name for one in timeline.phases] == ["stop", "start"]
+
+
+@pytest.mark.parametrize(("seconds", "is_restart"), [(5, True), (86400, False)])
+def test_without_a_cause_only_a_recent_stop_belongs_to_a_start(seconds: int, is_restart: bool) -> None:
+    last = PastEvent.from_data(_event(started().recorders["c"].take()[0][-1]))
+    stop = replace(last, kind="unit-stopped", cause="")
+    start = replace(stop, kind="unit-started", index=stop.index + 1, time=stop.time + seconds * SEC)
+    assert (stop in find_incident([stop, start], start).changes) == is_restart
 
 
 def test_a_failover_without_journals_says_what_it_lacks() -> None:

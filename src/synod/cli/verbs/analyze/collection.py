@@ -13,7 +13,7 @@ from synod.cli.common.client import BAD_REPLY, BadReplyError
 from synod.cli.common.journals import NodeJournal, read_journal
 from synod.cli.common.options import Session
 from synod.cli.verbs.analyze.graph import ORDERINGS, Graph
-from synod.cli.verbs.analyze.incident import Incident, PastEvent, find_incident
+from synod.cli.verbs.analyze.incident import ORIGINS, Incident, PastEvent, find_incident
 from synod.cli.verbs.analyze.timeline import REPORT_USEC, Timeline, build_timeline
 from synod.cli.verbs.unit import objects
 from synod.model.events.records import EventKind
@@ -22,6 +22,8 @@ PAGES_MAX: Final = 10
 """The most pages of the history that are searched for an origin: the failover of 3,000 units."""
 LOOK_BACK_USEC: Final = 900 * USEC_PER_SEC
 """Journals are read from this long before the first event, which reports only the end of a job or wait."""
+CLOCK_SKEW_USEC: Final = 900 * USEC_PER_SEC
+"""The search allows for an earlier leader whose clock was this far ahead."""
 READERS_MAX: Final = 8
 _ABSENT: Final = ("lost", "fenced", "off", "left")
 """A request to a node in these states would only time out."""
@@ -40,6 +42,7 @@ def read_timeline(session: Session, unit: str | None, node: str | None, since: i
     """Return the timeline of the last start that matches; None and 0 match anything. Raises SynodError."""
     reader = _Reader(session)
     incident = reader.incident(reader.last_start(unit, node, since, until))
+    reader.warn_of_gaps(min(one.time for one in incident.events), until)
     graph = read_graph(session)
     timeline = build_timeline(incident, reader.journals(incident, graph), graph)
     return replace(timeline, warnings=list(dict.fromkeys([*reader.warnings, *timeline.warnings])))
@@ -59,13 +62,20 @@ class _Reader:
             data: Any = self._session.query("history", params)
             try:
                 events = list(map(PastEvent.from_data, data["events"]))
-                self.warnings += data["warnings"]
                 params = {**params, "before": data["before"]}
             except (KeyError, TypeError):
                 raise BadReplyError(BAD_REPLY) from None
             yield events
             if not params["before"]:
                 return
+
+    def warn_of_gaps(self, since: int, until: int) -> None:
+        """Add the history's warnings about a period. The searches also get those about older gaps."""
+        data: Any = self._session.query("history", {"since": since, "until": until, "lines": 1})
+        try:
+            self.warnings += data["warnings"]
+        except (KeyError, TypeError):
+            raise BadReplyError(BAD_REPLY) from None
 
     def last_start(self, unit: str | None, node: str | None, since: int, until: int) -> PastEvent:
         for page in self._pages({"name": unit or node or "", "since": since, "until": until}):
@@ -81,12 +91,12 @@ class _Reader:
     def incident(self, start: PastEvent) -> Incident:
         history: list[PastEvent] = []
         # An earlier event has a later time if the clock of an earlier leader was ahead.
-        for page in islice(self._pages({"until": start.time + LOOK_BACK_USEC}), PAGES_MAX):
+        for page in islice(self._pages({"until": start.time + CLOCK_SKEW_USEC}), PAGES_MAX):
             history[:0] = page
             incident = find_incident(history, start)
             if incident.is_complete:
                 return incident
-        if start.cause:
+        if start.cause.startswith(ORIGINS):
             self.warnings.append(f"The {start.cause} is too far back in the history, so it is not shown.")
         return incident
 
@@ -94,6 +104,8 @@ class _Reader:
         events, session = incident.events, self._session
         units = sorted(graph.reachable({one.unit for one in incident.changes}, ORDERINGS))
         named = {name for one in events for name in (one.node, one.clock)}
+        # Another request may have started a provider. Do not ask every node of an Instances=all unit.
+        named.update(*(islice(graph.instances.get(unit, ()), READERS_MAX) for unit in units))
         nodes = [
             name for name, row in self._nodes.items()
             if row.get("state") not in _ABSENT and (name in named or not row.get("child"))

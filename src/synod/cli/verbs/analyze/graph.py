@@ -47,7 +47,12 @@ class Graph:
         for unit, other, key in sorted(edges):
             forward.setdefault(unit, {}).setdefault(other, []).append(key)
             backward.setdefault(other, {}).setdefault(unit, []).append(key)
-        instances = {row["unit"]: {one["node"]: one["state"] for one in row["instances"]} for row in rows}
+        instances = {
+            row["unit"]: {
+                one["node"]: one["state"] for one in row["instances"] if one["state"] != "inactive"
+            }
+            for row in rows
+        }
         is_current = all(row["health"] != "unknown" for row in rows)
         return Graph(instances=instances, forward=forward, backward=backward, is_current=is_current)
 
@@ -113,7 +118,7 @@ def tree(graph: Graph, unit: str | None, *, is_reverse: bool) -> list[Branch]:
         raise NoSuchObjectError(f"'{unit}' is not a unit of the cluster; see: synodctl list-units")
 
     def rank(name: str) -> tuple[bool, bool]:
-        """Begin with the units without a parent. Only a cycle leaves others, and no leaf is its root."""
+        """Sort units without a parent first and leaves last, so that a cycle is listed with its leaves."""
         has_parent = bool(graph.neighbours(name, REQUIREMENTS, is_reverse=not is_reverse))
         return has_parent, not graph.neighbours(name, REQUIREMENTS, is_reverse=is_reverse)
 

@@ -3,10 +3,16 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, fields
-from typing import Any
+from typing import Any, Final
 
+from synod.base.usec import USEC_PER_SEC
 from synod.model.events.causes import REQUEST
 from synod.model.events.records import EventKind
+
+RESTART_USEC: Final = 900 * USEC_PER_SEC
+"""A stop and a start without a known cause count as one restart if they are at most this far apart."""
+ORIGINS: Final = ("loss of ", "grant of ", "request to ")
+"""The beginnings of the causes that name an event of the history."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -69,7 +75,8 @@ def find_incident(history: Sequence[PastEvent], start: PastEvent) -> Incident:
         if event.kind == EventKind.UNIT_STARTED and is_own and event.node in hosts:
             break
         if event.kind in (EventKind.UNIT_STARTED, EventKind.UNIT_STOPPED):
-            if event.cause == start.cause and (start.cause or (is_own and event.node == start.node)):
+            is_restart = is_own and event.node == start.node and start.time - event.time <= RESTART_USEC
+            if event.cause == start.cause and (start.cause or is_restart):
                 changes.append(event)
                 hosts |= {event.node} if is_own else set()
         elif _as_cause(event) == start.cause and event.kind == EventKind.NODE_FENCED:

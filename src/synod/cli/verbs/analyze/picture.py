@@ -18,11 +18,11 @@ _MARGIN: Final = 20
 _CHART: Final = 760
 _OVERHANG: Final = 24
 """The room on both sides of the period, for the states before and after it."""
-_DURATIONS: Final = 210
+_DURATIONS_WIDTH: Final = 210
 _ROW: Final = 22
 _FONT: Final = 12
 _BOLD: Final = 14
-"""Bold characters are as wide as others of this size."""
+"""The font size with which to estimate the width of bold text."""
 _TITLE: Final = 18
 _TICKS_MAX: Final = 11
 _STYLE: Final = """
@@ -55,7 +55,7 @@ class _Page:
         self._left = 2 * _MARGIN + max(svg.width(name, _BOLD) for name in ("Phases", *names)) + _OVERHANG
         self._right = self._left + _CHART + _OVERHANG
         self._rows: dict[tuple[str, str], float] = {}
-        self.width, self.y = self._right + _DURATIONS + _MARGIN, float(_MARGIN)
+        self.width, self.y = self._right + _DURATIONS_WIDTH + _MARGIN, float(_MARGIN)
         self.back: list[str] = []
         self.front: list[str] = []
 
