@@ -14,8 +14,12 @@ _SLEEP_WITH_SELECT: Final = (
     "import functools, select, time; time.sleep = functools.partial(select.select, (), (), ())\n"
 )
 """With libfaketime 0.9.10, time.sleep() raises EINVAL. The agent calls it when it waits for a program."""
-_NO_SOCKET_OPTIONS: Final = "SystemCallFilter=~setsockopt:0"
-"""The call succeeds without an effect."""
+_JOURNALD: Final = "SystemCallFilter=\nSystemCallFilter=~setsockopt:0 timerfd_settime:0\nWatchdogSec=0\n"
+"""Lets two system calls succeed without an effect.
+
+With SO_TIMESTAMP, the kernel would add the true time to each message. libfaketime 0.9.10 subtracts the
+offset from monotonic timers too, which gives EINVAL while the host's uptime is less than the offset.
+"""
 
 
 def shift_agent_clock(cluster: Cluster, node: str, offset: str) -> None:
@@ -35,9 +39,8 @@ def shift_journal_clock(cluster: Cluster, node: str, offset: str) -> None:
     """Like shift_agent_clock(), and give the node's journal the same offset. The node boots again."""
     shift_agent_clock(cluster, node, offset)
     shifted = cluster.path(node, f"{UNIT_DIRECTORY}/synod.service.d/clock.conf").read_text()
-    # With SO_TIMESTAMP, the kernel would add the true time to each message.
     files = {
-        "systemd-journald.service.d/clock.conf": f"{shifted}SystemCallFilter=\n{_NO_SOCKET_OPTIONS}\n",
+        "systemd-journald.service.d/clock.conf": shifted + _JOURNALD,
         "systemd-journald.socket.d/clock.conf": "[Socket]\nTimestamping=off\n",
     }
     cluster.write_units(files, [node])
