@@ -35,3 +35,15 @@ def test_other_text_is_refused(text: str) -> None:
 def test_a_period_must_not_end_before_it_begins() -> None:
     with pytest.raises(UsageError, match="exchange them"):
         parse_period("today", "yesterday")
+
+
+def test_a_later_time_of_today_is_taken_for_a_mistake() -> None:
+    with pytest.raises(UsageError, match="is in the future; try 'yesterday 23:59:59"):
+        parse_period("23:59:59.999999", "06:00")
+    assert parse_period("2999-01-01", None)[0] > parse_time("now")
+
+
+def test_a_period_includes_the_event_with_the_printed_time() -> None:
+    usec = 1798844964962257
+    begin, end = parse_period(format_time(usec), format_time(usec))
+    assert begin <= usec <= end < begin + 1000

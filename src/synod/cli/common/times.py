@@ -14,6 +14,7 @@ from synod.cli.common.options import Command
 
 _RELATIVE: Final = re.compile(r"-(.+)|(.+) ago")
 _OF_DAY: Final = re.compile(r"(today|yesterday|) ?(\d\d:\d\d.*|)")
+_MILLISECONDS: Final = re.compile(r":\d\d\.\d{3}(?!\d)")
 _SECONDS: Final = re.compile(r"@\d{1,11}|\d{9,11}", re.ASCII)
 
 
@@ -43,6 +44,11 @@ def _parse(text: str) -> int:
 def parse_period(since: str | None, until: str | None) -> tuple[int, int]:
     """Parse the values of ``period_options``; a missing one is 0. Raises UsageError."""
     begin, end = (0 if text is None else parse_time(text) for text in (since, until))
+    # A full date may be in the future, because it can come from a node whose clock is ahead.
+    if (day := _OF_DAY.fullmatch(since or "")) and begin > parse_time("now"):
+        raise UsageError(f"--since {format_time(begin)} is in the future; try 'yesterday {day[2]}'")
+    if _MILLISECONDS.search(until or ""):
+        end += 999  # includes the event whose time format_time() has rounded down
     if 0 < end < begin:
         raise UsageError(f"--until {format_time(end)} is before --since {format_time(begin)}; exchange them")
     return begin, end
