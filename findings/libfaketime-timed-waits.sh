@@ -7,6 +7,8 @@
 # that way, so a daemon with threads uses much more CPU time, and a test of clock skew sees missed heartbeats.
 # FAKETIME_FORCE_MONOTONIC_FIX=0 restores the wait.
 # Seen: "default: a wait of 2 s took 0 s" and "without the fix: a wait of 2 s took 2 s".
+# That variable does not help timerfd_settime(), which systemd's event loop uses. The offset is subtracted from an
+# absolute monotonic time, so the call fails until the uptime exceeds the offset. Seen: "timerfd: EINVAL".
 #
 # Run on Debian 12 with python3. The script fails if the behaviour has changed.
 set -eu
@@ -29,8 +31,18 @@ libc.pthread_cond_timedwait(condition, mutex, (ctypes.c_long * 2)(*divmod(begin 
 print(f"a wait of 2 s took {(time.monotonic_ns() - begin) // 10**9} s")
 END
 shifted() {
-    env "$@" LD_PRELOAD="$(echo "$work"/root/usr/lib/*/faketime/libfaketime.so.1)" FAKETIME=+5h \
-        FAKETIME_DONT_FAKE_MONOTONIC=1 /usr/bin/python3 wait.py
+    env LD_PRELOAD="$(echo "$work"/root/usr/lib/*/faketime/libfaketime.so.1)" FAKETIME=+5h \
+        FAKETIME_DONT_FAKE_MONOTONIC=1 "$@" /usr/bin/python3 wait.py
 }
 echo "default: $(shifted)" | grep 'took 0 s'
 echo "without the fix: $(shifted FAKETIME_FORCE_MONOTONIC_FIX=0)" | grep 'took 2 s'
+
+cat >wait.py <<'END'
+import ctypes, errno, time
+libc, TFD_TIMER_ABSTIME = ctypes.CDLL(None, use_errno=True), 1
+timer = libc.timerfd_create(time.CLOCK_MONOTONIC, 0)
+expiry = (ctypes.c_long * 4)(0, 0, int(time.monotonic()) + 2, 0)
+print(errno.errorcode[ctypes.get_errno()] if libc.timerfd_settime(timer, TFD_TIMER_ABSTIME, expiry, None) else "set")
+END
+echo "timerfd: $(shifted FAKETIME_FORCE_MONOTONIC_FIX=0 FAKETIME=+0)" | grep ': set'
+echo "timerfd: $(shifted FAKETIME_FORCE_MONOTONIC_FIX=0 FAKETIME=+10y)" | grep EINVAL
