@@ -15,6 +15,7 @@ from synod.cli.common.options import Session
 from synod.cli.verbs.analyze.graph import ORDERINGS, Graph
 from synod.cli.verbs.analyze.incident import ORIGINS, Incident, PastEvent, find_incident
 from synod.cli.verbs.analyze.timeline import REPORT_USEC, Timeline, build_timeline
+from synod.cli.verbs.history.listing import read_history
 from synod.cli.verbs.unit import objects
 from synod.model.events.records import EventKind
 
@@ -42,7 +43,9 @@ def read_timeline(session: Session, unit: str | None, node: str | None, since: i
     """Return the timeline of the last start that matches; None and 0 match anything. Raises SynodError."""
     reader = _Reader(session)
     incident = reader.incident(reader.last_start(unit, node, since, until))
-    reader.warn_of_gaps(min(one.time for one in incident.events), until)
+    # A separate query, so that gaps in the history before the incident cause no warning.
+    begin = min(one.time for one in incident.events)
+    reader.warnings += read_history(session, "", begin, until, lines=1)["warnings"]
     graph = read_graph(session)
     timeline = build_timeline(incident, reader.journals(incident, graph), graph)
     return replace(timeline, warnings=list(dict.fromkeys([*reader.warnings, *timeline.warnings])))
@@ -68,14 +71,6 @@ class _Reader:
             yield events
             if not params["before"]:
                 return
-
-    def warn_of_gaps(self, since: int, until: int) -> None:
-        """Add the history's warnings about a period. The searches also get those about older gaps."""
-        data: Any = self._session.query("history", {"since": since, "until": until, "lines": 1})
-        try:
-            self.warnings += data["warnings"]
-        except (KeyError, TypeError):
-            raise BadReplyError(BAD_REPLY) from None
 
     def last_start(self, unit: str | None, node: str | None, since: int, until: int) -> PastEvent:
         for page in self._pages({"name": unit or node or "", "since": since, "until": until}):
