@@ -60,7 +60,7 @@ def run_under_pacemaker(cluster: Cluster, count: int) -> None:
 
     print(f"starting {count} units under Pacemaker", flush=True)
     cluster.write_units(_units(count))
-    # Pacemaker needs minutes to start 100 units. Its probes find active ones, which stickiness then keeps.
+    # Pacemaker needs minutes to start 100 units. So start them first; its probes then find them active.
     for index, name in enumerate(_units(count)):
         cluster.ok(NODES[index % len(NODES)], "systemctl", "start", name)
     start_pacemaker(cluster)

@@ -113,7 +113,7 @@ class Causes:
         if event.kind == EventKind.UNIT_STOPPED:
             cause = self._stop_cause(state, row, event)
             self._stops[key] = _Dated(state.applied, cause)
-            # A provider may return without a stop. Its earlier start then explains nothing.
+            # If the provider keeps running, the unit's next start must not get the provider's old cause.
             for unit in (row.unit, cause.provider):
                 self._starts.pop(unit, None)
             return cause
