@@ -90,7 +90,8 @@ def leader(cluster: Cluster) -> str:
 
 
 def newest(cluster: Cluster, unit: str) -> Copy:
-    return copies(cluster.lab, unit)[-1]
+    """Return the last run of a unit, with times of time.monotonic()."""
+    return copies(cluster.lab, unit, monotonic=True)[-1]
 
 
 def took_over(cluster: Cluster, victim: str, since: float) -> float:
@@ -128,7 +129,7 @@ def test_power_loss_of_the_holder(pair: Cluster, is_leading: bool) -> None:
     victim = holder(pair)
     lead_from(pair, lambda name: (name == victim) is is_leading)
     promised = promise(pair, is_leading=is_leading)
-    since = time.time()
+    since = time.monotonic()
     pair.lab.kill(victim)
     took = took_over(pair, victim, since)
     assert took <= BOUND_SEC
@@ -159,7 +160,7 @@ def leader_of_the_rest(cluster: Cluster, victim: str) -> str:
 
 
 def test_a_holder_that_is_cut_off_stops_before_others_start(pair: Cluster) -> None:
-    victim, since = holder(pair), time.time()
+    victim, since = holder(pair), time.monotonic()
     for other in NODES:
         if other != victim:
             pair.lab.cut(victim, other)
@@ -173,7 +174,7 @@ def test_a_holder_that_stops_slowly_is_killed_in_time(pair: Cluster) -> None:
     victim = holder(pair)
     pair.ok(victim, "systemctl", "restart", "db.service", timeout=60)
     pair.wait(lambda: pair.active("web.service") == [victim], "web is back")
-    since = time.time()
+    since = time.monotonic()
     for other in NODES:
         if other != victim:
             pair.lab.cut(victim, other)
@@ -186,7 +187,7 @@ def test_a_holder_that_stops_slowly_is_killed_in_time(pair: Cluster) -> None:
 @pytest.mark.parametrize("what", ["agent", "agent and PID 1"])
 def test_what_is_frozen_costs_the_node_its_units(pair: Cluster, what: str) -> None:
     """Without the agent nothing moves the watchdog's deadline, and the reset needs no PID 1."""
-    victim, since = holder(pair), time.time()
+    victim, since = holder(pair), time.monotonic()
     pair.ok(victim, "systemctl", "kill", "--kill-whom=main", "--signal=SIGSTOP", "synod.service")
     if what != "agent":
         os.kill(pair.lab.pid(victim), signal.SIGSTOP)
@@ -207,7 +208,7 @@ def test_a_killed_agent_moves_nothing(pair: Cluster) -> None:
 
 
 def test_an_orderly_poweroff_moves_in_order(pair: Cluster) -> None:
-    victim, since = holder(pair), time.time()
+    victim, since = holder(pair), time.monotonic()
     pair.lab.popen(victim, ["systemctl", "poweroff"])
     pair.wait(lambda: not pair.lab.is_on(victim), "the node is off")
     assert took_over(pair, victim, since) <= 5

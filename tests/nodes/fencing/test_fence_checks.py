@@ -18,7 +18,7 @@ def failures(cluster: Cluster, *nodes: str) -> int:
 
 
 def test_agents_that_restart_while_a_node_is_lost(pair: Cluster) -> None:  # noqa: F811
-    victim, since = holder(pair), time.time()
+    victim, since = holder(pair), time.monotonic()
     edited, kept = (node for node in NODES if node != victim)
     saved = ("grep", "-qs", victim, "/var/lib/synod/fence-checks.json")
     pair.wait(lambda: all(pair.run(node, *saved).returncode == 0 for node in (edited, kept)), "it is saved")

@@ -62,7 +62,7 @@ def watchdogs(cluster: Cluster) -> list[str]:
 
 def test_power_loss_is_proved_by_the_device(pair: Cluster) -> None:
     pair.wait(lambda: all(pair.heartbeat_msec(node) == "125" for node in NODES), "heartbeats are fast")
-    victim, since = holder(pair), time.time()
+    victim, since = holder(pair), time.monotonic()
     pair.lab.kill(victim)
     assert took_over(pair, victim, since) <= FENCED_SEC
 
@@ -79,7 +79,7 @@ def test_a_lock_passes_on_only_when_the_device_has_confirmed(pair: Cluster) -> N
 
 
 def test_a_holder_that_is_cut_off_is_switched_off(pair: Cluster) -> None:
-    victim, since = holder(pair), time.time()
+    victim, since = holder(pair), time.monotonic()
     for other in NODES:
         if other != victim:
             pair.lab.cut(victim, other)
@@ -90,7 +90,7 @@ def test_a_holder_that_is_cut_off_is_switched_off(pair: Cluster) -> None:
 @pytest.mark.parametrize("fault", list(fence.Fault))
 def test_a_device_that_does_not_work_proves_nothing(pair: Cluster, fault: fence.Fault) -> None:
     fence.set_fault(pair.lab.name, fault)
-    victim, since = holder(pair), time.time()
+    victim, since = holder(pair), time.monotonic()
     for node in NODES:
         if node != victim:
             pair.lab.cut(victim, node)
@@ -129,7 +129,7 @@ def test_without_a_quorum_units_run_on_or_stop_as_they_say(pair: Cluster) -> Non
 
 
 def test_an_administrator_confirms_what_no_device_can(pair: Cluster) -> None:
-    victim, since = holder(pair), time.time()
+    victim, since = holder(pair), time.monotonic()
     other = next(node for node in NODES if node != victim)
     refused = pair.run(other, "synodctl", "confirm-off", victim, "--yes")
     assert (refused.returncode, refused.stderr.count("\n")) == (12, 1)
@@ -154,7 +154,7 @@ def test_a_device_without_its_program_is_none(pair: Cluster) -> None:
         victim = holder(pair)
         pair.wait(lambda: victim in watchdogs(pair), "the holder arms its watchdog", timeout=30)
         assert "cannot find the program 'fence_nowhere'" in pair.journal(victim, "-u", "synod-fenced")
-        since = time.time()
+        since = time.monotonic()
         pair.lab.kill(victim)
         assert took_over(pair, victim, since) <= BOUND_SEC
         pair.lab.boot(victim)

@@ -67,7 +67,7 @@ def test_power_loss_of_the_holder(tied: Cluster) -> None:
     home, other = seats(tied)
     bound = {row["unit"]: row for row in tied.ask(other, "bounds")[1]}["web.service"]
     promised = bound["lease_of_leader_usec"] / 1e6 + STARTS_SEC
-    since = time.time()
+    since = time.monotonic()
     tied.lab.kill(home)
     tied.wait(lambda: newest(tied, "web").node == other, f"{other} has taken over", timeout=promised + 10)
     assert newest(tied, "web").since - since <= promised

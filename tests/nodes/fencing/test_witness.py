@@ -88,7 +88,7 @@ def test_a_pair_a_witness_and_the_loss_of_either_node(trio: Cluster) -> None:
         other = PAIR[0] if victim == PAIR[1] else PAIR[1]
         bound = {row["unit"]: row for row in trio.ask(other, "bounds")[1]}["web.service"]
         promised = bound["lease_of_leader_usec"] / 1e6 + STARTS_SEC
-        since = time.time()
+        since = time.monotonic()
         trio.lab.kill(victim)
         trio.wait(
             lambda other=other, since=since: newest(trio, "web").node == other

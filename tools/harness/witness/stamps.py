@@ -23,7 +23,7 @@ run = os.urandom(6).hex()  # process numbers come again after a boot
 until = []
 signal.signal(signal.SIGTERM, lambda *_: until.append(time.monotonic() + stop_sec))
 def stamp():
-    out.write(b"%s %.6f\\n" % (run.encode(), time.time()))
+    out.write(b"%s %.6f %.6f\\n" % (run.encode(), time.monotonic(), time.time()))
 stamp()
 address = os.environ.get("NOTIFY_SOCKET")
 if address:
@@ -39,7 +39,7 @@ stamp()
 
 @dataclass(frozen=True)
 class Copy:
-    """One process of a unit, in seconds of CLOCK_REALTIME."""
+    """One process of a unit, in seconds of the clock that copies() was asked for."""
 
     node: str
     run: str
@@ -63,16 +63,20 @@ def last_write(lab: Lab, node: str, unit: str) -> float:
     return path.stat().st_mtime if path.exists() else 0.0
 
 
-def copies(lab: Lab, unit: str) -> list[Copy]:
-    """List the runs of a unit on all nodes, in the order in which they began."""
+def copies(lab: Lab, unit: str, *, monotonic: bool = False) -> list[Copy]:
+    """List the runs of a unit on all nodes, in the order in which they began.
+
+    The times are of CLOCK_REALTIME, like the journal's. For a duration, ask for CLOCK_MONOTONIC, which the
+    nodes share with the host and which nobody can set.
+    """
     found: dict[tuple[str, str], list[float]] = {}
     for node in lab.state.nodes:
         path = _file(lab, node, unit)
         lines = path.read_text().splitlines() if path.exists() else []
         for line in lines:
             words = line.split()
-            if len(words) == 2 and words[1].count(".") == 1:
-                found.setdefault((node, words[0]), []).append(float(words[1]))
+            if len(words) == 3 and words[2].count(".") == 1:
+                found.setdefault((node, words[0]), []).append(float(words[1 if monotonic else 2]))
     rows = [Copy(node, run, min(times), max(times)) for (node, run), times in found.items()]
     return sorted(rows, key=lambda row: row.since)
 
