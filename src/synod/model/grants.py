@@ -95,6 +95,29 @@ def give(
     return tuple(units)
 
 
+def complete_move(
+    rows: Mapping[UnitName, Row], edges: Edges, grant: Grant, command: Release
+) -> tuple[Release, list[UnitName]]:
+    """Prepare the release of a grant, which may be the old instance of a start-first move.
+
+    That instance may end before the new one is up, as the source of a live migration does. Its normal exit
+    is then a stop for the move, and not the end of the unit. The followers of a single instance must lose
+    their grants now, because the planner cannot see the move after the release (docs/safety.md, 5.8).
+
+    Return the release to apply, and the followers whose grants are revoked.
+    """
+    row, followers = rows[command.unit], list[UnitName]()
+    if row.spec is None or row.relief(grant) is None:
+        return command, followers
+    for name in sorted(edges.followed_by.get(row.unit, ())) if row.spec.instances == 1 else ():
+        if (held := rows[name].grant_on(grant.node)) is not None:
+            rows[name].grants[held.instance] = replace(held, is_revoked=True)
+            followers.append(name)
+    if command.ending is StopReason.FINISHED:
+        command = replace(command, ending=StopReason.STOPPED)
+    return command, followers
+
+
 def release(row: Row, grant: Grant, node: NodeRow, command: Release) -> None:
     """End a grant that its holder has released."""
     row.lose(grant, command.ending, command.reason)

@@ -170,6 +170,22 @@ def test_a_start_first_move_ends_when_the_old_instance_is_gone() -> None:
     assert world["a"].services.show(u("vm")).is_gone
 
 
+@pytest.mark.parametrize("ending", ["crash", "finish"])
+def test_followers_move_if_the_old_instance_ends_before_the_new_one_is_up(ending: str) -> None:
+    """The source of a live migration may exit as soon as the virtual machine has left."""
+    vm = spec("vm", prefer="a:1", starts_first=True)
+    world = group(vm, spec("ip", colocate_with="vm"), spec("route", colocate_with="ip"))
+    behave(world, "vm", start_usec=3 * SEC)
+    world.run(SEC)
+    move(world, "vm", "c", wait=False)
+    world.run(SEC)
+    getattr(world["a"].services, ending)(u("vm"))
+    world.run(10 * SEC)
+    assert places(world) == "ccc"
+    world["c"].power_cut()
+    becomes(world, lambda: places(world) in ("aaa", "bbb"), "the group still fails over")
+
+
 @pytest.mark.parametrize("slow", ["disk", "ip", "app"])
 def test_a_drain_waits_until_the_group_is_up(slow: str) -> None:
     world = group(DISK, spec("ip", avoid_nodes="b"), APP)

@@ -163,9 +163,7 @@ def test_a_service_that_ends_by_itself_has_not_done_its_work() -> None:
     start(world)
     world.run(SEC)
     for node in "ab":
-        services = world[node].services
-        services._end_processes(u("tables"))  # the model has no verb for it
-        services._move(u("tables"), "inactive", "dead")
+        world[node].services.finish(u("tables"))
     world.run(SEC)
     assert (row(world, "tables").has_ended, row(world, "tables").is_done) == (True, False)
 

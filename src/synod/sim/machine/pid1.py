@@ -154,6 +154,13 @@ class ServiceManager:
             self._fail(unit)
             self._settle()
 
+    def finish(self, unit: UnitName) -> None:
+        """Let a service's main process exit with status 0, if it runs."""
+        if self._unit(unit).active == "active":
+            self._end_processes(unit)
+            self._move(unit, "inactive", "dead")
+            self._settle()
+
     def kill(self, unit: UnitName) -> None:
         """Kill a service that consists of nothing but processes. A lingering process does not end."""
         known = self._unit(unit)
