@@ -210,11 +210,11 @@ def _hangs(world: World, node: Node, unit: UnitName, seen: tuple[UnitName, ...] 
         return False
     if stopping_cause(node.state.rows, unit) is not None:
         return True
+    if any(_is_short(world, node, row.spec, share) for share in row.spec.shares):
+        return True
     if not row.spec.is_exclusive:
         return not any(is_active(machine, unit) for machine in world.machines.values())
     if any(_came_late(world, node, row, name) for name in row.spec.needed):
-        return True
-    if any(_is_short(world, node, row.spec, share) for share in row.spec.shares):
         return True
     choice = row.spec.requires_any
     if choice and all(_is_out(world, node, row, name, (*seen, unit)) for name in choice):

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Checks that no unit stops during work on the network of a paused cluster (docs/safety.md, 3.9)."""
 
-from synod.base.ids import UnitName
+from synod.base.ids import NodeName, UnitName
 from synod.sim.checks.base import Checker
 from synod.sim.core.violation import ViolationError
 from synod.sim.machine.machine import Machine
@@ -12,8 +12,15 @@ class MaintenanceChecker(Checker):
 
     def __init__(self) -> None:
         self.is_active = False
+        self._survivors: set[tuple[NodeName, UnitName]] = set()
+        """The instances that have survived a stop job. A pause does not end the retries of that stop."""
 
     def moved(self, machine: Machine, unit: UnitName, old: str, new: str) -> None:
         """Raise ViolationError if an annotated unit leaves the active state during the maintenance."""
-        if self.is_active and old == "active" and unit in machine.specs:
+        instance = machine.name, unit
+        is_retry = instance in self._survivors
+        self._survivors.discard(instance)
+        if (old, new) == ("deactivating", "active"):
+            self._survivors.add(instance)
+        if self.is_active and old == "active" and unit in machine.specs and not is_retry:
             raise ViolationError(f"pause: {unit} is {new} on {machine.name} during work on the network")
