@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The history on disk: merging, gaps, retention and damage."""
 
+from dataclasses import replace
 from itertools import permutations
 from pathlib import Path
 
@@ -9,6 +10,7 @@ import pytest
 from synod.agent.history.service import PAGES
 from synod.agent.history.store import PAGE_RECORDS, Precision, Query, Record, Span, Store
 from synod.base.errors import StorageError
+from synod.base.usec import USEC_PER_SEC as SEC
 
 
 def record(entry: int, time: int = 0, precision: int = Precision.FOLLOWER, **more: str) -> Record:
@@ -40,6 +42,37 @@ def test_the_best_time_wins_in_any_order(tmp_path: Path) -> None:
         store.add([record(entry, *version) for version in order], [], 0)
     store.add([record(0, 40, Precision.EXACT)], [], 0)
     assert times(store) == [20] * 5 + [40]
+
+
+def quorum_loss(path: Path, committed_sec: int) -> Store:
+    """Two nodes lose the quorum at entry 5. The election is at 40 s, and the stop of db follows it."""
+    events = [
+        (10, 5, "a", "quorum-lost", ""), (11, 5, "b", "quorum-lost", ""), (40, 6, "a", "leader-changed", ""),
+        (committed_sec, 6, "", "node-lost", ""), (41, 7, "", "unit-stopped", "db"),
+        (42, 8, "", "unit-started", "db"), (500, 9, "", "unit-stopped", "web"),
+    ]  # fmt: skip
+    store = Store(path)
+    for seconds, entry, observer, kind, unit in events:
+        store.add([replace(record(entry, seconds * SEC, observer=observer, unit=unit), kind=kind)], [], 0)
+    return store
+
+
+@pytest.mark.parametrize(("query", "has_late_stop"), [
+    (Query(), True),
+    (Query(name="db", lines=2), True),
+    (Query(since=41 * SEC, lines=1), True),
+    (Query(name="db", lines=1), False),
+    (Query(name="web"), False),
+    (Query(since=42 * SEC), False),
+    (Query(before=(41 * SEC, 0, 0)), False),
+])  # fmt: skip
+def test_an_outage_is_reported_with_its_stops(tmp_path: Path, query: Query, has_late_stop: bool) -> None:
+    assert quorum_loss(tmp_path / "a", 40).find(query).outages == [(11 * SEC, 40 * SEC)] * has_late_stop
+
+
+@pytest.mark.parametrize("committed_sec", [8, 20])
+def test_a_minority_without_a_quorum_is_no_outage(tmp_path: Path, committed_sec: int) -> None:
+    assert quorum_loss(tmp_path / "a", committed_sec).find(Query()).outages == []
 
 
 def test_a_gap_is_reported_until_the_last_page_of_a_peer_is_copied(tmp_path: Path) -> None:

@@ -91,6 +91,18 @@ def test_all_nodes_name_the_user_of_a_request(trio: Cluster) -> None:
     trio.ok("node3", "synodctl", "undrain", "node2")
 
 
+def test_a_stop_without_a_quorum_comes_with_a_warning(trio: Cluster) -> None:
+    warning, starts = "The cluster had no quorum from", len(events(trio, "node3", "unit-started"))
+    assert warning not in trio.run("node3", "synodctl", "history").stderr
+    with trio.isolated(NODES):
+        trio.wait(lambda: not trio.active("db.service"), "db stops")
+        trio.wait(lambda: events(trio, "node3", "quorum-lost"), "the loss of the quorum is recorded", poll=1)
+    trio.settle()
+    trio.wait(lambda: len(events(trio, "node3", "unit-started")) > starts, "db returns", 60, poll=1)
+    for verb in ("history", "critical-chain", "plot"):
+        assert warning in trio.run("node3", "synodctl", verb, "db").stderr, events(trio, "node3")
+
+
 def test_bad_input_and_old_data_are_named(trio: Cluster) -> None:
     trio.lab.write("node3", "/etc/synod/synod.conf", "[Agent]\nHistorySec=5s\n")
     trio.ok("node3", "systemctl", "restart", "synod.service")

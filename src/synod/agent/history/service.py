@@ -47,6 +47,7 @@ COPY_PAUSE_SEC: Final = 0.2
 """The pause between two pages of a peer, which leaves the processor to the engine."""
 QUERY_WAIT_SEC: Final = 3.0
 """How long a query waits for the copying. It is well below the timeouts of synodctl and the bus service."""
+OUTAGE_WARNINGS_MAX: Final = 3
 PAGES: Final = Codec({1: Mark, 2: Changes}, max_bytes=DATA_BYTES_MAX)
 
 _Value = TypeVar("_Value")
@@ -106,6 +107,11 @@ class HistoryService:
         if 0 < query.since < found.kept_since:
             warnings.append(f"Earlier events are missing: {kept}.")
         warnings += [_gap_text(*gap) for gap in found.gaps if query.since < gap[1] and gap[0] < until]
+        warnings += [
+            f"The cluster had no quorum from {_show(begin)} to {_show(end)}. "
+            "Units may have been down for longer than shown."
+            for begin, end in found.outages[-OUTAGE_WARNINGS_MAX:]
+        ]
         first = found.records[0] if len(found.records) == query.lines else None
         before: Json = [first.time, first.entry, first.place] if first else None
         return {

@@ -10,7 +10,7 @@ import shutil
 import sqlite3
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing, contextmanager
-from dataclasses import dataclass, fields
+from dataclasses import dataclass, fields, replace
 from enum import IntEnum
 from itertools import pairwise
 from operator import attrgetter
@@ -18,6 +18,8 @@ from pathlib import Path
 from typing import Final
 
 from synod.base.errors import StorageError
+from synod.base.usec import USEC_PER_SEC
+from synod.model.events.records import EventKind
 
 RECORDS_MAX: Final = 250_000
 """Bounds the size of the file. Further records displace the oldest, regardless of HistorySec=."""
@@ -26,6 +28,10 @@ PAGE_RECORDS: Final = 1000
 FREE_BYTES_MIN: Final = 128 << 20
 """With less free space nothing is written, because the log needs the rest."""
 TIME_MAX: Final = (1 << 63) - 1
+LATE_REPORT_USEC: Final = 60 * USEC_PER_SEC
+"""A stop that is recorded this soon after the return of the quorum may have happened before it."""
+QUORUM_LOSSES_MAX: Final = 50
+"""The most quorum-lost records that a query examines."""
 
 
 class Precision(IntEnum):
@@ -108,6 +114,8 @@ class Found:
     gaps: list[tuple[int, int]]
     """The periods in which events may be missing."""
     is_name_known: bool
+    outages: list[tuple[int, int]]
+    """The periods in which no node had a quorum, and soon after which a selected stop is recorded."""
 
 
 _NAMES: Final = tuple(field.name for field in fields(Record))
@@ -197,8 +205,12 @@ class Store:
                 for earlier, later in pairwise((Span(0, 0), *_spans(database)))
                 if earlier.last < later.after
             ]
+            records = [_record(row) for row in reversed(rows)]
+            # A query for the last few events does not cover the time before them.
+            is_tail = len(records) == query.lines < PAGE_RECORDS and not query.since
+            outages = _outages(database, replace(query, since=records[0].time) if is_tail else query)
             return Found(
-                records=[_record(row) for row in reversed(rows)], is_name_known=is_known,
+                records=records, is_name_known=is_known, outages=outages,
                 kept_since=kept_since, gaps=[gap for gap in gaps if gap[0] or not kept_since],
             )  # fmt: skip
 
@@ -274,6 +286,31 @@ def _add_spans(database: sqlite3.Connection, spans: Sequence[Span]) -> None:
     if joined != known:
         database.execute("DELETE FROM spans")
         database.executemany("INSERT INTO spans VALUES (?, ?)", map(attrgetter("after", "last"), joined))
+
+
+def _outages(database: sqlite3.Connection, query: Query) -> list[tuple[int, int]]:
+    """Return ``Found.outages``. Each lasts from the last node's loss of the quorum to the next election."""
+    losses = database.execute(
+        "SELECT time, entry FROM records WHERE kind = ? AND time < ? ORDER BY time DESC LIMIT ?",
+        (EventKind.QUORUM_LOST.value, query.before[0], QUORUM_LOSSES_MAX),
+    )
+    begins: dict[int, int] = {}
+    for begin, entry in losses.fetchall():
+        # If an entry was committed well before the next election, only a minority was cut off.
+        (end,) = database.execute(
+            "SELECT min(time) FROM records WHERE kind = ? AND time > ? AND time < ? + "
+            "(SELECT time FROM records WHERE observer = '' AND entry > ? ORDER BY entry LIMIT 1)",
+            (EventKind.LEADER_CHANGED.value, begin, USEC_PER_SEC, entry),
+        ).fetchone()
+        if end is not None:
+            begins.setdefault(end, begin)
+
+    def has_stop(begin: int, end: int) -> bool:
+        period = max(begin, query.since), min(end + LATE_REPORT_USEC, query.before[0])
+        stops = f"{_NAMED} AND kind = ? AND time >= ? AND time < ? LIMIT 1"
+        return bool(database.execute(stops, (query.name, EventKind.UNIT_STOPPED.value, *period)).fetchone())
+
+    return sorted((begin, end) for end, begin in begins.items() if has_stop(begin, end))
 
 
 def _period(database: sqlite3.Connection, last: int, after: int) -> tuple[int, int]:
