@@ -285,6 +285,12 @@ def test_the_line_in_help_is_the_verbs_own() -> None:
             assert command.get_short_help_str(limit=200) == line
 
 
+def test_a_missing_optional_package_is_named(synodctl: Synodctl, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(main, "LATER", {**LATER, "metrics": ("prometheus_client:metrics", "")})
+    monkeypatch.setitem(sys.modules, "prometheus_client", None)
+    assert "needs the package python3-prometheus-client" in synodctl("metrics").err
+
+
 def test_a_missing_module_of_a_verb_is_one_line(
     synodctl: Synodctl, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -196,6 +196,12 @@ GROUPS: Final = (
 )
 """The sections of --help, in order. Every verb is in exactly one section."""
 
+_OPTIONAL_PACKAGES: Final = {
+    "synod.lab": "synod-lab",
+    "prometheus_client": "python3-prometheus-client (on Fedora: python3-prometheus_client)",
+}
+"""The packages of the modules that only some verbs import."""
+
 
 class Verbs(click.Group):
     """The verbs, some of which are imported on demand."""
@@ -212,8 +218,8 @@ class Verbs(click.Group):
         try:
             command: click.Command = getattr(import_module(module), attribute)
         except ModuleNotFoundError as error:
-            if error.name == "synod.lab":
-                raise SynodError(f"'{cmd_name}' needs the package synod-lab; install it") from None
+            if package := _OPTIONAL_PACKAGES.get(error.name or ""):
+                raise SynodError(f"'{cmd_name}' needs the package {package}; install it") from None
             raise SynodError(f"'{cmd_name}' needs the Python module '{error.name}'; install it") from None
         if isinstance(command, click.Group):
             # The default differs between releases of click. A missing verb must be a usage error with all of
