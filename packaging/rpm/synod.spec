@@ -195,5 +195,5 @@ fi
 %files -n cockpit-synod -f cockpit-synod.files
 
 %changelog
-* Thu Nov 20 2025 Synod maintainers <maintainers@users.noreply.synod.example> - 0.1.0-1
+* Sat Jan 02 2027 Synod maintainers <maintainers@users.noreply.synod.example> - 0.1.0-1
 - First release.
