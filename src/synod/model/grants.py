@@ -104,15 +104,17 @@ def complete_move(
     is then a stop for the move, and not the end of the unit. The followers of a single instance must lose
     their grants now, because the planner cannot see the move after the release (docs/safety.md, 5.8).
 
-    Return the release to apply, and the followers whose grants are revoked.
+    Return the release to apply, and the followers whose grants are revoked. The next plan revokes the
+    grants of their own followers.
     """
     row, followers = rows[command.unit], list[UnitName]()
     if row.spec is None or row.relief(grant) is None:
         return command, followers
-    for name in sorted(edges.followed_by.get(row.unit, ())) if row.spec.instances == 1 else ():
-        if (held := rows[name].grant_on(grant.node)) is not None:
-            rows[name].grants[held.instance] = replace(held, is_revoked=True)
-            followers.append(name)
+    if row.spec.instances == 1:
+        for name in sorted(edges.followed_by.get(row.unit, ())):
+            if (held := rows[name].grant_on(grant.node)) is not None:
+                rows[name].grants[held.instance] = replace(held, is_revoked=True)
+                followers.append(name)
     if command.ending is StopReason.FINISHED:
         command = replace(command, ending=StopReason.STOPPED)
     return command, followers

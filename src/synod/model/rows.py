@@ -254,15 +254,16 @@ class Row:
         """Remove a grant whose instance no longer runs.
 
         A unit that is left alone (``is_left_alone``) then stays down until the next start request, unless
-        the grant was revoked, as for a move.
+        the grant was revoked, as for a move, or another instance relieves it.
         """
+        is_replaced = grant.is_revoked or self.relief(grant) is not None
         del self.grants[grant.instance]
         for successor in [
             successor for successor in self.grants.values() if successor.relieves == grant.instance
         ]:
             self.grants[successor.instance] = replace(successor, relieves=None)
             self.homes.pop(grant.instance, None)
-        if self.is_left_alone and self.is_wanted and not grant.is_revoked:
+        if self.is_left_alone and self.is_wanted and not is_replaced:
             is_managed = self.spec is not None and self.spec.is_managed
             self.failure = Failure(
                 node=grant.node, ending=ending, reason=reason, ends_with_pause=is_managed

@@ -79,6 +79,18 @@ def test_it_stays_where_it_is_while_it_does_not_start_elsewhere(word: Callable[[
     assert len(row(world, "db").grants) == 1
 
 
+@pytest.mark.parametrize("exits_early", [False, True])
+def test_an_unmanaged_unit_completes_its_move_and_can_move_again(exits_early: bool) -> None:
+    world = running(is_managed=False)
+    for source, target in ("ab", "bc"):
+        move(world, target)
+        world.run(SEC)
+        if exits_early:
+            world[source].services.finish(u("db"))
+        world.run(10 * SEC)
+        assert where(world, "db") == target
+
+
 def test_a_stop_in_between_stops_both() -> None:
     world = running()
     move(world)

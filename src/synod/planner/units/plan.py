@@ -237,8 +237,10 @@ class _Draft:
                 successor is not None
                 and not successor.is_revoked
                 and row.observed.get(successor.node) in UP_STATES
+                and not row.is_frozen
             ):
-                self._take_back(row, grant, f"it is up on {successor.node}")
+                # Also if the unit is left alone: it would otherwise keep one instance too many.
+                self._revoke(row, grant, f"it is up on {successor.node}")
 
     def _unfit(self, row: Row, grant: Grant) -> str:
         """Return why an instance may not stay on its node, regardless of other units; "" if it may."""
