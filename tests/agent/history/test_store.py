@@ -67,7 +67,7 @@ def quorum_loss(path: Path, committed_sec: int) -> Store:
     (Query(before=(41 * SEC, 0, 0)), False),
 ])  # fmt: skip
 def test_an_outage_is_reported_with_its_stops(tmp_path: Path, query: Query, has_late_stop: bool) -> None:
-    assert quorum_loss(tmp_path / "a", 40).find(query).outages == [(11 * SEC, 40 * SEC)] * has_late_stop
+    assert quorum_loss(tmp_path / "a", 40).find(query).outages == [(10 * SEC, 40 * SEC)] * has_late_stop
 
 
 @pytest.mark.parametrize("committed_sec", [8, 20])

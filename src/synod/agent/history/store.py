@@ -31,7 +31,9 @@ TIME_MAX: Final = (1 << 63) - 1
 LATE_REPORT_USEC: Final = 60 * USEC_PER_SEC
 """A stop that is recorded this soon after the return of the quorum may have happened before it."""
 QUORUM_LOSSES_MAX: Final = 50
-"""The most quorum-lost records that a query examines."""
+"""The most losses of the quorum that a query examines. Losses at the same entry count as one."""
+ELECTION_SLACK_USEC: Final = USEC_PER_SEC
+"""The first entries of a new leader may be recorded this long before its election."""
 
 
 class Precision(IntEnum):
@@ -124,6 +126,7 @@ _SCHEMA: Final = f"""
 CREATE TABLE records (
     serial INTEGER PRIMARY KEY AUTOINCREMENT, {_COLUMNS}, UNIQUE (entry, place, observer));
 CREATE INDEX by_time ON records (time, entry, place);
+CREATE INDEX quorum_losses ON records (entry, time) WHERE kind = 'quorum-lost';
 CREATE TABLE spans (after, last);
 CREATE TABLE marks (peer PRIMARY KEY, store, serial);
 CREATE TABLE facts (store, deleted_before, oldest);
@@ -206,7 +209,7 @@ class Store:
                 if earlier.last < later.after
             ]
             records = [_record(row) for row in reversed(rows)]
-            # A query for the last few events does not cover the time before them.
+            # A query for the last few events does not cover the time before them, unless it names a period.
             is_tail = len(records) == query.lines < PAGE_RECORDS and not query.since
             outages = _outages(database, replace(query, since=records[0].time) if is_tail else query)
             return Found(
@@ -289,21 +292,22 @@ def _add_spans(database: sqlite3.Connection, spans: Sequence[Span]) -> None:
 
 
 def _outages(database: sqlite3.Connection, query: Query) -> list[tuple[int, int]]:
-    """Return ``Found.outages``. Each lasts from the last node's loss of the quorum to the next election."""
+    """Return ``Found.outages``. Each lasts from the first node's loss of the quorum to the next election."""
     losses = database.execute(
-        "SELECT time, entry FROM records WHERE kind = ? AND time < ? ORDER BY time DESC LIMIT ?",
-        (EventKind.QUORUM_LOST.value, query.before[0], QUORUM_LOSSES_MAX),
+        "SELECT min(time), entry FROM records WHERE kind = 'quorum-lost' AND time < ? "
+        "GROUP BY entry ORDER BY entry DESC LIMIT ?",
+        (query.before[0], QUORUM_LOSSES_MAX),
     )
     begins: dict[int, int] = {}
     for begin, entry in losses.fetchall():
-        # If an entry was committed well before the next election, only a minority was cut off.
+        # If the log's next event precedes the next election, only a minority was cut off; end is then None.
         (end,) = database.execute(
             "SELECT min(time) FROM records WHERE kind = ? AND time > ? AND time < ? + "
             "(SELECT time FROM records WHERE observer = '' AND entry > ? ORDER BY entry LIMIT 1)",
-            (EventKind.LEADER_CHANGED.value, begin, USEC_PER_SEC, entry),
+            (EventKind.LEADER_CHANGED.value, begin, ELECTION_SLACK_USEC, entry),
         ).fetchone()
         if end is not None:
-            begins.setdefault(end, begin)
+            begins[end] = min(begin, begins.get(end, begin))
 
     def has_stop(begin: int, end: int) -> bool:
         period = max(begin, query.since), min(end + LATE_REPORT_USEC, query.before[0])

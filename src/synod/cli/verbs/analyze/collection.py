@@ -45,7 +45,7 @@ def read_timeline(session: Session, unit: str | None, node: str | None, since: i
     incident = reader.incident(reader.last_start(unit, node, since, until))
     # A separate query, so that gaps in the history before the incident cause no warning.
     begin = min(one.time for one in incident.events)
-    reader.warnings += read_history(session, "", begin, until, lines=1)["warnings"]
+    reader.warnings += read_history(session, incident.start.unit, begin, until, lines=1)["warnings"]
     graph = read_graph(session)
     timeline = build_timeline(incident, reader.journals(incident, graph), graph)
     return replace(timeline, warnings=list(dict.fromkeys([*reader.warnings, *timeline.warnings])))
