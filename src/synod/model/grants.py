@@ -95,7 +95,7 @@ def give(
     return tuple(units)
 
 
-def complete_move(
+def end_move(
     rows: Mapping[UnitName, Row], edges: Edges, grant: Grant, command: Release
 ) -> tuple[Release, list[UnitName]]:
     """Prepare the release of a grant, which may be the old instance of a start-first move.

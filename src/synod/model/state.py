@@ -77,7 +77,7 @@ from synod.model.commands import Change as Change
 from synod.model.files.aliases import ReportNames
 from synod.model.files.pushes import PushCommand, RecordPush, Subscribe, apply_push
 from synod.model.files.store import FilesCommand, FileStore, ReportFiles, SetFiles
-from synod.model.grants import carry_out, complete_move, give, observe, record_move, release, take_or_end, void
+from synod.model.grants import carry_out, end_move, give, observe, record_move, release, take_or_end, void
 from synod.model.local_site.attributes import spread_attributes, with_nodes
 from synod.model.local_site.table import SiteTable
 from synod.model.members import joining
@@ -535,7 +535,7 @@ class ClusterState:
         if row is None or grant is None or grant.epoch != command.epoch:
             refusal = f"'{command.node}' does not hold epoch {command.epoch} of '{command.unit}'"
             return Change(refusal=refusal)
-        command, followers = complete_move(self.rows, self.edges, grant, command)
+        command, followers = end_move(self.rows, self.edges, grant, command)
         release(row, grant, self.nodes[command.node], command)
         transaction = self._transaction(index)
         if row.desired is Desired.STARTED and command.ending is not StopReason.STOPPED:
