@@ -167,6 +167,24 @@ def test_a_move_that_starts_first_leaves_no_gap(cluster: Cluster) -> None:
         assert "SYNOD_SOURCE" not in environment, "a later start has nothing to fetch"
 
 
+def test_a_follower_moves_when_the_old_instance_exits_early(cluster: Cluster) -> None:
+    fetch = """ExecStartPre=/bin/sh -c 'until [ -z "$SYNOD_SOURCE" ] || rm /run/fetched; do sleep 1; done'"""
+    units = {
+        "guest.service": f"[X-Synod]\nMoveMode=start-first\nPrefer=node1:100\n{SERVICE}{fetch}\n",
+        "route.service": f"[X-Synod]\nColocateWith=guest.service\n{SERVICE}",
+    }
+    with cluster.units(units):
+        for name in units:
+            cluster.ok("node2", "systemctl", "start", name)
+        cluster.ok("node3", "synodctl", "move", "guest.service", "node2")
+        state = ("node2", "systemctl", "is-active", "guest.service")
+        cluster.wait(lambda: "activating" in cluster.run(*state).stdout, "the new instance is starting")
+        cluster.ok("node1", "systemctl", "kill", "guest.service")  # SIGTERM counts as a normal exit
+        cluster.wait(lambda: "node1" not in cluster.active("route.service"), "the follower leaves")
+        cluster.ok("node2", "touch", "/run/fetched")
+        cluster.wait(lambda: all(cluster.active(name) == ["node2"] for name in units), "both have moved")
+
+
 def test_a_provider_that_runs_on_against_new_nodes_still_stops_after_its_dependent(cluster: Cluster) -> None:
     store = "[X-Synod]\nNodes={}\n" + SERVICE
     user = f"[X-Synod]\nNodes=node1\nRequires=store.service\nAfter=store.service\n{SERVICE}"

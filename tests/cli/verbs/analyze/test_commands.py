@@ -99,6 +99,21 @@ def test_a_gap_before_the_failover_causes_no_warning(recording: Recording, synod
     assert json.loads(synodctl("plot", "--json").out)["warnings"] == ["A later gap."]
 
 
+@pytest.mark.parametrize(("cause", "is_event"), [("loss of node1", True), ("failure of db.service", False)])
+def test_only_an_event_can_be_too_far_back(
+    recording: Recording, synodctl: Synodctl, cause: str, is_event: bool
+) -> None:
+    recording.data["history"] = [recording.data["history"][-1] | {"cause": cause}]
+    ran = synodctl("critical-chain")
+    assert (ran.status, "too far back" in ran.err) == (0, is_event)
+
+
+def test_the_journal_of_a_child_with_a_provider_is_read(recording: Recording, synodctl: Synodctl) -> None:
+    recording.data["list-nodes"][1]["child"] = True
+    recording.data["history"] = [one for one in recording.data["history"] if one["node"] != "node2"]
+    assert "web.service on node2" in synodctl("critical-chain").out
+
+
 def test_a_stream_that_came_back_does_not_begin_the_outage(recording: Recording, synodctl: Synodctl) -> None:
     for node in recording.offsets:
         _, last = (one for one in recording.data[node] if STREAM_SILENCE in one)
