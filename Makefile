@@ -179,7 +179,7 @@ bench-log: charts ## compare the built-in log with etcd: throughput, latency, an
 # make bench-status KEYS=status,lease UNITS=100 measures only these two of status, scrape, lease, status_vs_pcs and
 # simulation, with fewer units.
 .PHONY: bench-status
-bench-status: host deb ## measure status and a scrape with 1,000 units, status against pcs, and simulate (15 minutes or more)
+bench-status: host deb ## measure status and a scrape with 1,000 units, status against pcs, and simulate (5 to 15 minutes)
 	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.status --keys "$(KEYS)" --units $(UNITS) --output $(BUILD)/bench \
 		$(if $(ROUNDS),--rounds $(ROUNDS))
 
