@@ -30,7 +30,7 @@ def describe_unit(node: Node, row: Row) -> dict[str, Json]:
     if node.log_core.quorate:
         states, result = _states(node, row), node.start_check.evaluate(row.unit)
         defects = _defects(node, row, states)
-        summary = conflict or _with_failures(_summary(row, result), row, states)
+        summary = conflict or _with_failures(_summary(row, result, states), row, states)
         reason = "; ".join([summary, *_limits(node, row), *defects])
         health = Health.CRITICAL if conflict or is_stuck else _availability(node, row, result, states)
         health = max(health, Health.WARNING if defects or _failed_nodes(row, states) else Health.OK)
@@ -77,12 +77,21 @@ def _reason_without_quorum(node: Node, row: Row) -> str:
     return f"{unit} has an unknown state on the other nodes: {cause}"
 
 
-def _summary(row: Row, result: CheckResult) -> str:
+def _last_seen_on(result: CheckResult, states: States) -> list[NodeName]:
+    """List the nodes of a unit that counts as up, but only on nodes that report nothing any more."""
+    if result.outlook is not Outlook.UP or "active" in states.values():
+        return []
+    return sorted(name for name, state in states.items() if state == UNKNOWN)
+
+
+def _summary(row: Row, result: CheckResult, states: States) -> str:
     """Return where a unit runs or why it does not. The start check describes only starts."""
     if row.desired is Desired.STOPPED and row.grants:
         return f"{row.unit} has not stopped on {', '.join(sorted(row.hosts()))} yet"
     if row.desired is None and result.outlook is Outlook.WAITING and not row.is_seen_alive:
         return f"{row.unit} has no start request"
+    if silent := _last_seen_on(result, states):
+        return f"{row.unit} was last seen on {', '.join(silent)}; no agent reports whether it still runs"
     return result.text
 
 
@@ -175,7 +184,7 @@ def _is_kept_down_by_request(node: Node, row: Row) -> bool:
 def _availability(node: Node, row: Row, result: CheckResult, states: States) -> Health:
     """Rate whether a unit runs if it should. A start or a move in progress is no problem."""
     if result.outlook is Outlook.UP:
-        return Health.WARNING if is_failed(row) else Health.OK
+        return Health.WARNING if is_failed(row) or _last_seen_on(result, states) else Health.OK
     if is_failed(row):
         return Health.CRITICAL
     if row.desired is not Desired.STARTED or row.is_done or row.lacks:

@@ -70,6 +70,19 @@ def reset(world: World) -> None:
     world.run(3 * SEC)
 
 
+@pytest.mark.parametrize(("instances", "word", "text"), [
+    (1, "warning", "was last seen on b;"), (2, "ok", "runs on"),
+])  # fmt: skip
+def test_only_a_reported_instance_makes_a_unit_healthy(instances: int, word: str, text: str) -> None:
+    world = running(replace(DB, instances=instances))
+    world["b"].stop_agent()
+    world.run(3 * SEC)
+    world["b"].power_cut()
+    world.run(30 * SEC)
+    assert db(world)["health"] == word
+    assert text in db(world)["reason"]
+
+
 def test_units_that_require_a_stopped_unit_are_no_problem() -> None:
     world = running(DB, spec("web", requires="db", after="db"), spec("ip", requires="web", after="web"))
     assert systemctl(world, "a", "start", "ip").status == 0
