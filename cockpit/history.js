@@ -35,7 +35,9 @@ export function recentEvents(page, name) {
     const href = `#${cockpit.location.encode(["history"], name ? { name } : {})}`;
     return card("history", "Recent events", h("a", { href }, "All events"),
         loaded(page.ask("history", name, 0, RECENT_LINES), history => [
-            !history.is_current && notice("warning", "Recent events may be missing"),
+            history.is_current
+                ? history.warnings.map(text => notice("warning", text))
+                : notice("warning", "Recent events may be missing"),
             events(history),
         ]));
 }

@@ -64,7 +64,8 @@ def quorum_loss(path: Path, committed_sec: int) -> Store:
     (Query(name="db", lines=1), False),
     (Query(name="web"), False),
     (Query(since=42 * SEC), False),
-    (Query(before=(41 * SEC, 0, 0)), False),
+    (Query(since=20 * SEC, before=(30 * SEC, 0, 0)), True),
+    (Query(before=(9 * SEC, 0, 0)), False),
 ])  # fmt: skip
 def test_an_outage_is_reported_with_its_stops(tmp_path: Path, query: Query, has_late_stop: bool) -> None:
     assert quorum_loss(tmp_path / "a", 40).find(query).outages == [(10 * SEC, 40 * SEC)] * has_late_stop
@@ -79,7 +80,8 @@ def test_a_gap_is_reported_until_the_last_page_of_a_peer_is_copied(tmp_path: Pat
     last = PAGE_RECORDS + 20
     peer, store = filled(tmp_path / "a", 0, last), filled(tmp_path / "b", 0, 10)
     filled(tmp_path / "b", last - 1, last)
-    assert store.find(Query()).gaps == [(10, last)]
+    assert store.find(Query()).gaps == store.find(Query(lines=2)).gaps == [(10, last)]
+    assert store.find(Query(lines=1)).gaps == []
     assert (copy(peer, store), bool(store.find(Query()).gaps)) == (PAGE_RECORDS, True)
     assert (copy(peer, store), store.find(Query()).gaps) == (20, [])
     copy(store, peer)

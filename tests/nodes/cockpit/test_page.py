@@ -11,7 +11,7 @@ from contextlib import ExitStack
 import pytest
 from pyroute2 import netns
 
-from harness.cluster import Cluster, boot, join_all
+from harness.cluster import NODES, Cluster, boot, join_all
 from harness.packages import MANAGEMENT
 from synod.lab.state import OUTSIDE, namespace
 from tests.nodes.cockpit.browser import ENTER, ESCAPE, NARROW, TAB, WIDE, Browser, chromium
@@ -208,6 +208,16 @@ def test_a_node_without_a_quorum(page: Browser, nodes: Cluster) -> None:
         page.shows("#history", "Recent events may be missing")
         page.screenshot("no-quorum")
         assert page.text(".card button:not([aria-disabled])") == ""
+
+
+def test_the_events_of_a_unit_warn_of_a_time_without_a_quorum(page: Browser, nodes: Cluster) -> None:
+    with nodes.isolated(NODES):
+        nodes.wait(lambda: not nodes.active("db.service"), "db stops")
+        nodes.wait(lambda: "quorum-lost" in nodes.ok("node3", "synodctl", "history", "-n1"), "a record")
+    nodes.settle()
+    page.shows("#units", "db.service active")
+    page.go("/unit?name=db.service")
+    page.shows("#history", "The cluster had no quorum from")
 
 
 def test_limited_access_changes_nothing(page: Browser, nodes: Cluster) -> None:

@@ -117,7 +117,7 @@ class Found:
     """The periods in which events may be missing."""
     is_name_known: bool
     outages: list[tuple[int, int]]
-    """The periods in which no node had a quorum, and soon after which a selected stop is recorded."""
+    """The periods in which no node had a quorum, and soon after which a matching stop is recorded."""
 
 
 _NAMES: Final = tuple(field.name for field in fields(Record))
@@ -210,10 +210,11 @@ class Store:
             ]
             records = [_record(row) for row in reversed(rows)]
             # A query for the last few events does not cover the time before them, unless it names a period.
-            is_tail = len(records) == query.lines < PAGE_RECORDS and not query.since
-            outages = _outages(database, replace(query, since=records[0].time) if is_tail else query)
+            if len(records) == query.lines < PAGE_RECORDS and not query.since:
+                query = replace(query, since=records[0].time)
+                gaps = [gap for gap in gaps if query.since < gap[1]]
             return Found(
-                records=records, is_name_known=is_known, outages=outages,
+                records=records, is_name_known=is_known, outages=_outages(database, query),
                 kept_since=kept_since, gaps=[gap for gap in gaps if gap[0] or not kept_since],
             )  # fmt: skip
 
@@ -310,7 +311,8 @@ def _outages(database: sqlite3.Connection, query: Query) -> list[tuple[int, int]
             begins[end] = min(begin, begins.get(end, begin))
 
     def has_stop(begin: int, end: int) -> bool:
-        period = max(begin, query.since), min(end + LATE_REPORT_USEC, query.before[0])
+        # A stop within the query's period may be recorded after the end of that period.
+        period = max(begin, query.since), end + LATE_REPORT_USEC
         stops = f"{_NAMED} AND kind = ? AND time >= ? AND time < ? LIMIT 1"
         return bool(database.execute(stops, (query.name, EventKind.UNIT_STOPPED.value, *period)).fetchone())
 
