@@ -153,7 +153,8 @@ def test_a_device_without_its_program_is_none(pair: Cluster) -> None:
         pair.settle()
         victim = holder(pair)
         pair.wait(lambda: victim in watchdogs(pair), "the holder arms its watchdog", timeout=30)
-        assert "cannot find the program 'fence_nowhere'" in pair.journal(victim, "-u", "synod-fenced")
+        error = "cannot find the program 'fence_nowhere'"
+        pair.wait(lambda: error in pair.journal(victim, "-u", "synod-fenced"), "its daemon reads the file")
         since = time.monotonic()
         pair.lab.kill(victim)
         assert took_over(pair, victim, since) <= BOUND_SEC
