@@ -211,7 +211,8 @@ class Reporter:
         gone = [unit for unit in known if unit not in view.specs]
         outdated = [unit for unit in view.specs if self._observed.get(unit) != self._state(unit)]
         for unit in (*changed, *outdated):
-            if view.me in view.row(unit).observed or unit in self._omitted:
+            is_running_instance = view.row(unit).is_per_node and view.observed(unit).is_up
+            if view.me in view.row(unit).observed or unit in self._omitted or is_running_instance:
                 self.unit_seen(unit)  # it may have changed while this agent had no annotation for it
         to_report = [unit for unit in sorted([*changed, *gone]) if not view.jobs.is_stale(unit)]
         if len(to_report) < len(changed) + len(gone):
