@@ -18,9 +18,13 @@ class MaintenanceChecker(Checker):
     def moved(self, machine: Machine, unit: UnitName, old: str, new: str) -> None:
         """Raise ViolationError if an annotated unit leaves the active state during the maintenance."""
         instance = machine.name, unit
-        is_retry = instance in self._survivors
+        is_retry = instance in self._survivors and new == "deactivating" and _must_stop(machine, unit)
         self._survivors.discard(instance)
         if (old, new) == ("deactivating", "active"):
             self._survivors.add(instance)
         if self.is_active and old == "active" and unit in machine.specs and not is_retry:
             raise ViolationError(f"pause: {unit} is {new} on {machine.name} during work on the network")
+
+
+def _must_stop(machine: Machine, unit: UnitName) -> bool:
+    return machine.agent is not None and not machine.agent.node.view.row(unit).is_wanted
