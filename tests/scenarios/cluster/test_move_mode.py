@@ -8,7 +8,7 @@ import pytest
 from synod.base.ids import NodeName
 from synod.engine.protocol.effects import Effect, WriteGrant
 from synod.engine.protocol.events import Event
-from synod.engine.protocol.requests import Drain, MoveTo, StopUnits, TicketRequest
+from synod.engine.protocol.requests import Drain, MoveTo, PauseAll, StopUnits, TicketRequest
 from synod.model.commands import TicketVerb
 from synod.sim.machine.agent import Agent
 from synod.sim.machine.unit_files import GRANT
@@ -89,6 +89,16 @@ def test_an_unmanaged_unit_completes_its_move_and_can_move_again(exits_early: bo
             world[source].services.finish(u("db"))
         world.run(10 * SEC)
         assert where(world, "db") == target
+
+
+def test_a_pause_does_not_leave_both_instances_running() -> None:
+    world = running()
+    move(world)
+    world.run(SEC)
+    assert synodctl(world, "c", PauseAll(is_paused=True)).status == 0
+    assert row(world, "db").staying_on == ["a", "b"]
+    world.run(10 * SEC)
+    assert where(world, "db") == "b"
 
 
 def test_a_stop_in_between_stops_both() -> None:
