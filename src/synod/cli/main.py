@@ -198,7 +198,7 @@ GROUPS: Final = (
 
 _OPTIONAL_PACKAGES: Final = {
     "synod.lab": "synod-lab",
-    "prometheus_client": "python3-prometheus-client (on Fedora: python3-prometheus_client)",
+    "prometheus_client": "python3-prometheus-client",
 }
 """The packages of the modules that only some verbs import."""
 
