@@ -98,7 +98,7 @@ def give(
 def end_move(
     rows: Mapping[UnitName, Row], edges: Edges, grant: Grant, command: Release
 ) -> tuple[Release, list[UnitName]]:
-    """Prepare the release of a grant, which may be the old instance of a start-first move.
+    """End a start-first move if ``command`` releases its old instance. Call this before release().
 
     That instance may end before the new one is up, as the source of a live migration does. Its normal exit
     is then a stop for the move, and not the end of the unit. The followers of a single instance must lose

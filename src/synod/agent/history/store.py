@@ -33,7 +33,7 @@ LATE_REPORT_USEC: Final = 60 * USEC_PER_SEC
 QUORUM_LOSSES_MAX: Final = 50
 """The most losses of the quorum that a query examines. Losses at the same entry count as one."""
 ELECTION_SLACK_USEC: Final = USEC_PER_SEC
-"""The first entries of a new leader may be recorded this long before its election."""
+"""The leader-changed record may be this much later than the first entries of the new leader."""
 
 
 class Precision(IntEnum):

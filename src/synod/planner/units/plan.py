@@ -239,7 +239,7 @@ class _Draft:
                 and row.observed.get(successor.node) in UP_STATES
                 and not row.is_frozen
             ):
-                # Also if the unit is left alone: it would otherwise keep one instance too many.
+                # Even with Manage=no or during a pause, because both instances would keep running.
                 self._revoke(row, grant, f"it is up on {successor.node}")
 
     def _unfit(self, row: Row, grant: Grant) -> str:
