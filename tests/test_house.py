@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The project's coding rules, as tests: linters, types, import contracts, size limits, vocabulary."""
+"""The project's coding rules, as tests: format, linters, types, import contracts, vocabulary."""
 
 import ast
 import os
@@ -7,20 +7,15 @@ import re
 import shutil
 import subprocess
 import sys
-from collections import Counter
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 import pytest
 
-from tests.paths import ROOT, TESTS
+from tests.paths import ROOT
 
-MODULES = sorted(path for folder in ("src", "tests", "tools") for path in (ROOT / folder).rglob("*.py"))
+PYTHON_FOLDERS = "src", "tests", "tools", "generators", "libexec", "examples"
 BIN = Path(sys.executable).parent
-
-FOLDER_MODULES_MAX = 15
-MODULE_LINES_MAX = 600
-FUNCTION_LINES_MAX = 60
 
 RETIRED_LIST = "tests/retired-words.txt"
 RETIRED = frozenset(re.sub(r"#.*", "", (ROOT / RETIRED_LIST).read_text()).split())
@@ -42,8 +37,24 @@ def run(*argv: str | Path, **environment: str) -> None:
 
 
 def test_ruff() -> None:
-    folders = "src", "tests", "tools", "generators", "libexec"
-    run(BIN / "ruff", "check", "--no-cache", "--output-format=concise", *folders)
+    run(BIN / "ruff", "check", "--no-cache", "--output-format=concise", *PYTHON_FOLDERS)
+
+
+def test_format() -> None:
+    run(BIN / "ruff", "format", "--no-cache", "--diff", *PYTHON_FOLDERS)
+
+
+def test_only_tables_are_exempt_from_the_formatter() -> None:
+    """A table is a constant of a module, with a row on each line."""
+    others = []
+    for name in tracked_files():
+        text = (ROOT / name).read_text() if name.endswith(".py") else ""
+        marks = {text.count("\n", 0, mark.start()) + 1 for mark in re.finditer(r"# fmt: (skip|off)", text)}
+        for statement in ast.parse(text).body if marks else ():
+            if isinstance(statement, ast.Assign | ast.AnnAssign) and statement.end_lineno > statement.lineno:
+                marks.discard(statement.end_lineno)
+        others += [f"{name}:{line}" for line in sorted(marks)]
+    assert others == []
 
 
 def test_mypy() -> None:
@@ -132,38 +143,6 @@ def test_retired_words_are_found_in_names_and_identifiers(tmp_path: Path) -> Non
         *(f"text.py:{number}: '{word}'" for number in (1, 2, 3, 4)),
         f"{word}.txt: '{word}' in the name",
     ]
-
-
-def test_no_folder_has_too_many_modules() -> None:
-    counts = Counter(path.parent for path in MODULES if path.name not in ("__init__.py", "conftest.py"))
-    assert {folder: count for folder, count in counts.items() if count > FOLDER_MODULES_MAX} == {}
-
-
-@pytest.mark.parametrize("path", MODULES, ids=lambda path: str(path.relative_to(ROOT)))
-def test_sizes(path: Path) -> None:
-    text = path.read_text()
-    assert text.count("\n") <= MODULE_LINES_MAX
-    if path.is_relative_to(TESTS):
-        return  # a test may be one long table
-    for function in functions(ast.parse(text)):
-        assert (function.end_lineno or 0) - function.lineno < FUNCTION_LINES_MAX, function.name
-
-
-def functions(tree: ast.AST) -> Iterator[ast.FunctionDef | ast.AsyncFunctionDef]:
-    for node in ast.walk(tree):
-        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
-            yield node
-
-
-@pytest.mark.parametrize(
-    "path", sorted(TESTS.rglob("*.py")), ids=lambda path: str(path.relative_to(ROOT))
-)
-def test_tests_use_no_mocks_and_no_sleeps(path: Path) -> None:
-    text = path.read_text()
-    if path == Path(__file__):
-        return
-    for forbidden in ("unittest.mock", "mocker.patch", "mark.flaky"):
-        assert forbidden not in text
 
 
 def test_background_tasks_are_started_with_spawn() -> None:

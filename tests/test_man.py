@@ -32,8 +32,14 @@ from tests.paths import GOLDEN, ROOT
 PAGES = sorted((ROOT / "man").glob("*.rst"))
 NAMES = {tuple(page.name.split(".rst")[0].rsplit(".", 1)) for page in PAGES}
 # As packaging/install calls rst2man.
-DOCUTILS = {"halt_level": 2, "report_level": 2, "strip_comments": True, "datestamp": None,
-            "generator": None, "output_encoding": "unicode"}  # fmt: skip
+DOCUTILS = {
+    "halt_level": 2,
+    "report_level": 2,
+    "strip_comments": True,
+    "datestamp": None,
+    "generator": None,
+    "output_encoding": "unicode",
+}
 
 
 def source(name: str) -> str:
@@ -68,21 +74,43 @@ def every_page() -> pytest.MarkDecorator:
 def test_all_pages_are_there() -> None:
     assert [page.name for page in PAGES] == [
         "cockpit-synod.7.rst",
-        "fence_synod_lab.8.rst", "fencectl.1.rst",
-        "org.synod1.5.rst", "org.synod1.Fence.5.rst", "synod-address@.service.8.rst",
+        "fence_synod_lab.8.rst",
+        "fencectl.1.rst",
+        "org.synod1.5.rst",
+        "org.synod1.Fence.5.rst",
+        "synod-address@.service.8.rst",
         "synod-analyze.7.rst",
-        "synod-corosync.7.rst", "synod-dependency.7.rst", "synod-differences.7.rst",
-        "synod-event@.service.8.rst", "synod-events.7.rst", "synod-exporter.8.rst", "synod-fenced.8.rst",
-        "synod-from-keepalived.7.rst", "synod-from-pacemaker.7.rst", "synod-generator.8.rst",
-        "synod-groups.7.rst", "synod-history.7.rst",
+        "synod-corosync.7.rst",
+        "synod-dependency.7.rst",
+        "synod-differences.7.rst",
+        "synod-event@.service.8.rst",
+        "synod-events.7.rst",
+        "synod-exporter.8.rst",
+        "synod-fenced.8.rst",
+        "synod-from-keepalived.7.rst",
+        "synod-from-pacemaker.7.rst",
+        "synod-generator.8.rst",
+        "synod-groups.7.rst",
+        "synod-history.7.rst",
         "synod-kubernetes.service.8.rst",
-        "synod-lock.7.rst", "synod-ocf-promoted@.service.8.rst", "synod-ocf@.service.8.rst",
-        "synod-operations.7.rst", "synod-quorum.7.rst",
-        "synod-scale.7.rst", "synod-security.7.rst", "synod-simulate.7.rst",
-        "synod-sites.7.rst", "synod-unit.5.rst",
-        "synod.3.rst", "synod.7.rst",
-        "synod.conf.5.rst", "synod.directives.7.rst", "synod.fence.5.rst", "synodctl.1.rst", "synodd.8.rst",
-    ]  # fmt: skip
+        "synod-lock.7.rst",
+        "synod-ocf-promoted@.service.8.rst",
+        "synod-ocf@.service.8.rst",
+        "synod-operations.7.rst",
+        "synod-quorum.7.rst",
+        "synod-scale.7.rst",
+        "synod-security.7.rst",
+        "synod-simulate.7.rst",
+        "synod-sites.7.rst",
+        "synod-unit.5.rst",
+        "synod.3.rst",
+        "synod.7.rst",
+        "synod.conf.5.rst",
+        "synod.directives.7.rst",
+        "synod.fence.5.rst",
+        "synodctl.1.rst",
+        "synodd.8.rst",
+    ]
 
 
 def complaints(*words: str) -> tuple[str, str]:
@@ -174,8 +202,11 @@ def test_entries_name_the_arguments_and_options_of_their_verb() -> None:
             continue
         named = {word for word in bold(term) if word.startswith("-")} | own_options(term)
         assert named == options(command) - common, name
-        arguments = [parameter.metavar or str(parameter.name).upper()
-                     for parameter in command.params if isinstance(parameter, click.Argument)]
+        arguments = [
+            parameter.metavar or str(parameter.name).upper()
+            for parameter in command.params
+            if isinstance(parameter, click.Argument)
+        ]
         behind_options = re.sub(r"\[?\*\*--\S+ (?:\*\w+\*\]?)?", "", term)
         names = re.findall(r"[A-Z]+", " ".join(arguments))
         assert re.findall(r"\*([A-Z]+)\*", behind_options.replace("**", "")) == names, name

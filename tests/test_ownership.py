@@ -13,9 +13,20 @@ ENGINE = SRC / "synod/engine"
 MODULES = {str(path.relative_to(ENGINE)): path.read_text() for path in sorted(ENGINE.rglob("*.py"))}
 
 MUTATORS = {
-    "add", "append", "clear", "discard", "extend", "insert", "pop", "popitem", "remove", "reverse",
-    "setdefault", "sort", "update",
-}  # fmt: skip
+    "add",
+    "append",
+    "clear",
+    "discard",
+    "extend",
+    "insert",
+    "pop",
+    "popitem",
+    "remove",
+    "reverse",
+    "setdefault",
+    "sort",
+    "update",
+}
 PROPERTY_SETTERS = {"self.log_core.avoids_leading", "self._raft.avoids_leading"}
 """Exceptions: these assignments call a setter in the interface of the log."""
 

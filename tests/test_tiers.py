@@ -78,10 +78,23 @@ class Project:
         (self.root / PROBE).chmod(0o755)
 
     def run(self, *argv: str | Path, **variables: str) -> subprocess.CompletedProcess[str]:
-        environment = {"PATH": os.environ["PATH"], "PYTHONPATH": str(TESTS),
-                       "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "PYTEST": " ".join(PYTEST), **variables}
-        return subprocess.run(argv, cwd=self.root, env=environment, stdout=subprocess.PIPE,
-                              stderr=subprocess.STDOUT, text=True, check=False, timeout=120)
+        environment = {
+            "PATH": os.environ["PATH"],
+            "PYTHONPATH": str(TESTS),
+            "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
+            "PYTEST": " ".join(PYTEST),
+            **variables,
+        }
+        return subprocess.run(
+            argv,
+            cwd=self.root,
+            env=environment,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            check=False,
+            timeout=120,
+        )
 
     def collect(self, *options: str, **variables: str) -> list[str]:
         result = self.run(*PYTEST, "--collect-only", *options, **variables)
@@ -93,8 +106,11 @@ class Project:
 def project(tmp_path: Path) -> Project:
     made = Project(tmp_path)
     made.write("pytest.ini", "[pytest]\naddopts = --strict-markers\nmarkers = system\n")
-    for name, text in (("test_units.py", UNITS), (f"{SCENARIOS}/jobs/test_races.py", SCENARIO),
-                       ("test_nodes.py", NODES)):
+    for name, text in (
+        ("test_units.py", UNITS),
+        (f"{SCENARIOS}/jobs/test_races.py", SCENARIO),
+        ("test_nodes.py", NODES),
+    ):
         made.write(name, f"import os, pytest\n{text}")
     made.set_probe(0)
     return made
@@ -117,7 +133,7 @@ def test_check_full_runs_every_shard_and_each_shard_has_a_target() -> None:
         argv = ("make", "--dry-run", "--no-print-directory", target)
         return subprocess.check_output(argv, cwd=ROOT, text=True, timeout=60).splitlines()[-1].split()
 
-    assert last_command("check-full")[-len(SHARDS):] == list(SHARDS)
+    assert last_command("check-full")[-len(SHARDS) :] == list(SHARDS)
     for shard in SHARDS:
         assert last_command(f"check-{shard}")[-2:] == ["--tier", shard]
 
@@ -145,12 +161,15 @@ def test_thinning_keeps_every_function_and_every_combination_of_other_parameters
 
 
 def test_a_sweep_over_all_parameters_keeps_so_many_cases(project: Project) -> None:
-    project.write("test_matrix.py", """import pytest
+    project.write(
+        "test_matrix.py",
+        """import pytest
 @pytest.mark.sweep(keep=2, over_all=True)
 @pytest.mark.parametrize("key", ["Requires", "BindsTo", "Wants"])
 @pytest.mark.parametrize("kind", ["oneshot", "target"])
 def test_cell(key, kind): pass
-""")
+""",
+    )
     assert functions(project.collect("--tier", "thinned"))["cell"] == 2
     assert functions(project.collect("--tier", "no-nodes"))["cell"] == 6
 
@@ -204,12 +223,15 @@ def test_without_containers_the_rest_runs_and_one_line_says_what_is_left_out(pro
     assert summary.startswith("13 passed")
 
 
-@pytest.mark.parametrize(("tier", "probe", "error"), [
-    ("trixie", CANNOT_BOOT, "--tier trixie cannot run: the reason"),
-    ("no-nodes", CANNOT_BOOT, "--tier no-nodes cannot run: the reason"),
-    ("thinned,smoke", 1, f"{PROBE} failed with status 1: the reason"),
-    ("quick", 0, "--tier quick: the tiers are fast, thinned,"),
-])
+@pytest.mark.parametrize(
+    ("tier", "probe", "error"),
+    [
+        ("trixie", CANNOT_BOOT, "--tier trixie cannot run: the reason"),
+        ("no-nodes", CANNOT_BOOT, "--tier no-nodes cannot run: the reason"),
+        ("thinned,smoke", 1, f"{PROBE} failed with status 1: the reason"),
+        ("quick", 0, "--tier quick: the tiers are fast, thinned,"),
+    ],
+)
 def test_an_incomplete_shard_a_broken_probe_and_an_unknown_tier_are_errors(
     project: Project, tier: str, probe: int, error: str
 ) -> None:
@@ -219,11 +241,14 @@ def test_an_incomplete_shard_a_broken_probe_and_an_unknown_tier_are_errors(
     assert error in result.stdout
 
 
-@pytest.mark.parametrize(("broken", "results"), [
-    ("", ["passed", "passed", "passed"]),
-    ("test_units.py", ["failed", "passed", "passed"]),
-    ("test_nodes.py", ["passed", "error", "passed"]),
-])
+@pytest.mark.parametrize(
+    ("broken", "results"),
+    [
+        ("", ["passed", "passed", "passed"]),
+        ("test_units.py", ["failed", "passed", "passed"]),
+        ("test_nodes.py", ["passed", "error", "passed"]),
+    ],
+)
 def test_a_failed_test_or_a_lab_that_does_not_boot_fails_the_run_and_later_tiers_still_run(
     project: Project, broken: str, results: list[str]
 ) -> None:
@@ -236,15 +261,25 @@ def test_a_failed_test_or_a_lab_that_does_not_boot_fails_the_run_and_later_tiers
 
 
 @pytest.mark.root
-@pytest.mark.parametrize(("limit", "reason"), [
-    ("--reuid=65534", "this user is not root"),
-    ("--bounding-set=-sys_admin", "root cannot create namespaces"),
-    ("--bounding-set=-net_admin", "root cannot create a bridge"),
-])
+@pytest.mark.parametrize(
+    ("limit", "reason"),
+    [
+        ("--reuid=65534", "this user is not root"),
+        ("--bounding-set=-sys_admin", "root cannot create namespaces"),
+        ("--bounding-set=-net_admin", "root cannot create a bridge"),
+    ],
+)
 def test_the_probe_names_the_missing_privilege_in_one_line(limit: str, reason: str) -> None:
     # On standard input: another user may not be allowed to read the working tree.
-    result = subprocess.run(("setpriv", limit, "sh"), input=(ROOT / PROBE).read_text(), cwd="/",
-                            capture_output=True, text=True, check=False, timeout=60)
+    result = subprocess.run(
+        ("setpriv", limit, "sh"),
+        input=(ROOT / PROBE).read_text(),
+        cwd="/",
+        capture_output=True,
+        text=True,
+        check=False,
+        timeout=60,
+    )
     assert result.returncode == CANNOT_BOOT
     (line,) = result.stderr.splitlines()
     assert reason in line

@@ -110,8 +110,12 @@ def test_an_interpreter_that_lacks_a_system_call_gets_one_line(tmp_path: Path) -
     program = "import os\ndel os.pidfd_open\nfrom synod.agent.__main__ import start\nstart()"
     environment = {"PYTHONPATH": os.pathsep.join(sys.path), "SYNOD_ROOT": str(tmp_path)}
     done = subprocess.run(
-        (sys.executable, "-Bc", program), env=environment, capture_output=True, text=True, timeout=WAIT_SEC,
+        (sys.executable, "-Bc", program),
+        env=environment,
+        capture_output=True,
+        text=True,
+        timeout=WAIT_SEC,
         check=False,
-    )  # fmt: skip
+    )
     assert (done.returncode, done.stderr.count("\n")) == (ExitStatus.FAILURE, 1)
     assert "lacks os.pidfd_open;" in done.stderr

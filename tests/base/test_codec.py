@@ -96,22 +96,49 @@ starts = st.builds(Start, unit=texts)
 stops = st.builds(Stop, unit=texts, hard=st.booleans())
 points = st.builds(Point, x=integers, y=st.none() | integers)
 everything = st.builds(
-    Everything, flag=st.booleans(), number=integers, count=integers, text=texts, name=texts,
-    data=st.binary(max_size=8), maybe=st.none() | st.binary(max_size=8), colour=st.sampled_from(Colour),
-    level=st.sampled_from(Level), mode=st.none() | st.sampled_from(Mode), point=points,
-    points=st.lists(points, max_size=3).map(tuple), pair=st.tuples(integers, texts),
-    either=st.none() | starts | stops, command=starts | stops,
+    Everything,
+    flag=st.booleans(),
+    number=integers,
+    count=integers,
+    text=texts,
+    name=texts,
+    data=st.binary(max_size=8),
+    maybe=st.none() | st.binary(max_size=8),
+    colour=st.sampled_from(Colour),
+    level=st.sampled_from(Level),
+    mode=st.none() | st.sampled_from(Mode),
+    point=points,
+    points=st.lists(points, max_size=3).map(tuple),
+    pair=st.tuples(integers, texts),
+    either=st.none() | starts | stops,
+    command=starts | stops,
     commands=st.lists(starts | stops, max_size=3).map(tuple),
-    mixed=integers | texts | st.booleans() | points, nothing=st.just(Nothing()), empty=st.none(),
-)  # fmt: skip
+    mixed=integers | texts | st.booleans() | points,
+    nothing=st.just(Nothing()),
+    empty=st.none(),
+)
 
 SAMPLE = Everything(
-    flag=True, number=7, count=Count(8), text="tëxt", name=Name("n"), data=b"\0", maybe=None,
-    colour=Colour.RED, level=Level.HIGH, mode=Mode.FAST, point=Point(x=1, y=None),
-    points=(Point(x=2, y=3),), pair=(1, "a"),
-    either=Stop(unit=Name("u")), command=Start(unit=Name("v")), commands=(), mixed=Point(x=1, y=2),
-    nothing=Nothing(), empty=None,
-)  # fmt: skip
+    flag=True,
+    number=7,
+    count=Count(8),
+    text="tëxt",
+    name=Name("n"),
+    data=b"\0",
+    maybe=None,
+    colour=Colour.RED,
+    level=Level.HIGH,
+    mode=Mode.FAST,
+    point=Point(x=1, y=None),
+    points=(Point(x=2, y=3),),
+    pair=(1, "a"),
+    either=Stop(unit=Name("u")),
+    command=Start(unit=Name("v")),
+    commands=(),
+    mixed=Point(x=1, y=2),
+    nothing=Nothing(),
+    empty=None,
+)
 
 
 @given(everything)
@@ -124,8 +151,28 @@ def test_every_value_survives_the_round_trip_with_its_types(value: Everything) -
 def test_the_layout_is_tag_then_fields_and_nested_values_carry_a_tag_only_where_needed() -> None:
     assert msgpack.unpackb(CODEC.encode(Stop(unit=Name("a"), hard=True))) == [2, "a", True]
     tree = msgpack.unpackb(CODEC.encode(SAMPLE))
-    assert tree == [3, True, 7, 8, "tëxt", "n", b"\0", None, "red", 2, "fast", [1, None], [[2, 3]], [1, "a"],
-                    [2, "u", False], [1, "v"], [], [1, 2], [], None]  # fmt: skip
+    assert tree == [
+        3,
+        True,
+        7,
+        8,
+        "tëxt",
+        "n",
+        b"\0",
+        None,
+        "red",
+        2,
+        "fast",
+        [1, None],
+        [[2, 3]],
+        [1, "a"],
+        [2, "u", False],
+        [1, "v"],
+        [],
+        [1, 2],
+        [],
+        None,
+    ]
 
 
 def tree_with(**changes: object) -> bytes:
@@ -139,15 +186,42 @@ def tree_with(**changes: object) -> bytes:
 @pytest.mark.parametrize(
     ("field", "value"),
     [
-        ("flag", 1), ("number", True), ("number", 1.0), ("number", None), ("text", b"x"), ("data", "x"),
-        ("maybe", 0), ("colour", "green"), ("colour", 1), ("level", 3), ("level", True), ("level", []),
-        ("point", None), ("point", [1]), ("point", [1, "2"]), ("point", {"x": 1}), ("points", [[1]]),
-        ("points", None), ("pair", [1]), ("pair", [1, "a", 2]), ("pair", ["a", 1]), ("either", [3]),
-        ("either", ["1", "u"]), ("either", []), ("either", [True, "u"]), ("command", None), ("command", [4]),
-        ("commands", [[1, "u"], [9, "u"]]), ("mixed", None), ("mixed", 1.5), ("empty", False),
-        ("nothing", None), ("number", msgpack.ExtType(5, b"")), ("number", msgpack.Timestamp(0, 0)),
+        ("flag", 1),
+        ("number", True),
+        ("number", 1.0),
+        ("number", None),
+        ("text", b"x"),
+        ("data", "x"),
+        ("maybe", 0),
+        ("colour", "green"),
+        ("colour", 1),
+        ("level", 3),
+        ("level", True),
+        ("level", []),
+        ("point", None),
+        ("point", [1]),
+        ("point", [1, "2"]),
+        ("point", {"x": 1}),
+        ("points", [[1]]),
+        ("points", None),
+        ("pair", [1]),
+        ("pair", [1, "a", 2]),
+        ("pair", ["a", 1]),
+        ("either", [3]),
+        ("either", ["1", "u"]),
+        ("either", []),
+        ("either", [True, "u"]),
+        ("command", None),
+        ("command", [4]),
+        ("commands", [[1, "u"], [9, "u"]]),
+        ("mixed", None),
+        ("mixed", 1.5),
+        ("empty", False),
+        ("nothing", None),
+        ("number", msgpack.ExtType(5, b"")),
+        ("number", msgpack.Timestamp(0, 0)),
     ],
-)  # fmt: skip
+)
 def test_a_field_of_the_wrong_type_is_refused(field: str, value: object) -> None:
     with pytest.raises(MalformedError):
         CODEC.decode(tree_with(**{field: value}))
@@ -156,11 +230,24 @@ def test_a_field_of_the_wrong_type_is_refused(field: str, value: object) -> None
 @pytest.mark.parametrize(
     "data",
     [
-        b"", b"\xc1", b"\xc0", b"\x01", b"\x90", b"\x91\x63", b"\x91\xc3", b"\x92\x01", b"\xa1\xff",
-        b"\xdd\xff\xff\xff\xff", b"\xdf\xff\xff\xff\xff", b"\xc6\xff\xff\xff\xff", b"\x91" * 5000,
-        b"\x81" * 5000, b"\x92\x01\xa1a\x00", b"\x92\x01\xa1\xff",
+        b"",
+        b"\xc1",
+        b"\xc0",
+        b"\x01",
+        b"\x90",
+        b"\x91\x63",
+        b"\x91\xc3",
+        b"\x92\x01",
+        b"\xa1\xff",
+        b"\xdd\xff\xff\xff\xff",
+        b"\xdf\xff\xff\xff\xff",
+        b"\xc6\xff\xff\xff\xff",
+        b"\x91" * 5000,
+        b"\x81" * 5000,
+        b"\x92\x01\xa1a\x00",
+        b"\x92\x01\xa1\xff",
     ],
-)  # fmt: skip
+)
 def test_bytes_that_are_no_message_are_refused(data: bytes) -> None:
     with pytest.raises(MalformedError):
         CODEC.decode(data)
@@ -255,11 +342,21 @@ def test_a_missing_field_without_default_is_refused() -> None:
 @pytest.mark.parametrize(
     "changes",
     [
-        {"number": True}, {"number": None}, {"flag": 1}, {"text": b"x"}, {"text": "\ud800"}, {"data": "x"},
-        {"data": bytearray(b"x")}, {"colour": "red"}, {"points": [Point(x=1, y=1)]}, {"pair": (1,)},
-        {"either": Nothing()}, {"point": Nothing()}, {"mixed": None},
+        {"number": True},
+        {"number": None},
+        {"flag": 1},
+        {"text": b"x"},
+        {"text": "\ud800"},
+        {"data": "x"},
+        {"data": bytearray(b"x")},
+        {"colour": "red"},
+        {"points": [Point(x=1, y=1)]},
+        {"pair": (1,)},
+        {"either": Nothing()},
+        {"point": Nothing()},
+        {"mixed": None},
     ],
-)  # fmt: skip
+)
 def test_what_could_not_be_decoded_is_never_written(changes: dict[str, object]) -> None:
     value = dataclasses.replace(SAMPLE, **changes)  # type: ignore[arg-type]
     with pytest.raises(TypeError):
@@ -342,10 +439,20 @@ class Untagged:
     value: Point | Checked
 
 
-@pytest.mark.parametrize("types", [
-    {1: WithDict}, {1: WithFloat}, {1: Thawed}, {1: Cyclic}, {1: Ambiguous}, {1: Untagged}, {1: int},
-    {1: Start, 2: Start}, {-1: Start},
-])  # fmt: skip
+@pytest.mark.parametrize(
+    "types",
+    [
+        {1: WithDict},
+        {1: WithFloat},
+        {1: Thawed},
+        {1: Cyclic},
+        {1: Ambiguous},
+        {1: Untagged},
+        {1: int},
+        {1: Start, 2: Start},
+        {-1: Start},
+    ],
+)
 def test_types_that_cannot_be_encoded_are_refused_when_the_codec_is_built(types: dict[int, type]) -> None:
     with pytest.raises(TypeError):
         Codec(types)

@@ -26,12 +26,19 @@ def test_only_errors_of_unknown_outcome_are_not_definite(cls: type[errors.SynodE
 @pytest.mark.parametrize(
     ("cls", "status"),
     [
-        (errors.UsageError, 2), (errors.NotPermittedError, 4), (errors.NoSuchObjectError, 5),
-        (errors.ConfigError, 6), (errors.NotConfiguredError, 6), (errors.NoAgentError, 7),
-        (errors.NotQuorateError, 8), (errors.StalePlanError, 9),
-        (errors.UnsatisfiableError, 11), (errors.RefusedError, 12),
-        (errors.IndefiniteError, 75), (errors.TimedOutError, 124),
+        (errors.UsageError, 2),
+        (errors.NotPermittedError, 4),
+        (errors.NoSuchObjectError, 5),
+        (errors.ConfigError, 6),
+        (errors.NotConfiguredError, 6),
+        (errors.NoAgentError, 7),
+        (errors.NotQuorateError, 8),
+        (errors.StalePlanError, 9),
+        (errors.UnsatisfiableError, 11),
+        (errors.RefusedError, 12),
+        (errors.IndefiniteError, 75),
+        (errors.TimedOutError, 124),
     ],
-)  # fmt: skip
+)
 def test_exit_statuses_of_the_command_contract(cls: type[errors.SynodError], status: int) -> None:
     assert cls.exit_status == status

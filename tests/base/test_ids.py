@@ -13,18 +13,36 @@ def test_every_unit_type_has_names(suffix: str) -> None:
 
 @pytest.mark.parametrize(
     "name",
-    ["db.service", "getty@tty1.service", "synod-mirror@db.service.target", r"dev-disk-by\x2dlabel.swap",
-     "a:b_c.service", "@.service", "x" * (UNIT_NAME_LENGTH_MAX - 8) + ".service"],
-)  # fmt: skip
+    [
+        "db.service",
+        "getty@tty1.service",
+        "synod-mirror@db.service.target",
+        r"dev-disk-by\x2dlabel.swap",
+        "a:b_c.service",
+        "@.service",
+        "x" * (UNIT_NAME_LENGTH_MAX - 8) + ".service",
+    ],
+)
 def test_names_that_systemd_would_load(name: str) -> None:
     assert is_unit_name(name)
 
 
 @pytest.mark.parametrize(
     "name",
-    ["", "db", ".service", "db.service ", "db.service\n", "a/b.service", "../x.service", "db.conf",
-     "dé.service", "a b.service", "x" * (UNIT_NAME_LENGTH_MAX - 7) + ".service"],
-)  # fmt: skip
+    [
+        "",
+        "db",
+        ".service",
+        "db.service ",
+        "db.service\n",
+        "a/b.service",
+        "../x.service",
+        "db.conf",
+        "dé.service",
+        "a b.service",
+        "x" * (UNIT_NAME_LENGTH_MAX - 7) + ".service",
+    ],
+)
 def test_names_that_systemd_would_refuse(name: str) -> None:
     assert not is_unit_name(name)
 

@@ -11,12 +11,22 @@ from synod.base.usec import USEC_PER_SEC, Usec, format_span, parse_span
 @pytest.mark.parametrize(
     ("text", "usec"),
     [
-        ("0", 0), ("90", 90 * USEC_PER_SEC), ("1min 30s", 90 * USEC_PER_SEC), ("1min30s", 90 * USEC_PER_SEC),
-        ("500ms", 500_000), ("2 h", 7200 * USEC_PER_SEC), ("1.5s", 1_500_000), ("0.000001", 1), ("3us", 3),
-        ("3µs", 3), ("1d", 86400 * USEC_PER_SEC), (" 1w ", 604800 * USEC_PER_SEC), ("55s500ms", 55_500_000),
+        ("0", 0),
+        ("90", 90 * USEC_PER_SEC),
+        ("1min 30s", 90 * USEC_PER_SEC),
+        ("1min30s", 90 * USEC_PER_SEC),
+        ("500ms", 500_000),
+        ("2 h", 7200 * USEC_PER_SEC),
+        ("1.5s", 1_500_000),
+        ("0.000001", 1),
+        ("3us", 3),
+        ("3µs", 3),
+        ("1d", 86400 * USEC_PER_SEC),
+        (" 1w ", 604800 * USEC_PER_SEC),
+        ("55s500ms", 55_500_000),
         ("300ms20s 5day", (5 * 86400 + 20) * USEC_PER_SEC + 300_000),
     ],
-)  # fmt: skip
+)
 def test_a_span_is_read_as_systemd_reads_it(text: str, usec: int) -> None:
     assert parse_span(text) == usec
 
@@ -31,9 +41,14 @@ def test_what_is_no_span_is_refused_with_an_example(text: str) -> None:
 
 @pytest.mark.parametrize(
     ("usec", "text"),
-    [(0, "0"), (1, "1us"), (90 * USEC_PER_SEC, "1min 30s"), (500_000, "500ms"),
-     (86400 * USEC_PER_SEC, "1d")],
-)  # fmt: skip
+    [
+        (0, "0"),
+        (1, "1us"),
+        (90 * USEC_PER_SEC, "1min 30s"),
+        (500_000, "500ms"),
+        (86400 * USEC_PER_SEC, "1d"),
+    ],
+)
 def test_a_span_is_written_as_systemctl_writes_it(usec: int, text: str) -> None:
     assert format_span(Usec(usec)) == text
 

@@ -30,13 +30,19 @@ async def test_a_refused_request_leaves_no_job(serve: Serve) -> None:
     assert await client.call(Manager.NAME, "ListJobs") == [[]]
 
 
-@pytest.mark.parametrize(("method", "parameters"), [
-    ("start", "[]"), ("start", "{"), ("start", '{"unit": 1}'), ("why", '{"unit": []}'),
-    ("stop", '{"unit": "a.service", "verb": "grant"}'),  # polkit would see another verb
-    ("reset-failed", '{"unit": "a.service"}'),  # polkit would see one unit, and the agent reset all
-    ("reset-failed", '{"units": ["a"]}'),
-    ("set-attribute", '{"name": "\\u0000"}'),
-])
+@pytest.mark.parametrize(
+    ("method", "parameters"),
+    [
+        ("start", "[]"),
+        ("start", "{"),
+        ("start", '{"unit": 1}'),
+        ("why", '{"unit": []}'),
+        ("stop", '{"unit": "a.service", "verb": "grant"}'),  # polkit would see another verb
+        ("reset-failed", '{"unit": "a.service"}'),  # polkit would see one unit, and the agent reset all
+        ("reset-failed", '{"units": ["a"]}'),
+        ("set-attribute", '{"name": "\\u0000"}'),
+    ],
+)
 async def test_invalid_parameters(serve: Serve, method: str, parameters: str) -> None:
     client = await serve(Control)
     with pytest.raises(errors.UsageError):

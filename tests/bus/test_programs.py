@@ -39,17 +39,25 @@ class Nodes(Interface):
 async def test_a_waiter_learns_who_holds_the_lock(serve: Serve) -> None:
     client = await serve(Claims, Nodes)
     assert [await wait_reason(client, name) for name in "xyz"] == [
-        "it is held on 'b', whose state is lost; see: synodctl status", "PID 7 on 'a' holds it", "",
-    ]  # fmt: skip
+        "it is held on 'b', whose state is lost; see: synodctl status",
+        "PID 7 on 'a' holds it",
+        "",
+    ]
 
 
 @pytest.mark.parametrize("name", ["worker", "counter"])
 async def test_a_refused_example_prints_one_line(serve: Serve, address: str, name: str) -> None:
     await serve()
-    ran = await asyncio.to_thread(lambda: subprocess.run(
-        [sys.executable, ROOT / f"examples/{name}/{name}.py"], capture_output=True, text=True, timeout=60,
-        env=os.environ | {"DBUS_SYSTEM_BUS_ADDRESS": address, "PYTHONPATH": str(ROOT / "src")}, check=False,
-    ))  # fmt: skip
+    ran = await asyncio.to_thread(
+        lambda: subprocess.run(
+            [sys.executable, ROOT / f"examples/{name}/{name}.py"],
+            capture_output=True,
+            text=True,
+            timeout=60,
+            env=os.environ | {"DBUS_SYSTEM_BUS_ADDRESS": address, "PYTHONPATH": str(ROOT / "src")},
+            check=False,
+        )
+    )
     (line,) = ran.stderr.splitlines()
     assert (ran.returncode, line.partition(":")[0]) == (1, name)
 

@@ -67,8 +67,9 @@ async def test_dependencies_explanation_and_plan(client: Client) -> None:
     target, units = await client.call(Queries.NAME, "Plan", "sss", "move", "db.service", "")
     assert target == "b"
     assert [row[:4] for row in units] == [
-        ["db.service", "move", ["a"], ["b"]], ["web.service", "restart", ["c"], ["c"]],
-    ]  # fmt: skip
+        ["db.service", "move", ["a"], ["b"]],
+        ["web.service", "restart", ["c"], ["c"]],
+    ]
     with pytest.raises(errors.RefusedError, match="not in Nodes=a b"):
         await client.call(Queries.NAME, "Plan", "sss", "move", "db.service", "c")
     with pytest.raises(errors.NoSuchObjectError):

@@ -79,9 +79,14 @@ async def test_bad_calls_get_named_errors(serve: Serve) -> None:
 async def test_a_bad_argument_leaves_the_connection_usable(serve: Serve) -> None:
     client: Any = await serve(Example)
     for options in (
-        {"value": 3}, {"value": "\0"}, {"value": "\udc80"}, {"is_shared": "yes"}, {"timeout_sec": -1},
-        {"timeout_sec": "1"}, {"timeout_sec": float("nan")},
-    ):  # fmt: skip
+        {"value": 3},
+        {"value": "\0"},
+        {"value": "\udc80"},
+        {"is_shared": "yes"},
+        {"timeout_sec": -1},
+        {"timeout_sec": "1"},
+        {"timeout_sec": float("nan")},
+    ):
         with pytest.raises(errors.UsageError):
             await client.lock("v", **options)
     for arguments in (("u", -1), ("u", 1 << 32), ("u",), ("a{ss}", {"k": "\0"}), ("(", 1), ("o", "x")):

@@ -37,12 +37,21 @@ def complete(tmp_path: Path, root: Path) -> Complete:
     programs.mkdir()
     (programs / "synodctl").write_text(f'#!/bin/sh\nexec {sys.executable} -m synod "$@"\n')
     (programs / "synodctl").chmod(0o755)
-    environment = {**os.environ, "PATH": f"{programs}:{os.environ['PATH']}",
-                   "PYTHONPATH": os.pathsep.join(sys.path)}  # fmt: skip
+    environment = {
+        **os.environ,
+        "PATH": f"{programs}:{os.environ['PATH']}",
+        "PYTHONPATH": os.pathsep.join(sys.path),
+    }
 
     def call(line: str) -> list[str]:
-        done = subprocess.run(("bash", "-c", DRIVER, "bash", str(SCRIPT), line), env=environment, text=True,
-                              capture_output=True, timeout=30, check=True)
+        done = subprocess.run(
+            ("bash", "-c", DRIVER, "bash", str(SCRIPT), line),
+            env=environment,
+            text=True,
+            capture_output=True,
+            timeout=30,
+            check=True,
+        )
         assert done.stderr == ""
         return done.stdout.split("\n")[:-1]
 

@@ -24,8 +24,11 @@ FILES = sorted((GOLDEN / "cli").glob("*.txt"))
 
 def printed(synodctl: Synodctl, words: str) -> list[str]:
     ran = synodctl(*shlex.split(words))
-    return [*(line or "|" for line in ran.out.splitlines()), *(f"! {line}" for line in ran.err.splitlines()),
-            *([f"= {ran.status}"] if ran.status else [])]  # fmt: skip
+    return [
+        *(line or "|" for line in ran.out.splitlines()),
+        *(f"! {line}" for line in ran.err.splitlines()),
+        *([f"= {ran.status}"] if ran.status else []),
+    ]
 
 
 def have_log(root: Path, name: str) -> None:

@@ -10,16 +10,19 @@ MANUAL = TAINT | {"value": "nodeshutdown"}
 WEAKER = MANUAL | {"effect": "NoSchedule"}
 
 
-@pytest.mark.parametrize(("is_off", "before", "after"), [
-    (True, [OTHER, WEAKER], [OTHER, WEAKER, TAINT]),
-    (True, [TAINT], None),
-    (True, [MANUAL], None),
-    (False, [WEAKER, TAINT | {"timeAdded": "2027-01-01T00:00:00Z"}, OTHER], [WEAKER, OTHER]),
-    (False, [MANUAL], None),
-    (False, [], None),
-    (None, [TAINT], None),
-    (None, [], None),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("is_off", "before", "after"),
+    [
+        (True, [OTHER, WEAKER], [OTHER, WEAKER, TAINT]),
+        (True, [TAINT], None),
+        (True, [MANUAL], None),
+        (False, [WEAKER, TAINT | {"timeAdded": "2027-01-01T00:00:00Z"}, OTHER], [WEAKER, OTHER]),
+        (False, [MANUAL], None),
+        (False, [], None),
+        (None, [TAINT], None),
+        (None, [], None),
+    ],
+)
 def test_only_its_own_taint_changes(is_off: bool | None, before: list, after: list | None) -> None:
     node = {"metadata": {"name": "a", "resourceVersion": "7"}, "spec": {"taints": before}}
     expected = after and {"metadata": {"resourceVersion": "7"}, "spec": {"taints": after}}

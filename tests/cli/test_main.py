@@ -100,9 +100,17 @@ QUERIES = {
 }
 
 
-@pytest.mark.parametrize(("words", "status"), [
-    ("up>0 !up>1", 0), ("up>0 up>1", 1), ("!up=1", 1), ("unset>=0", 1), ("!unset<1", 0), ("up", 2),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("words", "status"),
+    [
+        ("up>0 !up>1", 0),
+        ("up>0 up>1", 1),
+        ("!up=1", 1),
+        ("unset>=0", 1),
+        ("!unset<1", 0),
+        ("up", 2),
+    ],
+)
 def test_check_attribute(agent: ScriptedAgent, synodctl: Synodctl, words: str, status: int) -> None:
     nodes = [{"name": f"n{number}", "attributes": {"up": str(number)}} for number in range(3)]
     agent.answers(final(data={"node": "n1", "nodes": nodes}))
@@ -169,33 +177,62 @@ def test_every_query_that_breaks_off_is_exit_7(
     assert synodctl(*words).status == 7
 
 
-@pytest.mark.parametrize(("words", "reason"), [
-    ((), "Missing command; try: synodctl --help"),
-    (("begin", "db"), "No such command 'begin'; try: synodctl --help"),
-    (("start",), "Missing argument 'UNIT...'; try: synodctl start --help"),
-    (("start", "a b"), "Invalid value for 'UNIT...': 'a b' is not a unit name; try: synodctl start --help"),
-    (("move", "db", "n.a"), "Invalid value for '[NODE]': 'n.a' is not a node name (a host name without its "
-                            "domain); try: synodctl move --help"),
-    (("ticket", "grant", "a b"), "Invalid value for 'TICKET': 'a b' is not a ticket name (up to 63 "
-                                 "letters, digits and _.:-); try: synodctl ticket grant --help"),
-    (("set-property", "Strategy"), "Invalid value for 'NAME=VALUE': write Strategy=VALUE; Strategy= resets "
-                                   "it; try: synodctl set-property --help"),
-    (("set-property", "Speed=9"), "Invalid value for 'NAME=VALUE': 'Speed' is not a cluster property; "
-                                  "use one of: Strategy, VoterReplaceSec, InhibitMaxSec, FenceLostNodes, "
-                                  "VotersMin; try: synodctl set-property --help"),
-    (("set-property", "VoterReplaceSec=0"), "Invalid value for 'NAME=VALUE': '0' is invalid for "
-                                            "VoterReplaceSec=; use a time span from 1s to 4 weeks, or "
-                                            "infinity; try: synodctl set-property --help"),
-    (("acknowledge",), "give either the IDs of alarms or --all; 'synodctl status' shows the IDs"),
-    (("init",), "Missing option '--name'; try: synodctl init --help"),
-    (("join", "h:x", "--token", "T"), "Invalid value for 'ADDR': 'h:x' is not an address; write HOST, "
-                                      "HOST:PORT, or [IPv6]:PORT; try: synodctl join --help"),
-    (("join", "h", "--token", "T", "--address", "192.0.2.1:5"),
-     "a node that joins listens on the default port; give --address without a port"),
-    (("list-units", "--timeout=0"), "Invalid value for '--timeout': '0' is not a time span above 0 and up "
-                                    "to 4 weeks; try: synodctl list-units --help"),
-    (("lab",), "Missing command; try: synodctl lab --help"),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("words", "reason"),
+    [
+        ((), "Missing command; try: synodctl --help"),
+        (("begin", "db"), "No such command 'begin'; try: synodctl --help"),
+        (("start",), "Missing argument 'UNIT...'; try: synodctl start --help"),
+        (
+            ("start", "a b"),
+            "Invalid value for 'UNIT...': 'a b' is not a unit name; try: synodctl start --help",
+        ),
+        (
+            ("move", "db", "n.a"),
+            "Invalid value for '[NODE]': 'n.a' is not a node name (a host name without its "
+            "domain); try: synodctl move --help",
+        ),
+        (
+            ("ticket", "grant", "a b"),
+            "Invalid value for 'TICKET': 'a b' is not a ticket name (up to 63 "
+            "letters, digits and _.:-); try: synodctl ticket grant --help",
+        ),
+        (
+            ("set-property", "Strategy"),
+            "Invalid value for 'NAME=VALUE': write Strategy=VALUE; Strategy= resets "
+            "it; try: synodctl set-property --help",
+        ),
+        (
+            ("set-property", "Speed=9"),
+            "Invalid value for 'NAME=VALUE': 'Speed' is not a cluster property; "
+            "use one of: Strategy, VoterReplaceSec, InhibitMaxSec, FenceLostNodes, "
+            "VotersMin; try: synodctl set-property --help",
+        ),
+        (
+            ("set-property", "VoterReplaceSec=0"),
+            "Invalid value for 'NAME=VALUE': '0' is invalid for "
+            "VoterReplaceSec=; use a time span from 1s to 4 weeks, or "
+            "infinity; try: synodctl set-property --help",
+        ),
+        (("acknowledge",), "give either the IDs of alarms or --all; 'synodctl status' shows the IDs"),
+        (("init",), "Missing option '--name'; try: synodctl init --help"),
+        (
+            ("join", "h:x", "--token", "T"),
+            "Invalid value for 'ADDR': 'h:x' is not an address; write HOST, "
+            "HOST:PORT, or [IPv6]:PORT; try: synodctl join --help",
+        ),
+        (
+            ("join", "h", "--token", "T", "--address", "192.0.2.1:5"),
+            "a node that joins listens on the default port; give --address without a port",
+        ),
+        (
+            ("list-units", "--timeout=0"),
+            "Invalid value for '--timeout': '0' is not a time span above 0 and up "
+            "to 4 weeks; try: synodctl list-units --help",
+        ),
+        (("lab",), "Missing command; try: synodctl lab --help"),
+    ],
+)
 def test_usage_errors_are_one_line_and_exit_2(
     root: Path, synodctl: Synodctl, words: tuple[str, ...], reason: str
 ) -> None:
@@ -291,13 +328,13 @@ def test_a_missing_optional_package_is_named(synodctl: Synodctl, monkeypatch: py
     assert "needs the package python3-prometheus-client" in synodctl("metrics").err
 
 
-def test_a_missing_module_of_a_verb_is_one_line(
-    synodctl: Synodctl, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_missing_module_of_a_verb_is_one_line(synodctl: Synodctl, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(main, "LATER", {**LATER, "lab": ("synod.cli.absent:lab", "")})
     ran = synodctl("lab", "up")
     assert (ran.status, ran.err) == (
-        1, "synodctl: 'lab' needs the Python module 'synod.cli.absent'; install it\n")
+        1,
+        "synodctl: 'lab' needs the Python module 'synod.cli.absent'; install it\n",
+    )
 
 
 # As a process
@@ -305,8 +342,13 @@ def test_a_missing_module_of_a_verb_is_one_line(
 
 def program(*words: str, **options: object) -> "subprocess.Popen[str]":
     environment = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)}
-    return subprocess.Popen((sys.executable, "-m", "synod", *words), env=environment, text=True,
-                            stderr=subprocess.PIPE, **options)  # type: ignore[call-overload,no-any-return]
+    return subprocess.Popen(
+        (sys.executable, "-m", "synod", *words),
+        env=environment,
+        text=True,
+        stderr=subprocess.PIPE,
+        **options,
+    )  # type: ignore[call-overload,no-any-return]
 
 
 def test_interrupt_is_130_and_quiet(agent: ScriptedAgent) -> None:
@@ -370,12 +412,27 @@ def test_what_list_units_imports() -> None:
     """Start-up time is imports: none of these may come with a verb that only asks the agent."""
     code = "import sys, synod.cli.main; print(*sys.modules)"
     environment = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)}
-    done = subprocess.run((sys.executable, "-c", code), capture_output=True, text=True, timeout=20,
-                          check=True, env=environment)
+    done = subprocess.run(
+        (sys.executable, "-c", code), capture_output=True, text=True, timeout=20, check=True, env=environment
+    )
     loaded = done.stdout.split()
-    heavy = ("asyncio", "pyroute2", "dbus_fast", "cryptography", "msgpack", "logging", "ssl", "subprocess",
-             "synod.lab", "synod.config", "synod.engine", "synod.model", "multiprocessing", "pystemd",
-             "tabulate")
+    heavy = (
+        "asyncio",
+        "pyroute2",
+        "dbus_fast",
+        "cryptography",
+        "msgpack",
+        "logging",
+        "ssl",
+        "subprocess",
+        "synod.lab",
+        "synod.config",
+        "synod.engine",
+        "synod.model",
+        "multiprocessing",
+        "pystemd",
+        "tabulate",
+    )
     assert [name for name in loaded if name in heavy] == []
 
 

@@ -18,8 +18,11 @@ SHARE = ROOT / "packaging/tree/usr/share"
 SHELLS = {
     "bash": ("bash --norc", f"source {SHARE}/bash-completion/completions/synodctl"),
     "zsh": ("zsh -f", f"fpath+={SHARE}/zsh/site-functions; autoload compinit; compinit -u -D"),
-    "fish": ("fish --no-config", f"set fish_complete_path {SHARE}/fish/vendor_completions.d; "
-                                 "set fish_autosuggestion_enabled 0; bind \\t complete"),
+    "fish": (
+        "fish --no-config",
+        f"set fish_complete_path {SHARE}/fish/vendor_completions.d; "
+        "set fish_autosuggestion_enabled 0; bind \\t complete",
+    ),
 }
 PROGRAM = f"""#!/bin/sh
 [ -z "$_SYNODCTL_COMPLETE" ] || exec {sys.executable} -m synod
@@ -34,8 +37,13 @@ def enter(request: pytest.FixtureRequest, tmp_path: Path, root: Path) -> Iterato
     (tmp_path / "synodctl").chmod(0o755)
     # Without this folder, fish starts a background process that reads all manual pages.
     (tmp_path / ".local/share/fish/generated_completions").mkdir(parents=True)
-    environment = {**os.environ, "PATH": f"{tmp_path}:{os.environ['PATH']}", "HOME": str(tmp_path),
-                   "PYTHONPATH": os.pathsep.join(sys.path), "TERM": "xterm"}
+    environment = {
+        **os.environ,
+        "PATH": f"{tmp_path}:{os.environ['PATH']}",
+        "HOME": str(tmp_path),
+        "PYTHONPATH": os.pathsep.join(sys.path),
+        "TERM": "xterm",
+    }
     command, setup = SHELLS[request.param]
     with pexpect.spawn(command, env=environment, cwd=tmp_path, encoding="utf-8", timeout=120) as shell:
         shell.sendline(setup)

@@ -207,8 +207,10 @@ def test_specifiers_in_terms():
 
 def test_lists_grow_keep_their_order_and_are_reset():
     assert spec("After=b.service a.service", "After=c.service a.service").after == (
-        "b.service", "a.service", "c.service",
-    )  # fmt: skip
+        "b.service",
+        "a.service",
+        "c.service",
+    )
     assert spec("After=a.service", "Before=b.service", "After=", "After=c.service").after == ("c.service",)
 
 

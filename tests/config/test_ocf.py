@@ -35,17 +35,35 @@ def test_later_lines_replace_and_reset():
 def test_timeouts():
     text = "MonitorIntervalSec=infinity\n[Service]\nTimeoutSec=2\nTimeoutStartSec=x\nTimeoutStopSec=0"
     assert parse(text)[0].timing == Timing(
-        start_usec=2_000_000, stop_usec=TIMEOUT_MAX, monitor_usec=20_000_000, interval_usec=None,
+        start_usec=2_000_000,
+        stop_usec=TIMEOUT_MAX,
+        monitor_usec=20_000_000,
+        interval_usec=None,
         promoted_interval_usec=None,
-    )  # fmt: skip
+    )
 
 
-@pytest.mark.parametrize("line", [
-    "Agent=Dummy", "Agent=ocf:..:sh", "Agent=ocf:a:b/c", "Parameter=hunter2", "Parameter=a b=hunter2",
-    'Parameter=a="hunter2', 'Parameter=a="\\u0000"', 'Parameter=a="\\ud800"', "Parameters=a=hunter2",
-    "Credential=a=../hunter2", "Meta=timeout=1", "MonitorIntervalSec=0", "MonitorTimeoutSec=infinity",
-    "no assignment", "[OCF]", "[X-OCF",
-])  # fmt: skip
+@pytest.mark.parametrize(
+    "line",
+    [
+        "Agent=Dummy",
+        "Agent=ocf:..:sh",
+        "Agent=ocf:a:b/c",
+        "Parameter=hunter2",
+        "Parameter=a b=hunter2",
+        'Parameter=a="hunter2',
+        'Parameter=a="\\u0000"',
+        'Parameter=a="\\ud800"',
+        "Parameters=a=hunter2",
+        "Credential=a=../hunter2",
+        "Meta=timeout=1",
+        "MonitorIntervalSec=0",
+        "MonitorTimeoutSec=infinity",
+        "no assignment",
+        "[OCF]",
+        "[X-OCF",
+    ],
+)
 def test_a_bad_line_is_named_without_its_value(line):
     resource, (error,) = parse(line)
     assert (resource, error.file, error.line) == (None, "1.conf", 2)

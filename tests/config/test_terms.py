@@ -61,10 +61,22 @@ def test_what_is_no_condition(text, reason):
         parse_condition(text)
 
 
-@pytest.mark.parametrize("text", [
-    "a:5", "a:-5", "a:INFINITY", "rack=r1:-INFINITY", "net=fd00::1:7", "ram>=64:5", "ram<0.5:-5",
-    "rack!=r1:7", "name!=a:7", "@wal:1", "@lag-of.db:-1000",
-])  # fmt: skip
+@pytest.mark.parametrize(
+    "text",
+    [
+        "a:5",
+        "a:-5",
+        "a:INFINITY",
+        "rack=r1:-INFINITY",
+        "net=fd00::1:7",
+        "ram>=64:5",
+        "ram<0.5:-5",
+        "rack!=r1:7",
+        "name!=a:7",
+        "@wal:1",
+        "@lag-of.db:-1000",
+    ],
+)
 def test_preferences_are_written_as_they_are_read(text):
     assert str(parse_preference(text)) == text
 
@@ -91,9 +103,22 @@ def test_what_is_no_number_of_points(text, reason):
         parse_preference(text)
 
 
-@pytest.mark.parametrize("text", [
-    "a", "a:", ":5", "a.b:5", "name=a.b:5", "a=:5", "=b:5", "a:b", "ram>=much:5", "ram>=64", "name!=a.b:5",
-])  # fmt: skip
+@pytest.mark.parametrize(
+    "text",
+    [
+        "a",
+        "a:",
+        ":5",
+        "a.b:5",
+        "name=a.b:5",
+        "a=:5",
+        "=b:5",
+        "a:b",
+        "ram>=much:5",
+        "ram>=64",
+        "name!=a.b:5",
+    ],
+)
 def test_what_is_no_preference(text):
     with pytest.raises(ValueError, match=r"\w"):
         parse_preference(text)

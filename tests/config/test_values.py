@@ -62,8 +62,18 @@ def test_words_are_parted_by_blanks_only():
 
 def test_urls():
     assert parse_urls("https://a:2379/  https://[::1]:2379") == "https://a:2379 https://[::1]:2379"
-    for text in ("a:1", "https://a", "https://a:0", "https://:1", "https://a:1/x", "https://a:1?x", "ftp://a:1",
-                 "https://x@a:1", "https://a:1 http://b:1", "https://[::1:1"):
+    for text in (
+        "a:1",
+        "https://a",
+        "https://a:0",
+        "https://:1",
+        "https://a:1/x",
+        "https://a:1?x",
+        "ftp://a:1",
+        "https://x@a:1",
+        "https://a:1 http://b:1",
+        "https://[::1:1",
+    ):
         with pytest.raises(ValueError):
             parse_urls(text)
 

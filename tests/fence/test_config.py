@@ -56,7 +56,12 @@ ip=192.0.2.8
         "web7",
     ]
     assert [device.covers(NodeName(name)) for name in ("web7", "db1", "db10", "node1", "node3")] == [
-        True, True, False, True, False]  # fmt: skip
+        True,
+        True,
+        False,
+        True,
+        False,
+    ]
     assert (device.timeout_usec, device.action, device.is_verified) == (
         65_000_000,
         FenceAction.REBOOT,

@@ -38,10 +38,13 @@ def downloaded(directory: Path) -> Iterator[tuple[str, list[str]]]:
         (directory / name).mkdir(parents=True)
     (directory / "sources/debian.sources").write_text(sources.load("trixie").text)
     settings = {
-        "Dir::Etc::SourceList": os.devnull, "Dir::Etc::SourceParts": directory / "sources",
-        "Dir::State::Lists": directory / "lists", "Dir::State::status": os.devnull, "Dir::Cache": directory,
+        "Dir::Etc::SourceList": os.devnull,
+        "Dir::Etc::SourceParts": directory / "sources",
+        "Dir::State::Lists": directory / "lists",
+        "Dir::State::status": os.devnull,
+        "Dir::Cache": directory,
         "Acquire::Languages": "none",
-    }  # fmt: skip
+    }
     apt = ("apt-get", "-qq", *(f"-o{key}={value}" for key, value in settings.items()))
     subprocess.run((*apt, "update", "--error-on=any"), check=True)
     subprocess.run((*apt, "download", *PACKAGES), cwd=directory / "debs", check=True)
@@ -69,9 +72,10 @@ def verdict(agent: str, argv: list[str]) -> str:
     except DeviceError as error:
         return "refused: " + error.finding.message.partition(f"{agent} ")[2]
     every = "".join(
-        f"{name}={name}\n" for name, one in metadata.parameters.items()
+        f"{name}={name}\n"
+        for name, one in metadata.parameters.items()
         if one.kind == "string" and one.name not in ("action", "port", "plug", "nodename", "uuid", "domain")
-    )  # fmt: skip
+    )
     secrets = judge(parse_device(Path("x.fence"), f"{text}\n{every}".encode()), metadata).secrets
     blanked = [name for name in secrets if metadata.parameters[name].name == name and "_script" not in name]
     kind = "auxiliary" if usage.is_auxiliary else "full"

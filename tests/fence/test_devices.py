@@ -166,7 +166,7 @@ async def test_only_installed_agents_are_described(agents, rack):
 
 
 async def test_a_credential_is_passed_only_on_standard_input(agents, rack):
-    agents.make('cat /proc/$$/cmdline /proc/$$/environ >$0.seen; grep username $0.told; exit 1')
+    agents.make("cat /proc/$$/cmdline /proc/$$/environ >$0.seen; grep username $0.told; exit 1")
     (rack.credentials / "login").write_text("opensesame\n")
     assert await rack.load(f"{SECRET}username=login") == []
     assert (await rack.switch(NODE1)).reason.endswith("exited with 1: username=***")

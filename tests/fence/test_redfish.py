@@ -33,10 +33,15 @@ class Controller:
         subprocess.run((*request, *names), check=True, capture_output=True)
         systems = [{"uuid": uuid, "name": node, "power_state": "On"} for node, uuid in SYSTEMS.items()]
         settings = {
-            "FAKE_DRIVER": True, "FAKE_SYSTEMS": systems, "STATE_DIR": str(directory), "SSL_KEY": str(key),
-            "SSL_CERT": str(self.certificate), "LISTEN_IP": "127.0.0.1", "LISTEN_PORT": self.port,
+            "FAKE_DRIVER": True,
+            "FAKE_SYSTEMS": systems,
+            "STATE_DIR": str(directory),
+            "SSL_KEY": str(key),
+            "SSL_CERT": str(self.certificate),
+            "LISTEN_IP": "127.0.0.1",
+            "LISTEN_PORT": self.port,
             "FEATURE_SET": "minimum",
-        }  # fmt: skip
+        }
         config = directory / "sushy.conf"
         config.write_text("".join(f"SUSHY_EMULATOR_{name}={value!r}\n" for name, value in settings.items()))
         self.argv = (sys.executable, "-m", "sushy_tools.emulator.main", "--config", config)

@@ -111,9 +111,13 @@ def test_the_default_timeout_is_as_long_as_the_agent_waits(agent, settings, opti
 
 @pytest.mark.parametrize(
     ("agent", "settings", "check"),
-    [("virsh", "", "status"), ("zvmip", "", "status"), ("ovh", "Verify=no", "monitor"),
-     ("kdump", "Verify=no", "validate-all")],
-)  # fmt: skip
+    [
+        ("virsh", "", "status"),
+        ("zvmip", "", "status"),
+        ("ovh", "Verify=no", "monitor"),
+        ("kdump", "Verify=no", "validate-all"),
+    ],
+)
 def test_a_device_that_cannot_confirm_every_loss_is_auxiliary(agent, settings, check):
     found = usage(agent, settings)
     assert (found.is_auxiliary, found.check_action) == (True, check)

@@ -48,9 +48,16 @@ def test_agents_are_described(run: Run, agents: Agents) -> None:
 def test_bad_input_gets_one_line_and_switches_nothing(run: Run, daemon: FenceDaemon, agents: Agents) -> None:
     daemon.write("a.topology", "[Topology]\nNodes=a\nDelaySec=60\n")
     cases = {
-        "": 2, "off": 2, "off a,b": 2, "describe /bin/sh": 5, "confirm a": 12, "off --wait c": 13,
-        "status c": 75, "off a --timeout 1": 124, "confirm typo --yes": 12,
-    }  # fmt: skip
+        "": 2,
+        "off": 2,
+        "off a,b": 2,
+        "describe /bin/sh": 5,
+        "confirm a": 12,
+        "off --wait c": 13,
+        "status c": 75,
+        "off a --timeout 1": 124,
+        "confirm typo --yes": 12,
+    }
     for line, expected in cases.items():
         status, out, err = run(line)
         assert (status, out, err.count("\n"), err[:10]) == (expected, "", 1, "fencectl: "), line

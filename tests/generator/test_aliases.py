@@ -9,8 +9,12 @@ from synod.config.specifiers import Host
 from tests.generator.test_other_generators import generate, lines
 
 MEANINGS = {
-    "mysql": "mariadb", "old@1": "new@1", "redis": "redis-server", "far@1": "remote@1", "here": "here",
-}  # fmt: skip
+    "mysql": "mariadb",
+    "old@1": "new@1",
+    "redis": "redis-server",
+    "far@1": "remote@1",
+    "here": "here",
+}
 
 
 def test_local_files_come_before_the_aliases_of_other_nodes(tmp_path: Path) -> None:

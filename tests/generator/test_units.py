@@ -107,9 +107,13 @@ def test_waiters_pull_the_agent_in_by_name(name):
 def test_the_agent_outlives_the_network_on_the_way_down():
     """Otherwise the bus and the network stop first, and a shutdown hangs until the holds time out."""
     assert {
-        "dbus.service", "dbus.socket", "network.target", "systemd-networkd.service", "nftables.service",
+        "dbus.service",
+        "dbus.socket",
+        "network.target",
+        "systemd-networkd.service",
+        "nftables.service",
         "systemd-logind.service",
-    } <= ordered_after(load("synod-pre.target"))  # fmt: skip
+    } <= ordered_after(load("synod-pre.target"))
     assert ordered_after(load("synod.service")) == {"synod-pre.target"}, "a restart would wait for others"
 
 

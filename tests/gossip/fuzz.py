@@ -87,8 +87,10 @@ class FuzzRun(World):
         for host in self.hosts.values():
             for other in self.hosts.values():
                 view = other.gossip.view(host.name)
-                if view is not None and (view.attributes, view.incarnation) != (host.gossip.attributes,
-                                                                                host.gossip.incarnation):
+                if view is not None and (view.attributes, view.incarnation) != (
+                    host.gossip.attributes,
+                    host.gossip.incarnation,
+                ):
                     return False
         return True
 
@@ -98,8 +100,12 @@ class FuzzRun(World):
 
 def cluster(nodes: int, seed: int, *, loss: float = 0.0, has_streams: bool = False) -> FuzzRun:
     """Return a world whose nodes have met."""
-    world = FuzzRun(seed, [f"n{number + 1}" for number in range(nodes)], has_streams=has_streams,
-                  has_codec=nodes <= LARGE)
+    world = FuzzRun(
+        seed,
+        [f"n{number + 1}" for number in range(nodes)],
+        has_streams=has_streams,
+        has_codec=nodes <= LARGE,
+    )
     world.loss = loss
     world.boot_all()
     world.run(5 * SEC)
@@ -125,6 +131,7 @@ def news(world: FuzzRun) -> None:
     def is_known() -> bool:
         views = [host.gossip.view(source.name) for host in world.hosts.values() if host is not source]
         return all(view is not None and view.attributes == (("zone", "east"),) for view in views)
+
     world.run_until(is_known, world.timing.retransmits(nodes) * world.timing.gossip_interval)
 
 

@@ -187,10 +187,12 @@ class Stage(World):
                 continue
             gossip = host.gossip
             parts = [f"{host.name}: incarnation {gossip.incarnation}, health {gossip.health_score}"]
-            parts += [f"{view.name} {view.status.value} {view.incarnation}"
-                      f"{' by ' + ' '.join(view.accusers) if view.accusers else ''}"
-                      f"{''.join(f' {key}={value}' for key, value in view.attributes)}"
-                      for view in gossip.members]
+            parts += [
+                f"{view.name} {view.status.value} {view.incarnation}"
+                f"{' by ' + ' '.join(view.accusers) if view.accusers else ''}"
+                f"{''.join(f' {key}={value}' for key, value in view.attributes)}"
+                for view in gossip.members
+            ]
             self._lines.append("; ".join(parts))
 
     def _host(self, name: str) -> Host:

@@ -34,19 +34,34 @@ counts = st.integers(0, 300) | st.integers(0, COUNT_MAX - 1)
 incarnations = st.integers(1, COUNT_MAX - 1)
 attributes = st.dictionaries(
     st.from_regex(r"[A-Za-z0-9][A-Za-z0-9_.:-]{0,30}", fullmatch=True),
-    st.text(max_size=60).filter(str.isprintable), max_size=20,
+    st.text(max_size=60).filter(str.isprintable),
+    max_size=20,
 ).map(lambda values: tuple(sorted(values.items())))
 messages: st.SearchStrategy[Message] = st.one_of(
-    st.builds(Ping, seq=counts), st.builds(Ack, seq=counts), st.builds(Nack, seq=counts),
+    st.builds(Ping, seq=counts),
+    st.builds(Ack, seq=counts),
+    st.builds(Nack, seq=counts),
     st.builds(PingRequest, seq=counts, target=names),
     st.builds(Alive, node=names, incarnation=incarnations),
     st.builds(Suspect, node=names, incarnation=incarnations, accuser=names),
     st.builds(Faulty, node=names, incarnation=incarnations, accuser=names),
     st.builds(Profile, node=names, incarnation=incarnations, sequence=counts, attributes=attributes),
     st.builds(Digest, checksums=st.tuples(*[st.integers(0, (1 << 32) - 1)] * BUCKETS)),
-    st.builds(Versions, is_answer=st.booleans(), rows=st.lists(st.builds(
-        Version, node=names, incarnation=counts, rank=st.integers(0, 3), profile_incarnation=counts,
-        profile_sequence=counts), max_size=8).map(tuple)),
+    st.builds(
+        Versions,
+        is_answer=st.booleans(),
+        rows=st.lists(
+            st.builds(
+                Version,
+                node=names,
+                incarnation=counts,
+                rank=st.integers(0, 3),
+                profile_incarnation=counts,
+                profile_sequence=counts,
+            ),
+            max_size=8,
+        ).map(tuple),
+    ),
 ).filter(is_sensible)
 
 

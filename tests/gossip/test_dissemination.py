@@ -55,7 +55,8 @@ def test_who_was_removed_is_not_told_of() -> None:
 
 
 rumours = st.builds(alive, st.sampled_from([A, B, C])) | st.builds(
-    profile, st.sampled_from([A, B, C]), st.text(max_size=60))
+    profile, st.sampled_from([A, B, C]), st.text(max_size=60)
+)
 
 
 @given(st.lists(rumours), st.integers(80, 400), st.integers(1, 5))

@@ -34,8 +34,13 @@ def know(world: World, host: Host) -> None:
 
 def versions(host: Host, digest: Digest, now: int) -> list[Versions]:
     effects = host.gossip.step(PacketReceived(peer=A, messages=(digest,)), Usec(now))
-    return [message for effect in effects if isinstance(effect, SendPacket)
-            for message in effect.messages if isinstance(message, Versions)]
+    return [
+        message
+        for effect in effects
+        if isinstance(effect, SendPacket)
+        for message in effect.messages
+        if isinstance(message, Versions)
+    ]
 
 
 def test_one_answer_is_bounded_and_begins_anywhere() -> None:
@@ -64,6 +69,7 @@ def test_who_knows_nothing_learns_everything_in_several_exchanges() -> None:
 
     def is_known() -> bool:
         return all(view.incarnation == 5 for view in b.gossip.members if view.name != A)
+
     b.gossip._exchange.hasten(A)
     world.run_until(is_known, 60 * SEC)
 

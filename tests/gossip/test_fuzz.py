@@ -97,8 +97,16 @@ print(run.packets, run.trace.hexdigest())
 
 def test_one_seed_is_one_run_whatever_the_hash_seed() -> None:
     command = [sys.executable, "-c", TRACE]
-    runs = [subprocess.run(command, capture_output=True, text=True, check=True, timeout=60,
-                           env={"PYTHONHASHSEED": seed, "PYTHONPATH": f"{ROOT}:{SRC}"}).stdout
-            for seed in ("1", "2")]
+    runs = [
+        subprocess.run(
+            command,
+            capture_output=True,
+            text=True,
+            check=True,
+            timeout=60,
+            env={"PYTHONHASHSEED": seed, "PYTHONPATH": f"{ROOT}:{SRC}"},
+        ).stdout
+        for seed in ("1", "2")
+    ]
     assert runs[0] == runs[1]
     assert int(runs[0].split()[0]) > 300

@@ -33,9 +33,11 @@ _MUTATIONS: dict[str, tuple[Mutate, str]] = {}
 
 def caught_by(*properties: str) -> Callable[[Mutate], Mutate]:
     """Register a mutation with the properties of which one must be seen broken."""
+
     def register(mutate: Mutate) -> Mutate:
         _MUTATIONS[mutate.__name__] = (mutate, "|".join(properties))
         return mutate
+
     return register
 
 
@@ -68,6 +70,7 @@ def late_rumours_are_believed(patch: pytest.MonkeyPatch) -> None:
 def refutation_keeps_the_incarnation(patch: pytest.MonkeyPatch) -> None:
     def careless(self: Myself, incarnation: int, accuser: NodeName) -> None:
         self._state.queue.add(self.rumour)
+
     patch.setattr(Myself, "_refute", careless)
 
 
@@ -79,6 +82,7 @@ def accuser_raises_the_incarnation(patch: pytest.MonkeyPatch) -> None:
         if isinstance(rumour, Suspect) and rumour.accuser == self._state.name:
             rumour = replace(rumour, incarnation=rumour.incarnation + 1)
         hear(self, rumour)
+
     patch.setattr(Opinions, "hear", careless)
 
 
@@ -111,6 +115,7 @@ def one_member_is_never_asked(patch: pytest.MonkeyPatch) -> None:
     def careless(self: Detector) -> Member:
         member = advance(self)
         return member if member.name != "n1" or len(self._order) == 1 else advance(self)
+
     patch.setattr(Detector, "_advance", careless)
 
 
@@ -118,6 +123,7 @@ def one_member_is_never_asked(patch: pytest.MonkeyPatch) -> None:
 def nobody_else_is_asked(patch: pytest.MonkeyPatch) -> None:
     def careless(self: Detector, probe: object) -> None:
         probe.ask_others = None  # type: ignore[attr-defined]
+
     patch.setattr(Detector, "_ask_others", careless)
 
 
@@ -128,6 +134,7 @@ def faulty_are_left_alone(patch: pytest.MonkeyPatch) -> None:
     def careless(self: Detector, member: Member, seq: int) -> None:
         if member.status is not Status.FAULTY:
             ping(self, member, seq)
+
     patch.setattr(Detector, "_ping", careless)
 
 
@@ -150,6 +157,7 @@ def older_profile_replaces_the_newer(patch: pytest.MonkeyPatch) -> None:
         if profile != member.profile:
             member.profile = replace(member.profile, incarnation=0)
             learn(self, member, profile)
+
     patch.setattr(Opinions, "_learn", careless)
 
 
@@ -161,6 +169,7 @@ def strangers_are_answered(patch: pytest.MonkeyPatch) -> None:
         if hasattr(event, "messages") and self.view(event.peer) is None:
             self._receive(event.peer, event.messages)
         return receive(self, event, now)  # type: ignore[arg-type]
+
     patch.setattr(Gossip, "step", careless)
 
 

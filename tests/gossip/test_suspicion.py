@@ -14,8 +14,13 @@ NAMES = [NodeName(f"n{number}") for number in range(1, 9)]
 
 
 def suspicion(confirmations: int = 2) -> Suspicion:
-    return Suspicion(began=Usec(100), shortest=Usec(4000), longest=Usec(24000), confirmations=confirmations,
-                     accusers=(NAMES[0],))
+    return Suspicion(
+        began=Usec(100),
+        shortest=Usec(4000),
+        longest=Usec(24000),
+        confirmations=confirmations,
+        accusers=(NAMES[0],),
+    )
 
 
 def test_a_lonely_accuser_waits_longest_and_enough_others_make_it_short() -> None:
@@ -58,9 +63,18 @@ def test_each_new_accuser_shortens_and_the_bounds_hold(confirmations: int, accus
     assert present.timeout_usec == pytest.approx(formula, abs=1)
 
 
-@pytest.mark.parametrize(("nodes", "shortest", "confirmations"), [
-    (2, 4.0, 0), (3, 4.0, 0), (4, 4.0, 2), (10, 4.0, 2), (29, 5.85, 2), (100, 8.0, 2), (1000, 12.0, 2),
-])
+@pytest.mark.parametrize(
+    ("nodes", "shortest", "confirmations"),
+    [
+        (2, 4.0, 0),
+        (3, 4.0, 0),
+        (4, 4.0, 2),
+        (10, 4.0, 2),
+        (29, 5.85, 2),
+        (100, 8.0, 2),
+        (1000, 12.0, 2),
+    ],
+)
 def test_the_numbers_are_those_that_were_measured(nodes: int, shortest: float, confirmations: int) -> None:
     timing = Timing()
     assert timing.suspicion_shortest(nodes) / 1_000_000 == pytest.approx(shortest, abs=0.01)

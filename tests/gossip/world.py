@@ -148,8 +148,15 @@ class SafetyChecker:
 class World:
     """All hosts, the checker and the network between."""
 
-    def __init__(self, names: Sequence[str], seed: object = 0, timing: Timing | None = None, *,
-                 has_streams: bool = True, has_codec: bool = True) -> None:
+    def __init__(
+        self,
+        names: Sequence[str],
+        seed: object = 0,
+        timing: Timing | None = None,
+        *,
+        has_streams: bool = True,
+        has_codec: bool = True,
+    ) -> None:
         self.now = 1 * SEC
         self.seed = seed
         self.rng = random.Random(f"world {seed}")
@@ -220,6 +227,7 @@ class World:
         def ring() -> None:
             if host.runs and host.life == life and self._timer[host.name] == number:
                 self.step(host, Tick())
+
         self.at(max(0, deadline - self.now), ring)
 
     # Hosts
@@ -229,9 +237,12 @@ class World:
         host.is_up, host.is_stopped = True, False
         host.waiting.clear()
         host.streams.clear()
-        host.gossip = Gossip(name=host.name, timing=self.timing,
-                             entropy=Rng((self.seed, host.name, host.life)),
-                             incarnation=incarnation if incarnation is not None else host.life * 1000)
+        host.gossip = Gossip(
+            name=host.name,
+            timing=self.timing,
+            entropy=Rng((self.seed, host.name, host.life)),
+            incarnation=incarnation if incarnation is not None else host.life * 1000,
+        )
         self._catch_up(host)
         self.step(host, Tick())
         if self.has_streams:
@@ -304,6 +315,7 @@ class World:
                         target.waiting.append((source.name, messages))
                 else:
                     self.receive(target, source.name, messages)
+
         self.at(self.rng.randrange(self.delay // 4, self.delay), arrive)
 
     def post_on_stream(self, source: Host, target: Host, messages: tuple[Message, ...]) -> None:
@@ -312,6 +324,7 @@ class World:
                 target.waiting.append((source.name, messages))
             elif target.is_up and source.name in target.streams:
                 self.receive(target, source.name, messages)
+
         self.at(self.delay, arrive)
 
     def receive(self, target: Host, source: NodeName, messages: tuple[Message, ...]) -> tuple[Effect, ...]:

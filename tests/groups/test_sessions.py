@@ -129,9 +129,15 @@ async def test_the_documented_frames_of_a_process_that_has_ended_are_delivered(d
 
 @pytest.mark.parametrize(
     "data",
-    [struct.pack(">IB", MESSAGE_BYTES_MAX + 10, 1), struct.pack(">IBII", 9, 1, 1, 5), bytes(4),
-     struct.pack(">IBI", 5, 1, 2**32 - 1), struct.pack(">IB", 1, 1), struct.pack(">IB", 1, 3)],
-)  # fmt: skip
+    [
+        struct.pack(">IB", MESSAGE_BYTES_MAX + 10, 1),
+        struct.pack(">IBII", 9, 1, 1, 5),
+        bytes(4),
+        struct.pack(">IBI", 5, 1, 2**32 - 1),
+        struct.pack(">IB", 1, 1),
+        struct.pack(">IB", 1, 3),
+    ],
+)
 async def test_an_invalid_frame_ends_only_its_membership(daemons: Daemons, data: bytes) -> None:
     raw = daemons.connect("a")
     async with daemons.join("a") as a, Group("g", raw.dup().detach()) as bad:

@@ -5,7 +5,6 @@ The log commits late and sometimes twice, and each node reads the view late and 
 its last messages at a cut. Members use a replicated register, so that the run has a history of calls.
 """
 
-
 from collections.abc import Callable
 from functools import partial
 from itertools import combinations, count

@@ -68,12 +68,27 @@ def test_a_rename_that_fails_restores_the_earlier_files(tmp_path: Path) -> None:
     assert not paths.undo_record.exists()
 
 
-@pytest.mark.parametrize("name", [
-    "../a.service", "/etc/a.service", "a.service.d/../../x.conf", "a.service.d/b/x.conf", "a.service/x.conf",
-    "a.target.wants/b.service", "service.d/x.conf", "passwd", "", "a.service\n", "../a.container",
-    "synod.service.d/x.conf", "synod-.service.d/x.conf", "synod-gate@.service",
-    "a.service.d/zzzz-synod.conf", "link.service.d/x.conf",
-])  # fmt: skip
+@pytest.mark.parametrize(
+    "name",
+    [
+        "../a.service",
+        "/etc/a.service",
+        "a.service.d/../../x.conf",
+        "a.service.d/b/x.conf",
+        "a.service/x.conf",
+        "a.target.wants/b.service",
+        "service.d/x.conf",
+        "passwd",
+        "",
+        "a.service\n",
+        "../a.container",
+        "synod.service.d/x.conf",
+        "synod-.service.d/x.conf",
+        "synod-gate@.service",
+        "a.service.d/zzzz-synod.conf",
+        "link.service.d/x.conf",
+    ],
+)
 def test_nothing_is_written_for_a_forbidden_name(tmp_path: Path, name: str) -> None:
     paths = Paths(root=tmp_path)
     replace(paths, OLD)

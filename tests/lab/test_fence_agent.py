@@ -69,8 +69,9 @@ def test_both_ways_of_calling_are_the_same(switch):
     by_input = run(stdin="# comment\n\n" + told(switch, "off", nodename="node2"))
     place = ("-a", "127.0.0.1", "-u", switch.port)
     by_letters = run("-o", "off", *place, "-p", SECRET, "-n", "node2")
-    by_words = run("--action=off", "--ip=127.0.0.1", f"--ipport={switch.port}", f"--password={SECRET}",
-                   "--plug=node2")  # fmt: skip
+    by_words = run(
+        "--action=off", "--ip=127.0.0.1", f"--ipport={switch.port}", f"--password={SECRET}", "--plug=node2"
+    )
     for done in (by_input, by_letters, by_words):
         assert (done.returncode, done.stdout, done.stderr) == (0, "Success: Powered OFF\n", "")
     assert switch.asked == [f"{SECRET} off node2"] * 3
@@ -89,9 +90,10 @@ def test_older_names_of_options(switch):
 
 
 @pytest.mark.parametrize(
-    ("switch", "status", "output"), [(b"ok on\n", 0, "Status: ON\n"), (b"ok off\n", 2, "Status: OFF\n")],
+    ("switch", "status", "output"),
+    [(b"ok on\n", 0, "Status: ON\n"), (b"ok off\n", 2, "Status: OFF\n")],
     indirect=["switch"],
-)  # fmt: skip
+)
 def test_status(switch, status, output):
     done = run(stdin=told(switch, "status"))
     assert (done.returncode, done.stdout, done.stderr) == (status, output, "")

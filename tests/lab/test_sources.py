@@ -35,15 +35,19 @@ def test_debian_stanzas_are_turned_to_the_other_release() -> None:
         "Types: deb\nURIs: http://mirror.example/debian\nSuites: trixie trixie-updates\nComponents: main\n"
         "Signed-By: \n key line one\n key line two\n\n"
         "Types: deb\nURIs: http://mirror.example/debian-security\nSuites: trixie-security\n"
-        "Components: main\n")
+        "Components: main\n"
+    )
 
 
 def test_one_line_entries_become_stanzas() -> None:
-    text = ("deb [arch=amd64 signed-by=/k.gpg] http://mirror.example/debian trixie main non-free\n"
-            "# deb x y z\ndeb-src a b c\n")
+    text = (
+        "deb [arch=amd64 signed-by=/k.gpg] http://mirror.example/debian trixie main non-free\n"
+        "# deb x y z\ndeb-src a b c\n"
+    )
     assert derive(parse(text, is_deb822=False), "trixie", "bookworm") == (
         "Types: deb\nURIs: http://mirror.example/debian\nSuites: bookworm\nComponents: main\n"
-        "Signed-By: /k.gpg\n")
+        "Signed-By: /k.gpg\n"
+    )
 
 
 def test_a_machine_without_debian_sources_uses_debians_own_address() -> None:
@@ -54,5 +58,6 @@ def test_a_machine_without_debian_sources_uses_debians_own_address() -> None:
 def test_unstable_has_no_suites_for_updates_or_security() -> None:
     assert derive(parse(DEB822, is_deb822=True), "bookworm", "sid") == (
         "Types: deb\nURIs: http://mirror.example/debian\nSuites: sid\nComponents: main\n"
-        "Signed-By: \n key line one\n key line two\n")
+        "Signed-By: \n key line one\n key line two\n"
+    )
     assert "Suites: sid\n" in derive([], "noble", "sid")

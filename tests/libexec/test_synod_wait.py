@@ -182,8 +182,14 @@ def test_after_any_failure_the_patient_program_asks(tmp_path, script):
 
 def test_without_the_patient_program_there_is_no_good_verdict(tmp_path):
     alone = shutil.copy(WAIT.with_name("synod-ask"), tmp_path)
-    done = subprocess.run([alone, "want", "db.service"], env={"SYNOD_ROOT": str(tmp_path)}, text=True,
-                          capture_output=True, check=False, timeout=30)  # fmt: skip
+    done = subprocess.run(
+        [alone, "want", "db.service"],
+        env={"SYNOD_ROOT": str(tmp_path)},
+        text=True,
+        capture_output=True,
+        check=False,
+        timeout=30,
+    )
     assert done.returncode != 0
     assert "synod-wait: No such file" in done.stderr
 

@@ -17,14 +17,24 @@ def test_the_last_setting_counts_until_it_is_taken_back() -> None:
         assert (value_of(state.properties, STRATEGY), state.revision) == (value, index)
 
 
-@pytest.mark.parametrize(("name", "value", "reason"), [
-    ("strategy", "minimal", "'strategy' is not a cluster property; use one of: Strategy, VoterReplaceSec, "
-                            "InhibitMaxSec, FenceLostNodes, VotersMin"),
-    ("VotersMin", "2", "'2' is invalid for VotersMin=; use one of: 3, 1, 5, 7, 9"),
-    ("FenceLostNodes", "5s", "'5s' is invalid for FenceLostNodes=; use one of: needed, always"),
-    (STRATEGY, "Some", "'Some' is invalid for Strategy=; use one of: utilization, minimal, balanced, "
-                       "default"),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("name", "value", "reason"),
+    [
+        (
+            "strategy",
+            "minimal",
+            "'strategy' is not a cluster property; use one of: Strategy, VoterReplaceSec, "
+            "InhibitMaxSec, FenceLostNodes, VotersMin",
+        ),
+        ("VotersMin", "2", "'2' is invalid for VotersMin=; use one of: 3, 1, 5, 7, 9"),
+        ("FenceLostNodes", "5s", "'5s' is invalid for FenceLostNodes=; use one of: needed, always"),
+        (
+            STRATEGY,
+            "Some",
+            "'Some' is invalid for Strategy=; use one of: utilization, minimal, balanced, default",
+        ),
+    ],
+)
 def test_what_cannot_be_said(name: str, value: str, reason: str) -> None:
     check_property(STRATEGY, "")
     with pytest.raises(ValueError) as caught:

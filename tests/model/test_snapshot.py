@@ -32,22 +32,55 @@ small = st.integers(0, 3)
 def specs(draw: st.DrawFn, unit: UnitName) -> UnitSpec:
     """Draw one of a few annotations, so that nodes agree now and then."""
     plain = UnitSpec(unit=unit)
-    return draw(st.sampled_from([
-        plain, plain, plain, replace(plain, instances=None), replace(plain, instances=2, failure_limit=1),
-        replace(plain, instances=2, when_failed=Reaction.STOP), replace(plain, when_failed=Reaction.IGNORE),
-        replace(plain, requires=(UNITS[0],), after=(UNITS[0],), before=(UNITS[2],),
-                colocate_with=(UNITS[1],),
-                where=(Condition(attribute="cpu", operator=Operator.EQUAL, value="4"),),
-                prefer=(Preference(attribute="name", value="a", score=-7),
-                        Preference(attribute="ram", operator=Operator.LESS, value="8", score=3))),
-        replace(plain, tickets=("north",)),
-        replace(plain, tickets=("south", "north"), instances=None, stops_without_ticket=False),
-        replace(plain, part_of=(UNITS[0],), upholds=(UNITS[1],), on_failure=(UNITS[2],),
-                serialize=(UNITS[1],), requisite=(UNITS[2],)),
-        replace(plain, conflicts=(UNITS[1],), on_success=(UNITS[0],), stop_propagated_from=(UNITS[2],),
-                stops_when_unneeded=True, shares=(Share(unit=UNITS[0], count=2, where=(
-                    Condition(attribute="cpu", operator=Operator.EQUAL, value="4"),)),)),
-    ]))
+    return draw(
+        st.sampled_from(
+            [
+                plain,
+                plain,
+                plain,
+                replace(plain, instances=None),
+                replace(plain, instances=2, failure_limit=1),
+                replace(plain, instances=2, when_failed=Reaction.STOP),
+                replace(plain, when_failed=Reaction.IGNORE),
+                replace(
+                    plain,
+                    requires=(UNITS[0],),
+                    after=(UNITS[0],),
+                    before=(UNITS[2],),
+                    colocate_with=(UNITS[1],),
+                    where=(Condition(attribute="cpu", operator=Operator.EQUAL, value="4"),),
+                    prefer=(
+                        Preference(attribute="name", value="a", score=-7),
+                        Preference(attribute="ram", operator=Operator.LESS, value="8", score=3),
+                    ),
+                ),
+                replace(plain, tickets=("north",)),
+                replace(plain, tickets=("south", "north"), instances=None, stops_without_ticket=False),
+                replace(
+                    plain,
+                    part_of=(UNITS[0],),
+                    upholds=(UNITS[1],),
+                    on_failure=(UNITS[2],),
+                    serialize=(UNITS[1],),
+                    requisite=(UNITS[2],),
+                ),
+                replace(
+                    plain,
+                    conflicts=(UNITS[1],),
+                    on_success=(UNITS[0],),
+                    stop_propagated_from=(UNITS[2],),
+                    stops_when_unneeded=True,
+                    shares=(
+                        Share(
+                            unit=UNITS[0],
+                            count=2,
+                            where=(Condition(attribute="cpu", operator=Operator.EQUAL, value="4"),),
+                        ),
+                    ),
+                ),
+            ]
+        )
+    )
 
 
 @st.composite
@@ -73,38 +106,65 @@ def fitting(draw: st.DrawFn, state: ClusterState) -> Command:
     if place is not None:
         choices += [
             commands.SetNode(node=node, state=draw(st.sampled_from(NodeState)), since=place.since),
-            commands.Fenced(node=node, boot=place.boot, proof=draw(st.sampled_from(Proof)), by=node,
-                           since=place.since),
+            commands.Fenced(
+                node=node, boot=place.boot, proof=draw(st.sampled_from(Proof)), by=node, since=place.since
+            ),
         ]
     if row is not None:
         instance, is_found = draw(small), node in row.found
         order = commands.NewGrant(unit=unit, instance=instance, node=node, in_place=is_found)
         choices.append(commands.Plan(revision=state.revision, grants=(order,), revokes=()))
-        choices += [commands.ForgetFailures(unit=unit, node=where, count=fail_count.count)
-                    for where, fail_count in row.fail_counts.items()]
+        choices += [
+            commands.ForgetFailures(unit=unit, node=where, count=fail_count.count)
+            for where, fail_count in row.fail_counts.items()
+        ]
     if grant is not None:
         revoke = commands.Revocation(unit=unit, instance=grant.instance, epoch=grant.epoch)
         choices += [
             commands.Plan(revision=state.revision, grants=(), revokes=(revoke,)),
-            commands.Release(unit=unit, node=grant.node, epoch=grant.epoch, reason="it did",
-                            ending=draw(st.sampled_from(StopReason)), was_up=draw(st.booleans())),
+            commands.Release(
+                unit=unit,
+                node=grant.node,
+                epoch=grant.epoch,
+                reason="it did",
+                ending=draw(st.sampled_from(StopReason)),
+                was_up=draw(st.booleans()),
+            ),
             commands.StartLock(unit=unit, node=grant.node, epoch=grant.epoch, is_over=draw(st.booleans())),
-            commands.UnitExited(unit=unit, node=grant.node, epoch=grant.epoch,
-                                 has_failed=draw(st.booleans())),
+            commands.UnitExited(
+                unit=unit, node=grant.node, epoch=grant.epoch, has_failed=draw(st.booleans())
+            ),
         ]
     return draw(st.sampled_from(choices or [commands.AddToken(token="spare", secret_hash=SECRET)]))
 
 
 anything = st.one_of(
-    builds(commands.AddToken, token=st.sampled_from(["t1", "t2"]), secret_hash=st.just(SECRET), node=nodes,
-           role=st.sampled_from(RequestedRole)),
+    builds(
+        commands.AddToken,
+        token=st.sampled_from(["t1", "t2"]),
+        secret_hash=st.just(SECRET),
+        node=nodes,
+        role=st.sampled_from(RequestedRole),
+    ),
     builds(commands.RotateKeys),
     builds(commands.RevokeToken, token=st.just("t1")),
-    builds(commands.Join, token=st.sampled_from(["t1", "t2"]), secret_hash=st.just(SECRET), node=nodes,
-           address=st.just("192.0.2.1"), port=st.just(8470), fingerprint=st.just("f"),
-           role=st.sampled_from(RequestedRole)),
-    builds(commands.SetNode, node=nodes, state=st.sampled_from(NodeState),
-           boot=st.sampled_from(["", "b1", "b2"]), has_watchdog=st.sampled_from([None, True, False])),
+    builds(
+        commands.Join,
+        token=st.sampled_from(["t1", "t2"]),
+        secret_hash=st.just(SECRET),
+        node=nodes,
+        address=st.just("192.0.2.1"),
+        port=st.just(8470),
+        fingerprint=st.just("f"),
+        role=st.sampled_from(RequestedRole),
+    ),
+    builds(
+        commands.SetNode,
+        node=nodes,
+        state=st.sampled_from(NodeState),
+        boot=st.sampled_from(["", "b1", "b2"]),
+        has_watchdog=st.sampled_from([None, True, False]),
+    ),
     builds(commands.DrainNode, node=nodes, is_drained=st.booleans()),
     builds(commands.RemoveNode, node=nodes),
     builds(commands.SetAddress, node=nodes, address=st.just("192.0.2.2"), serial=small),
@@ -113,25 +173,50 @@ anything = st.one_of(
     builds(commands.AdoptSpec, unit=units, node=nodes),
     builds(commands.SetDesired, unit=units, desired=st.sampled_from(Desired), node=nodes),
     builds(commands.MoveUnit, unit=units, node=nodes),
-    builds(commands.Release, unit=units, node=nodes, epoch=st.just(Epoch(1)),
-           ending=st.sampled_from(StopReason)),
-    builds(commands.Observe, node=nodes, observations=st.lists(st.builds(
-        commands.Observation, unit=units, active=st.sampled_from(["active", "inactive", "failed"])),
-        max_size=3).map(tuple)),
+    builds(
+        commands.Release, unit=units, node=nodes, epoch=st.just(Epoch(1)), ending=st.sampled_from(StopReason)
+    ),
+    builds(
+        commands.Observe,
+        node=nodes,
+        observations=st.lists(
+            st.builds(
+                commands.Observation, unit=units, active=st.sampled_from(["active", "inactive", "failed"])
+            ),
+            max_size=3,
+        ).map(tuple),
+    ),
     st.builds(commands.Alarm, node=nodes, unit=units, text=st.just("something"), kind=...),
     builds(commands.ResetFailed, units=st.just(()) | st.tuples(units)),
-    builds(commands.ReportDevices, node=nodes, targets=st.lists(nodes, unique=True).map(tuple),
-           auxiliary=st.lists(nodes, unique=True).map(tuple), timeout_usec=st.integers(1, 10**9)),
-    builds(commands.SetAttribute, node=nodes, name=st.sampled_from(["cpu", "name"]),
-           value=st.sampled_from(["", "4"]), boot=st.sampled_from(["", "b1", "b2"])),
-    builds(commands.SetTicket, ticket=st.sampled_from(["north", "south"]), verb=st.sampled_from(TicketVerb),
-           at_usec=small),
+    builds(
+        commands.ReportDevices,
+        node=nodes,
+        targets=st.lists(nodes, unique=True).map(tuple),
+        auxiliary=st.lists(nodes, unique=True).map(tuple),
+        timeout_usec=st.integers(1, 10**9),
+    ),
+    builds(
+        commands.SetAttribute,
+        node=nodes,
+        name=st.sampled_from(["cpu", "name"]),
+        value=st.sampled_from(["", "4"]),
+        boot=st.sampled_from(["", "b1", "b2"]),
+    ),
+    builds(
+        commands.SetTicket,
+        ticket=st.sampled_from(["north", "south"]),
+        verb=st.sampled_from(TicketVerb),
+        at_usec=small,
+    ),
     builds(commands.SetRole, node=nodes),
     builds(commands.PreferParent, nodes=st.tuples(nodes), parent=nodes),
     builds(commands.ConfirmPause, node=nodes, index=small),
     builds(commands.Pause, is_paused=st.booleans()),
-    builds(commands.SetProperty, name=st.sampled_from(["Strategy", "Later"]),
-           value=st.sampled_from(["", "minimal"])),
+    builds(
+        commands.SetProperty,
+        name=st.sampled_from(["Strategy", "Later"]),
+        value=st.sampled_from(["", "minimal"]),
+    ),
 )
 
 
@@ -146,8 +231,18 @@ def founded() -> ClusterState:
     )
     for node in NODES[1:]:
         state.apply(commands.AddToken(token="t", secret_hash=SECRET), state.applied + 1)
-        state.apply(commands.Join(token="t", secret_hash=SECRET, node=node, address="192.0.2.1", port=8470,
-                                 fingerprint="f", role=RequestedRole.AUTOMATIC), state.applied + 1)
+        state.apply(
+            commands.Join(
+                token="t",
+                secret_hash=SECRET,
+                node=node,
+                address="192.0.2.1",
+                port=8470,
+                fingerprint="f",
+                role=RequestedRole.AUTOMATIC,
+            ),
+            state.applied + 1,
+        )
     found = tuple(commands.SpecReport(unit=unit, spec=UnitSpec(unit=unit)) for unit in UNITS)
     for node in NODES:
         state.apply(commands.SetNode(node=node, state=NodeState.ONLINE, boot="b1"), state.applied + 1)
@@ -271,10 +366,17 @@ def test_a_field_that_a_later_version_adds_is_malformed(path: tuple[int, ...]) -
         decode_state(b"".join(map(msgpack.packb, values)))
 
 
-@pytest.mark.parametrize("data", [
-    b"", b"\1", msgpack.packb([2, 0, [], [], []]), msgpack.packb([1, 0, [], [["a"]], []]),
-    encode_state(founded())[:-1], encode_state(founded()) + b"\xc1",
-])
+@pytest.mark.parametrize(
+    "data",
+    [
+        b"",
+        b"\1",
+        msgpack.packb([2, 0, [], [], []]),
+        msgpack.packb([1, 0, [], [["a"]], []]),
+        encode_state(founded())[:-1],
+        encode_state(founded()) + b"\xc1",
+    ],
+)
 def test_anything_else_is_malformed(data: bytes) -> None:
     with pytest.raises(MalformedError):
         decode_state(data)

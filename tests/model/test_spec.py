@@ -111,8 +111,14 @@ OTHERS = {
     "shares": Share(unit=UnitName("zzzz-other.slice"), count=2),
 }
 NUMBERS = (
-    "stickiness", "priority", "failure_limit", "failure_expire_usec", "dependency_timeout_usec",
-    "health_interval_usec", "health_timeout_usec", "health_threshold",
+    "stickiness",
+    "priority",
+    "failure_limit",
+    "failure_expire_usec",
+    "dependency_timeout_usec",
+    "health_interval_usec",
+    "health_timeout_usec",
+    "health_threshold",
 )
 
 

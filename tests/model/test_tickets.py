@@ -51,27 +51,33 @@ def say(state: ClusterState, *words: str) -> Change:
     return change
 
 
-@pytest.mark.parametrize(("words", "ticket"), [
-    (("grant x",), Ticket(is_granted=True, since_usec=3)),
-    (("grant x", "grant x"), Ticket(is_granted=True, since_usec=3)),
-    (("grant x", "standby x"), Ticket(is_granted=True, is_standby=True, since_usec=4)),
-    (("grant x", "standby x", "revoke x"), Ticket(is_standby=True, since_usec=5)),
-    (("standby x", "activate x"), Ticket(since_usec=4)),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("words", "ticket"),
+    [
+        (("grant x",), Ticket(is_granted=True, since_usec=3)),
+        (("grant x", "grant x"), Ticket(is_granted=True, since_usec=3)),
+        (("grant x", "standby x"), Ticket(is_granted=True, is_standby=True, since_usec=4)),
+        (("grant x", "standby x", "revoke x"), Ticket(is_standby=True, since_usec=5)),
+        (("standby x", "activate x"), Ticket(since_usec=4)),
+    ],
+)
 def test_what_is_said_of_a_ticket(words: tuple[str, ...], ticket: Ticket) -> None:
     state = state_with(SPEC)
     assert say(state, *words).units == ()
     assert state.tickets["x"] == ticket
 
 
-@pytest.mark.parametrize(("spec", "words", "lacks"), [
-    (SPEC, (), {"north": False, "south": False}),
-    (SPEC, ("grant north", "grant south"), {}),
-    (SPEC, ("grant north", "grant south", "revoke south"), {"south": True}),
-    (FREEZE, ("grant north", "grant south", "revoke south"), {"south": False}),
-    (FREEZE, ("grant north", "grant south", "standby south"), {"south": True}),
-    (SPEC, ("standby north", "grant north", "grant south", "activate north"), {}),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("spec", "words", "lacks"),
+    [
+        (SPEC, (), {"north": False, "south": False}),
+        (SPEC, ("grant north", "grant south"), {}),
+        (SPEC, ("grant north", "grant south", "revoke south"), {"south": True}),
+        (FREEZE, ("grant north", "grant south", "revoke south"), {"south": False}),
+        (FREEZE, ("grant north", "grant south", "standby south"), {"south": True}),
+        (SPEC, ("standby north", "grant north", "grant south", "activate north"), {}),
+    ],
+)
 def test_what_a_unit_lacks(spec: UnitSpec, words: tuple[str, ...], lacks: dict[str, bool]) -> None:
     state = state_with(spec)
     change = say(state, *words)

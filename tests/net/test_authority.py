@@ -145,12 +145,25 @@ def test_openssl_agrees_on_the_chain_and_the_fingerprint(tmp_path: Path) -> None
     (tmp_path / "ca.pem").write_bytes(OURS.certificate_pem)
     (tmp_path / "node.pem").write_bytes(CERTIFICATE)
     for purpose in ("sslserver", "sslclient"):
-        command = ["openssl", "verify", "-x509_strict", "-CAfile", "ca.pem", "-purpose", purpose, "-attime",
-                   str(int(NOW.timestamp())), "node.pem"]  # fmt: skip
+        command = [
+            "openssl",
+            "verify",
+            "-x509_strict",
+            "-CAfile",
+            "ca.pem",
+            "-purpose",
+            purpose,
+            "-attime",
+            str(int(NOW.timestamp())),
+            "node.pem",
+        ]
         done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=20, check=False)
         assert done.stdout == "node.pem: OK\n", done.stderr
-    command = ["sh", "-c", "openssl x509 -in ca.pem -noout -pubkey | openssl pkey -pubin -outform DER "
-               "| openssl dgst -sha256"]  # fmt: skip
+    command = [
+        "sh",
+        "-c",
+        "openssl x509 -in ca.pem -noout -pubkey | openssl pkey -pubin -outform DER | openssl dgst -sha256",
+    ]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=20, check=True)
     printed = done.stdout.split()[-1]
     assert printed == fingerprint(OURS.certificate_pem)

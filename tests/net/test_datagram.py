@@ -51,6 +51,7 @@ async def make() -> AsyncIterator[Callable[..., Node]]:
     def make_one(*arguments: str, **options: Keyring) -> Node:
         made.append(Node(*arguments, **options))  # type: ignore[arg-type]
         return made[-1]
+
     yield make_one
     for node in made:
         node.endpoint.stop()
@@ -174,6 +175,7 @@ async def test_one_wakeup_reads_a_bounded_number(make: Callable[..., Node]) -> N
             done.set()
         else:
             asyncio.get_running_loop().call_soon(look)
+
     for number in range(READS_MAX + 20):
         assert a.endpoint.send(B, bytes([number]))
     asyncio.get_running_loop().call_soon(look)

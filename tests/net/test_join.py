@@ -111,9 +111,13 @@ def start_member(cluster: Cluster, tokens: TokenStore, service: JoinService | No
 def join_parameters(token: Token, node: str = "b") -> JoinParameters:
     key = create_key()
     request = JoinRequest(
-        token_id=token.id, secret=token.secret, node=NodeName(node), address="",
-        request_pem=create_request(NodeName(node), key), port=4711,
-    )  # fmt: skip
+        token_id=token.id,
+        secret=token.secret,
+        node=NodeName(node),
+        address="",
+        request_pem=create_request(NodeName(node), key),
+        port=4711,
+    )
     return JoinParameters(token=token, request=request, key_pem=key)
 
 

@@ -11,9 +11,12 @@ from synod.net.join import MEMBER_CODEC, NODE_CODEC, Greeting, JoinRefusal, Join
 REQUEST = JoinRequest(token_id="i", secret="hush", node=NodeName("n"), request_pem=b"c", address="", port=7)
 MEMBER = Member(name=NodeName("m"), address="::1", port=7, role="voter", certificate_fingerprint="f")
 REPLY = JoinReply(
-    certificate_pem=b"c", authority_pem=b"a", authority_key_pem=b"hush", role="voter",
+    certificate_pem=b"c",
+    authority_pem=b"a",
+    authority_key_pem=b"hush",
+    role="voter",
     members=(MEMBER, MEMBER),
-)  # fmt: skip
+)
 REFUSAL = JoinRefusal(text="no", exit_status=12)
 
 
@@ -52,6 +55,8 @@ def test_neither_side_understands_the_others_words() -> None:
 
 def test_a_request_is_small() -> None:
     with pytest.raises(TooLargeError):
-        NODE_CODEC.encode(JoinRequest(
-            token_id="i", secret="s", node=NodeName("n"), request_pem=bytes(16 << 10), address="", port=7
-        ))  # fmt: skip
+        NODE_CODEC.encode(
+            JoinRequest(
+                token_id="i", secret="s", node=NodeName("n"), request_pem=bytes(16 << 10), address="", port=7
+            )
+        )

@@ -39,16 +39,19 @@ def test_a_damaged_file_yields_a_private_ring(tmp_path: Path, data: bytes) -> No
     assert load_ring(tmp_path).generation == PRIVATE
 
 
-@pytest.mark.parametrize("fields", [
-    [7, []],
-    [7, [KEY, KEY], 0, Stage.USED],
-    [7, [KEY], 0, Stage.INSTALLED],
-    [7, [KEY], 0, 9],
-    [7, [[1, b"short"]]],
-    [7, [[-1, bytes(32)]]],
-    [GENERATION_MAX, [KEY]],
-    [-1, [KEY]],
-])  # fmt: skip
+@pytest.mark.parametrize(
+    "fields",
+    [
+        [7, []],
+        [7, [KEY, KEY], 0, Stage.USED],
+        [7, [KEY], 0, Stage.INSTALLED],
+        [7, [KEY], 0, 9],
+        [7, [[1, b"short"]]],
+        [7, [[-1, bytes(32)]]],
+        [GENERATION_MAX, [KEY]],
+        [-1, [KEY]],
+    ],
+)
 def test_a_ring_that_no_node_made_is_refused(fields: list[object]) -> None:
     assert isinstance(decode_keys(msgpack.packb([1, 7, [KEY], 0, Stage.RETIRED])), KeyRing)
     with pytest.raises(MalformedError):

@@ -167,8 +167,12 @@ def test_sessions_differ_and_grow() -> None:
 
 
 def test_keys_are_rotated_without_losing_a_packet() -> None:
-    steps = [RING, Keyring(label="prod", keys=(OLD, NEW)), Keyring(label="prod", keys=(NEW, OLD)),
-             Keyring(label="prod", keys=(NEW,))]
+    steps = [
+        RING,
+        Keyring(label="prod", keys=(OLD, NEW)),
+        Keyring(label="prod", keys=(NEW, OLD)),
+        Keyring(label="prod", keys=(NEW,)),
+    ]
     sender, receiver = sealer(), opener()
     for behind, ahead in pairwise(steps):
         for senders, receivers in ((behind, ahead), (ahead, behind), (ahead, ahead)):

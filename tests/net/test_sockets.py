@@ -118,7 +118,12 @@ wait_until(True)
 
 @pytest.mark.root
 def test_a_busy_machine_answers_and_one_that_vanished_does_not() -> None:
-    result = subprocess.run(("unshare", "--net", sys.executable, "-B", "-c", VANISHING), text=True,
-                            env=os.environ | {"PYTHONPATH": str(SRC)}, capture_output=True, timeout=30,
-                            check=True)
+    result = subprocess.run(
+        ("unshare", "--net", sys.executable, "-B", "-c", VANISHING),
+        text=True,
+        env=os.environ | {"PYTHONPATH": str(SRC)},
+        capture_output=True,
+        timeout=30,
+        check=True,
+    )
     assert result.stdout.split() == ["True", "False", "True"]

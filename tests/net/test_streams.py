@@ -213,8 +213,9 @@ async def test_a_newer_connection_replaces_one_that_is_half_open(cluster: Cluste
 
 async def test_a_peer_that_does_not_read_is_reset_instead_of_missing_messages(cluster: Cluster) -> None:
     long = Usec(60_000_000)  # a slow machine would notice the silence before the queue is full
-    settings = StreamSettings(queue_bytes_max=1 << 20, frame_bytes_max=1 << 20, heartbeat_usec=long,
-                              user_timeout_usec=long)
+    settings = StreamSettings(
+        queue_bytes_max=1 << 20, frame_bytes_max=1 << 20, heartbeat_usec=long, user_timeout_usec=long
+    )
     a, b = cluster.add("a", settings), cluster.add("b", settings)
     wire = await cluster.wire(b)
     a.knows(wire)

@@ -54,9 +54,16 @@ class Host:
         variables |= dict.fromkeys(("SYNOD_ROOT", "HA_RSCTMP", "CREDENTIALS_DIRECTORY"), str(self.root))
         variables |= {"PATH": os.defpath, "PYTHONPATH": str(SRC)}
         argv = (sys.executable, "-BSc", "from synod.ocf.main import *; sys.exit(main())", verb, UNIT)
-        self.children.append(subprocess.Popen(
-            argv, env=variables, cwd=self.root, stdin=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True
-        ))  # fmt: skip
+        self.children.append(
+            subprocess.Popen(
+                argv,
+                env=variables,
+                cwd=self.root,
+                stdin=subprocess.DEVNULL,
+                stderr=subprocess.PIPE,
+                text=True,
+            )
+        )
         return self.children[-1]
 
     def start(self) -> subprocess.Popen[str]:

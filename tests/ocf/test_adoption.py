@@ -46,10 +46,14 @@ def test_an_unknown_daemon_keeps_running_until_its_restart(host, record):
 
 def test_descendants_are_selected_but_no_process_of_another_unit():
     rows = [
-        (2, 1, "pacemaker.service", "db"), (3, 4, "pacemaker.service", ""), (4, 2, "session-c1.scope", ""),
-        (5, 2, "libpod-1.scope", "db"), (6, 1, "pacemaker.service", "db2"), (7, 1, "session-2.scope", ""),
+        (2, 1, "pacemaker.service", "db"),
+        (3, 4, "pacemaker.service", ""),
+        (4, 2, "session-c1.scope", ""),
+        (5, 2, "libpod-1.scope", "db"),
+        (6, 1, "pacemaker.service", "db2"),
+        (7, 1, "session-2.scope", ""),
         (8, 1, "session-2.scope", ""),
-    ]  # fmt: skip
+    ]
     processes = {
         pid: Process(pid=pid, parent=parent, name="", identity=f"{pid}@9", group=f"/a/{unit}", resource=name)
         for pid, parent, unit, name in rows

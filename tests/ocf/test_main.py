@@ -67,12 +67,19 @@ def test_a_stop_uses_the_parameters_of_the_start(host, stopper):
     assert not host.saved.exists()
 
 
-@pytest.mark.parametrize(("lines", "status", "text"), [
-    (["heartbeat:Nothing"], 5, ":2: ocf:heartbeat:Nothing is not installed on this node"),
-    (["heartbeat:Dummy", "state=x"], 6, f":3: {UNIT}: error: state=: [X-OCF] has no such key"),
-    (["heartbeat:Dummy", "Credential=fake=x"], 6, ":3: the credential for 'fake' is missing"),
-    (["heartbeat:symlink"], 6, ":2: ocf:heartbeat:symlink: probe exited with 6 (not configured): Mandatory"),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("lines", "status", "text"),
+    [
+        (["heartbeat:Nothing"], 5, ":2: ocf:heartbeat:Nothing is not installed on this node"),
+        (["heartbeat:Dummy", "state=x"], 6, f":3: {UNIT}: error: state=: [X-OCF] has no such key"),
+        (["heartbeat:Dummy", "Credential=fake=x"], 6, ":3: the credential for 'fake' is missing"),
+        (
+            ["heartbeat:symlink"],
+            6,
+            ":2: ocf:heartbeat:symlink: probe exited with 6 (not configured): Mandatory",
+        ),
+    ],
+)
 def test_bad_input_starts_nothing(host, lines, status, text):
     host.configure(*lines)
     found, said = finish(host.begin("run"))
@@ -81,14 +88,17 @@ def test_bad_input_starts_nothing(host, lines, status, text):
     assert not host.saved.parent.exists()
 
 
-@pytest.mark.parametrize(("cases", "status", "text", "may_run"), [
-    ("start) exit 0;;", 7, "monitor after start exited with 7", False),
-    ("start) touch Dummy-r.state; kill $$;;", 1, "start was killed by signal 15", False),
-    ("start|stop) exit 5;;", 5, "start exited with 5", False),
-    ("start|stop) touch Dummy-r.state; exit 5;;", 5, "monitor after stop exited with 0", True),
-    ("start|stop) exit 1;;", 1, "stop exited with 1", True),
-    ("*) exit 0;;", 1, "monitor after stop exited with 0", True),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("cases", "status", "text", "may_run"),
+    [
+        ("start) exit 0;;", 7, "monitor after start exited with 7", False),
+        ("start) touch Dummy-r.state; kill $$;;", 1, "start was killed by signal 15", False),
+        ("start|stop) exit 5;;", 5, "start exited with 5", False),
+        ("start|stop) touch Dummy-r.state; exit 5;;", 5, "monitor after stop exited with 0", True),
+        ("start|stop) exit 1;;", 1, "stop exited with 1", True),
+        ("*) exit 0;;", 1, "monitor after stop exited with 0", True),
+    ],
+)
 def test_a_failed_start_is_followed_by_a_stop(host, cases, status, text, may_run):
     host.faulty(cases)
     found, said = finish(host.begin("run"))

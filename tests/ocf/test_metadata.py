@@ -21,21 +21,29 @@ def test_a_valid_resource_and_a_removed_one_have_no_findings(host):
     assert check(host) == []
 
 
-@pytest.mark.parametrize(("lines", "line", "code", "text"), [
-    (["heartbeat:Nothing"], 2, "resource-agent", "is not installed"),
-    (["heartbeat:IPaddr2"], 2, "resource-parameter", "add Parameter=ip=VALUE"),
-    ([*ADDRESS, "Parameter=nick=eth0"], 4, "resource-parameter", "did you mean 'nic'?"),
-    ([*ADDRESS, "Parameter=arp_count=many"], 4, "resource-parameter", "takes a number"),
-    ([*ADDRESS, "Parameter=flush_routes=maybe"], 4, "resource-parameter", "takes true or false"),
-    (["heartbeat:Dummy", "Promotable=yes"], 2, "resource-roles", "has no roles"),
-    (["heartbeat:redis", "Promotable=yes"], 2, "resource-roles", "add Notify=yes"),
-    (["heartbeat:redis", "Notify=yes"], 2, "resource-roles", "add Promotable=yes"),
-    (["heartbeat:redis", "Notify=yes", "Promotable=yes"], 2, "resource-roles", "add Instances=all"),
-    (["heartbeat:redis", "Notify=perhaps"], 3, "bad-resource", "not a boolean"),
-    ([*ADDRESS, "[Service]", "ExecCondition=/bin/true"], 5, "bad-resource", "would forget a failed stop"),
-    ([*ADDRESS, "Agent="], 1, "bad-resource", "no resource agent"),
-    ([*ADDRESS, "[Service]", "Restart=always"], 5, "bad-resource", "would forget a failed stop"),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("lines", "line", "code", "text"),
+    [
+        (["heartbeat:Nothing"], 2, "resource-agent", "is not installed"),
+        (["heartbeat:IPaddr2"], 2, "resource-parameter", "add Parameter=ip=VALUE"),
+        ([*ADDRESS, "Parameter=nick=eth0"], 4, "resource-parameter", "did you mean 'nic'?"),
+        ([*ADDRESS, "Parameter=arp_count=many"], 4, "resource-parameter", "takes a number"),
+        ([*ADDRESS, "Parameter=flush_routes=maybe"], 4, "resource-parameter", "takes true or false"),
+        (["heartbeat:Dummy", "Promotable=yes"], 2, "resource-roles", "has no roles"),
+        (["heartbeat:redis", "Promotable=yes"], 2, "resource-roles", "add Notify=yes"),
+        (["heartbeat:redis", "Notify=yes"], 2, "resource-roles", "add Promotable=yes"),
+        (["heartbeat:redis", "Notify=yes", "Promotable=yes"], 2, "resource-roles", "add Instances=all"),
+        (["heartbeat:redis", "Notify=perhaps"], 3, "bad-resource", "not a boolean"),
+        (
+            [*ADDRESS, "[Service]", "ExecCondition=/bin/true"],
+            5,
+            "bad-resource",
+            "would forget a failed stop",
+        ),
+        ([*ADDRESS, "Agent="], 1, "bad-resource", "no resource agent"),
+        ([*ADDRESS, "[Service]", "Restart=always"], 5, "bad-resource", "would forget a failed stop"),
+    ],
+)
 def test_a_mistake_has_one_finding(host, lines, line, code, text):
     host.configure(*lines)
     (found,) = check(host)

@@ -20,9 +20,7 @@ from synod.ocf.peers import notify_variables
 from synod.ocf.protocol import Exit, Finished, PlainEffect, Reply, Request, Run
 from tests.ocf.cluster import clone_log, fence
 
-TIMING = Timing(
-    start_usec=1, stop_usec=1, monitor_usec=1, interval_usec=None, promoted_interval_usec=None
-)  # fmt: skip
+TIMING = Timing(start_usec=1, stop_usec=1, monitor_usec=1, interval_usec=None, promoted_interval_usec=None)
 MONITOR_AFTER = {"start": 0, "promote": 8, "demote": 0, "stop": 7}
 
 

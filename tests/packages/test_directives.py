@@ -57,7 +57,7 @@ def index() -> str:
 
 def test_the_index_is_that_of_the_other_pages() -> None:
     old = INDEX.read_text()
-    new = f"{old[:old.index(TITLES[0])]}{index()}\n\n{old[old.index('SEE ALSO'):]}"
+    new = f"{old[: old.index(TITLES[0])]}{index()}\n\n{old[old.index('SEE ALSO') :]}"
     if os.environ.get("SYNOD_REWRITE"):
         INDEX.write_text(new)
     assert INDEX.read_text() == new, "run this test with SYNOD_REWRITE=1"
@@ -69,13 +69,16 @@ def fence_keys() -> set[str]:
     return {*fence._KEYS, *re.findall(r'case "Topology", "(\w+)"', source)}
 
 
-@pytest.mark.parametrize(("title", "known"), [
-    ("UNIT DIRECTIVES", keys.KEYS),
-    ("OCF RESOURCE DIRECTIVES", ocf.KEYS),
-    ("NODE SETTINGS", [row.key for row in SETTINGS]),
-    ("FENCING DIRECTIVES", fence_keys()),
-    ("CLUSTER PROPERTIES", PROPERTIES),
-])
+@pytest.mark.parametrize(
+    ("title", "known"),
+    [
+        ("UNIT DIRECTIVES", keys.KEYS),
+        ("OCF RESOURCE DIRECTIVES", ocf.KEYS),
+        ("NODE SETTINGS", [row.key for row in SETTINGS]),
+        ("FENCING DIRECTIVES", fence_keys()),
+        ("CLUSTER PROPERTIES", PROPERTIES),
+    ],
+)
 def test_the_index_has_the_keys_that_the_parsers_know(title: str, known: Iterable[str]) -> None:
     section = INDEX.read_text().partition(f"{title}\n=")[2].partition("\n==")[0]
     assert set(re.findall(r"^\*\*(\w+)=", section, re.M)) == set(known)

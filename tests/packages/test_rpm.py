@@ -99,8 +99,9 @@ def node(rpms: dict[str, Path]) -> Iterator[Cluster]:
         for file in ("/usr/bin/rpm", *re.findall(r"=> (/\S+)", run("ldd", "/usr/bin/rpm"))):
             if not cluster.path("node1", file).exists():
                 shutil.copy(file, cluster.path("node1", file))
-        shutil.copytree("/usr/lib/rpm", cluster.path("node1", "/usr/lib/rpm"), symlinks=True,
-                        dirs_exist_ok=True)
+        shutil.copytree(
+            "/usr/lib/rpm", cluster.path("node1", "/usr/lib/rpm"), symlinks=True, dirs_exist_ok=True
+        )
         for name in ("synod", "synod-fence", "python3-synod"):
             shutil.copy(rpms[name], cluster.path("node1", "/root"))
         # Fedora's module path and default preset.

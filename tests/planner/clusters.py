@@ -77,18 +77,22 @@ def clusters(draw: st.DrawFn) -> ClusterState:
             "prefer": tuple(
                 Preference(attribute=name, value=value, score=7 if value == "@" else draw(values))
                 for name, _, value in (str(request).partition("=") for request in preferences)
-            ) + ((replace(MUCH, score=draw(values)),) if draw(some) else ()),
+            )
+            + ((replace(MUCH, score=draw(values)),) if draw(some) else ()),
             "stickiness": draw(st.sampled_from([0, 1, 1, 50, INFINITY])),
             "priority": draw(st.sampled_from([0, 0, 1, 2])),
             "instances": draw(st.sampled_from([1, 1, 2, 3])),
             "failure_limit": draw(st.sampled_from([0, 1, 3])),
             "colocate_with": few(draw, others) if draw(st.booleans()) else (),
             "separate_from": few(draw, others) if draw(st.booleans()) else (),
-            "prefer_with": affinities(draw, others), "prefer_apart": affinities(draw, others),
+            "prefer_with": affinities(draw, others),
+            "prefer_apart": affinities(draw, others),
             "starts_first": draw(some),
-            "is_managed": not draw(some), "fails_back": draw(some), "has_influence": not draw(some),
+            "is_managed": not draw(some),
+            "fails_back": draw(some),
+            "has_influence": not draw(some),
             "tickets": ("north",) if draw(some) else (),
-        }  # fmt: skip
+        }
         specs.append(UnitSpec(unit=unit, **keys))  # type: ignore[arg-type]
     state = make(*specs, nodes=nodes)
     state.properties["Strategy"] = "minimal" if draw(some) else ""

@@ -39,9 +39,12 @@ def spec(name: str, **keys: object) -> UnitSpec:
         if key in values:
             values[key] = tuple(str(values[key]).split())
     terms = {
-        "where": parse_condition, "prefer": parse_preference, "uses": parse_use,
-        "prefer_with": parse_affinity, "prefer_apart": parse_affinity,
-    }  # fmt: skip
+        "where": parse_condition,
+        "prefer": parse_preference,
+        "uses": parse_use,
+        "prefer_with": parse_affinity,
+        "prefer_apart": parse_affinity,
+    }
     for key, parse in terms.items():
         if key in values:
             values[key] = tuple(parse(word) for word in str(values[key]).split())

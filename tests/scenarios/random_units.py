@@ -25,9 +25,18 @@ STOPS: Final = (*NEEDS, "part_of", "stop_propagated_from")
 CRASH_STOPS: Final = ("binds_to", "stop_propagated_from")
 KEYS: Final = (*STOPS, "wants")
 COMMANDS: Final = (
-    "start", "start", "start", "stop", "stop", "restart", "restart", "crash", "synodctl start",
-    "synodctl stop", "kill-agent",
-)  # fmt: skip
+    "start",
+    "start",
+    "start",
+    "stop",
+    "stop",
+    "restart",
+    "restart",
+    "crash",
+    "synodctl start",
+    "synodctl stop",
+    "kill-agent",
+)
 
 
 @dataclass(frozen=True, slots=True)

@@ -41,12 +41,16 @@ def isolate(world: World, node: str, _: str) -> None:
 
 
 ACTIONS: Final[tuple[Callable[[World, str, str], object], ...]] = (
-    *(lambda w, node, name, verb=verb: w.systemctl(node, verb, u(name))
-      for verb in ("start", "start", "start", "stop", "restart")),
+    *(
+        lambda w, node, name, verb=verb: w.systemctl(node, verb, u(name))
+        for verb in ("start", "start", "start", "stop", "restart")
+    ),
     lambda w, node, name: w.synodctl(node, StartUnits(unit=u(name), is_waiting=False)),
     lambda w, node, name: w.synodctl(node, StopUnits(unit=u(name), is_waiting=False)),
-    crash, reboot, isolate,
-)  # fmt: skip
+    crash,
+    reboot,
+    isolate,
+)
 
 
 def draw_spec(rng: Rng, name: str) -> UnitSpec:

@@ -37,8 +37,12 @@ from synod.sim.world import Call, World
 from tests.scenarios.helpers import MSEC, SEC
 
 STATES = {
-    "activating": STARTING, "active": UP, "deactivating": STOPPING_NOW, "inactive": DOWN, "failed": DOWN,
-}  # fmt: skip
+    "activating": STARTING,
+    "active": UP,
+    "deactivating": STOPPING_NOW,
+    "inactive": DOWN,
+    "failed": DOWN,
+}
 TEMPLATES = ("gate@{}.service", "await@{}.service", "hold@{}.service", "mirror@{}.target", "bound@{}.target")
 
 

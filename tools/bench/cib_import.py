@@ -72,8 +72,12 @@ def outcomes(path: Path, machine: Machine, shipped: Mapping[str, bool]) -> Itera
             yield "other agents", "not read"
         elif one.facts.is_device:
             is_known = not isinstance(machine.fence_metadata(one.agent[2] or ""), str)
-            kinds = [kind for kind, remarks in result.report().items() for remark in remarks
-                     if remark.what.split()[:3] == ["fence", "device", element.id]]  # fmt: skip
+            kinds = [
+                kind
+                for kind, remarks in result.report().items()
+                for remark in remarks
+                if remark.what.split()[:3] == ["fence", "device", element.id]
+            ]
             yield f"{'installed' if is_known else 'other'} fence agents", next(iter(kinds), INDEPENDENT)
         else:
             yield SHIPPED if agent_name(one) in shipped else "other agents", _outcome(one, result, invalid)
@@ -123,9 +127,12 @@ def count(cibs: Path) -> dict[str, float]:
     print(*table(("resources with", "outcome", "number:d", "%:.1f"), rows), sep="\n")
     independent, dependent = (percent.get((SHIPPED, outcome), 0) for outcome in (INDEPENDENT, DEPENDENT))
     return {
-        "files": len(paths), "resources": totals[SHIPPED], "goal_percent": GOAL_PERCENT,
-        "complete_percent": round(independent + dependent, 1), "independent_percent": round(independent, 1),
-    }  # fmt: skip
+        "files": len(paths),
+        "resources": totals[SHIPPED],
+        "goal_percent": GOAL_PERCENT,
+        "complete_percent": round(independent + dependent, 1),
+        "independent_percent": round(independent, 1),
+    }
 
 
 def measure(options: argparse.Namespace) -> int:

@@ -52,8 +52,14 @@ GROUP = 256
 PAYLOAD_BYTES = 256
 NODES = [NodeName(f"node{number}") for number in range(20)]
 UNITS = [UnitName(f"unit-{number}.service") for number in range(1000)]
-COLUMNS = {"entries": ("entries", 0), "cpu_us": ("CPU us/entry", 1), "cpu_of_young": ("x young", 2),
-           "resident_mib": ("resident MiB", 1), "files_kib": ("files KiB", 0), "start_ms": ("start ms", 1)}
+COLUMNS = {
+    "entries": ("entries", 0),
+    "cpu_us": ("CPU us/entry", 1),
+    "cpu_of_young": ("x young", 2),
+    "resident_mib": ("resident MiB", 1),
+    "files_kib": ("files KiB", 0),
+    "start_ms": ("start ms", 1),
+}
 """Figure -> its title and digits."""
 ROUNDS = 5
 PER_ROUND = 10_240
@@ -77,8 +83,12 @@ class Member:
         self.host = SimpleNamespace(state=ClusterState())
         self.events: deque[Event] = deque()
         self.compaction = Compaction(self.host, self.events.append, GROWTH_BYTES_MIN)
-        self.raft = Raft(name=ME.node, entropy=SystemEntropy(), durable=recovered.durable,
-                         initial=Configuration.of(voters=(ME.node,)))
+        self.raft = Raft(
+            name=ME.node,
+            entropy=SystemEntropy(),
+            durable=recovered.durable,
+            initial=Configuration.of(voters=(ME.node,)),
+        )
         self.count = self.saved = 0
         self.commit(())
 
@@ -137,14 +147,25 @@ def founding() -> Iterator[commands.Command]:
     )
     for node in NODES[1:]:
         yield commands.AddToken(token=node, secret_hash=bytes(32))
-        yield commands.Join(token=node, secret_hash=bytes(32), node=node, address="192.0.2.1", port=8470,
-                           fingerprint="f" * 64, role=commands.RequestedRole.AUTOMATIC)
+        yield commands.Join(
+            token=node,
+            secret_hash=bytes(32),
+            node=node,
+            address="192.0.2.1",
+            port=8470,
+            fingerprint="f" * 64,
+            role=commands.RequestedRole.AUTOMATIC,
+        )
     for place, node in enumerate(NODES):
-        specs = [UnitSpec(unit=unit, requires=(UNITS[number - 1],), after=(UNITS[number - 1],))
-                 for number, unit in enumerate(UNITS) if (place - number) % len(NODES) < COPIES]
+        specs = [
+            UnitSpec(unit=unit, requires=(UNITS[number - 1],), after=(UNITS[number - 1],))
+            for number, unit in enumerate(UNITS)
+            if (place - number) % len(NODES) < COPIES
+        ]
         for first in range(0, len(specs), PER_REPORT):
-            reports = [commands.SpecReport(unit=spec.unit, spec=spec)
-                       for spec in specs[first:first + PER_REPORT]]
+            reports = [
+                commands.SpecReport(unit=spec.unit, spec=spec) for spec in specs[first : first + PER_REPORT]
+            ]
             yield commands.ReportSpecs(node=node, reports=tuple(reports))
 
 
@@ -234,8 +255,9 @@ def measure(directory: Path, points: Iterable[int]) -> Iterator[dict[str, float]
 def main() -> None:
     """Print a table for people and, as the last line, one JSON object for comparison."""
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("--entries", type=int, default=POINTS[-1],
-                        help=f"stop at this many (default: {POINTS[-1]})")
+    parser.add_argument(
+        "--entries", type=int, default=POINTS[-1], help=f"stop at this many (default: {POINTS[-1]})"
+    )
     points = [point for point in POINTS if point <= parser.parse_args().entries]
     rows = []
     with tempfile.TemporaryDirectory(prefix="synod-bench-", dir="/var/tmp") as directory:  # on a disk
@@ -247,8 +269,12 @@ def main() -> None:
     first, last = rows[0], rows[-1]
     grown = {name: last[name] / first[name] for name in ("resident_mib", "files_kib", "start_ms")}
     ratios = {name: round(ratio, 3) for name, ratio in {"cpu": last["cpu_of_young"], **grown}.items()}
-    figures = {f"{name}_{row['entries']}": round(value, 2)
-               for row in rows for name, value in row.items() if name != "entries"}
+    figures = {
+        f"{name}_{row['entries']}": round(value, 2)
+        for row in rows
+        for name, value in row.items()
+        if name != "entries"
+    }
     print(last_line("compaction", figures, ratios))
 
 

@@ -73,9 +73,12 @@ def _measure(daemon: FenceDaemon, rounds: int) -> dict[str, float]:
         daemon.fencectl(verb).check_returncode()
     (peak,) = re.findall(r"VmHWM:\s*(\d+)", Path(f"/proc/{daemon.process.pid}/status").read_text())
     return {
-        "agent_msec": own, "added_msec": statistics.median(added), "added_max_msec": max(added),
-        "fencectl_msec": statistics.median(commands), "memory_mb": int(peak) * 1024 / 1e6,
-    }  # fmt: skip
+        "agent_msec": own,
+        "added_msec": statistics.median(added),
+        "added_max_msec": max(added),
+        "fencectl_msec": statistics.median(commands),
+        "memory_mb": int(peak) * 1024 / 1e6,
+    }
 
 
 def _work(options: argparse.Namespace) -> int:

@@ -57,10 +57,16 @@ LIMIT_SECONDS = 60
 READ_MAX = 2000
 """Up to how many resources it is measured what reading the file costs."""
 COLUMNS = {
-    "ours_s": "ours s:.3f", "ours_mib": "MiB:.0f", "crm_s": "crm s:.2f", "crm_mib": "MiB:.0f",
-    "ratio": "ratio:.1f", "different": "different:d", "crm_reads_s": "crm reads s:.2f",
-    "command_s": "our command s:.2f", "command_mib": "MiB:.0f",
-}  # fmt: skip
+    "ours_s": "ours s:.3f",
+    "ours_mib": "MiB:.0f",
+    "crm_s": "crm s:.2f",
+    "crm_mib": "MiB:.0f",
+    "ratio": "ratio:.1f",
+    "different": "different:d",
+    "crm_reads_s": "crm reads s:.2f",
+    "command_s": "our command s:.2f",
+    "command_mib": "MiB:.0f",
+}
 """Figure -> its column in the first table."""
 
 _DIGEST = "f2317cad3d54cec5d7d7aa7d0bf35cf8"
@@ -84,12 +90,13 @@ def document(nodes: int, count: int, state: str, *, is_whole: bool = True) -> st
             f'<rsc_order id="o{number}" first="r{number - 1:04}" then="r{number:04}"/>'
             f'<rsc_colocation id="c{number}" rsc="r{number:04}" with-rsc="r{number - 1:04}" '
             'score="INFINITY"/>'
-            for number in range(count) if number % CHAIN
+            for number in range(count)
+            if number % CHAIN
         ),
         '</constraints><rsc_defaults><meta_attributes id="d">',
         '<nvpair id="d-s" name="resource-stickiness" value="100"/></meta_attributes></rsc_defaults>',
         "</configuration><status>",
-    ]  # fmt: skip
+    ]
     for node in range(nodes):
         is_up = state != "lost" or node > 0
         lines.append(
@@ -173,10 +180,15 @@ def theirs(path: Path) -> tuple[float, float, dict[str, str] | None]:
     root = ElementTree.fromstring(text)
     if root.find("status[@code='0']") is None:
         raise SystemExit(f"crm_simulate refuses the cluster: {text[-300:]}")
-    return seconds, peak, {
-        action.get("resource", ""): action.get("dest") or action.get("node", "")
-        for action in root.iter("rsc_action") if action.get("action") in ("start", "move", "restart")
-    }  # fmt: skip
+    return (
+        seconds,
+        peak,
+        {
+            action.get("resource", ""): action.get("dest") or action.get("node", "")
+            for action in root.iter("rsc_action")
+            if action.get("action") in ("start", "move", "restart")
+        },
+    )
 
 
 def compare(size: tuple[int, int], state: str, directory: Path) -> dict[str, float]:
@@ -188,9 +200,13 @@ def compare(size: tuple[int, int], state: str, directory: Path) -> dict[str, flo
     their_seconds, their_peak, their_starts = theirs(path)
     moved = set(our_starts.items()) ^ set((their_starts or {}).items())
     row = {
-        "ours_s": our_seconds, "ours_mib": our_peak, "crm_s": their_seconds, "crm_mib": their_peak,
-        "ratio": their_seconds / our_seconds, "different": -1 if their_starts is None else len(moved),
-    }  # fmt: skip
+        "ours_s": our_seconds,
+        "ours_mib": our_peak,
+        "crm_s": their_seconds,
+        "crm_mib": their_peak,
+        "ratio": their_seconds / our_seconds,
+        "different": -1 if their_starts is None else len(moved),
+    }
     if size[1] <= READ_MAX:
         argv = (sys.executable, "-m", "synod", "import", "cib", path, "--plan", "--json=short")
         row["crm_reads_s"] = run("crm_simulate", "-x", path)[0]

@@ -62,8 +62,9 @@ def _rule(name: str, web: str = "", db: str = "", app: str = "", **more: object)
     texts = {"web": web, "db": db, "app": app}
     keys = {
         role: dict(word.replace(",", " ").split("=") for word in text.split())
-        for role, text in texts.items() if text
-    }  # fmt: skip
+        for role, text in texts.items()
+        if text
+    }
     return Rule(name=name, keys=keys, **more)  # type: ignore[arg-type]
 
 
@@ -170,11 +171,21 @@ class Cell:
         wait = f"sleep {SLOW_SEC}; " if is_slow else ""
         if self.kind == "oneshot":
             command = f"/bin/sh -c '{wait}{'false' if is_failing else 'true'}'"
-            return ["[Service]", "Type=oneshot", "RemainAfterExit=yes", f"ExecStart={command}",
-                    "ExecReload=/bin/true"]  # fmt: skip
+            return [
+                "[Service]",
+                "Type=oneshot",
+                "RemainAfterExit=yes",
+                f"ExecStart={command}",
+                "ExecReload=/bin/true",
+            ]
         command = f"{wait}systemd-notify --ready; exec sleep infinity"
-        lines = ["[Service]", "Type=notify", "NotifyAccess=all", "ExecReload=/bin/true",
-                 f"ExecStart=/bin/sh -c '{'exit 1' if is_failing else command}'"]  # fmt: skip
+        lines = [
+            "[Service]",
+            "Type=notify",
+            "NotifyAccess=all",
+            "ExecReload=/bin/true",
+            f"ExecStart=/bin/sh -c '{'exit 1' if is_failing else command}'",
+        ]
         if is_db and self.event.name == "crash, Restart=":
             lines += ["Restart=on-failure", "RestartSec=200ms"]
         if self.event.is_unclean:

@@ -59,5 +59,7 @@ def write(path: Path, outcomes: Mapping[Cell, Outcome]) -> None:
 def read(path: Path) -> dict[str, Outcome]:
     """Return outcomes by the titles of their cells."""
     rows = [json.loads(line) for line in path.read_text().splitlines()]
-    return {title: Outcome(status=status, states=states, history=tuple(history))
-            for title, status, states, history in rows}  # fmt: skip
+    return {
+        title: Outcome(status=status, states=states, history=tuple(history))
+        for title, status, states, history in rows
+    }

@@ -48,8 +48,9 @@ class World:
         """Write all unit files on every node."""
         files = {
             cell.unit(role): cell.text(role, self._node_of[role] if is_cluster else "")
-            for cell in cells for role in cell.rule.roles
-        }  # fmt: skip
+            for cell in cells
+            for role in cell.rule.roles
+        }
         self._cluster.write_units(files, self.nodes)
 
     def clear(self, cells: Sequence[Cell]) -> None:
@@ -121,9 +122,10 @@ class World:
         units = {role: cell.unit(role) for role in cell.rule.roles}
         history = sorted(
             (when, f"{role} {what}")
-            for role, unit in units.items() for when, what, node in told.get(unit, ())
+            for role, unit in units.items()
+            for when, what, node in told.get(unit, ())
             if node == self._node_of[role] and when >= self._begun[cell]
-        )  # fmt: skip
+        )
         return Outcome(
             status=self._status[cell],
             states={role: states[unit] for role, unit in units.items()},

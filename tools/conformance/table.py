@@ -9,14 +9,21 @@ from conformance.outcome import Outcome
 from conformance.reasons import intended
 
 COLUMNS: Final = {
-    "stop": "stop", "restart": "restart", "start failure": "no start", "crash": "crash",
+    "stop": "stop",
+    "restart": "restart",
+    "start failure": "no start",
+    "crash": "crash",
     "crash, Restart=": "Restart=",
-}  # fmt: skip
+}
 """Event -> heading."""
 _WIDTHS: Final = (22, 10)
 _WORDS: Final = {
-    (): "-", ("up",): "starts", ("down",): "stops", ("down", "up"): "restarts", ("reloaded",): "reloads",
-}  # fmt: skip
+    (): "-",
+    ("up",): "starts",
+    ("down",): "stops",
+    ("down", "up"): "restarts",
+    ("reloaded",): "reloads",
+}
 
 
 def table(outcomes: Mapping[str, Outcome]) -> list[str]:

@@ -31,8 +31,10 @@ _LAB: Final = "demo"
 _RELEASE: Final = "bookworm"
 _LIMIT_SEC: Final = 90.0
 _LAST_LINES: Final = 12
-_SUBTITLE: Final = (f"db is Debian's {DB} on node1. web is an HTTP service that requires db. It runs on "
-                    f"node2 or node3, together with its floating IP address, {ADDRESS}.")
+_SUBTITLE: Final = (
+    f"db is Debian's {DB} on node1. web is an HTTP service that requires db. It runs on "
+    f"node2 or node3, together with its floating IP address, {ADDRESS}."
+)
 
 
 def main() -> int:
@@ -84,8 +86,13 @@ def _run(recording: Recording, console: Console, deb: Path, output: Path) -> int
     took = time.monotonic() - begin
     if not failure and took >= _LIMIT_SEC:
         failure = f"the demo took longer than {_LIMIT_SEC:g} s"
-    console.summary((*session.figures, ("the whole demo, from boot to clean-up", f"{took:.1f} s"),
-                      ("timeline", str(picture))))
+    console.summary(
+        (
+            *session.figures,
+            ("the whole demo, from boot to clean-up", f"{took:.1f} s"),
+            ("timeline", str(picture)),
+        )
+    )
     if failure:
         console.failure(failure)
         return 1

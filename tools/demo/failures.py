@@ -36,7 +36,8 @@ def hang(session: Session) -> None:
     done = console.command(testbed.run(node, ("systemctl", "kill", "--signal=SIGSTOP", WEB)))
     took = session.cluster.wait(
         lambda: session.cluster.invocation(node, WEB) not in ("", old) and testbed.curl().status == 0,
-        "web has started again and answers", timeout=_TAKEOVER_SEC,
+        "web has started again and answers",
+        timeout=_TAKEOVER_SEC,
     )
     moments = testbed.moments(done.begin)
     console.happened(moments, done.begin)
@@ -59,8 +60,11 @@ def kill_agents(session: Session) -> None:
         role = "the leader's agent" if victim == leader else "the agent"
         console.command(testbed.run(victim, _KILL))
         console.quote((f"{role} on {victim} was killed",))
-    back = session.cluster.wait(lambda: _are_replaced(session, victims, agents) and session.is_quorate(),
-                      "new agents run and the cluster is quorate", timeout=_AGENT_SEC)
+    back = session.cluster.wait(
+        lambda: _are_replaced(session, victims, agents) and session.is_quorate(),
+        "new agents run and the cluster is quorate",
+        timeout=_AGENT_SEC,
+    )
     console.promise(_running(session) == before, "no unit was restarted: same invocation IDs and PIDs")
     touched = testbed.moments(begin)
     console.happened(touched, begin)
@@ -93,8 +97,12 @@ def lose_power(session: Session) -> None:
     moments, marks = testbed.moments(loss.usec), testbed.marks(loss.usec)
     console.happened(sorted((*moments, *marks), key=lambda event: event.usec), loss.usec)
     _promise_proof(session, marks, moments)
-    session.promise_order(moments, (VIP, Step.STARTED), (WEB, Step.STARTING),
-                       "the IP address is up on node3 before web starts there")
+    session.promise_order(
+        moments,
+        (VIP, Step.STARTED),
+        (WEB, Step.STARTING),
+        "the IP address is up on node3 before web starts there",
+    )
     session.promise_places()
     console.promise(all(moment.unit != DB for moment in moments), "db kept running")
     missed = _silence(session, loss)
@@ -103,8 +111,10 @@ def lose_power(session: Session) -> None:
     session.figures.append(("HTTP outage after node2 loses power", f"{missed.seconds:.2f} s"))
     _promise_data(session)
     said = session.ask_why("node3", WEB)
-    console.promise(f"{WEB} runs on node3" in said and f"{victim} " in said and "fenced" in said,
-                     f"synodctl why shows that web runs on node3 and that {victim} is fenced")
+    console.promise(
+        f"{WEB} runs on node3" in said and f"{victim} " in said and "fenced" in said,
+        f"synodctl why shows that web runs on node3 and that {victim} is fenced",
+    )
 
 
 def come_back(session: Session) -> None:
@@ -112,8 +122,7 @@ def come_back(session: Session) -> None:
     testbed, console, victim = session.testbed, session.console, "node2"
     before = _running(session)
     power = testbed.restore_power(victim)
-    session.cluster.wait(session.cluster.is_settled,
-               f"{victim} is a member again", timeout=_BOOT_SEC)
+    session.cluster.wait(session.cluster.is_settled, f"{victim} is a member again", timeout=_BOOT_SEC)
     online = testbed.note(victim, Change.ONLINE)
     took = (online.usec - power.usec) / 1e6
     session.cluster.wait(
@@ -134,15 +143,18 @@ def come_back(session: Session) -> None:
     session.promise_answers(power.usec)
     # Web follows its address.
     said = session.ask_why(victim, VIP)
-    console.promise(f"{VIP} runs on node3" in said and "100 Prefer=node2:100" in said,
-                     f"synodctl why shows that {victim} is preferred, but the address stays on node3")
+    console.promise(
+        f"{VIP} runs on node3" in said and "100 Prefer=node2:100" in said,
+        f"synodctl why shows that {victim} is preferred, but the address stays on node3",
+    )
     session.figures.append(("power-on of node2, until it is a member again", f"{took:.2f} s"))
 
 
 def _promise_proof(session: Session, marks: Sequence[Mark], moments: Sequence[Moment]) -> None:
     """Hold the takeover to the proof by the device: nothing starts before it."""
-    proof = next((mark for mark in marks
-                  if mark.change is Change.FENCED and "fence device" in mark.reason), None)
+    proof = next(
+        (mark for mark in marks if mark.change is Change.FENCED and "fence device" in mark.reason), None
+    )
     first = next((moment for moment in moments if moment.step is Step.STARTING), None)
     text = "node2 is confirmed off before any unit starts on node3"
     session.console.order(Gap(first=proof, then=first, text=text) if proof and first else None, text)
@@ -154,16 +166,20 @@ def _promise_data(session: Session) -> None:
     written = session.testbed.run("node1", setup.psql("--dbname=shop", f"--command={sql}"))
     answer = session.console.command(session.testbed.curl())
     session.console.quote(answer.stdout.expandtabs(12).splitlines())
-    session.console.promise(written.status == 0 and answer.status == 0 and f"{_ITEM}\t1\n" in answer.stdout,
-                          f"web's response from node3 contains the new row '{_ITEM}'")
+    session.console.promise(
+        written.status == 0 and answer.status == 0 and f"{_ITEM}\t1\n" in answer.stdout,
+        f"web's response from node3 contains the new row '{_ITEM}'",
+    )
 
 
 def _promise_one_copy(session: Session, samples: Sequence[Sample]) -> None:
     """Hold the cluster to one copy, by what was seen and by what the journals say."""
     places = [place for sample in samples for place in (sample.runs_on, sample.is_address_of)]
     is_moved = bool(samples) and (samples[0].runs_on, samples[-1].runs_on) == (("node2",), ("node3",))
-    session.console.promise(is_moved and all(len(nodes) < 2 for nodes in places),
-                          f"{len(samples)} samples since the power loss show no second instance")
+    session.console.promise(
+        is_moved and all(len(nodes) < 2 for nodes in places),
+        f"{len(samples)} samples since the power loss show no second instance",
+    )
     doubles = overlaps(session.cluster.copies(UNITS, session.begin))
     session.console.quote(str(double) for double in doubles)
     session.console.promise(not doubles, "the journals show no second instance since scenario 1")
@@ -184,14 +200,19 @@ def _is_served(session: Session, since: int) -> bool:
 
 
 def _skipped(session: Session, node: str, since: Mark) -> list[Moment]:
-    return [moment for moment in session.testbed.moments(since.usec)
-            if (moment.node, moment.unit, moment.step) == (node, WEB, Step.SKIPPED)]
+    return [
+        moment
+        for moment in session.testbed.moments(since.usec)
+        if (moment.node, moment.unit, moment.step) == (node, WEB, Step.SKIPPED)
+    ]
 
 
 def _running(session: Session) -> dict[str, tuple[str, ...]]:
     places, names = ((DB, "node1"), (VIP, session.home), (WEB, session.home)), ("InvocationID", "MainPID")
-    return {f"{node} {unit}": tuple(session.cluster.property(node, unit, name) for name in names)
-            for unit, node in places}
+    return {
+        f"{node} {unit}": tuple(session.cluster.property(node, unit, name) for name in names)
+        for unit, node in places
+    }
 
 
 def _agents(session: Session) -> dict[str, str]:
@@ -201,5 +222,6 @@ def _agents(session: Session) -> dict[str, str]:
 def _are_replaced(session: Session, victims: tuple[str, ...], before: dict[str, str]) -> bool:
     now = _agents(session)
     active = session.testbed.states("synod.service")
-    return (all(state == "active" for state in active.values())
-            and all(now[victim] != before[victim] for victim in victims))
+    return all(state == "active" for state in active.values()) and all(
+        now[victim] != before[victim] for victim in victims
+    )

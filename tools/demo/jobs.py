@@ -25,8 +25,9 @@ def start_elsewhere(session: Session) -> None:
     done = session.type("node3", "systemctl", "start", WEB)
     session.promise_status(done)
     found = session.testbed.moments(done.begin)
-    gap = session.promise_order(found, (DB, Step.STARTED), (WEB, Step.STARTING),
-                             "db is active on node1 before web starts on node2")
+    gap = session.promise_order(
+        found, (DB, Step.STARTED), (WEB, Step.STARTING), "db is active on node1 before web starts on node2"
+    )
     beside = journal.gap(found, (VIP, Step.STARTED), (WEB, Step.STARTING), "the address is up before web")
     session.console.promise(beside is not None and beside.usec > 0, "the IP address is up before web starts")
     session.promise_places()
@@ -34,8 +35,12 @@ def start_elsewhere(session: Session) -> None:
     session.console.quote(f"node3, journal of {WEB}: {line}" for line in here[:1])
     session.console.promise(bool(here), "the journal on node3 shows where web runs")
     session.figures.append(("systemctl start web on node3, which first starts db", seconds(done)))
-    session.figures.append(("  of which PostgreSQL's start-up", milliseconds(
-        journal.gap(found, (DB, Step.STARTING), (DB, Step.STARTED), "db starts"))))
+    session.figures.append(
+        (
+            "  of which PostgreSQL's start-up",
+            milliseconds(journal.gap(found, (DB, Step.STARTING), (DB, Step.STARTED), "db starts")),
+        )
+    )
     session.figures.append(("  of which from db active to web starting", milliseconds(gap)))
 
 
@@ -47,8 +52,10 @@ def answer_with_data(session: Session) -> None:
     session.console.promise(written.status == 0, "a new row is inserted into the table")
     answer = session.console.command(session.testbed.curl())
     session.console.quote(answer.stdout.expandtabs(12).splitlines())
-    session.console.promise(answer.status == 0 and f"{_ITEM}\t7\n" in answer.stdout,
-                          f"web's response contains the new row '{_ITEM}'")
+    session.console.promise(
+        answer.status == 0 and f"{_ITEM}\t7\n" in answer.stdout,
+        f"web's response contains the new row '{_ITEM}'",
+    )
     session.figures.append(("an HTTP request that queries PostgreSQL", f"{answer.seconds * 1000:.0f} ms"))
 
 
@@ -103,12 +110,24 @@ def move_group(session: Session) -> None:
     source, session.home = session.home, "node2" if session.home == "node3" else "node3"
     session.console.promise(session.testbed.curl().status == 0, "web answers when the command has returned")
     found = session.testbed.moments(done.begin)
-    session.promise_order(found, (WEB, Step.STOPPED), (VIP, Step.STOPPING),
-                          f"web has stopped on {source} before its IP address is removed")
-    session.promise_order(found, (VIP, Step.STOPPED), (VIP, Step.STARTING),
-                          f"the IP address has left {source} before {session.home} adds it")
-    session.promise_order(found, (VIP, Step.STARTED), (WEB, Step.STARTING),
-                          f"the IP address is up on {session.home} before web starts there")
+    session.promise_order(
+        found,
+        (WEB, Step.STOPPED),
+        (VIP, Step.STOPPING),
+        f"web has stopped on {source} before its IP address is removed",
+    )
+    session.promise_order(
+        found,
+        (VIP, Step.STOPPED),
+        (VIP, Step.STARTING),
+        f"the IP address has left {source} before {session.home} adds it",
+    )
+    session.promise_order(
+        found,
+        (VIP, Step.STARTED),
+        (WEB, Step.STARTING),
+        f"the IP address is up on {session.home} before web starts there",
+    )
     session.promise_places()
     session.figures.append(("synodctl move --wait web, which also moves its address", seconds(done)))
 
@@ -124,8 +143,11 @@ def power_off(session: Session) -> None:
     gap = session.promise_web_stopped_first(done.begin)
     session.console.promise(True, f"node1 is off {off:.2f} s after the command")
     others = tuple(node for node in NODES if node != "node1")
-    session.cluster.wait(lambda: session.is_quorate(others) and session.leader() in others,
-                    "node2 and node3 have a quorum without node1", timeout=_GO_ON_SEC)
+    session.cluster.wait(
+        lambda: session.is_quorate(others) and session.leader() in others,
+        "node2 and node3 have a quorum without node1",
+        timeout=_GO_ON_SEC,
+    )
     session.console.promise(True, f"node2 and node3 keep the quorum; the leader is {session.leader()}")
     session.ask_why("node3", WEB)
     session.figures.append(

@@ -45,22 +45,34 @@ def marks_command(place: Path, since: int) -> tuple[str, ...]:
 
 def moments(node: str, text: str) -> list[Moment]:
     """Read what ``moments_command`` printed on behalf of a node."""
-    return [Moment(usec=unit_messages.stamp(entry), node=node, unit=entry["UNIT"], step=_step(entry))
-            for entry in journal.entries(text)]
+    return [
+        Moment(usec=unit_messages.stamp(entry), node=node, unit=entry["UNIT"], step=_step(entry))
+        for entry in journal.entries(text)
+    ]
 
 
 def messages(text: str, since: int) -> list[str]:
     """Read the texts that ``messages_command`` printed, from ``since`` on."""
-    return [str(entry.get("MESSAGE", "")) for entry in journal.entries(text)
-            if unit_messages.stamp(entry) >= since]
+    return [
+        str(entry.get("MESSAGE", ""))
+        for entry in journal.entries(text)
+        if unit_messages.stamp(entry) >= since
+    ]
 
 
 def marks(text: str) -> list[Mark]:
     """Read what ``marks_command`` printed on behalf of any node."""
     found = [(entry, _ON_A_NODE.fullmatch(entry["MESSAGE"])) for entry in journal.entries(text)]
-    return [Mark(usec=unit_messages.stamp(entry), node=said["node"], change=_CHANGES[entry["MESSAGE_ID"]],
-                 reason=said["reason"])
-            for entry, said in found if said is not None]
+    return [
+        Mark(
+            usec=unit_messages.stamp(entry),
+            node=said["node"],
+            change=_CHANGES[entry["MESSAGE_ID"]],
+            reason=said["reason"],
+        )
+        for entry, said in found
+        if said is not None
+    ]
 
 
 def gap(found: Iterable[Moment], first: tuple[str, Step], then: tuple[str, Step], text: str) -> Gap | None:

@@ -49,10 +49,16 @@ class Monitor:
     def look(self) -> Sample:
         """Look at each node once."""
         group = {node: machine.group(self._lab, node) for node in self._nodes}
-        runs_on = [node for node in self._nodes
-                   if any(runs(pid, self._program) for pid in cgroup.members(group[node]))]
-        holders = [node for node in self._nodes
-                   if (leader := machine.leader(self._lab, node)) and has_address(leader, self._address)]
+        runs_on = [
+            node
+            for node in self._nodes
+            if any(runs(pid, self._program) for pid in cgroup.members(group[node]))
+        ]
+        holders = [
+            node
+            for node in self._nodes
+            if (leader := machine.leader(self._lab, node)) and has_address(leader, self._address)
+        ]
         return Sample(usec=time.time_ns() // 1000, runs_on=tuple(runs_on), is_address_of=tuple(holders))
 
     def _watch(self) -> None:
@@ -68,8 +74,9 @@ def runs(pid: int, program: str) -> bool:
 def has_address(pid: int, address: str) -> bool:
     """Return whether the network of a process has an IPv4 address: the routing table has it as local."""
     lines = [line.strip() for line in _read(pid, "net/fib_trie").splitlines()]
-    return any(line == f"|-- {address}" and below == "/32 host LOCAL"
-               for line, below in itertools.pairwise(lines))
+    return any(
+        line == f"|-- {address}" and below == "/32 host LOCAL" for line, below in itertools.pairwise(lines)
+    )
 
 
 def _read(pid: int, name: str) -> str:

@@ -12,8 +12,10 @@ SCENARIOS: tuple[tuple[str, Callable[[Session], None]], ...] = (
     ("systemctl stop db on node1: web stops first, on node2", jobs.stop_provider),
     ("db cannot start: the start of web fails, and its journal has the reason", jobs.refuse_with_reason),
     ("web hangs while it is active: its health check fails, and the cluster restarts it", failures.hang),
-    ("Two Synod agents, including the leader, are killed with SIGKILL: the units keep running",
-     failures.kill_agents),
+    (
+        "Two Synod agents, including the leader, are killed with SIGKILL: the units keep running",
+        failures.kill_agents,
+    ),
     ("node2 loses power: web and its IP address fail over to node3", failures.lose_power),
     ("node2 boots again: web stays on node3, and no second instance starts", failures.come_back),
     ("synodctl move web: web and its IP address move back to node2, in order", jobs.move_group),

@@ -60,8 +60,9 @@ class Session:
             self.console.quote((done.stderr or done.stdout).strip().splitlines())
         self.console.promise(done.status == 0, f"{done.text} succeeds")
 
-    def promise_order(self, found: Iterable[Moment], first: tuple[str, Step], then: tuple[str, Step],
-                      text: str) -> Gap | None:
+    def promise_order(
+        self, found: Iterable[Moment], first: tuple[str, Step], then: tuple[str, Step], text: str
+    ) -> Gap | None:
         """Hold two moments to their order."""
         gap = journal.gap(found, first, then, text)
         self.console.order(gap, text)
@@ -71,10 +72,15 @@ class Session:
         """Hold every unit to its place, on all nodes that are on."""
         wanted = {DB: "node1", VIP: self.home, WEB: self.home}
         states = {unit: self.testbed.states(unit) for unit in wanted}
-        right = all((state == "active") == (node == wanted[unit])
-                    for unit, found in states.items() for node, state in found.items())
-        text = "; ".join(f"{unit}: {', '.join(f'{node} {state}' for node, state in found.items())}"
-                         for unit, found in states.items())
+        right = all(
+            (state == "active") == (node == wanted[unit])
+            for unit, found in states.items()
+            for node, state in found.items()
+        )
+        text = "; ".join(
+            f"{unit}: {', '.join(f'{node} {state}' for node, state in found.items())}"
+            for unit, found in states.items()
+        )
         kept = f"db is active on node1 only, web and its IP address on {self.home} only"
         self.console.promise(right, kept if right else text)
 
@@ -82,19 +88,23 @@ class Session:
         """Hold web to having answered every request of the client outside from ``since`` on."""
         requests = self.requests(since)
         missed = sum(not request.is_answered for request in requests)
-        self.console.promise(bool(requests) and not missed,
-                              f"{len(requests) - missed} of {len(requests)} HTTP requests were answered")
+        self.console.promise(
+            bool(requests) and not missed,
+            f"{len(requests) - missed} of {len(requests)} HTTP requests were answered",
+        )
 
     def promise_web_stopped_first(self, since: int) -> Gap | None:
         """Hold web to its stop, and the database to what it owes web until then."""
-        gap = self.promise_order(self.testbed.moments(since), (WEB, Step.STOPPED), (DB, Step.STOPPING),
-                                 f"web has stopped on {self.home} before db stops on node1")
+        gap = self.promise_order(
+            self.testbed.moments(since),
+            (WEB, Step.STOPPED),
+            (DB, Step.STOPPING),
+            f"web has stopped on {self.home} before db stops on node1",
+        )
         lines = self.testbed.messages(self.home, WEB, since)
         last_query = [line for line in lines if "last query" in line]
         self.console.quote(f"{self.home}, {WEB}: {line}" for line in last_query)
-        self.console.promise(
-            bool(last_query), "db still answered the query that web sent while stopping"
-        )
+        self.console.promise(bool(last_query), "db still answered the query that web sent while stopping")
         return gap
 
     def leader(self) -> str:

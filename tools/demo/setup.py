@@ -4,7 +4,6 @@
 PostgreSQL is Debian's own package with its own unit; a drop-in of two lines puts it under the cluster.
 """
 
-
 from demo.console import Console
 from demo.record import Command
 from demo.testbed import DB, UNITS, WEB, Testbed
@@ -18,9 +17,14 @@ LISTENING = "listen_addresses = '*'\n"
 _ACCESS = "host shop web 10.77.0.0/24 trust"
 """The network of the lab exists on this machine only and for as long as the demo runs."""
 
-_SQL = ("CREATE ROLE web LOGIN", "CREATE DATABASE shop", r"\connect shop",
-        "CREATE TABLE item (name text PRIMARY KEY, count integer NOT NULL)", "GRANT SELECT ON item TO web",
-        "INSERT INTO item VALUES ('chair', 12), ('lamp', 5), ('table', 3)")
+_SQL = (
+    "CREATE ROLE web LOGIN",
+    "CREATE DATABASE shop",
+    r"\connect shop",
+    "CREATE TABLE item (name text PRIMARY KEY, count integer NOT NULL)",
+    "GRANT SELECT ON item TO web",
+    "INSERT INTO item VALUES ('chair', 12), ('lamp', 5), ('table', 3)",
+)
 
 
 def found_cluster(testbed: Testbed, console: Console) -> None:
@@ -52,8 +56,10 @@ def fill_database(testbed: Testbed, console: Console) -> None:
 def annotate(testbed: Testbed, console: Console) -> None:
     """Install the annotated units on all nodes and hand them to the cluster."""
     # Both by name: systemctl does not wait for what a stop takes along.
-    stopped = [_succeed(done) for done in testbed.run_everywhere(("systemctl", "disable", "--now",
-                                                                "postgresql.service", DB))]
+    stopped = [
+        _succeed(done)
+        for done in testbed.run_everywhere(("systemctl", "disable", "--now", "postgresql.service", DB))
+    ]
     _show_slowest(console, stopped)
     for file in testbed.install_files():
         console.quote((f"/{file}",))
@@ -63,8 +69,12 @@ def annotate(testbed: Testbed, console: Console) -> None:
     verified = console.command(_succeed(testbed.run(NODES[0], ("synodctl", "verify"))))
     console.quote(verified.stdout.splitlines())
     _show_slowest(console, list(map(_succeed, testbed.run_everywhere(("systemctl", "daemon-reload")))))
-    console.step("every node has reported its annotated units", testbed.cluster.wait(
-        lambda: all(_is_reported(testbed, unit) for unit in UNITS), "every node has reported the units"))
+    console.step(
+        "every node has reported its annotated units",
+        testbed.cluster.wait(
+            lambda: all(_is_reported(testbed, unit) for unit in UNITS), "every node has reported the units"
+        ),
+    )
 
 
 def psql(*options: str) -> tuple[str, ...]:

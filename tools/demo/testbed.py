@@ -41,8 +41,15 @@ class Testbed:
         """Run a program on a node, or ``outside``, to its end."""
         begin = clock()
         done = self.cluster.run(node, *argv, timeout=timeout)
-        return Command(node=node, text=shlex.join(argv), begin=begin, end=clock(), status=done.returncode,
-                       stdout=done.stdout, stderr=done.stderr)
+        return Command(
+            node=node,
+            text=shlex.join(argv),
+            begin=begin,
+            end=clock(),
+            status=done.returncode,
+            stdout=done.stdout,
+            stderr=done.stderr,
+        )
 
     def run_everywhere(self, argv: Sequence[str], *, timeout: float = 60.0) -> list[Command]:
         """Run a program on all nodes at once."""
@@ -75,19 +82,29 @@ class Testbed:
 
     def states(self, unit: str) -> dict[str, str]:
         """Return what ``systemctl is-active`` says on each node that is on."""
-        return {node: self.run(node, ("systemctl", "is-active", unit)).stdout.strip()
-                for node in self.cluster.on()}
+        return {
+            node: self.run(node, ("systemctl", "is-active", unit)).stdout.strip()
+            for node in self.cluster.on()
+        }
 
     def moments(self, since: int) -> list[Moment]:
         """Return what systemd did to the demo's units on any node from ``since`` on, in order."""
-        found = [moment for node in NODES for moment in journal.moments(
-            node, self.cluster.read_journal(node, journal.moments_command, UNITS, since))]
+        found = [
+            moment
+            for node in NODES
+            for moment in journal.moments(
+                node, self.cluster.read_journal(node, journal.moments_command, UNITS, since)
+            )
+        ]
         return sorted((moment for moment in found if moment.usec >= since), key=lambda moment: moment.usec)
 
     def marks(self, since: int) -> list[Mark]:
         """Return the state changes of the nodes from ``since`` on, in order."""
-        said = [mark for node in NODES for mark in journal.marks(
-            self.cluster.read_journal(node, journal.marks_command, since))]
+        said = [
+            mark
+            for node in NODES
+            for mark in journal.marks(self.cluster.read_journal(node, journal.marks_command, since))
+        ]
         # A leader may say the same again until the log has it.
         told = {(mark.node, mark.change, mark.reason): mark for mark in reversed(said) if mark.usec >= since}
         done = [mark for mark in self._marks if mark.usec >= since]

@@ -34,9 +34,12 @@ def _fuzz(name: str, seconds: int, output: Path) -> NoReturn:
         os.dup2(log.fileno(), sys.stdout.fileno())
         os.dup2(log.fileno(), sys.stderr.fileno())
     flags = [
-        f"-max_total_time={seconds}", f"-max_len={INPUT_BYTES_MAX}", f"-timeout={INPUT_SEC_MAX}",
-        f"-artifact_prefix={output}/{name}.", "-print_final_stats=1",
-    ]  # fmt: skip
+        f"-max_total_time={seconds}",
+        f"-max_len={INPUT_BYTES_MAX}",
+        f"-timeout={INPUT_SEC_MAX}",
+        f"-artifact_prefix={output}/{name}.",
+        "-print_final_stats=1",
+    ]
     atheris.Setup([sys.argv[0], *flags, str(corpus)], lambda data: TARGETS[name].run(data))
     atheris.Fuzz()
     sys.exit(0)

@@ -106,9 +106,14 @@ _MEMBERS: Final = Configuration(voters=NODES[:1], learners=NODES[1:])
 _SNAPSHOT: Final = Snapshot(index=Index(1), term=Term(1), configuration=_MEMBERS, requests=(), state=b"s")
 _ENTRIES: Final = (
     Entry(index=Index(1), term=Term(1), payload=b"", req=None, configuration=_MEMBERS),
-    Entry(index=Index(2), term=Term(1), payload=b"p", req=ReqId(client=NODES[0], boot="b", seq=1),
-          configuration=None),
-)  # fmt: skip
+    Entry(
+        index=Index(2),
+        term=Term(1),
+        payload=b"p",
+        req=ReqId(client=NODES[0], boot="b", seq=1),
+        configuration=None,
+    ),
+)
 _HARD: Final = HardState(term=Term(1), vote=NODES[0], commit=Index(0), horizon=Index(0))
 _WRITE: Final = wal.encode_writes(Persist(seq=1, hard_state=_HARD, truncate_from=None, entries=_ENTRIES))
 

@@ -11,8 +11,14 @@ from matplotlib.figure import Figure
 
 from harness.results import OURS, Comparison
 
-_COLOURS: Final = {OURS: "#2563a8", "synod_fast": "#2563a8", "pacemaker": "#c2620c", "etcd": "#c2620c",
-                   "serf": "#c2620c", "booth": "#c2620c"}
+_COLOURS: Final = {
+    OURS: "#2563a8",
+    "synod_fast": "#2563a8",
+    "pacemaker": "#c2620c",
+    "etcd": "#c2620c",
+    "serf": "#c2620c",
+    "booth": "#c2620c",
+}
 _OTHER_COLOUR: Final = "#6b7785"
 _WIDTH_INCHES: Final = 9.0
 
@@ -25,15 +31,24 @@ def dots(comparison: Comparison) -> Figure:
     figure.suptitle(f"{comparison.title}\nA dot is one run, the bar is the median.")
     if not panels:
         return figure
-    grid = figure.subplots(len(panels), squeeze=False, sharex=comparison.is_logarithmic,
-                           height_ratios=[len(found) for _, found in panels])
+    grid = figure.subplots(
+        len(panels),
+        squeeze=False,
+        sharex=comparison.is_logarithmic,
+        height_ratios=[len(found) for _, found in panels],
+    )
     for (axes,), (measure, found) in zip(grid, panels, strict=True):
         for row, (system, values) in enumerate(found.items()):
             colour, median = _COLOURS.get(system, _OTHER_COLOUR), statistics.median(values)
             axes.scatter(values, [row] * len(values), color=colour, alpha=0.6, label=system, clip_on=False)
             axes.plot([median, median], [row - 0.4, row + 0.4], color=colour, linewidth=2.5)
-            axes.text(1.02, row, f"{comparison.show(median)} {measure.unit}", va="center",
-                      transform=axes.get_yaxis_transform())
+            axes.text(
+                1.02,
+                row,
+                f"{comparison.show(median)} {measure.unit}",
+                va="center",
+                transform=axes.get_yaxis_transform(),
+            )
         if comparison.is_logarithmic:
             axes.set_xscale("log")
             axes.xaxis.set_major_formatter(f"{{x:g}} {measure.unit}")
@@ -66,8 +81,14 @@ def curves(title: str, label: str, panels: Mapping[str, Mapping[str, Mapping[int
     for number, (text, systems) in enumerate(panels.items(), start=1):
         axes = figure.add_subplot(rows, 2, number)
         for system, points in systems.items():
-            axes.plot(list(points), list(points.values()), marker="o", label=system, clip_on=False,
-                      color=_COLOURS.get(system, _OTHER_COLOUR))
+            axes.plot(
+                list(points),
+                list(points.values()),
+                marker="o",
+                label=system,
+                clip_on=False,
+                color=_COLOURS.get(system, _OTHER_COLOUR),
+            )
         axes.set_title(text, loc="left", fontsize="medium")
         axes.set(xlabel=label, xlim=(0, None), ylim=(0, 1.1 * axes.get_ylim()[1]))
         axes.grid(alpha=0.3)

@@ -446,8 +446,11 @@ class Cluster:
 
     def events(self, units: Sequence[str], since: int) -> list[Event]:
         """Return the starts and ends of units on all members from ``since`` (microseconds) on, in order."""
-        found = [event for node in self.members
-                 for event in journal.events(node, self.read_journal(node, journal.command, units, since))]
+        found = [
+            event
+            for node in self.members
+            for event in journal.events(node, self.read_journal(node, journal.command, units, since))
+        ]
         return sorted((event for event in found if event.usec >= since), key=lambda event: event.usec)
 
     def copies(self, units: Sequence[str], since: int) -> list[Interval]:

@@ -37,8 +37,9 @@ def jobs(entries: Iterable[dict[str, str]], units: Sequence[str], begin: int) ->
     """
     times: Mapping[tuple[str, str], int] = {
         (one["UNIT"], one.get("MESSAGE_ID", "")): unit_messages.stamp(one)
-        for one in entries if unit_messages.stamp(one) >= begin
-    }  # fmt: skip
+        for one in entries
+        if unit_messages.stamp(one) >= begin
+    }
     expected = [("stop", unit, unit_messages.STOPPING, unit_messages.STOPPED) for unit in reversed(units)]
     expected += [("start", unit, unit_messages.STARTING, unit_messages.STARTED) for unit in units]
     found: list[Job] = []

@@ -40,8 +40,9 @@ def reset_pacemaker(cluster: Cluster) -> None:
 def start_pacemaker(cluster: Cluster) -> None:
     """Start a cluster of three nodes with an empty configuration. It has no coordinator yet on return."""
     address = cluster.lab.state.address
-    nodes = "".join(_NODE.format(name=node, number=number, address=address(node))
-                    for number, node in enumerate(NODES, 1))
+    nodes = "".join(
+        _NODE.format(name=node, number=number, address=address(node)) for number, node in enumerate(NODES, 1)
+    )
     reset_pacemaker(cluster)
     for node in NODES:
         cluster.lab.write(node, "/etc/corosync/corosync.conf", _COROSYNC.format(nodes=nodes))

@@ -4,19 +4,46 @@
 from typing import Final
 
 RESOURCE_AGENTS: Final = (
-    "resource-agents", "apache2", "curl", "kmod", "libpam-systemd", "nginx", "postgresql", "psmisc",
-    "redis-server", "rsync",
-)  # fmt: skip
+    "resource-agents",
+    "apache2",
+    "curl",
+    "kmod",
+    "libpam-systemd",
+    "nginx",
+    "postgresql",
+    "psmisc",
+    "redis-server",
+    "rsync",
+)
 """OCF resource agents and their daemons, without any program of Pacemaker."""
 PACEMAKER_AND_POSTGRESQL: Final = (
-    "corosync", "pacemaker", "pacemaker-cli-utils", "resource-agents", "resource-agents-paf", "e2fsprogs",
-    "kmod", "libpam-systemd", "postgresql", "psmisc",
-)  # fmt: skip
+    "corosync",
+    "pacemaker",
+    "pacemaker-cli-utils",
+    "resource-agents",
+    "resource-agents-paf",
+    "e2fsprogs",
+    "kmod",
+    "libpam-systemd",
+    "postgresql",
+    "psmisc",
+)
 MANAGEMENT: Final = (
-    "cockpit-bridge", "cockpit-system", "cockpit-ws", "libpam-systemd", "openssh-server", "polkitd",
-    "python3-apt", "python3-prometheus-client", "sudo",
-)  # fmt: skip
+    "cockpit-bridge",
+    "cockpit-system",
+    "cockpit-ws",
+    "libpam-systemd",
+    "openssh-server",
+    "polkitd",
+    "python3-apt",
+    "python3-prometheus-client",
+    "sudo",
+)
 """What Cockpit, Ansible and Prometheus need on a node."""
 PACEMAKER_AND_PCS: Final = (
-    "corosync", "pacemaker", "pacemaker-cli-utils", "pcs", "python3-prometheus-client",
-)  # fmt: skip
+    "corosync",
+    "pacemaker",
+    "pacemaker-cli-utils",
+    "pcs",
+    "python3-prometheus-client",
+)

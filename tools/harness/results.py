@@ -23,8 +23,13 @@ def table(columns: Sequence[str], rows: Iterable[Sequence[object]]) -> list[str]
     format of format(). None is an empty cell, and a string is printed as it is.
     """
     headings, _, formats = zip(*(column.partition(":") for column in columns), strict=True)
-    cells = [[value if isinstance(value, str) else "" if value is None else format(value, spec)
-              for value, spec in zip(row, formats, strict=True)] for row in rows]
+    cells = [
+        [
+            value if isinstance(value, str) else "" if value is None else format(value, spec)
+            for value, spec in zip(row, formats, strict=True)
+        ]
+        for row in rows
+    ]
     # tabulate 0.8.9 raises IndexError for colalign in a table without rows.
     aligns = ["right" if spec else "left" for spec in formats] if cells else None
     return tabulate(cells, headings, disable_numparse=True, colalign=aligns).splitlines()
@@ -103,21 +108,34 @@ class Comparison:
 
     def flat(self, key: str, digits: int, summary: str = "median") -> dict[str, float]:
         """Return figures for the JSON line; ``key`` is a template for measure name and system."""
-        return {key.format(*names): round(_STATISTICS[summary](values), digits)
-                for names, values in self.values.items()}
+        return {
+            key.format(*names): round(_STATISTICS[summary](values), digits)
+            for names, values in self.values.items()
+        }
 
     def table(self) -> list[str]:
         """Return the table: one row per measure and system, with a column of units if they differ."""
         has_units = len({measure.unit for measure in self.measures}) > 1
-        columns = [self.heading, "system", "runs:d", *(f"{name}:s" for name in self.summaries),
-                   *([""] if has_units else []), "ratio:s", "goal"]
+        columns = [
+            self.heading,
+            "system",
+            "runs:d",
+            *(f"{name}:s" for name in self.summaries),
+            *([""] if has_units else []),
+            "ratio:s",
+            "goal",
+        ]
         return table(columns, (row for measure in self.measures for row in self._rows(measure, has_units)))
 
     def _rows(self, measure: Measure, has_units: bool) -> Iterator[list[object]]:
         for number, (system, values) in enumerate(self.of(measure).items()):
             ratio = self.ratio(measure, system) if system in self.compared else None
-            yield ["" if number else measure.text, system, len(values),
-                   *(self.show(_STATISTICS[name](values)) for name in self.summaries),
-                   *([measure.unit] if has_units else []),
-                   "" if ratio is None else self.ratio_format.format(ratio),
-                   measure.goal if system == OURS else ""]
+            yield [
+                "" if number else measure.text,
+                system,
+                len(values),
+                *(self.show(_STATISTICS[name](values)) for name in self.summaries),
+                *([measure.unit] if has_units else []),
+                "" if ratio is None else self.ratio_format.format(ratio),
+                measure.goal if system == OURS else "",
+            ]

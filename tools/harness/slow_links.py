@@ -44,8 +44,15 @@ def slow_links(lab: Lab, links: Iterable[Link], delay_sec: float, loss: float = 
 
     ``Lab.cut`` and ``Lab.heal`` must not be used in the block, because they replace the bridge's rules.
     """
-    argv = ("nsenter", f"--net={namespace_file(lab.name, 'lan')}", sys.executable, "-I",
-            str(Path(__file__).with_name("relay.py")), str(delay_sec), str(loss))
+    argv = (
+        "nsenter",
+        f"--net={namespace_file(lab.name, 'lan')}",
+        sys.executable,
+        "-I",
+        str(Path(__file__).with_name("relay.py")),
+        str(delay_sec),
+        str(loss),
+    )
     with subprocess.Popen(
         argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0, start_new_session=True
     ) as relay:

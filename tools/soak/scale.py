@@ -32,10 +32,12 @@ def measure(nodes: int, units: int, *, seed: int, is_shared: bool) -> dict[str, 
 
     def counters() -> dict[str, float]:
         return {
-            "wall_sec": time.monotonic(), "cpu_sec": time.process_time(),
-            "simulated_sec": world.clock.now / USEC_PER_SEC, "steps": world.steps,
+            "wall_sec": time.monotonic(),
+            "cpu_sec": time.process_time(),
+            "simulated_sec": world.clock.now / USEC_PER_SEC,
+            "steps": world.steps,
             "entries": len(world.log.committed),
-        }  # fmt: skip
+        }
 
     def since(begin: dict[str, float]) -> dict[str, float]:
         return {key: round(value - begin[key], 1) for key, value in counters().items()}
@@ -47,10 +49,15 @@ def measure(nodes: int, units: int, *, seed: int, is_shared: bool) -> dict[str, 
         phases[name], last = since(last), counters()
         _print_row(name, *phases[name].values())
     return {
-        "nodes": nodes, "units": units, "seed": seed, "shared_replica": is_shared, **since(first),
+        "nodes": nodes,
+        "units": units,
+        "seed": seed,
+        "shared_replica": is_shared,
+        **since(first),
         "rss_mib": resource.getrusage(resource.RUSAGE_SELF).ru_maxrss // 1024,
-        "reattach_sec": scenario.reattach_usec / USEC_PER_SEC, "phases": phases,
-    }  # fmt: skip
+        "reattach_sec": scenario.reattach_usec / USEC_PER_SEC,
+        "phases": phases,
+    }
 
 
 def _print_row(name: str, *values: object) -> None:

@@ -206,8 +206,14 @@ def main(arguments: list[str]) -> int:
         parser.error("a seed is not negative; seeds and jobs are at least 1")
     is_compiled = bool(options.compiled) and options.seeds >= COMPILED_MIN
     is_compiled = is_compiled and use_compiled(options.compiled, sys.stdout)
-    return soak(options.first, options.seeds, options.jobs, sys.stdout, is_compiled=is_compiled,
-                keeps_going=options.keep_going)  # fmt: skip
+    return soak(
+        options.first,
+        options.seeds,
+        options.jobs,
+        sys.stdout,
+        is_compiled=is_compiled,
+        keeps_going=options.keep_going,
+    )
 
 
 if __name__ == "__main__":

@@ -462,9 +462,12 @@ class Daemon:
         token = new_token(fingerprint(load_identity(self.files.keys).authority_pem))
         now = wall_clock_usec()
         request = KeepToken(
-            token=token.id, secret_hash=hash_secret(token.secret), role=role, at_usec=now,
+            token=token.id,
+            secret_hash=hash_secret(token.secret),
+            role=role,
+            at_usec=now,
             expires_usec=now + lifetime_usec,
-        )  # fmt: skip
+        )
         status, text = await member.ask(request)
         if status:
             raise as_error(status, text)

@@ -120,20 +120,29 @@ def parse_report(data: Mapping[str, Any]) -> Report:
 def parse_view(data: Mapping[str, Any]) -> View:
     """Reverse dataclasses.asdict(). Unknown keys are ignored, because runners outlast an upgrade."""
     return View(
-        is_current=data["is_current"], serial=data["serial"], refusal=data["refusal"],
-        members=_members(data), clone_max=data["clone_max"], awaited=tuple(data["awaited"]),
-        notification=_notification(data), number=data["number"],
+        is_current=data["is_current"],
+        serial=data["serial"],
+        refusal=data["refusal"],
+        members=_members(data),
+        clone_max=data["clone_max"],
+        awaited=tuple(data["awaited"]),
+        notification=_notification(data),
+        number=data["number"],
         promoted_elsewhere=tuple(data["promoted_elsewhere"]),
-    )  # fmt: skip
+    )
 
 
 def _notification(parent: Mapping[str, Any]) -> Notification | None:
     if (data := parent["notification"]) is None:
         return None
     return Notification(
-        node=data["node"], serial=data["serial"], operation=Operation(data["operation"]),
-        is_post=data["is_post"], members=_members(data), is_recovery=data["is_recovery"],
-    )  # fmt: skip
+        node=data["node"],
+        serial=data["serial"],
+        operation=Operation(data["operation"]),
+        is_post=data["is_post"],
+        members=_members(data),
+        is_recovery=data["is_recovery"],
+    )
 
 
 def _members(parent: Mapping[str, Any]) -> Members:

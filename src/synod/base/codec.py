@@ -386,8 +386,14 @@ def _reader(
     plan = [(field.name, _by_type(shape.decode)) for field, shape in zip(fields, shapes, strict=True)]
     names, plain = [name for name, _ in plan], _plain_types(shape.decode for shape in shapes)
     missing = dataclasses.MISSING
-    required = max((position for position, field in enumerate(fields, 1)
-                    if field.default is missing and field.default_factory is missing), default=0)
+    required = max(
+        (
+            position
+            for position, field in enumerate(fields, 1)
+            if field.default is missing and field.default_factory is missing
+        ),
+        default=0,
+    )
 
     def read(value: object) -> object:
         assert isinstance(value, list)

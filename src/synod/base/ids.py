@@ -25,8 +25,18 @@ Epoch = NewType("Epoch", int)
 """The fencing token of a grant: the index of the log entry that made it, so later epochs are higher."""
 
 UNIT_TYPES: Final = (
-    "service", "socket", "target", "mount", "automount", "swap", "timer", "path", "slice", "scope", "device",
-)  # fmt: skip
+    "service",
+    "socket",
+    "target",
+    "mount",
+    "automount",
+    "swap",
+    "timer",
+    "path",
+    "slice",
+    "scope",
+    "device",
+)
 UNIT_NAME_LENGTH_MAX: Final = 255
 SITE_TOKEN_PREFIX: Final = "site-"  # noqa: S105 (no secret)
 """Begins a token with which a whole cluster joins the sites, and the id of that token."""

@@ -56,8 +56,14 @@ def format_span(span: Usec) -> str:
     if span <= 0:
         return "0"
     rest, parts = int(span), []
-    for name, size in (("d", 86400 * USEC_PER_SEC), ("h", 3600 * USEC_PER_SEC), ("min", 60 * USEC_PER_SEC),
-                       ("s", USEC_PER_SEC), ("ms", USEC_PER_MSEC), ("us", 1)):
+    for name, size in (
+        ("d", 86400 * USEC_PER_SEC),
+        ("h", 3600 * USEC_PER_SEC),
+        ("min", 60 * USEC_PER_SEC),
+        ("s", USEC_PER_SEC),
+        ("ms", USEC_PER_MSEC),
+        ("us", 1),
+    ):
         count, rest = divmod(rest, size)
         if count:
             parts.append(f"{count}{name}")

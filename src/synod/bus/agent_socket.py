@@ -55,9 +55,13 @@ class AgentSocket:
             writer.close()
 
     async def request(
-        self, method: str, params: Mapping[str, Any], *, timeout_sec: float | None = REQUEST_SEC,
+        self,
+        method: str,
+        params: Mapping[str, Any],
+        *,
+        timeout_sec: float | None = REQUEST_SEC,
         progress: Callable[[str], None] = lambda _: None,
-    ) -> Reply:  # fmt: skip
+    ) -> Reply:
         """Return the final reply, whatever its status. Raises IndefiniteError if there is none in time."""
         try:
             async with asyncio.timeout(timeout_sec), aclosing(self.stream(method, params)) as lines:

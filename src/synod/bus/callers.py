@@ -71,11 +71,14 @@ class Polkit:
         try:
             async with self._slots[call.uid]:
                 ((is_authorized, is_challenge, _),) = await self._connection.call(
-                    f"{POLKIT}.Authority", "CheckAuthorization", "(sa{sv})sa{ss}us",
+                    f"{POLKIT}.Authority",
+                    "CheckAuthorization",
+                    "(sa{sv})sa{ss}us",
                     (subject, action, dict(details), int(call.is_interactive), ""),
-                    destination=POLKIT, path="/org/freedesktop/PolicyKit1/Authority",
+                    destination=POLKIT,
+                    path="/org/freedesktop/PolicyKit1/Authority",
                     timeout_sec=PASSWORD_SEC if call.is_interactive else CALL_SEC,
-                )  # fmt: skip
+                )
         except NoAgentError:
             raise NotPermittedError(f"access denied: without polkitd, only root has {action}") from None
         except SynodError as error:

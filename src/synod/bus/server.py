@@ -135,9 +135,13 @@ class Server:
         try:
             uid, pid = await sender.identify(self.connection)
             call = Call(
-                path=str(message.path), sender=sender.name, uid=uid, pid=pid, gone=sender.gone,
+                path=str(message.path),
+                sender=sender.name,
+                uid=uid,
+                pid=pid,
+                gone=sender.gone,
                 is_interactive=bool(message.flags & MessageFlag.ALLOW_INTERACTIVE_AUTHORIZATION),
-            )  # fmt: skip
+            )
             with self._calls.held(uid):
                 async with self._turns[uid]:  # users take turns, however many calls each has queued
                     await asyncio.sleep(0)

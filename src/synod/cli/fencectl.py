@@ -92,19 +92,27 @@ def describe(session: Session, agent: str) -> None:
         found = asyncio.run(Catalog().describe(agent))
     current = [one for name, one in found.parameters.items() if name == one.name and name not in RESERVED]
     facts = {
-        "agent": agent, "summary": found.summary, "description": found.description,
-        "actions": list(found.actions), "use": verdict(found) or "accepted",
-    }  # fmt: skip
+        "agent": agent,
+        "summary": found.summary,
+        "description": found.description,
+        "actions": list(found.actions),
+        "use": verdict(found) or "accepted",
+    }
     if session.output.is_json:
         session.output.data(facts | {"options": [asdict(one) for one in current]})
         return
     session.output.fields((key.title(), value) for key, value in facts.items())
     session.output.line("")
     rows = [
-        (one.name, one.kind, one.is_required, one.default,
-         f"{one.summary} (one of: {', '.join(one.choices)})" if one.choices else one.summary)
+        (
+            one.name,
+            one.kind,
+            one.is_required,
+            one.default,
+            f"{one.summary} (one of: {', '.join(one.choices)})" if one.choices else one.summary,
+        )
         for one in current
-    ]  # fmt: skip
+    ]
     session.output.table(("OPTION", "TYPE", "REQUIRED", "DEFAULT", "DESCRIPTION"), rows, "option")
 
 
@@ -117,12 +125,17 @@ def list_nodes(session: Session) -> None:
         return
     agents = {file["name"]: file["agent"] for file in found["files"]}
     rows = [
-        (node["node"], level["number"], ",".join(level["devices"]),
-         ",".join(dict.fromkeys(agents.get(name, "-") for name in level["devices"])),
-         "refused" if level["problem"] else "auxiliary" if level["is_auxiliary"] else "accepted",
-         format_span(level["timeout_usec"]).replace(" ", ""))
-        for node in found["nodes"] for level in node["levels"]
-    ]  # fmt: skip
+        (
+            node["node"],
+            level["number"],
+            ",".join(level["devices"]),
+            ",".join(dict.fromkeys(agents.get(name, "-") for name in level["devices"])),
+            "refused" if level["problem"] else "auxiliary" if level["is_auxiliary"] else "accepted",
+            format_span(level["timeout_usec"]).replace(" ", ""),
+        )
+        for node in found["nodes"]
+        for level in node["levels"]
+    ]
     session.output.table(("NODE", "LEVEL", "DEVICES", "AGENTS", "USE", "TIMEOUT"), rows, "level")
     used = {name for node in found["nodes"] for level in node["levels"] for name in level["devices"]}
     for file in found["files"]:
@@ -209,10 +222,18 @@ def history(session: Session, node: str | None) -> None:
         session.output.data(records)
         return
     rows = [
-        (_time(one["requested_usec"]), one["node"], one["action"], one["uid"], one["program"],
-         one["outcome"], _time(one["proved_usec"]), "; ".join(filter(None, (one["text"], _power_on(one)))))
+        (
+            _time(one["requested_usec"]),
+            one["node"],
+            one["action"],
+            one["uid"],
+            one["program"],
+            one["outcome"],
+            _time(one["proved_usec"]),
+            "; ".join(filter(None, (one["text"], _power_on(one)))),
+        )
         for one in records
-    ]  # fmt: skip
+    ]
     header = ("REQUESTED", "NODE", "ACTION", "UID", "PROGRAM", "OUTCOME", "PROVED", "RESULT")
     session.output.table(header, rows, "request")
 
@@ -283,9 +304,15 @@ async def _call(name: str, params: Mapping[str, Any], seconds: float | None, *, 
         name, body = params["action"].title(), [*body, int(chosen | Flag.ANY_OUTCOME)]
     with contextlib.closing(await BusConnection.open()) as connection:
         (result,) = await connection.call(
-            FenceServer.NAME, name, "st"[: len(body)], body, path=FenceServer.ROOT,
-            destination=FenceServer.NAME, is_interactive=is_interactive, timeout_sec=seconds,
-        )  # fmt: skip
+            FenceServer.NAME,
+            name,
+            "st"[: len(body)],
+            body,
+            path=FenceServer.ROOT,
+            destination=FenceServer.NAME,
+            is_interactive=is_interactive,
+            timeout_sec=seconds,
+        )
     return result
 
 

@@ -177,8 +177,16 @@ GROUPS: Final = (
     (
         "Nodes",
         (
-            "drain", "undrain", "set-role", "set-attribute", "get-attribute", "check-attribute", "fence",
-            "confirm-off", "remove", "inventory",
+            "drain",
+            "undrain",
+            "set-role",
+            "set-attribute",
+            "get-attribute",
+            "check-attribute",
+            "fence",
+            "confirm-off",
+            "remove",
+            "inventory",
         ),
     ),
     ("Membership", ("init", "token", "list-tokens", "revoke-token", "rotate-keys", "join", "leave")),
@@ -189,8 +197,17 @@ GROUPS: Final = (
     (
         "Files and testing",
         (
-            "plan", "apply", "cat", "edit", "revert", "verify", "simulate", "cat-config", "import",
-            "handover", "lab",
+            "plan",
+            "apply",
+            "cat",
+            "edit",
+            "revert",
+            "verify",
+            "simulate",
+            "cat-config",
+            "import",
+            "handover",
+            "lab",
         ),
     ),
 )

@@ -66,18 +66,27 @@ class Client:
             yield inhibitor
 
     async def lock(
-        self, name: str, *, is_shared: bool = False, is_advisory: bool = False,
-        timeout_sec: float | None = None, value: str = "",
-    ) -> locks.Lock:  # fmt: skip
+        self,
+        name: str,
+        *,
+        is_shared: bool = False,
+        is_advisory: bool = False,
+        timeout_sec: float | None = None,
+        value: str = "",
+    ) -> locks.Lock:
         """Wait for a lock; see synod-lock(7). Cancelling the call withdraws the request.
 
         Raises LockBusyError after ``timeout_sec``. With 0 it does not queue, and may raise NotQuorateError.
         All errors are definite.
         """
         return await locks.acquire(
-            self.call, name, is_shared=is_shared, is_advisory=is_advisory, timeout_sec=timeout_sec,
+            self.call,
+            name,
+            is_shared=is_shared,
+            is_advisory=is_advisory,
+            timeout_sec=timeout_sec,
             value=value,
-        )  # fmt: skip
+        )
 
     async def campaign(self, name: str, value: str, *, is_advisory: bool = False) -> locks.Lock:
         """Wait until this process leads an election. Observers get ``value``. Release the lock to resign."""
@@ -100,11 +109,21 @@ class Client:
         return await run_job(self.connection, member, *names, is_interactive=self._is_interactive)
 
     async def call(
-        self, interface: str, member: str, signature: str = "", *body: Any, path: str = ROOT,
+        self,
+        interface: str,
+        member: str,
+        signature: str = "",
+        *body: Any,
+        path: str = ROOT,
         timeout_sec: float | None = CALL_SEC,
-    ) -> list[Any]:  # fmt: skip
+    ) -> list[Any]:
         """Call any method of org.synod1(5); see BusConnection.call() for the results and errors."""
         return await self.connection.call(
-            interface, member, signature, body, path=path, is_interactive=self._is_interactive,
+            interface,
+            member,
+            signature,
+            body,
+            path=path,
+            is_interactive=self._is_interactive,
             timeout_sec=timeout_sec,
-        )  # fmt: skip
+        )

@@ -83,13 +83,20 @@ class BlockingClient:
             yield recovery.BlockingInhibitor(inhibitor, self.run)
 
     def lock(
-        self, name: str, *, is_shared: bool = False, is_advisory: bool = False,
-        timeout_sec: float | None = None, value: str = "",
-    ) -> locks.Lock:  # fmt: skip
+        self,
+        name: str,
+        *,
+        is_shared: bool = False,
+        is_advisory: bool = False,
+        timeout_sec: float | None = None,
+        value: str = "",
+    ) -> locks.Lock:
         """See Client.lock()."""
-        return self.run(self.client.lock(
-            name, is_shared=is_shared, is_advisory=is_advisory, timeout_sec=timeout_sec, value=value
-        ))  # fmt: skip
+        return self.run(
+            self.client.lock(
+                name, is_shared=is_shared, is_advisory=is_advisory, timeout_sec=timeout_sec, value=value
+            )
+        )
 
     def campaign(self, name: str, value: str, *, is_advisory: bool = False) -> locks.Lock:
         """See Client.campaign()."""
@@ -118,9 +125,14 @@ class BlockingClient:
         return self.run(self.client.run_job(member, *names))
 
     def call(
-        self, interface: str, member: str, signature: str = "", *body: Any, path: str = ROOT,
+        self,
+        interface: str,
+        member: str,
+        signature: str = "",
+        *body: Any,
+        path: str = ROOT,
         timeout_sec: float | None = CALL_SEC,
-    ) -> list[Any]:  # fmt: skip
+    ) -> list[Any]:
         """See Client.call()."""
         work = self.client.call(interface, member, signature, *body, path=path, timeout_sec=timeout_sec)
         return self.run(work)

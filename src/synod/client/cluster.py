@@ -34,9 +34,14 @@ async def read_status(connection: BusConnection) -> Status:
     """Return the status. Raises NoAgentError only if the service is absent; ``state`` covers the agent."""
     (found,) = await connection.call(PROPERTIES, "GetAll", "s", [MANAGER])
     return Status(
-        state=found["State"], cluster=found["ClusterName"], node=found["NodeName"], leader=found["Leader"],
-        is_quorate=found["Quorate"], members=tuple(found["Members"]), voters=tuple(found["Voters"]),
-    )  # fmt: skip
+        state=found["State"],
+        cluster=found["ClusterName"],
+        node=found["NodeName"],
+        leader=found["Leader"],
+        is_quorate=found["Quorate"],
+        members=tuple(found["Members"]),
+        voters=tuple(found["Voters"]),
+    )
 
 
 async def run_job(connection: BusConnection, member: str, *names: str, is_interactive: bool) -> str:

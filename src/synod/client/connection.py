@@ -60,10 +60,17 @@ class BusConnection:
         self.transport.close()
 
     async def call(
-        self, interface: str, member: str, signature: str = "", body: Sequence[Any] = (), *,
-        path: str = ROOT, destination: str = NAME, is_interactive: bool = False,
+        self,
+        interface: str,
+        member: str,
+        signature: str = "",
+        body: Sequence[Any] = (),
+        *,
+        path: str = ROOT,
+        destination: str = NAME,
+        is_interactive: bool = False,
         timeout_sec: float | None = CALL_SEC,
-    ) -> list[Any]:  # fmt: skip
+    ) -> list[Any]:
         """Call a method, and return its results without variants. The caller owns those of the type ``h``.
 
         Raises the classes of synod.client.errors. After IndefiniteError the outcome is unknown.
@@ -73,10 +80,18 @@ class BusConnection:
             raise NoAgentError(f"cannot call {member}: the connection to the system bus has ended")
         check_timeout(timeout_sec)
         flags = MessageFlag.ALLOW_INTERACTIVE_AUTHORIZATION if is_interactive else MessageFlag.NONE
-        self.transport.send(checked_call(
-            destination=destination, path=path, interface=interface, member=member, signature=signature,
-            body=list(body), flags=flags, serial=serial,
-        ))  # fmt: skip
+        self.transport.send(
+            checked_call(
+                destination=destination,
+                path=path,
+                interface=interface,
+                member=member,
+                signature=signature,
+                body=list(body),
+                flags=flags,
+                serial=serial,
+            )
+        )
         replied = self._pending[serial] = asyncio.get_running_loop().create_future()
         either: list[asyncio.Future[Any]] = [replied, ended]
         try:

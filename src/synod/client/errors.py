@@ -18,11 +18,22 @@ from synod.base.errors import (
 )
 
 __all__ = [
-    "SynodError", "UsageError", "NoSuchObjectError", "NotConfiguredError", "NoAgentError", "RefusedError",
+    "SynodError",
+    "UsageError",
+    "NoSuchObjectError",
+    "NotConfiguredError",
+    "NoAgentError",
+    "RefusedError",
     "LockBusyError",
-    "NotPermittedError", "AuthenticationRequiredError", "NotQuorateError", "UnsatisfiableError",
-    "LimitExceededError", "IndefiniteError", "TimedOutError", "MembershipEndedError",
-]  # fmt: skip
+    "NotPermittedError",
+    "AuthenticationRequiredError",
+    "NotQuorateError",
+    "UnsatisfiableError",
+    "LimitExceededError",
+    "IndefiniteError",
+    "TimedOutError",
+    "MembershipEndedError",
+]
 
 STANDARD: Final = "org.freedesktop.DBus.Error."
 OWN: Final = "org.synod1.Error."

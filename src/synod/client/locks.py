@@ -76,9 +76,14 @@ class Leader:
 
 
 async def acquire(
-    call: Callable[..., Awaitable[list[Any]]], name: str, *, is_shared: bool, is_advisory: bool,
-    timeout_sec: float | None, value: str,
-) -> Lock:  # fmt: skip
+    call: Callable[..., Awaitable[list[Any]]],
+    name: str,
+    *,
+    is_shared: bool,
+    is_advisory: bool,
+    timeout_sec: float | None,
+    value: str,
+) -> Lock:
     """Implement Client.lock()."""
     check_timeout(timeout_sec)
     arguments = name, is_shared, is_advisory, timeout_sec != 0, value

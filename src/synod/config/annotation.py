@@ -41,10 +41,21 @@ from synod.model.spec import NAMES_MAX, NEGATION, UnitSpec
 SECTION: Final = "X-Synod"
 
 OWN_UNITS: Final = (
-    "synod.service", "synod.target", "synod-mirror@", "synod-bound@", "synod-await@", "synod-gate@",
-    "synod-hold@", "synod-pending@", "synod-drain.", "synod-watchdog.", "synod-pre.target", "synod-health@",
-    "synod-mount-users@", "synod-lock-holders.",
-)  # fmt: skip
+    "synod.service",
+    "synod.target",
+    "synod-mirror@",
+    "synod-bound@",
+    "synod-await@",
+    "synod-gate@",
+    "synod-hold@",
+    "synod-pending@",
+    "synod-drain.",
+    "synod-watchdog.",
+    "synod-pre.target",
+    "synod-health@",
+    "synod-mount-users@",
+    "synod-lock-holders.",
+)
 """The name prefixes of Synod's own units. synod-address@ is not listed: it is placed like any other unit."""
 
 NAME_LENGTH_MAX: Final = UNIT_NAME_LENGTH_MAX - len("synod-pending@.target")

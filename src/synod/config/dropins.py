@@ -18,11 +18,19 @@ from synod.base.ids import UNIT_TYPES, is_unit_name
 from synod.config.specifiers import split_name
 
 SEARCH_PATH: Final = (
-    "etc/systemd/system.control", "run/systemd/system.control", "run/systemd/transient",
-    "run/systemd/generator.early", "etc/systemd/system", "etc/systemd/system.attached", "run/systemd/system",
-    "run/systemd/system.attached", "run/systemd/generator", "usr/local/lib/systemd/system",
-    "usr/lib/systemd/system", "run/systemd/generator.late",
-)  # fmt: skip
+    "etc/systemd/system.control",
+    "run/systemd/system.control",
+    "run/systemd/transient",
+    "run/systemd/generator.early",
+    "etc/systemd/system",
+    "etc/systemd/system.attached",
+    "run/systemd/system",
+    "run/systemd/system.attached",
+    "run/systemd/generator",
+    "usr/local/lib/systemd/system",
+    "usr/lib/systemd/system",
+    "run/systemd/generator.late",
+)
 """Unit directories of the system manager below the root, highest precedence first."""
 
 CLUSTER_ALIASES: Final = "etc/synod/aliases"

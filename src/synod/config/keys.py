@@ -33,15 +33,30 @@ from synod.model.attributes import Condition, Preference
 from synod.model.placement import Affinity, Spread, Use
 
 LIST_KEYS: Final[dict[str, str]] = {
-    "After": "after", "Before": "before", "Requires": "requires", "Wants": "wants", "BindsTo": "binds_to",
-    "Requisite": "requisite", "Upholds": "upholds", "PartOf": "part_of", "Conflicts": "conflicts",
-    "PropagatesStopTo": "propagates_stop_to", "StopPropagatedFrom": "stop_propagated_from",
-    "PropagatesReloadTo": "propagates_reload_to", "ReloadPropagatedFrom": "reload_propagated_from",
-    "OnFailure": "on_failure", "OnSuccess": "on_success", "RequiresAny": "requires_any",
-    "AfterAny": "after_any", "Serialize": "serialize",
-    "ColocateWith": "colocate_with", "SeparateFrom": "separate_from", "Nodes": "nodes",
-    "AvoidNodes": "avoid_nodes", "Ticket": "tickets",
-}  # fmt: skip
+    "After": "after",
+    "Before": "before",
+    "Requires": "requires",
+    "Wants": "wants",
+    "BindsTo": "binds_to",
+    "Requisite": "requisite",
+    "Upholds": "upholds",
+    "PartOf": "part_of",
+    "Conflicts": "conflicts",
+    "PropagatesStopTo": "propagates_stop_to",
+    "StopPropagatedFrom": "stop_propagated_from",
+    "PropagatesReloadTo": "propagates_reload_to",
+    "ReloadPropagatedFrom": "reload_propagated_from",
+    "OnFailure": "on_failure",
+    "OnSuccess": "on_success",
+    "RequiresAny": "requires_any",
+    "AfterAny": "after_any",
+    "Serialize": "serialize",
+    "ColocateWith": "colocate_with",
+    "SeparateFrom": "separate_from",
+    "Nodes": "nodes",
+    "AvoidNodes": "avoid_nodes",
+    "Ticket": "tickets",
+}
 """Key -> field of UnitSpec, for the keys that take a list of names."""
 
 SHARE_KEYS: Final = ("After", "Requires", "Requisite", "BindsTo", "Wants", "RequiresAny", "AfterAny")
@@ -53,15 +68,20 @@ NODE_KEYS: Final = ("Nodes", "AvoidNodes")
 Term = Condition | Preference | Use | Spread | Affinity
 
 TERM_KEYS: Final[dict[str, tuple[str, Callable[[str], Term]]]] = {
-    "Where": ("where", parse_condition), "Prefer": ("prefer", parse_preference),
-    "Uses": ("uses", parse_use), "Spread": ("spread", parse_spread),
-    "PreferWith": ("prefer_with", parse_affinity), "PreferApart": ("prefer_apart", parse_affinity),
-}  # fmt: skip
+    "Where": ("where", parse_condition),
+    "Prefer": ("prefer", parse_preference),
+    "Uses": ("uses", parse_use),
+    "Spread": ("spread", parse_spread),
+    "PreferWith": ("prefer_with", parse_affinity),
+    "PreferApart": ("prefer_apart", parse_affinity),
+}
 """Key -> (field of UnitSpec, parser of one word), for the keys that take a list of terms."""
 
 UNIT_KEYS: Final = (
-    *(key for key in LIST_KEYS if key not in (*NODE_KEYS, "Ticket")), "PreferWith", "PreferApart",
-)  # fmt: skip
+    *(key for key in LIST_KEYS if key not in (*NODE_KEYS, "Ticket")),
+    "PreferWith",
+    "PreferApart",
+)
 """The keys that name units."""
 
 SCALAR_KEYS: Final[dict[str, tuple[str, Callable[[str], int | str | None]]]] = {
@@ -97,12 +117,25 @@ SYSTEMD_KEYS: Final = ("JoinsNamespaceOf", "RequiresMountsFor", "WantsMountsFor"
 """Dependencies of systemd.unit(5) that are not supported across nodes."""
 HOMES: Final = (
     ("Unit", ("Description", "Documentation", "DefaultDependencies")),
-    ("Service", (
-        "Type", "User", "Group", "Environment", "EnvironmentFile", "WorkingDirectory", "Restart",
-        "RestartSec", "TimeoutStartSec", "TimeoutStopSec", "KillMode", "RemainAfterExit",
-    )),
+    (
+        "Service",
+        (
+            "Type",
+            "User",
+            "Group",
+            "Environment",
+            "EnvironmentFile",
+            "WorkingDirectory",
+            "Restart",
+            "RestartSec",
+            "TimeoutStartSec",
+            "TimeoutStopSec",
+            "KillMode",
+            "RemainAfterExit",
+        ),
+    ),
     ("Install", ("WantedBy", "RequiredBy", "Also", "Alias")),
-)  # fmt: skip
+)
 """systemd's keys, by section, that end up in [X-Synod] when that header is inserted above them."""
 
 PULLING: Final = ("Requires", "BindsTo", "Wants", "Upholds")

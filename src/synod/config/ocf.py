@@ -104,9 +104,10 @@ def parse_resource(unit: str, files: Sequence[IniFile]) -> tuple[Resource | None
             (bad.line, bad.message) for bad in file.problems if bad.section == SECTION or bad.is_fatal
         ]
         problems += [
-            (head.line, f"[{head.name}] is ignored; write [{SECTION}]") for head in file.headers
+            (head.line, f"[{head.name}] is ignored; write [{SECTION}]")
+            for head in file.headers
             if head.name != SECTION and re.fullmatch(r"(?i)\s*(x[-_]?)?ocf\s*", head.name)
-        ]  # fmt: skip
+        ]
         for one in (one for one in file.assignments if one.section == SECTION):
             if one.key in KEYS and not one.value:
                 found[one.key].clear()
@@ -123,11 +124,14 @@ def parse_resource(unit: str, files: Sequence[IniFile]) -> tuple[Resource | None
         return None, errors or [_no_agent(unit, files)]
     values = {key: settings[""].value for key, settings in found.items() if "" in settings}
     resource = Resource(
-        agent=found["Agent"][""], parameters=found["Parameter"], credentials=found["Credential"],
-        meta=found["Meta"], timing=_timing(values, files),
+        agent=found["Agent"][""],
+        parameters=found["Parameter"],
+        credentials=found["Credential"],
+        meta=found["Meta"],
+        timing=_timing(values, files),
         is_promotable=bool(parse_boolean(values.get("Promotable", ""))),
         notifies=bool(parse_boolean(values.get("Notify", ""))),
-    )  # fmt: skip
+    )
     return resource, []
 
 

@@ -87,9 +87,15 @@ def _value(letter: str, unit: UnitName, host: Host) -> str:
     name = split_name(unit)
     instance = name.instance or ""
     plain = {
-        "%": "%", "n": unit, "N": unit.rpartition(".")[0], "p": name.prefix, "i": instance,
-        "j": name.prefix.rpartition("-")[2], "H": host.host_name, "m": host.machine_id,
-    }  # fmt: skip
+        "%": "%",
+        "n": unit,
+        "N": unit.rpartition(".")[0],
+        "p": name.prefix,
+        "i": instance,
+        "j": name.prefix.rpartition("-")[2],
+        "H": host.host_name,
+        "m": host.machine_id,
+    }
     if letter in plain:
         return plain[letter]
     if letter == "P":

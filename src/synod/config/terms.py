@@ -239,4 +239,3 @@ def parse_condition(text: str) -> Condition:
         raise ValueError("write ATTRIBUTE=VALUE, or compare with != < <= > >=")
     attribute, sign, value = match.groups()
     return Condition(attribute=attribute, operator=Operator(sign), value=value)
-

@@ -81,10 +81,17 @@ class Components:
     """The components of one node. ARCHITECTURE.md describes them."""
 
     def __init__(
-        self, view: NodeView, log_core: LogCore, log: LogAdapter, *, gates: dict[UnitName, Epoch],
-        up_files: tuple[UnitName, ...], saved_states: dict[UnitName, SavedState], lease: LeaseTiming,
+        self,
+        view: NodeView,
+        log_core: LogCore,
+        log: LogAdapter,
+        *,
+        gates: dict[UnitName, Epoch],
+        up_files: tuple[UnitName, ...],
+        saved_states: dict[UnitName, SavedState],
+        lease: LeaseTiming,
         watchdog_deadline: Usec | None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.proposals: Final = Proposals(view, f"{view.boot}/{view.agent}", log.propose)
         self.suspicions: Final = Suspicions(view)
         self.replica: Final = Replica(view, lambda: log_core.leader)
@@ -108,14 +115,30 @@ class Components:
         self.health: Final = HealthFailures(view, self.exclusive, self.exit_reporter, self.proposals)
         self.rechecks: Final = Rechecks(view, self.start_check)
         self.start_requests: Final = StartRequests(
-            view, self.readiness, self.start_check, self.stop_causes, self.exclusive, self.per_node,
-            self.mirrors, self.proposals, self.prefetch, kept,
-        )  # fmt: skip
+            view,
+            self.readiness,
+            self.start_check,
+            self.stop_causes,
+            self.exclusive,
+            self.per_node,
+            self.mirrors,
+            self.proposals,
+            self.prefetch,
+            kept,
+        )
         self.pending_starts: Final = self._pending_starts(view, kept)
         self.stop_requests: Final = StopRequests(
-            view, self.barriers, self.stop_causes, self.exclusive, self.proposals, kept,
-            self.start_requests.restarts, self.exit_reporter, self.pending_starts, restart_deps,
-        )  # fmt: skip
+            view,
+            self.barriers,
+            self.stop_causes,
+            self.exclusive,
+            self.proposals,
+            kept,
+            self.start_requests.restarts,
+            self.exit_reporter,
+            self.pending_starts,
+            restart_deps,
+        )
         self.moves: Final = MoveReplies(view, self.readiness, self.start_check, lambda: log_core.quorate)
         self.remote_jobs: Final = RemoteJobs(view, self.readiness)
         self.reporter: Final = Reporter(view, self.proposals, self.per_node, lease.asked)
@@ -142,12 +165,29 @@ class Components:
 
     def _ticking(self) -> tuple[Ticking, ...]:
         return (
-            self.proposals, self.barriers, self.mirrors, self.rechecks, self.start_requests, self.moves,
-            self.stop_requests, self.remote_jobs, self.departure, self.reporter, self.stop_failures,
-            self.lease, self.pending_starts, self.replica, self.watchdog.forced_stops, self.pause,
-            self.request_router.roles, self.delays, self.tenures, self.ticket_leases, self.deadman,
+            self.proposals,
+            self.barriers,
+            self.mirrors,
+            self.rechecks,
+            self.start_requests,
+            self.moves,
+            self.stop_requests,
+            self.remote_jobs,
+            self.departure,
+            self.reporter,
+            self.stop_failures,
+            self.lease,
+            self.pending_starts,
+            self.replica,
+            self.watchdog.forced_stops,
+            self.pause,
+            self.request_router.roles,
+            self.delays,
+            self.tenures,
+            self.ticket_leases,
+            self.deadman,
             self.agent_stop,
-        )  # fmt: skip
+        )
 
     def _controllers(
         self, view: NodeView, publisher: Publisher, open_gates: dict[UnitName, Epoch], saved: SavedStates
@@ -155,9 +195,17 @@ class Components:
         gates, start_locks = Gates(view, self.proposals, open_gates), StartLocks(view, self.proposals)
         per_node = PerNodeController(view, gates, self.barriers, self.stop_causes, self.start_check, saved)
         exclusive = ExclusiveController(
-            view, gates, per_node, self.barriers, self.start_check, self.proposals, self.rogues, start_locks,
-            open_gates, saved,
-        )  # fmt: skip
+            view,
+            gates,
+            per_node,
+            self.barriers,
+            self.start_check,
+            self.proposals,
+            self.rogues,
+            start_locks,
+            open_gates,
+            saved,
+        )
         return Controllers(view, exclusive, per_node, publisher, self.barriers, self.start_check, saved)
 
     def _pending_starts(self, view: NodeView, saved: SavedStates) -> PendingStarts:
@@ -165,9 +213,15 @@ class Components:
 
     def _failure_detector(self, view: NodeView, log_core: LogCore, log: LogAdapter) -> FailureDetector:
         return FailureDetector(
-            view, self.lease, self.suspicions, self.proposals, self.fencing, log.hand_over_to, log.offer_to,
+            view,
+            self.lease,
+            self.suspicions,
+            self.proposals,
+            self.fencing,
+            log.hand_over_to,
+            log.offer_to,
             lambda: log_core.voters,
-        )  # fmt: skip
+        )
 
     def _departure(self, view: NodeView, log_core: LogCore, log: LogAdapter) -> Departure:
         return Departure(
@@ -196,11 +250,24 @@ class Components:
 
     def _request_router(self, view: NodeView, log_core: LogCore, log: LogAdapter) -> RequestRouter:
         return RequestRouter(
-            view, self.proposals, self.moves, self.start_requests, self.stop_requests,
-            self.remote_jobs, self.health, self.stop_failures.busy_mounts, self.departure, self.pause,
-            self.agent_stop, self.fencing, self.manual_fencing, self.tiebreak, log_core,
-            lambda name: name in log_core.voters or name in log_core.learners, log.confirm,
-        )  # fmt: skip
+            view,
+            self.proposals,
+            self.moves,
+            self.start_requests,
+            self.stop_requests,
+            self.remote_jobs,
+            self.health,
+            self.stop_failures.busy_mounts,
+            self.departure,
+            self.pause,
+            self.agent_stop,
+            self.fencing,
+            self.manual_fencing,
+            self.tiebreak,
+            log_core,
+            lambda name: name in log_core.voters or name in log_core.learners,
+            log.confirm,
+        )
 
     @property
     def deadline(self) -> Usec | None:

@@ -113,9 +113,15 @@ class Node:
         level that the agent supports. ``members`` are the saved members, which a joining node contacts.
         """
         self.view = NodeView(
-            me=name, boot=boot, agent=agent, is_booting=is_booting, has_log=log_core.is_founded, stops=stops,
-            origin=origin, level=level,
-        )  # fmt: skip
+            me=name,
+            boot=boot,
+            agent=agent,
+            is_booting=is_booting,
+            has_log=log_core.is_founded,
+            stops=stops,
+            origin=origin,
+            level=level,
+        )
         self.log_core: Final = RelayedLog(
             log_core, agent, lambda peer: peer == name or peer in self.view.connected
         )
@@ -125,10 +131,15 @@ class Node:
         self._log = LogAdapter(self.view, self.log_core)
         self._compaction = Compaction(self.view, self._log.post, growth_bytes_min)
         self._components = Components(
-            self.view, self.log_core, self._log, gates=dict(gates), up_files=up_files,
-            saved_states=dict(saved_states or {}), lease=lease or LeaseTiming(),
+            self.view,
+            self.log_core,
+            self._log,
+            gates=dict(gates),
+            up_files=up_files,
+            saved_states=dict(saved_states or {}),
+            lease=lease or LeaseTiming(),
             watchdog_deadline=watchdog_deadline,
-        )  # fmt: skip
+        )
         self.commit_latency: Final = self._components.proposals.latency
         self.fencings: Final[Counter[tuple[NodeName, str]]] = Counter()
         """The number of Fenced entries outside a replay, by node and proof."""
@@ -197,9 +208,10 @@ class Node:
         """
         me, exported = self.view.me, self._components.readiness.exported
         listed = (
-            unit for unit, row in self.state.rows.items()
+            unit
+            for unit, row in self.state.rows.items()
             if row.grant_on(me) is not None or me in row.found or exported(unit)
-        )  # fmt: skip
+        )
         return tuple(dict.fromkeys([*listed, *self.view.ticket_deadlines]))
 
     @property

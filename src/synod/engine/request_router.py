@@ -221,9 +221,13 @@ class RequestRouter:
         match request:
             case KeepToken():
                 token = AddToken(
-                    token=request.token, secret_hash=request.secret_hash, node=self._view.me,
-                    role=request.role, at_usec=request.at_usec, expires_usec=request.expires_usec,
-                )  # fmt: skip
+                    token=request.token,
+                    secret_hash=request.secret_hash,
+                    node=self._view.me,
+                    role=request.role,
+                    at_usec=request.at_usec,
+                    expires_usec=request.expires_usec,
+                )
                 self._commit(client, token)
             case DropToken():
                 self._commit(client, RevokeToken(token=request.token))

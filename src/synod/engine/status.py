@@ -347,9 +347,10 @@ def _warnings(node: Node) -> list[Json]:
             "membership with: synodctl leave --force"
         ]
     running = sorted(
-        name for name, row in nodes.items()
+        name
+        for name, row in nodes.items()
         if row.role is not RequestedRole.WITNESS and row.state is not NodeState.LEFT
-    )  # fmt: skip
+    )
     stuck = [name for name in running if not is_survived(node.state, name, node.log_core.voters)]
     if len(running) < 2 or not stuck:
         return []

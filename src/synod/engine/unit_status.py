@@ -162,10 +162,14 @@ def _missing_instances(node: Node, row: Row) -> str:
         cause = f": the takeover {inhibition}" if inhibition else ""
         return f"only {count} of {wanted} instances are placed{cause}" if 0 < count < wanted else ""
     down = [
-        name for name, state in sorted(row.observed.items())
-        if state == "inactive" and name in row.reports and not row.is_done_on(name)
-        and nodes[name].may_be_granted and not barred(spec, nodes[name])
-    ]  # fmt: skip
+        name
+        for name, state in sorted(row.observed.items())
+        if state == "inactive"
+        and name in row.reports
+        and not row.is_done_on(name)
+        and nodes[name].may_be_granted
+        and not barred(spec, nodes[name])
+    ]
     return f"it is inactive on {', '.join(down)}" if down else ""
 
 

@@ -157,10 +157,12 @@ async def _run(agent: str, path: str, options: Iterable[tuple[str, str]], deadli
         return f"cannot find the program '{agent}'; {hint}"
     try:
         return await run(
-            (program,), stdin="".join(f"{key}={value}\n" for key, value in options),
+            (program,),
+            stdin="".join(f"{key}={value}\n" for key, value in options),
             environment={"PATH": path, "LANG": "C.UTF-8", "HOME": "/root"},
-            seconds=max(deadline - time.monotonic(), 0), kept=OUTPUT_BYTES_MAX,
-        )  # fmt: skip
+            seconds=max(deadline - time.monotonic(), 0),
+            kept=OUTPUT_BYTES_MAX,
+        )
     except OSError as error:
         return f"'{program}' cannot be started: {error.strerror}"
 

@@ -44,8 +44,15 @@ _OPTION: Final = re.compile(r"[A-Za-z][A-Za-z0-9_.-]{0,63}")
 _OPTION_SECTIONS: Final = ("Options", "Credentials")
 _NODE_KEYS: Final = ("Nodes", "PortMap")
 _KEYS: Final = (
-    *_NODE_KEYS, "Agent", "TimeoutSec", "Action", "Verify", "Requires", "Retries", "ParallelActions",
-)  # fmt: skip
+    *_NODE_KEYS,
+    "Agent",
+    "TimeoutSec",
+    "Action",
+    "Verify",
+    "Requires",
+    "Retries",
+    "ParallelActions",
+)
 _PACEMAKER_KEYS: Final = {
     "pcmk_host_list": "Nodes= in [Device]",
     "pcmk_host_map": "PortMap= in [Device]",
@@ -237,8 +244,12 @@ def read_devices(paths: Iterable[Path]) -> FenceConfig:
                 problems.append(problem)
                 rejected.append(_rejected(path, data))
     problems += [topology.error for topology in topologies if topology.error]
-    return FenceConfig(devices=tuple(devices), topologies=tuple(topologies), problems=tuple(problems),
-                       rejected=tuple(rejected))  # fmt: skip
+    return FenceConfig(
+        devices=tuple(devices),
+        topologies=tuple(topologies),
+        problems=tuple(problems),
+        rejected=tuple(rejected),
+    )
 
 
 def _rejected(path: Path, data: bytes) -> RejectedDevice:
@@ -422,13 +433,22 @@ class _Draft:
         if size > OPTIONS_BYTES_MAX:
             raise DeviceError(self._path, 0, f"[Options] are longer than {OPTIONS_BYTES_MAX} bytes")
         return FenceDevice(
-            name=self._path.stem, path=self._path, agent=self._agent, nodes=tuple(self._nodes),
-            ports=dict(self._ports), timeout_usec=self._timeout, action=self._action,
-            is_verified=self._is_verified, options=tuple(self._options.items()), digest=digest,
-            credentials=dict(self._credentials), requires=tuple(self._requires), retries=self._retries,
+            name=self._path.stem,
+            path=self._path,
+            agent=self._agent,
+            nodes=tuple(self._nodes),
+            ports=dict(self._ports),
+            timeout_usec=self._timeout,
+            action=self._action,
+            is_verified=self._is_verified,
+            options=tuple(self._options.items()),
+            digest=digest,
+            credentials=dict(self._credentials),
+            requires=tuple(self._requires),
+            retries=self._retries,
             parallel_actions=self._parallel_actions,
             lines={f"{line.section}.{line.key}": line.line for line in file.assignments},
-        )  # fmt: skip
+        )
 
     def _map(self, value: str) -> None:
         if not value:

@@ -221,15 +221,27 @@ class FenceDevices:
             if self._queries.pop(number, None) is not None:  # the caller was cancelled
                 self._step(protocol.Withdrawn(number=number, node=device.node))
         return PortReport(
-            device=device.name, node=device.node, port=",".join(device.plugs), power=answer.power,
-            problem=answer.problem, realtime_usec=answer.realtime_usec, digest=device.digest,
-        )  # fmt: skip
+            device=device.name,
+            node=device.node,
+            port=",".join(device.plugs),
+            power=answer.power,
+            problem=answer.problem,
+            realtime_usec=answer.realtime_usec,
+            digest=device.digest,
+        )
 
     # Requests
 
-    def start(self, node: NodeName, action: Action, *, passed: Collection[str] | None = None,
-              is_delayed: bool = True, is_unseen: Callable[[Device], bool] = lambda _: False,
-              failed: Sequence[PortReport] = ()) -> Operation:
+    def start(
+        self,
+        node: NodeName,
+        action: Action,
+        *,
+        passed: Collection[str] | None = None,
+        is_delayed: bool = True,
+        is_unseen: Callable[[Device], bool] = lambda _: False,
+        failed: Sequence[PortReport] = (),
+    ) -> Operation:
         """Begin to switch a node. A node that cannot be fenced gets a failed result at once.
 
         The node's delays apply unless ``is_delayed`` is false or ``passed`` is given: a cluster decides by
@@ -253,10 +265,14 @@ class FenceDevices:
             return operation
         delay = plan.info.delay_usec + secrets.randbelow(plan.info.randomized_delay_usec + 1)
         request = protocol.Requested(
-            number=number, node=node, action=action, levels=levels, is_checked=passed is not None,
+            number=number,
+            node=node,
+            action=action,
+            levels=levels,
+            is_checked=passed is not None,
             delay_usec=delay if is_delayed and passed is None else 0,
             unseen=frozenset(filter(is_unseen, _devices_of(levels))),
-        )  # fmt: skip
+        )
         self._step(request)
         return operation
 

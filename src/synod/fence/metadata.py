@@ -68,10 +68,13 @@ def parse_metadata(text: str) -> Metadata:
         name, content = element.get("name", ""), element.find("content")
         facts = content.attrib if content is not None else {}
         parameters[name] = Parameter(
-            name=successors.get(name, name), kind=facts.get("type", ""), default=facts.get("default", ""),
-            is_required=element.get("required") == "1", summary=_line(element.findtext("shortdesc", "")),
+            name=successors.get(name, name),
+            kind=facts.get("type", ""),
+            default=facts.get("default", ""),
+            is_required=element.get("required") == "1",
+            summary=_line(element.findtext("shortdesc", "")),
             choices=tuple(option.get("value", "") for option in element.findall("content/option")),
-        )  # fmt: skip
+        )
     return Metadata(
         name=root.get("name", ""),
         summary=_line(root.get("shortdesc", "")),

@@ -40,8 +40,14 @@ class Killed:
     is_gone: bool
 
 
-async def run(argv: Sequence[str], *, stdin: str, environment: Mapping[str, str],
-              seconds: float, kept: int = OUTPUT_BYTES_MAX) -> Ended | Killed:
+async def run(
+    argv: Sequence[str],
+    *,
+    stdin: str,
+    environment: Mapping[str, str],
+    seconds: float,
+    kept: int = OUTPUT_BYTES_MAX,
+) -> Ended | Killed:
     """Run a program for at most ``seconds``, and return the last ``kept`` bytes of each output stream.
 
     Cancelling kills the program. Raises OSError if the program cannot be started.
@@ -101,8 +107,15 @@ class _Tail:
 def _start(argv: Sequence[str], stdin: str, environment: Mapping[str, str]) -> subprocess.Popen[bytes]:
     """Start a program in a new session. This blocks only for the fork and the exec."""
     with _file_of(stdin) as source:
-        return subprocess.Popen(argv, stdin=source, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
-                                cwd="/", env=dict(environment), start_new_session=True)
+        return subprocess.Popen(
+            argv,
+            stdin=source,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+            cwd="/",
+            env=dict(environment),
+            start_new_session=True,
+        )
 
 
 def _kill(process: subprocess.Popen[bytes]) -> None:

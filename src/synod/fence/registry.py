@@ -78,10 +78,15 @@ class FenceRegistry:
     def devices(self) -> list[DeviceInfo]:
         """Describe the device files that could be parsed."""
         return [
-            DeviceInfo(name=name, agent=file.agent, nodes=tuple(dict.fromkeys((*file.nodes, *file.ports))),
-                       path=str(file.path), problem=str(self._refused.get(name, "")))
+            DeviceInfo(
+                name=name,
+                agent=file.agent,
+                nodes=tuple(dict.fromkeys((*file.nodes, *file.ports))),
+                path=str(file.path),
+                problem=str(self._refused.get(name, "")),
+            )
             for name, file in self._files.items()
-        ]  # fmt: skip
+        ]
 
     def ports(self) -> list[Device]:
         """Return each accepted device once for each of its known nodes."""
@@ -106,10 +111,14 @@ class FenceRegistry:
                 levels.append(level)
         problem = "" if levels else infos[-1].problem if infos else str(topology.error or self._lack(node))
         info = NodeInfo(
-            node=node, levels=tuple(infos), problem=problem, timeout_usec=total_timeout(levels),
-            is_auxiliary=all(level.is_auxiliary for level in levels), delay_usec=topology.delay_usec,
+            node=node,
+            levels=tuple(infos),
+            problem=problem,
+            timeout_usec=total_timeout(levels),
+            is_auxiliary=all(level.is_auxiliary for level in levels),
+            delay_usec=topology.delay_usec,
             randomized_delay_usec=topology.randomized_delay_usec,
-        )  # fmt: skip
+        )
         return Plan(levels=tuple(levels), info=info, findings=tuple(findings))
 
     def _pairs(self) -> list[tuple[NodeName, Usage]]:
@@ -156,8 +165,10 @@ class FenceRegistry:
             for other in sorted(required.union(peers).difference(names)):
                 yield error(f"device '{name}' requires '{other}', which this level lacks", "add it")
             for other in sorted(set(names) - required):
-                hint = (f"for two power supplies, add Requires={other} to {name}{SUFFIX};"
-                        " for alternatives, give each its own Level= (see synod.fence(5))")  # fmt: skip
+                hint = (
+                    f"for two power supplies, add Requires={other} to {name}{SUFFIX};"
+                    " for alternatives, give each its own Level= (see synod.fence(5))"
+                )
                 yield error(f"devices '{name}' and '{other}' both name '{node}'", hint)
         yield from self._outlet_errors(node, names)
         yield from self._rejected_supplies(node, names)
@@ -189,10 +200,13 @@ class FenceRegistry:
             if passed is not None and device.digest not in passed
         )
         return LevelInfo(
-            number=level.number, devices=tuple(device.name for device in level.devices),
-            digests=tuple(device.digest for device in level.devices), problem=next(unchecked, ""),
-            timeout_usec=level.timeout_usec, is_auxiliary=level.is_auxiliary,
-        )  # fmt: skip
+            number=level.number,
+            devices=tuple(device.name for device in level.devices),
+            digests=tuple(device.digest for device in level.devices),
+            problem=next(unchecked, ""),
+            timeout_usec=level.timeout_usec,
+            is_auxiliary=level.is_auxiliary,
+        )
 
     def _lack(self, node: NodeName) -> str:
         if not is_node_name(node):

@@ -28,10 +28,20 @@ REFUSED_AGENTS: Final = {
     "fence_watchdog": "is a placeholder for Pacemaker, and switches nothing",
 }
 INEXACT_AGENTS: Final = (
-    "fence_amt", "fence_lpar", "fence_nutanix_ahv", "fence_ovm", "fence_skalar", "fence_vbox", "fence_virsh",
-    "fence_virt", "fence_vmware", "fence_vmware_rest", "fence_vmware_soap", "fence_vmware_vcloud",
+    "fence_amt",
+    "fence_lpar",
+    "fence_nutanix_ahv",
+    "fence_ovm",
+    "fence_skalar",
+    "fence_vbox",
+    "fence_virsh",
+    "fence_virt",
+    "fence_vmware",
+    "fence_vmware_rest",
+    "fence_vmware_soap",
+    "fence_vmware_vcloud",
     "fence_xvm",
-)  # fmt: skip
+)
 """Agents that also report as off a machine that is suspended, is shutting down or has moved."""
 PORT_USERS: Final = ("fence_powerman", "fence_vmware")
 """Agents that use the port although they list port_as_ip."""
@@ -93,13 +103,23 @@ class Usage:
         file = self.device
         target = ((self.node_option, file.port(node)),) if self.node_option else ()
         return Device(
-            name=file.name, agent=file.agent, node=node, address=self.address, actions=self.actions,
-            timeout_usec=self.timeout_usec, retries=file.retries, parallel_actions=file.parallel_actions,
-            check_action=self.check_action, is_auxiliary=self.is_auxiliary, digest=_digest(file),
-            reboots=file.action is FenceAction.REBOOT, plugs=file.plugs(node) if target else (),
+            name=file.name,
+            agent=file.agent,
+            node=node,
+            address=self.address,
+            actions=self.actions,
+            timeout_usec=self.timeout_usec,
+            retries=file.retries,
+            parallel_actions=file.parallel_actions,
+            check_action=self.check_action,
+            is_auxiliary=self.is_auxiliary,
+            digest=_digest(file),
+            reboots=file.action is FenceAction.REBOOT,
+            plugs=file.plugs(node) if target else (),
             mapping=f"{'PortMap=' if target else '[Options]'} in {file.path}",
-            options=(*target, *self.options), secrets=self.secrets,
-        )  # fmt: skip
+            options=(*target, *self.options),
+            secrets=self.secrets,
+        )
 
 
 def judge(device: FenceDevice, metadata: Metadata | str) -> Usage:

@@ -62,10 +62,17 @@ class Daemon:
         self._problems: dict[NodeName, list[str]] = {}
         """The problems of each node's last check, which are in the journal."""
         self._methods: dict[str, Callable[[Caller, _Params], Awaitable[object]]] = {
-            "Ping": self._ping, "Review": self._review, "Check": self._check, "Fence": self._fence,
-            "List": self._list, "Verify": self._verify, "Status": self._status, "Switch": self._switch,
-            "Confirm": self._confirm, "History": self._records,
-        }  # fmt: skip
+            "Ping": self._ping,
+            "Review": self._review,
+            "Check": self._check,
+            "Fence": self._fence,
+            "List": self._list,
+            "Verify": self._verify,
+            "Status": self._status,
+            "Switch": self._switch,
+            "Confirm": self._confirm,
+            "History": self._records,
+        }
 
     @property
     def is_needed(self) -> bool:
@@ -172,9 +179,12 @@ class Daemon:
 
     async def _switch(self, caller: Caller, params: _Params) -> object:
         record = await self._requests.switch(
-            caller, _node(params), _action(params), is_delayed=not params.get("no_delay"),
+            caller,
+            _node(params),
+            _action(params),
+            is_delayed=not params.get("no_delay"),
             retries=bool(params.get("wait")),
-        )  # fmt: skip
+        )
         return vars(record)
 
     async def _confirm(self, caller: Caller, params: _Params) -> object:

@@ -18,9 +18,12 @@ _UNIT: Final = "synod-fenced.service"
 
 
 async def ask_with_progress(
-    socket: Path, method: str, params: Mapping[str, object], timeout_sec: float | None,
+    socket: Path,
+    method: str,
+    params: Mapping[str, object],
+    timeout_sec: float | None,
     explain: Callable[[str], None],
-) -> Any:  # fmt: skip
+) -> Any:
     """Like ``protocol.ask``, but raise NoAgentError as soon as systemd restarts the daemon in a loop.
 
     ``explain`` gets each new failure of a request that is retried.

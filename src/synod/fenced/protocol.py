@@ -46,10 +46,15 @@ def boottime() -> float:
 
 
 async def ask(
-    socket: Path, method: str, params: Mapping[str, object], *,
-    timeout_sec: float | None = None, greeting_sec: float = GREETING_SEC,
-    withdrawn: asyncio.Future[None] | None = None, on_sent: Callable[[], None] = lambda: None,
-) -> Any:  # fmt: skip
+    socket: Path,
+    method: str,
+    params: Mapping[str, object],
+    *,
+    timeout_sec: float | None = None,
+    greeting_sec: float = GREETING_SEC,
+    withdrawn: asyncio.Future[None] | None = None,
+    on_sent: Callable[[], None] = lambda: None,
+) -> Any:
     """Return the data of the reply to a method of ``daemon.Daemon``. Cancelling withdraws the request.
 
     Completing ``withdrawn`` also withdraws it, but the result of a level that has begun is then returned.

@@ -40,9 +40,13 @@ class Requests:
     """The open requests. ``host`` returns the name of this machine."""
 
     def __init__(
-        self, devices: FenceDevices, history: History, seen_on: SeenOn, journal: Journal,
+        self,
+        devices: FenceDevices,
+        history: History,
+        seen_on: SeenOn,
+        journal: Journal,
         host: Callable[[], NodeName],
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._devices = devices
         self._history = history
         self._seen_on = seen_on
@@ -125,9 +129,12 @@ class Requests:
         if node not in self._waiting.values() and not (info := self._devices.node(node)).levels:
             raise RefusedError(f"nothing was confirmed: no request waits for '{node}', and {info.problem}")
         result = Result(
-            node=node, goal=Power.OFF, outcome=Outcome.CONFIRMED, realtime_usec=time.time_ns() // 1000,
+            node=node,
+            goal=Power.OFF,
+            outcome=Outcome.CONFIRMED,
+            realtime_usec=time.time_ns() // 1000,
             reason=f"user {caller.uid} has confirmed that '{node}' is off",
-        )  # fmt: skip
+        )
         for confirmed, wanted in self._waiting.items():
             if wanted == node and not confirmed.done():
                 confirmed.set_result(result)
@@ -142,9 +149,13 @@ class Requests:
 
     def _open(self, caller: Caller, node: NodeName, action: str) -> Record:
         record = Record(
-            node=node, action=action, program=caller.program, uid=caller.uid, pid=caller.pid,
+            node=node,
+            action=action,
+            program=caller.program,
+            uid=caller.uid,
+            pid=caller.pid,
             requested_usec=time.time_ns() // 1000,
-        )  # fmt: skip
+        )
         self._history.add(record)
         self._log(record, f"requested by {caller}", Priority.NOTICE)
         return record

@@ -145,8 +145,11 @@ class Detector:
         self._cancel(member)
         self._lost.pop(member.name, None)
         self._round_trips.pop(member.name, None)
-        self._relays = {seq: relay for seq, relay in self._relays.items()
-                        if member.name not in (relay.asker, relay.target.name)}
+        self._relays = {
+            seq: relay
+            for seq, relay in self._relays.items()
+            if member.name not in (relay.asker, relay.target.name)
+        }
 
     def hasten(self, member: Member) -> None:
         """Probe a member whose stream was lost. With a single tier, a probe in progress ends first."""
@@ -263,8 +266,15 @@ class Detector:
         timeout, period = state.timing.probe_timeout, state.timing.probe_interval
         if cause is _Cause.TURN:
             timeout, period = state.health.scaled(timeout), state.health.scaled(period)
-        probe = _Probe(member=member, cause=cause, incarnation=member.incarnation, seq=self._new_seq(),
-                       began=state.now, ask_others=Usec(state.now + timeout), end=Usec(state.now + period))
+        probe = _Probe(
+            member=member,
+            cause=cause,
+            incarnation=member.incarnation,
+            seq=self._new_seq(),
+            began=state.now,
+            ask_others=Usec(state.now + timeout),
+            end=Usec(state.now + period),
+        )
         self._cancel(member)
         self._probes[probe.seq] = probe
         self._ping(member, probe.seq)
@@ -379,8 +389,9 @@ class Detector:
         if target is None or len(self._relays) >= RELAYS_MAX:
             return
         seq = self._new_seq()
-        self._relays[seq] = _Relay(asker=peer, seq=request.seq, target=target,
-                                   nack_due=Usec(state.now + state.timing.nack_timeout))
+        self._relays[seq] = _Relay(
+            asker=peer, seq=request.seq, target=target, nack_due=Usec(state.now + state.timing.nack_timeout)
+        )
         self._ping(target, seq)
 
     def acknowledged(self, peer: NodeName, ack: Ack) -> None:

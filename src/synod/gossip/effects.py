@@ -97,5 +97,15 @@ class NodeStalled:
     """The length of the delay."""
 
 
-Effect = (SendPacket | StatusChanged | ProbeAnswered | AttributesChanged | AttributeRejected | Refuted
-          | DatagramsBlocked | NodeStalled | RoundTripMeasured | PeerRestarted)
+Effect = (
+    SendPacket
+    | StatusChanged
+    | ProbeAnswered
+    | AttributesChanged
+    | AttributeRejected
+    | Refuted
+    | DatagramsBlocked
+    | NodeStalled
+    | RoundTripMeasured
+    | PeerRestarted
+)

@@ -87,5 +87,15 @@ class Leave:
     """This node is leaving on purpose: announce its departure. Finished once the deadline is None."""
 
 
-Event = (Tick | PacketReceived | StreamHeard | StreamLost | LinkMonitor | MemberAdded | MemberRemoved
-         | SetAttribute | SetTier | Leave)
+Event = (
+    Tick
+    | PacketReceived
+    | StreamHeard
+    | StreamLost
+    | LinkMonitor
+    | MemberAdded
+    | MemberRemoved
+    | SetAttribute
+    | SetTier
+    | Leave
+)

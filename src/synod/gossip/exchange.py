@@ -88,8 +88,11 @@ class Exchange:
         """Send the versions in buckets that differ, from a random bucket on, up to the packet limit."""
         state, mine = self._state, self._checksums()
         first = state.entropy.below(BUCKETS)
-        differing = [bucket for bucket in (*range(first, BUCKETS), *range(first))
-                     if mine[bucket] != digest.checksums[bucket]]
+        differing = [
+            bucket
+            for bucket in (*range(first, BUCKETS), *range(first))
+            if mine[bucket] != digest.checksums[bucket]
+        ]
         self._send_rows(peer, self._rows(differing), is_answer=False)
 
     def settle(self, peer: NodeName, versions: Versions) -> None:

@@ -84,8 +84,9 @@ from synod.gossip.timing import MESSAGES_MAX, MINOR_QUEUED_MAX, MINOR_RETRANSMIT
 class Gossip:
     """A node's gossip. The host passes every event in order, and executes the effects in order."""
 
-    def __init__(self, *, name: NodeName, entropy: Entropy, incarnation: int = 1,
-                 timing: Timing | None = None) -> None:
+    def __init__(
+        self, *, name: NodeName, entropy: Entropy, incarnation: int = 1, timing: Timing | None = None
+    ) -> None:
         """Start the node ``name``, without any members.
 
         ``incarnation`` should exceed the incarnations of all earlier runs; the start time is a suitable

@@ -61,8 +61,13 @@ def bucket_of(node: NodeName) -> int:
 
 def version_of(node: NodeName, incarnation: int, status: Status, profile: Profile) -> Version:
     """Return a node's row in an exchange, in which a faulty node counts as suspect."""
-    return Version(node=node, incarnation=incarnation, rank=_exchanged_rank(status),
-                   profile_incarnation=profile.incarnation, profile_sequence=profile.sequence)
+    return Version(
+        node=node,
+        incarnation=incarnation,
+        rank=_exchanged_rank(status),
+        profile_incarnation=profile.incarnation,
+        profile_sequence=profile.sequence,
+    )
 
 
 def checksum_of(node: NodeName, incarnation: int, status: Status, profile: Profile) -> int:
@@ -91,8 +96,19 @@ class MemberView:
 class Member:
     """The state of another member."""
 
-    __slots__ = ("accusers", "deaf_probes", "incarnation", "is_blocked", "name", "profile", "status",
-                 "stream_heard", "stream_lost", "suspicion", "told")
+    __slots__ = (
+        "accusers",
+        "deaf_probes",
+        "incarnation",
+        "is_blocked",
+        "name",
+        "profile",
+        "status",
+        "stream_heard",
+        "stream_lost",
+        "suspicion",
+        "told",
+    )
 
     def __init__(self, name: NodeName) -> None:
         self.name = name
@@ -151,8 +167,13 @@ class Member:
     @property
     def view(self) -> MemberView:
         """A read-only copy of the state."""
-        return MemberView(name=self.name, status=self.status, incarnation=self.incarnation,
-                          accusers=self.accusers, attributes=self.profile.attributes)
+        return MemberView(
+            name=self.name,
+            status=self.status,
+            incarnation=self.incarnation,
+            accusers=self.accusers,
+            attributes=self.profile.attributes,
+        )
 
 
 class Members:
@@ -231,8 +252,14 @@ class Members:
         member.profile = profile
         self._toggle_checksum(member)
 
-    def settle(self, member: Member, incarnation: int, status: Status, accusers: tuple[NodeName, ...] = (),
-               suspicion: Suspicion | None = None) -> None:
+    def settle(
+        self,
+        member: Member,
+        incarnation: int,
+        status: Status,
+        accusers: tuple[NodeName, ...] = (),
+        suspicion: Suspicion | None = None,
+    ) -> None:
         """Apply a newer update to a member."""
         assert member.is_older_than(incarnation, status)
         was_reachable = member.is_reachable

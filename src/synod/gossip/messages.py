@@ -181,13 +181,19 @@ def is_sensible(message: Message) -> bool:
             return _is_rumour(message)
         case Profile():
             names = [name for name, _ in message.attributes]
-            return (_is_rumour(message) and _are_counts(message.sequence)
-                    and names == sorted(set(names)) and problem_with(message.attributes) is None)
+            return (
+                _is_rumour(message)
+                and _are_counts(message.sequence)
+                and names == sorted(set(names))
+                and problem_with(message.attributes) is None
+            )
         case Digest():
             return len(message.checksums) == BUCKETS
         case Versions():
-            return all(_are_counts(row.incarnation, row.rank, row.profile_incarnation, row.profile_sequence)
-                       for row in message.rows)
+            return all(
+                _are_counts(row.incarnation, row.rank, row.profile_incarnation, row.profile_sequence)
+                for row in message.rows
+            )
         case _:
             return _are_counts(message.seq)
 
@@ -212,8 +218,13 @@ def bytes_max(message: Message) -> int:
         case Suspect() | Faulty():
             return _ARRAY_BYTES + _text(message.node) + _INT_BYTES + _text(message.accuser)
         case Profile():
-            return (_ARRAY_BYTES + _text(message.node) + 2 * _INT_BYTES
-                    + _ARRAY_BYTES + _attribute_bytes(message.attributes))
+            return (
+                _ARRAY_BYTES
+                + _text(message.node)
+                + 2 * _INT_BYTES
+                + _ARRAY_BYTES
+                + _attribute_bytes(message.attributes)
+            )
         case Digest():
             return 2 * _ARRAY_BYTES + 5 * len(message.checksums)
         case Versions():

@@ -85,8 +85,12 @@ class Myself:
             self.announce()
 
     def _say_profile(self, attributes: tuple[tuple[str, str], ...]) -> None:
-        self.profile = Profile(node=self._state.name, incarnation=self.incarnation,
-                               sequence=self.profile.sequence + 1, attributes=attributes)
+        self.profile = Profile(
+            node=self._state.name,
+            incarnation=self.incarnation,
+            sequence=self.profile.sequence + 1,
+            attributes=attributes,
+        )
 
     def _publish(self, rumour: Rumour) -> None:
         self._state.queue.add(rumour)

@@ -99,9 +99,13 @@ class Opinions:
         if member.is_older_than(rumour.incarnation, Status.SUSPECT):
             nodes, timing = state.members.nodes, state.timing
             shortest = timing.suspicion_shortest(nodes)
-            suspicion = Suspicion(began=state.now, shortest=shortest,
-                                  longest=Usec(shortest * timing.suspicion_max_mult),
-                                  confirmations=timing.confirmations(nodes), accusers=(accuser,))
+            suspicion = Suspicion(
+                began=state.now,
+                shortest=shortest,
+                longest=Usec(shortest * timing.suspicion_max_mult),
+                confirmations=timing.confirmations(nodes),
+                accusers=(accuser,),
+            )
             self._believe(member, rumour, Status.SUSPECT, accusers=(accuser,), suspicion=suspicion)
         elif member.suspicion is not None and member.incarnation == rumour.incarnation:
             joined = member.suspicion.joined_by(accuser)
@@ -109,8 +113,14 @@ class Opinions:
                 state.members.suspect(member, joined)
                 state.queue.add(rumour)
 
-    def _believe(self, member: Member, rumour: Alive | Suspect | Faulty, status: Status,
-                 accusers: tuple[NodeName, ...] = (), suspicion: Suspicion | None = None) -> None:
+    def _believe(
+        self,
+        member: Member,
+        rumour: Alive | Suspect | Faulty,
+        status: Status,
+        accusers: tuple[NodeName, ...] = (),
+        suspicion: Suspicion | None = None,
+    ) -> None:
         state, before = self._state, member.status
         if not member.is_older_than(rumour.incarnation, status):
             return
@@ -118,8 +128,11 @@ class Opinions:
         state.members.settle(member, rumour.incarnation, status, accusers, suspicion)
         self._pass_on(member, rumour, is_minor=is_minor)
         if status is not before:
-            state.effects.append(StatusChanged(peer=member.name, status=status, accusers=accusers,
-                                               incarnation=member.incarnation))
+            state.effects.append(
+                StatusChanged(
+                    peer=member.name, status=status, accusers=accusers, incarnation=member.incarnation
+                )
+            )
 
     def _learn(self, member: Member, profile: Profile) -> None:
         if profile.version <= member.profile.version:
@@ -127,8 +140,15 @@ class Opinions:
         state, before = self._state, member.profile
         # Most members have the same names and values, so keep one copy of each.
         attributes = tuple((intern(name), intern(value)) for name, value in profile.attributes)
-        state.members.set_profile(member, Profile(node=member.name, incarnation=profile.incarnation,
-                                                  sequence=profile.sequence, attributes=attributes))
+        state.members.set_profile(
+            member,
+            Profile(
+                node=member.name,
+                incarnation=profile.incarnation,
+                sequence=profile.sequence,
+                attributes=attributes,
+            ),
+        )
         self._pass_on(member, member.profile, is_minor=True)
         if state.has_tiers and not member.is_connected and profile.incarnation > before.incarnation:
             state.effects.append(PeerRestarted(peer=member.name))

@@ -121,10 +121,11 @@ class Generated:
         if listed is not None:
             self._keep({**present, **wanted}, kept)
         return Check(
-            has_run=listed is not None, restored=tuple(restored),
+            has_run=listed is not None,
+            restored=tuple(restored),
             ungated=tuple(unit for unit in missing if unit not in kept),
             needs_reload=bool(restored) or any(present.get(unit) != installed[unit] for unit in withdrawn),
-        )  # fmt: skip
+        )
 
     def set_fallbacks(self, grants: Mapping[UnitName, Sequence[str]]) -> FallbackChange:
         """Write a fallback drop-in in /etc for each of these units, and remove those of other units.
@@ -186,8 +187,10 @@ class Generated:
 
 def _fallback(grants: Sequence[str]) -> bytes:
     conditions = "".join(f"ConditionPathExists={GRANT_DIRECTORY}/{unit}\n" for unit in grants)
-    return ("# Kept by synod.service for units that may run only once; 'synodctl leave' removes it.\n"
-            f"[Unit]\n{conditions}").encode()  # fmt: skip
+    return (
+        "# Kept by synod.service for units that may run only once; 'synodctl leave' removes it.\n"
+        f"[Unit]\n{conditions}"
+    ).encode()
 
 
 def _lines(path: Path) -> tuple[str, ...] | None:
@@ -208,8 +211,11 @@ def _drop_ins(directory: Path, name: str = DROP_IN) -> dict[UnitName, bytes]:
 
 
 def _copies(directory: Path) -> dict[UnitName, bytes]:
-    return {UnitName(entry): data for entry in _entries(directory)
-            if is_unit_name(entry) and (data := _read(directory / entry))}  # fmt: skip
+    return {
+        UnitName(entry): data
+        for entry in _entries(directory)
+        if is_unit_name(entry) and (data := _read(directory / entry))
+    }
 
 
 def _entries(directory: Path) -> list[str]:

@@ -16,9 +16,13 @@ ENTRIES_MAX: Final = 20_000
 """Only the newest entries are read, because the size of a reply to another node is limited."""
 READ_SEC: Final = 20.0
 SERVICES: Final = (
-    "synod.service", "synod-bus.service", "synod-drain.service", "synod-fenced.service",
-    "synod-groups.service", "synod-watchdog.service",
-)  # fmt: skip
+    "synod.service",
+    "synod-bus.service",
+    "synod-drain.service",
+    "synod-fenced.service",
+    "synod-groups.service",
+    "synod-watchdog.service",
+)
 _QUOTES_A_FILE: Final = b'"CONFIG_FILE"'
 """PID 1's complaints about a line of a unit file have this field, and may repeat the line."""
 
@@ -41,9 +45,13 @@ def run_at_low_priority(argv: Sequence[str], timeout_sec: float) -> bytes:
     """Return the output of a program, whose nice value is 15 even if ours is -15. Raises SynodError."""
     try:
         done = subprocess.run(
-            ("nice", "-n", "30", *argv), stdin=subprocess.DEVNULL, capture_output=True, timeout=timeout_sec,
-            check=False, start_new_session=True,
-        )  # fmt: skip
+            ("nice", "-n", "30", *argv),
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            timeout=timeout_sec,
+            check=False,
+            start_new_session=True,
+        )
     except subprocess.TimeoutExpired:
         raise TimedOutError(f"{argv[0]} has not finished within {timeout_sec:g}s") from None
     except OSError as error:

@@ -4,9 +4,20 @@
 from typing import Final
 
 QUERIES: Final = (
-    "status", "list-nodes", "list-units", "list-tickets", "list-locks", "bounds", "show", "why", "quorum",
-    "list-sites", "list-dependencies", "history", "metrics",
-)  # fmt: skip
+    "status",
+    "list-nodes",
+    "list-units",
+    "list-tickets",
+    "list-locks",
+    "bounds",
+    "show",
+    "why",
+    "quorum",
+    "list-sites",
+    "list-dependencies",
+    "history",
+    "metrics",
+)
 """Open to all users."""
 
 _UNITS: Final = "org.synod1.manage-units"

@@ -33,14 +33,25 @@ def make(group: str) -> tuple[Path, ...]:
 
 def names() -> tuple[str, ...]:
     """Return the sorted names of the labs that have a control group."""
-    return tuple(sorted({path.name for root in _mounted() if root.is_dir() for path in root.iterdir()
-                         if path.is_dir()}))
+    return tuple(
+        sorted(
+            {path.name for root in _mounted() if root.is_dir() for path in root.iterdir() if path.is_dir()}
+        )
+    )
 
 
 def members(group: str) -> tuple[int, ...]:
     """Return the sorted host PIDs of all processes in the group and its subgroups."""
-    return tuple(sorted({int(pid) for root in _mounted() for directory in _tree(root / group)
-                         for pid in _read(directory / "cgroup.procs").split()}))
+    return tuple(
+        sorted(
+            {
+                int(pid)
+                for root in _mounted()
+                for directory in _tree(root / group)
+                for pid in _read(directory / "cgroup.procs").split()
+            }
+        )
+    )
 
 
 def freeze(group: str, *, is_frozen: bool) -> None:

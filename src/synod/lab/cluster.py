@@ -59,8 +59,9 @@ class Lab:
         self._owner = Identity.of(os.getpid())
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None,
-                 trace: TracebackType | None) -> None:
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
         if self._is_ours:
             self.down()
 
@@ -69,8 +70,15 @@ class Lab:
         """The lab's recorded state: node names, addresses and network cuts."""
         return state.load(self.name)
 
-    def up(self, nodes: int = 3, release: str = "bookworm", packages: Sequence[str] = (),
-           deb: Path | None = None, on_reset: str = "stay", networks: int = 1) -> None:
+    def up(
+        self,
+        nodes: int = 3,
+        release: str = "bookworm",
+        packages: Sequence[str] = (),
+        deb: Path | None = None,
+        on_reset: str = "stay",
+        networks: int = 1,
+    ) -> None:
         """Create ``node1`` to ``nodeN``, and wait until all have booted. On failure, the lab is removed.
 
         ``packages`` are additional Debian packages for the nodes, and ``deb`` is the file of the package
@@ -86,10 +94,17 @@ class Lab:
         if self.name in remains.orphans():
             self.down()
         layers = rootfs.prepare(release, packages, deb)
-        state.create(state.LabState(
-            name=self.name, directory=str(self._directory), layers=layers, on_reset=on_reset,
-            nodes=tuple(f"node{number}" for number in range(1, nodes + 1)), networks=networks,
-            owner=self._owner or Identity.of(os.getpid())))
+        state.create(
+            state.LabState(
+                name=self.name,
+                directory=str(self._directory),
+                layers=layers,
+                on_reset=on_reset,
+                nodes=tuple(f"node{number}" for number in range(1, nodes + 1)),
+                networks=networks,
+                owner=self._owner or Identity.of(os.getpid()),
+            )
+        )
         self._is_ours = True
         try:
             self._build()
@@ -97,8 +112,9 @@ class Lab:
             self.down()
             raise
 
-    def exec(self, node: str, argv: Sequence[str], *, timeout: float = 60.0, check: bool = True,
-             stdin: str = "") -> subprocess.CompletedProcess[str]:
+    def exec(
+        self, node: str, argv: Sequence[str], *, timeout: float = 60.0, check: bool = True, stdin: str = ""
+    ) -> subprocess.CompletedProcess[str]:
         """Run a program as root in a node, and return its status and output. ``timeout`` is in seconds.
 
         Raises TimedOutError after the timeout. With ``check``, a non-zero exit status raises LabError with
@@ -116,8 +132,9 @@ class Lab:
             return machine.host_command(self.state, OUTSIDE, argv)
         return machine.enter_command(self.pid(node), argv)
 
-    def outside(self, argv: Sequence[str], *, timeout: float = 60.0, check: bool = True,
-                stdin: str = "") -> subprocess.CompletedProcess[str]:
+    def outside(
+        self, argv: Sequence[str], *, timeout: float = 60.0, check: bool = True, stdin: str = ""
+    ) -> subprocess.CompletedProcess[str]:
         """Run a host program as a client on the lab's network, with the address of ``outside``."""
         return self.exec(OUTSIDE, argv, timeout=timeout, check=check, stdin=stdin)
 
@@ -132,8 +149,14 @@ class Lab:
         if leader is not None:
             _communicate(machine.enter_command(leader, argv), what, _WRITE_SEC, text, check=True)
         else:
-            rootfs.in_overlay(self.state.layers, machine.disk(self.state, node), ("chroot", ".", *argv),
-                              what=what, timeout=_WRITE_SEC, stdin=text)
+            rootfs.in_overlay(
+                self.state.layers,
+                machine.disk(self.state, node),
+                ("chroot", ".", *argv),
+                what=what,
+                timeout=_WRITE_SEC,
+                stdin=text,
+            )
 
     def pid(self, node: str) -> int:
         """Return the host PID of the node's init process. Raises LabError if the node is off."""
@@ -152,8 +175,13 @@ class Lab:
         if leader is None:
             return "off"
         try:
-            done = _communicate(machine.enter_command(leader, ("systemctl", "is-system-running")), node,
-                                _STATE_SEC, "", check=False)
+            done = _communicate(
+                machine.enter_command(leader, ("systemctl", "is-system-running")),
+                node,
+                _STATE_SEC,
+                "",
+                check=False,
+            )
         except TimedOutError:
             return "unknown"
         return done.stdout.strip() or "booting"
@@ -177,8 +205,11 @@ class Lab:
     def wait_booted(self, node: str, *, timeout: float = BOOT_SEC) -> None:
         """Wait at most ``timeout`` seconds until the node's systemd is ``running`` or ``degraded``."""
         log = machine.disk(self.state, node) / "console.log"
-        if not wait_until(lambda: self.status(node) in _BOOTED or not self._is_powered(node),
-                          timeout=timeout, poll=_BOOT_POLL_SEC):
+        if not wait_until(
+            lambda: self.status(node) in _BOOTED or not self._is_powered(node),
+            timeout=timeout,
+            poll=_BOOT_POLL_SEC,
+        ):
             status = self.status(node)
             raise TimedOutError(f"{node} did not boot within {timeout:g} s (state '{status}'); see {log}")
         if not self._is_powered(node):
@@ -240,11 +271,19 @@ class Lab:
             raise NoSuchObjectError(f"lab '{self.name}' has no node '{node}'; it has {', '.join(nodes)}")
 
 
-def _communicate(argv: Sequence[str], what: str, timeout: float, stdin: str, *,
-                 check: bool) -> subprocess.CompletedProcess[str]:
+def _communicate(
+    argv: Sequence[str], what: str, timeout: float, stdin: str, *, check: bool
+) -> subprocess.CompletedProcess[str]:
     """Run a program until it exits. After the timeout, kill it and its children."""
-    with subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
-                          text=True, errors="replace", start_new_session=True) as process:
+    with subprocess.Popen(
+        argv,
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+        text=True,
+        errors="replace",
+        start_new_session=True,
+    ) as process:
         try:
             stdout, stderr = process.communicate(stdin, timeout=timeout)
         except BaseException as error:

@@ -73,8 +73,14 @@ def start(name: str) -> Switch:
         environment = {**os.environ, "PYTHONPATH": str(Path(__file__).parents[2])}
         with Path(lab.directory, name, "switch.log").open("ab") as log:
             server = (sys.executable, "-P", "-m", "synod.lab.fence", name)
-            subprocess.run(("sh", "-c", _JOIN, "sh", *files, "--", *server), env=environment,
-                           stdin=subprocess.DEVNULL, stdout=log, stderr=log, check=True)
+            subprocess.run(
+                ("sh", "-c", _JOIN, "sh", *files, "--", *server),
+                env=environment,
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                check=True,
+            )
     if not wait_until(_record(name).exists, timeout=_START_SEC):
         raise LabError(f"the switch of lab '{name}' did not start; see {lab.directory}/{name}/switch.log")
     return Switch(**json.loads(_record(name).read_text(encoding="utf-8")))
@@ -86,8 +92,10 @@ def install(lab: Lab, settings: str = "") -> None:
     ``settings`` are additional lines for the [Device] section; see synod.fence(5).
     """
     switch = start(lab.name)
-    text = (f"[Device]\nAgent=fence_synod_lab\nNodes={' '.join(lab.state.nodes)}\n{settings}\n"
-            f"[Options]\nip={switch.address}\nipport={switch.port}\npassword={switch.token}\n")
+    text = (
+        f"[Device]\nAgent=fence_synod_lab\nNodes={' '.join(lab.state.nodes)}\n{settings}\n"
+        f"[Options]\nip={switch.address}\nipport={switch.port}\npassword={switch.token}\n"
+    )
     for node in lab.state.nodes:
         if lab.is_on(node):
             lab.exec(node, ("sh", "-c", _INSTALL, "sh", DEVICE), stdin=text)

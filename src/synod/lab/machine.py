@@ -26,15 +26,19 @@ _JOIN = 'set -eu; while [ "$1" != -- ]; do echo $$ >"$1"; shift; done; shift; '
 # On a host with the hybrid layout of cgroups(7), systemd-nspawn is shown only the unified hierarchy: Debian
 # uses that layout, and systemd 258 and later boot with no other. It is a bind mount, because a new mount of
 # cgroup2 would change the options of the host's hierarchy.
-_BOOT = """disk=$1 layers=$2
+_BOOT = (
+    """disk=$1 layers=$2
 shift 2
-""" + _JOIN + """
+"""
+    + _JOIN
+    + """
 mount -t overlay overlay -o "lowerdir=$layers,upperdir=$disk/upper,workdir=$disk/work" "$disk/root"
 mkdir -p /run/systemd/nspawn
 mount -t tmpfs tmpfs /run/systemd/nspawn
 if [ -e /sys/fs/cgroup/unified/cgroup.procs ]; then mount --bind /sys/fs/cgroup/unified /sys/fs/cgroup; fi
 exec "$@"
 """
+)
 
 
 def group(lab: str, node: str) -> str:
@@ -70,26 +74,76 @@ def boot_command(state: LabState, node: str) -> tuple[str, ...]:
     """Return the command that boots the node and exits when it goes off, with 0 after a poweroff."""
     files = (str(file) for file in cgroup.make(f"{group(state.name, node)}/machine"))
     place = disk(state, node)
-    return ("unshare", "--mount", "--propagation", "private", "--", "sh", "-c", _BOOT, "sh", str(place),
-            ":".join(state.layers), *files, "--",
-            "systemd-nspawn", "--quiet", f"--directory={place}/root", f"--machine={state.name}-{node}",
-            f"--hostname={node}", "--boot", f"--network-namespace-path={namespace_file(state.name, node)}",
-            "--register=no", "--keep-unit", "--capability=CAP_NET_ADMIN,CAP_IPC_LOCK", "--resolv-conf=off",
-            "--timezone=off", "--link-journal=no", "--console=pipe")
+    return (
+        "unshare",
+        "--mount",
+        "--propagation",
+        "private",
+        "--",
+        "sh",
+        "-c",
+        _BOOT,
+        "sh",
+        str(place),
+        ":".join(state.layers),
+        *files,
+        "--",
+        "systemd-nspawn",
+        "--quiet",
+        f"--directory={place}/root",
+        f"--machine={state.name}-{node}",
+        f"--hostname={node}",
+        "--boot",
+        f"--network-namespace-path={namespace_file(state.name, node)}",
+        "--register=no",
+        "--keep-unit",
+        "--capability=CAP_NET_ADMIN,CAP_IPC_LOCK",
+        "--resolv-conf=off",
+        "--timezone=off",
+        "--link-journal=no",
+        "--console=pipe",
+    )
 
 
 def enter_command(leader: int, argv: Sequence[str]) -> tuple[str, ...]:
     """Return the command that runs ``argv`` as root in the node whose init has the host PID ``leader``."""
-    return ("nsenter", f"--target={leader}", "--mount", "--uts", "--ipc", "--net", "--pid", "--cgroup",
-            "--root", "--wd", "--", "env", "-i", _PATH, "HOME=/root", "LANG=C.UTF-8",
-            f"TERM={os.environ.get('TERM', 'dumb')}", *argv)
+    return (
+        "nsenter",
+        f"--target={leader}",
+        "--mount",
+        "--uts",
+        "--ipc",
+        "--net",
+        "--pid",
+        "--cgroup",
+        "--root",
+        "--wd",
+        "--",
+        "env",
+        "-i",
+        _PATH,
+        "HOME=/root",
+        "LANG=C.UTF-8",
+        f"TERM={os.environ.get('TERM', 'dumb')}",
+        *argv,
+    )
 
 
 def host_command(state: LabState, port: str, argv: Sequence[str]) -> tuple[str, ...]:
     """Return the command that runs the host program ``argv`` in the network namespace of a bridge port."""
     files = (str(file) for file in cgroup.make(group(state.name, port)))
-    return ("sh", "-c", _JOIN + 'exec "$@"', "sh", *files, "--",
-            "nsenter", f"--net={namespace_file(state.name, port)}", "--", *argv)
+    return (
+        "sh",
+        "-c",
+        _JOIN + 'exec "$@"',
+        "sh",
+        *files,
+        "--",
+        "nsenter",
+        f"--net={namespace_file(state.name, port)}",
+        "--",
+        *argv,
+    )
 
 
 def start_runner(state: LabState, node: str) -> None:
@@ -98,9 +152,14 @@ def start_runner(state: LabState, node: str) -> None:
     environment = {**os.environ, "PYTHONPATH": str(Path(__file__).parents[2])}
     with (disk(state, node) / "console.log").open("ab") as log:
         runner = (sys.executable, "-P", "-m", "synod.lab.runner", state.name, node)
-        subprocess.run(("sh", "-c", _JOIN + 'exec setsid --fork "$@"', "sh", *files, "--", *runner),
-                       env=environment, stdin=subprocess.DEVNULL,
-                       stdout=log, stderr=log, check=True)
+        subprocess.run(
+            ("sh", "-c", _JOIN + 'exec setsid --fork "$@"', "sh", *files, "--", *runner),
+            env=environment,
+            stdin=subprocess.DEVNULL,
+            stdout=log,
+            stderr=log,
+            check=True,
+        )
 
 
 def leader(lab: str, node: str) -> int | None:

@@ -52,8 +52,9 @@ def _connect(state: LabState, node: str, network: int) -> None:
     port, interface = bridge_port(node, network), f"eth{network}"
     mac = "02:00:" + ":".join(f"{int(part):02x}" for part in address.split("."))
     with _inside(namespace(state.name, "lan")) as links:
-        links.link("add", ifname=port, kind="veth",
-                   peer={"ifname": interface, "net_ns_fd": name, "address": mac})
+        links.link(
+            "add", ifname=port, kind="veth", peer={"ifname": interface, "net_ns_fd": name, "address": mac}
+        )
         links.link("set", index=_index(links, port), master=_index(links, f"br{network}"), state="up")
     with _inside(name) as links:
         links.link("set", index=_index(links, "lo"), state="up")
@@ -87,9 +88,12 @@ def apply_cuts(state: LabState) -> None:
     rules = "".join(f'iifname "{source}" oifname "{target}" drop; ' for source, target in state.cuts)
     table = f"table bridge cuts {{ chain pairs {{ type filter hook forward priority 0; {rules}}}; }}\n"
     # This is a single transaction. The first two lines remove the table, whether or not it exists.
-    run(("nsenter", f"--net={namespace_file(state.name, 'lan')}", "nft", "-f", "-"), timeout=_NFT_SEC,
+    run(
+        ("nsenter", f"--net={namespace_file(state.name, 'lan')}", "nft", "-f", "-"),
+        timeout=_NFT_SEC,
         stdin="add table bridge cuts\ndelete table bridge cuts\n" + (table if rules else ""),
-        what=f"change the cuts of lab '{state.name}'")
+        what=f"change the cuts of lab '{state.name}'",
+    )
 
 
 def remains(lab: str) -> tuple[str, ...]:
@@ -99,8 +103,11 @@ def remains(lab: str) -> tuple[str, ...]:
 
 def labs() -> tuple[str, ...]:
     """Return the sorted names of the labs that have a network namespace."""
-    found = [name.removeprefix(NAMESPACE_PREFIX) for name in netns.listnetns()
-             if name.startswith(NAMESPACE_PREFIX)]
+    found = [
+        name.removeprefix(NAMESPACE_PREFIX)
+        for name in netns.listnetns()
+        if name.startswith(NAMESPACE_PREFIX)
+    ]
     return tuple(sorted({name.partition("-")[0] for name in found}))
 
 

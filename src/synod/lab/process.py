@@ -17,9 +17,13 @@ from synod.base.errors import NotConfiguredError, NotPermittedError, SynodError,
 from synod.base.exits import ExitStatus
 
 _PACKAGES: Mapping[str, str] = {
-    "systemd-nspawn": "systemd-container", "mmdebstrap": "mmdebstrap", "nft": "nftables",
-    "nsenter": "util-linux", "unshare": "util-linux", "setsid": "util-linux",
-}  # fmt: skip
+    "systemd-nspawn": "systemd-container",
+    "mmdebstrap": "mmdebstrap",
+    "nft": "nftables",
+    "nsenter": "util-linux",
+    "unshare": "util-linux",
+    "setsid": "util-linux",
+}
 
 
 class LabError(SynodError):
@@ -72,8 +76,9 @@ def run(argv: Sequence[str], *, what: str, timeout: float, stdin: str = "") -> s
     the program fails, and TimedOutError, with an unknown outcome, if it times out.
     """
     try:
-        done = subprocess.run(argv, input=stdin, capture_output=True, text=True, errors="replace",
-                              timeout=timeout, check=False)
+        done = subprocess.run(
+            argv, input=stdin, capture_output=True, text=True, errors="replace", timeout=timeout, check=False
+        )
     except subprocess.TimeoutExpired as error:
         raise TimedOutError(f"cannot {what}: {argv[0]} did not end within {timeout:g} s") from error
     except OSError as error:

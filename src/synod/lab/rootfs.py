@@ -23,16 +23,41 @@ from synod.lab.process import require_programs, run, wait_until
 
 CACHE: Final = Path("/var/cache/synod-lab")
 
-_SYSTEM = ("systemd", "systemd-sysv", "dbus", "dbus-broker", "iproute2", "iputils-ping", "procps", "python3",
-           "nftables")
-_DEPENDENCIES = ("python3-click", "python3-cryptography", "python3-dateutil", "python3-dbus-fast",
-                 "python3-h11", "python3-msgpack", "python3-pyroute2", "python3-pystemd", "python3-tabulate")
+_SYSTEM = (
+    "systemd",
+    "systemd-sysv",
+    "dbus",
+    "dbus-broker",
+    "iproute2",
+    "iputils-ping",
+    "procps",
+    "python3",
+    "nftables",
+)
+_DEPENDENCIES = (
+    "python3-click",
+    "python3-cryptography",
+    "python3-dateutil",
+    "python3-dbus-fast",
+    "python3-h11",
+    "python3-msgpack",
+    "python3-pyroute2",
+    "python3-pystemd",
+    "python3-tabulate",
+)
 """The dependencies of Synod's package. They are in the base, so that dpkg needs no network to install it."""
 
 # No periodic job may disturb a node, and no node may load modules into the host's kernel. On Debian 13, the
 # attempt to load modules would leave the node degraded.
-_MASKED = ("systemd-modules-load.service", "apt-daily.timer", "apt-daily-upgrade.timer",
-           "dpkg-db-backup.timer", "e2scrub_all.timer", "fstrim.timer", "man-db.timer")
+_MASKED = (
+    "systemd-modules-load.service",
+    "apt-daily.timer",
+    "apt-daily-upgrade.timer",
+    "dpkg-db-backup.timer",
+    "e2scrub_all.timer",
+    "fstrim.timer",
+    "man-db.timer",
+)
 
 _DISABLED = ("dbus-broker.service",)
 """Nodes use Debian's default message bus, dbus-daemon. A test may enable dbus-broker on a node."""
@@ -83,8 +108,11 @@ def package_files(deb: Path) -> tuple[Path, ...]:
     """
     if not deb.is_file():
         raise UsageError(f"'{deb}' is not a file; try: make deb")
-    depends = run(("dpkg-deb", "--field", str(deb.absolute()), "Depends"), what=f"read the package '{deb}'",
-                  timeout=_INSTALL_SEC)
+    depends = run(
+        ("dpkg-deb", "--field", str(deb.absolute()), "Depends"),
+        what=f"read the package '{deb}'",
+        timeout=_INSTALL_SEC,
+    )
     ours = re.findall(r"(\S*synod\S*) \(= (\S+)\)", depends)
     files = [deb.with_name(f"{name}_{version}_all.deb") for name, version in ours]
     for file in files:
@@ -93,8 +121,9 @@ def package_files(deb: Path) -> tuple[Path, ...]:
     return (*dict.fromkeys(needed for file in files for needed in package_files(file)), deb)
 
 
-def in_overlay(layers: Sequence[str], node: Path, argv: Sequence[str], *, what: str, timeout: float,
-               stdin: str = "") -> str:
+def in_overlay(
+    layers: Sequence[str], node: Path, argv: Sequence[str], *, what: str, timeout: float, stdin: str = ""
+) -> str:
     """Run a program with the overlay of ``layers`` as its working directory. Changes go to ``node``/upper.
 
     The mount exists only in the program's own mount namespace, so a crash leaves no mount behind.
@@ -102,8 +131,27 @@ def in_overlay(layers: Sequence[str], node: Path, argv: Sequence[str], *, what: 
     for name in ("upper", "work", "root"):
         (node / name).mkdir(parents=True, exist_ok=True)
     places = (":".join(layers), str(node / "upper"), str(node / "work"), str(node / "root"))
-    return run(("unshare", "--mount", "--pid", "--fork", "--kill-child", "--propagation", "private", "--",
-                "sh", "-c", _IN_OVERLAY, "sh", *places, *argv), what=what, timeout=timeout, stdin=stdin)
+    return run(
+        (
+            "unshare",
+            "--mount",
+            "--pid",
+            "--fork",
+            "--kill-child",
+            "--propagation",
+            "private",
+            "--",
+            "sh",
+            "-c",
+            _IN_OVERLAY,
+            "sh",
+            *places,
+            *argv,
+        ),
+        what=what,
+        timeout=timeout,
+        stdin=stdin,
+    )
 
 
 def _base(release: str, packages: Sequence[str]) -> Path:
@@ -117,11 +165,27 @@ def _base(release: str, packages: Sequence[str]) -> Path:
         if draft is not None:
             require_programs("mmdebstrap")
             options = (f"--aptopt={option}" for option in found.options)
-            mask, disable = (f'systemctl --root="$1" --quiet {verb} {" ".join(units)}'
-                             for verb, units in (("mask", _MASKED), ("disable", _DISABLED)))
-            run(("mmdebstrap", "--quiet", "--variant=minbase", f"--include={include}", *options,
-                 f"--customize-hook={mask}", f"--customize-hook={disable}", release, str(draft), "-"),
-                what=f"build the root file system of {release}", timeout=_BUILD_SEC, stdin=found.text)
+            mask, disable = (
+                f'systemctl --root="$1" --quiet {verb} {" ".join(units)}'
+                for verb, units in (("mask", _MASKED), ("disable", _DISABLED))
+            )
+            run(
+                (
+                    "mmdebstrap",
+                    "--quiet",
+                    "--variant=minbase",
+                    f"--include={include}",
+                    *options,
+                    f"--customize-hook={mask}",
+                    f"--customize-hook={disable}",
+                    release,
+                    str(draft),
+                    "-",
+                ),
+                what=f"build the root file system of {release}",
+                timeout=_BUILD_SEC,
+                stdin=found.text,
+            )
     return place
 
 
@@ -132,8 +196,13 @@ def _with_packages(base: Path, files: Sequence[Path]) -> Path:
             scratch = draft.with_suffix(".scratch")
             _discard(scratch)
             paths = (str(file.absolute()) for file in files)
-            in_overlay((str(base),), scratch, ("sh", "-c", _INSTALL, "sh", *paths),
-                       what=f"install {files[-1].name} in {base.name}", timeout=_INSTALL_SEC)
+            in_overlay(
+                (str(base),),
+                scratch,
+                ("sh", "-c", _INSTALL, "sh", *paths),
+                what=f"install {files[-1].name} in {base.name}",
+                timeout=_INSTALL_SEC,
+            )
             (scratch / "upper").rename(draft)
             _discard(scratch)
             _drop_layers_of(base)

@@ -29,8 +29,13 @@ def main(arguments: list[str]) -> int:
     while True:
         lab = state.load(name)
         with (machine.disk(lab, node) / "console.log").open("ab") as log:
-            status = subprocess.run(machine.boot_command(lab, node), stdin=subprocess.DEVNULL, stdout=log,
-                                    stderr=log, check=False).returncode
+            status = subprocess.run(
+                machine.boot_command(lab, node),
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                check=False,
+            ).returncode
             log.write(f"[lab] {node} ended with status {status}\n".encode())
         cgroup.destroy(f"{machine.group(name, node)}/machine")
         resets = [then for then in resets if then > time.monotonic() - RESETS_SEC]

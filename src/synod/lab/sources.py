@@ -39,11 +39,19 @@ class Sources:
 
 def load(release: str) -> Sources:
     """Read this machine's sources and adapt them to a release in RELEASES."""
-    files = sorted((*_APT.glob("sources.list"), *_APT.glob("sources.list.d/*.list"),
-                    *_APT.glob("sources.list.d/*.sources")))
+    files = sorted(
+        (
+            *_APT.glob("sources.list"),
+            *_APT.glob("sources.list.d/*.list"),
+            *_APT.glob("sources.list.d/*.sources"),
+        )
+    )
     host = platform.freedesktop_os_release().get("VERSION_CODENAME", "")
-    stanzas = [stanza for file in files
-               for stanza in parse(file.read_text(encoding="utf-8"), is_deb822=file.suffix == ".sources")]
+    stanzas = [
+        stanza
+        for file in files
+        for stanza in parse(file.read_text(encoding="utf-8"), is_deb822=file.suffix == ".sources")
+    ]
     dump = subprocess.run(("apt-config", "dump"), capture_output=True, text=True, check=True).stdout
     options = tuple(line for line in dump.splitlines() if _OPTION.match(line))
     return Sources(text=derive(stanzas, host, release), options=options)
@@ -93,6 +101,10 @@ def _existing(suites: list[str]) -> str:
 
 def _from_line(entry: re.Match[str]) -> dict[str, str]:
     options = dict(option.partition("=")[::2] for option in (entry["options"] or "").split())
-    fields = {"Types": "deb", "URIs": entry["uri"], "Suites": entry["suite"],
-              "Components": entry["components"]}
+    fields = {
+        "Types": "deb",
+        "URIs": entry["uri"],
+        "Suites": entry["suite"],
+        "Components": entry["components"],
+    }
     return {**fields, "Signed-By": options["signed-by"]} if "signed-by" in options else fields

@@ -68,8 +68,10 @@ def namespace_file(lab: str, port: str) -> str:
 def check_name(name: str) -> str:
     """Return ``name`` if it can be part of namespace, cgroup and file names; else raise UsageError."""
     if _NAME.fullmatch(name) is None:
-        raise UsageError(f"invalid lab name '{name}'; use at most 16 lower-case letters and digits, "
-                         "beginning with a letter")
+        raise UsageError(
+            f"invalid lab name '{name}'; use at most 16 lower-case letters and digits, "
+            "beginning with a letter"
+        )
     return name
 
 

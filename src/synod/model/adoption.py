@@ -118,9 +118,10 @@ def candidates(row: Row, nodes: Nodes) -> dict[NodeName, str]:
 def _online_digests(row: Row, nodes: Nodes) -> list[str]:
     """List the distinct digests that online nodes report, other than witnesses."""
     return [
-        text for text, names in row.reports.groups.items()
+        text
+        for text, names in row.reports.groups.items()
         if any(nodes[name].state is NodeState.ONLINE and nodes[name].is_worker for name in names)
-    ]  # fmt: skip
+    ]
 
 
 def readopt(row: Row, nodes: Nodes, specs: SpecIndex, edges: Edges, index: int) -> bool:

@@ -54,10 +54,13 @@ def note_failure(
         if spec is not None and spec.retries_after_expiry and row.has_been_up:
             return
     row.failure = Failure(
-        node=release.node, ending=release.ending, reason=release.reason, was_skipped=release.was_skipped,
+        node=release.node,
+        ending=release.ending,
+        reason=release.reason,
+        was_skipped=release.was_skipped,
         is_done=release.ending is StopReason.FINISHED and (release.has_worked or release.was_skipped),
         is_failed_oneshot=release.is_failed_oneshot,
-    )  # fmt: skip
+    )
 
 
 def ask_again(

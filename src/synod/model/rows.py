@@ -148,12 +148,20 @@ class Row:
     def copy(self) -> "Row":
         """Return a copy that shares no mutable part with this row."""
         return replace(
-            self, reports=self.reports.copy(), grants=dict(self.grants), fail_counts=dict(self.fail_counts),
-            homes=dict(self.homes), observed=self.observed.copy(), found=dict(self.found),
-            stopped_with=dict(self.stopped_with), lacks=dict(self.lacks),
+            self,
+            reports=self.reports.copy(),
+            grants=dict(self.grants),
+            fail_counts=dict(self.fail_counts),
+            homes=dict(self.homes),
+            observed=self.observed.copy(),
+            found=dict(self.found),
+            stopped_with=dict(self.stopped_with),
+            lacks=dict(self.lacks),
             oneshot_results=dict(self.oneshot_results),
-            stopping=dict(self.stopping), start_locks=dict(self.start_locks), errors=dict(self.errors),
-        )  # fmt: skip
+            stopping=dict(self.stopping),
+            start_locks=dict(self.start_locks),
+            errors=dict(self.errors),
+        )
 
     @property
     def is_per_node(self) -> bool:
@@ -265,9 +273,7 @@ class Row:
             self.homes.pop(grant.instance, None)
         if self.is_left_alone and self.is_wanted and not is_replaced:
             is_managed = self.spec is not None and self.spec.is_managed
-            self.failure = Failure(
-                node=grant.node, ending=ending, reason=reason, ends_with_pause=is_managed
-            )
+            self.failure = Failure(node=grant.node, ending=ending, reason=reason, ends_with_pause=is_managed)
 
     def grant(self, order: NewGrant, index: int) -> None:
         """Grant an instance to a node. A pre-existing instance also sets the desired state to started."""
@@ -422,9 +428,11 @@ class NodeRow:
         if former is None:
             return self
         return replace(
-            self, attributes=dict(former.attributes), is_drained=former.is_drained,
+            self,
+            attributes=dict(former.attributes),
+            is_drained=former.is_drained,
             assigned_role=former.assigned_role if self.role is former.role else None,
-        )  # fmt: skip
+        )
 
     def set_address(self, address: str, serial: int) -> str:
         """Record a change of the address. Return the reason for a refusal, or ""."""
@@ -437,9 +445,11 @@ class NodeRow:
     def devices(self) -> ReportDevices:
         """The last report of this node's fence devices."""
         return ReportDevices(
-            node=self.name, targets=self.fences, auxiliary=self.auxiliary_fences,
+            node=self.name,
+            targets=self.fences,
+            auxiliary=self.auxiliary_fences,
             timeout_usec=self.fence_timeout_usec,
-        )  # fmt: skip
+        )
 
     def apply_devices(self, command: ReportDevices) -> None:
         """Record the fence devices that the node reports."""

@@ -57,10 +57,25 @@ FORMAT: Final = 1
 """The version of the format. Raise it for any change that an older program would misread."""
 
 _FACTS: Final = (
-    "cluster", "cluster_id", "applied", "revision", "rotation", "tokens", "successor", "tickets",
-    "is_paused", "properties", "level", "poweroff", "files", "pause_index", "mesh", "mesh_index",
-    "applications", "sites",
-)  # fmt: skip
+    "cluster",
+    "cluster_id",
+    "applied",
+    "revision",
+    "rotation",
+    "tokens",
+    "successor",
+    "tickets",
+    "is_paused",
+    "properties",
+    "level",
+    "poweroff",
+    "files",
+    "pause_index",
+    "mesh",
+    "mesh_index",
+    "applications",
+    "sites",
+)
 """The fields of the state other than its rows, nodes and alarms."""
 
 _FIELDS: Final[dict[type, tuple[str, ...]]] = {
@@ -239,9 +254,12 @@ def _node_in(values: Any) -> NodeRow:
     named = dict(zip(_FIELDS[NodeRow], values, strict=False))
     assigned = named.get("assigned_role")
     return _make(
-        NodeRow, values, role=RequestedRole(named["role"]), state=NodeState(named["state"]),
+        NodeRow,
+        values,
+        role=RequestedRole(named["role"]),
+        state=NodeState(named["state"]),
         assigned_role=None if assigned is None else RequestedRole(assigned),
-    )  # fmt: skip
+    )
 
 
 def _spec_in(values: Any) -> UnitSpec:

@@ -39,17 +39,36 @@ NAMES_MAX: Final = 1024
 """The maximum length of a list. A longer list is a mistake, and would be copied to every node."""
 
 UNIT_LISTS: Final = (
-    "after", "before", "requires", "wants", "binds_to", "colocate_with", "separate_from", "requisite",
-    "part_of", "upholds", "conflicts", "propagates_stop_to", "stop_propagated_from", "on_failure",
-    "on_success", "propagates_reload_to", "reload_propagated_from", "requires_any", "after_any",
+    "after",
+    "before",
+    "requires",
+    "wants",
+    "binds_to",
+    "colocate_with",
+    "separate_from",
+    "requisite",
+    "part_of",
+    "upholds",
+    "conflicts",
+    "propagates_stop_to",
+    "stop_propagated_from",
+    "on_failure",
+    "on_success",
+    "propagates_reload_to",
+    "reload_propagated_from",
+    "requires_any",
+    "after_any",
     "serialize",
-)  # fmt: skip
+)
 """The fields that list units."""
 NODE_LISTS: Final = ("nodes", "avoid_nodes")
 """The fields that list nodes."""
 SPANS: Final = (
-    "dependency_timeout_usec", "failure_expire_usec", "health_interval_usec", "health_timeout_usec",
-)  # fmt: skip
+    "dependency_timeout_usec",
+    "failure_expire_usec",
+    "health_interval_usec",
+    "health_timeout_usec",
+)
 """The fields that hold a positive time span."""
 AFFINITY_FIELDS: Final = ("prefer_with", "prefer_apart")
 """The fields that list units with scores."""

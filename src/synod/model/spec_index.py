@@ -18,8 +18,15 @@ from synod.model.spec import AFFINITY_FIELDS, UNIT_LISTS, UnitSpec, digest
 PIECE_UNITS: Final = 100
 """The number of units in a piece of a report. Units that must be reported with them may exceed it."""
 _ONE_WAY: Final = (
-    "after", "after_any", "requires", "requires_any", "requisite", "wants", "binds_to", "part_of",
-)  # fmt: skip
+    "after",
+    "after_any",
+    "requires",
+    "requires_any",
+    "requisite",
+    "wants",
+    "binds_to",
+    "part_of",
+)
 """The lists that do not affect the start of the units that they name."""
 
 

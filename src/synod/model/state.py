@@ -102,9 +102,16 @@ from synod.model.transaction import Transaction, is_needed
 _MOVING = "the cluster's log is being migrated; try again in a moment"
 _TableCommand = ApplicationCommand | InhibitorCommand | SiteCommand | ResourceCommand
 _NoInputOfPlans = (
-    Observe | Alarm | AddToken | RevokeToken | NoOp | ApplicationCommand | InhibitorCommand | PushCommand
+    Observe
+    | Alarm
+    | AddToken
+    | RevokeToken
+    | NoOp
+    | ApplicationCommand
+    | InhibitorCommand
+    | PushCommand
     | RecordRequest
-)  # fmt: skip
+)
 
 
 def _change_of(unit: UnitName, refusal: str) -> Change:
@@ -176,9 +183,17 @@ class ClusterState:
         """Return why a command names something that the state lacks, or contradicts itself; else ""."""
         match command:
             case (
-                SetNode() | DrainNode() | SetAttribute() | RemoveNode() | ReportDevices() | ReportSpecs()
-                | Observe() | SetAddress() | ConfirmPause() | SetRole()
-            ) if command.node not in self.nodes:  # fmt: skip
+                SetNode()
+                | DrainNode()
+                | SetAttribute()
+                | RemoveNode()
+                | ReportDevices()
+                | ReportSpecs()
+                | Observe()
+                | SetAddress()
+                | ConfirmPause()
+                | SetRole()
+            ) if command.node not in self.nodes:
                 return f"'{command.node}' is not a node of this cluster"
             case SetNode():
                 return self._level_refusal(command)
@@ -321,9 +336,13 @@ class ClusterState:
         self.files.forget(command.node)
         role = joining.use_token(self.tokens, command)
         self.nodes[command.node] = NodeRow(
-            name=command.node, address=command.address, port=command.port,
-            fingerprint=command.fingerprint, role=role, level=command.level,
-        ).succeeding(self.nodes.get(command.node))  # fmt: skip
+            name=command.node,
+            address=command.address,
+            port=command.port,
+            fingerprint=command.fingerprint,
+            role=role,
+            level=command.level,
+        ).succeeding(self.nodes.get(command.node))
         return Change(nodes=(command.node,))
 
     def _set_node(self, command: SetNode, index: int) -> Change:

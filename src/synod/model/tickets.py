@@ -87,9 +87,12 @@ def holders(tickets: Tickets) -> dict[str, tuple[str, int]]:
 
 
 def apply_shared_ticket(
-    tickets: Tickets, rows: Mapping[UnitName, Row], nodes: Mapping[NodeName, NodeRow],
-    command: MirrorTicket | UseTicket | DeclineTicket, index: int,
-) -> Change:  # fmt: skip
+    tickets: Tickets,
+    rows: Mapping[UnitName, Row],
+    nodes: Mapping[NodeName, NodeRow],
+    command: MirrorTicket | UseTicket | DeclineTicket,
+    index: int,
+) -> Change:
     """Apply a command about a shared ticket."""
     name, known = command.ticket, tickets.get(command.ticket, Ticket())
     if isinstance(command, UseTicket):
@@ -115,9 +118,15 @@ def _mirrored(known: Ticket, command: MirrorTicket) -> Ticket:
     if command.is_deleted:
         return Ticket(since_usec=known.since_usec)
     return replace(
-        known, is_shared=True, holder=command.holder, tenure=command.tenure, expiry_usec=command.expiry_usec,
-        is_granted=command.is_granted, is_standby=command.is_standby, was_shared=False,
-    )  # fmt: skip
+        known,
+        is_shared=True,
+        holder=command.holder,
+        tenure=command.tenure,
+        expiry_usec=command.expiry_usec,
+        is_granted=command.is_granted,
+        is_standby=command.is_standby,
+        was_shared=False,
+    )
 
 
 def _use(tickets: Tickets, node: NodeRow | None, command: UseTicket) -> str:

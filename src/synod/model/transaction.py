@@ -55,9 +55,13 @@ def may_run(row: Row) -> bool:
 
 
 def propagate_stop(
-    rows: Rows, edges: Edges, units: Iterable[UnitName], passes: Callable[[Row], bool], *,
+    rows: Rows,
+    edges: Edges,
+    units: Iterable[UnitName],
+    passes: Callable[[Row], bool],
+    *,
     is_choosy: bool = True,
-) -> Iterator[Row]:  # fmt: skip
+) -> Iterator[Row]:
     """Yield the rows of ``units``, and of the units that stop with them, directly or indirectly.
 
     The walk enters only rows for which ``passes`` is true. If ``is_choosy`` is false, it also includes units

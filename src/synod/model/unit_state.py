@@ -25,9 +25,14 @@ DRAIN: Final = UnitName("synod-drain.service")
 
 _UNCLEAR: Final = "unknown"
 _TEMPLATES: Final = (
-    "synod-hold@", "synod-mirror@", "synod-bound@", "synod-gate@", "synod-await@", "synod-pending@",
+    "synod-hold@",
+    "synod-mirror@",
+    "synod-bound@",
+    "synod-gate@",
+    "synod-await@",
+    "synod-pending@",
     "synod-ticket@",
-)  # fmt: skip
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -49,9 +49,15 @@ _CURVE: Final = ec.SECP256R1()
 _PUSH_CONTEXT: Final = b"synod push 1\0"
 """Precedes a signed push, so that its signature is valid for nothing else that the authority signs."""
 _UNREADABLE: Final = (
-    ValueError, TypeError, KeyError, UnsupportedAlgorithm, x509.InvalidVersion, x509.DuplicateExtension,
-    x509.UnsupportedGeneralNameType, InternalError,
-)  # fmt: skip
+    ValueError,
+    TypeError,
+    KeyError,
+    UnsupportedAlgorithm,
+    x509.InvalidVersion,
+    x509.DuplicateExtension,
+    x509.UnsupportedGeneralNameType,
+    InternalError,
+)
 """The exceptions that the library raises for malformed data. It parses most fields only on access."""
 
 _ExtensionT = TypeVar("_ExtensionT", bound=x509.ExtensionType)
@@ -362,10 +368,16 @@ def _builder(
 
 def _key_usage(*, is_authority: bool) -> x509.KeyUsage:
     return x509.KeyUsage(
-        digital_signature=not is_authority, key_cert_sign=is_authority, crl_sign=is_authority,
-        content_commitment=False, key_encipherment=False, data_encipherment=False, key_agreement=False,
-        encipher_only=False, decipher_only=False,
-    )  # fmt: skip
+        digital_signature=not is_authority,
+        key_cert_sign=is_authority,
+        crl_sign=is_authority,
+        content_commitment=False,
+        key_encipherment=False,
+        data_encipherment=False,
+        key_agreement=False,
+        encipher_only=False,
+        decipher_only=False,
+    )
 
 
 def _general_name(address: str) -> x509.GeneralName:

@@ -167,11 +167,18 @@ _HINT: Final = "; check the address, that the port is open, and that a member's 
 _REASONS: Final[dict[int, type[SynodError]]] = {
     kind.exit_status: kind
     for kind in (
-        errors.SynodError, errors.UsageError, errors.NotPermittedError, errors.NoSuchObjectError,
-        errors.NotConfiguredError, errors.NotQuorateError, errors.UnsatisfiableError, errors.RefusedError,
-        errors.IndefiniteError, errors.TimedOutError,
+        errors.SynodError,
+        errors.UsageError,
+        errors.NotPermittedError,
+        errors.NoSuchObjectError,
+        errors.NotConfiguredError,
+        errors.NotQuorateError,
+        errors.UnsatisfiableError,
+        errors.RefusedError,
+        errors.IndefiniteError,
+        errors.TimedOutError,
     )
-}  # fmt: skip
+}
 
 
 def error_of(exit_status: int, text: str) -> SynodError:

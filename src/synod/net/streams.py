@@ -336,9 +336,11 @@ class StreamPool:
             return
         for link in range(len(self.hosts_of(peer))):
             dialer = Dialer(
-                partial(self._dial, peer, address, link, purpose), partial(self._is_connected, peer, link),
-                self.settings, knocks=purpose is Purpose.KNOCK,
-            )  # fmt: skip
+                partial(self._dial, peer, address, link, purpose),
+                partial(self._is_connected, peer, link),
+                self.settings,
+                knocks=purpose is Purpose.KNOCK,
+            )
             self._dialers.setdefault(peer, []).append(dialer)
             if purpose is Purpose.PARENT:
                 dialer.redial_fast()

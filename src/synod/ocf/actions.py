@@ -59,10 +59,13 @@ class Actions:
             "OCF_RESKEY_CRM_meta_interval": str(run.interval_usec // USEC_PER_MSEC),
         }
         self._pid = os.posix_spawn(
-            self._saved.program, [self._saved.program, run.action], environment, setsid=True,
+            self._saved.program,
+            [self._saved.program, run.action],
+            environment,
+            setsid=True,
             file_actions=[(os.POSIX_SPAWN_DUP2, self._writer, target) for target in (1, 2)],
             setsigdef=(signal.SIGPIPE, signal.SIGXFSZ),  # Python ignores them
-        )  # fmt: skip
+        )
         self.pidfd = os.pidfd_open(self._pid)
 
     def finish(self) -> Finished:

@@ -62,14 +62,18 @@ def read_processes() -> dict[int, Process]:
         with suppress(OSError):
             head, _, tail = (directory / "stat").read_text(errors="replace").rpartition(")")
             state, parent, *fields = tail.split()
-            variable = re.search(rb"(?:^|\0)OCF_RESOURCE_INSTANCE=([^\0:]*)",
-                                 (directory / "environ").read_bytes())  # fmt: skip
+            variable = re.search(
+                rb"(?:^|\0)OCF_RESOURCE_INSTANCE=([^\0:]*)", (directory / "environ").read_bytes()
+            )
             if state != "Z":
                 found[int(directory.name)] = Process(
-                    pid=int(directory.name), parent=int(parent), name=head.partition("(")[2],
-                    identity=f"{directory.name}@{fields[17]}", group=_group_of(directory),
+                    pid=int(directory.name),
+                    parent=int(parent),
+                    name=head.partition("(")[2],
+                    identity=f"{directory.name}@{fields[17]}",
+                    group=_group_of(directory),
                     resource=os.fsdecode(variable[1]) if variable else "",
-                )  # fmt: skip
+                )
     return found
 
 

@@ -138,9 +138,14 @@ class Lifecycle:
     """A base.machine.Machine. Each RELOAD, PROMOTE and DEMOTE gets a Reply, unless Exit comes first."""
 
     def __init__(
-        self, timing: Timing, *, is_managed: bool, node: str = "", is_promotable: bool = False,
+        self,
+        timing: Timing,
+        *,
+        is_managed: bool,
+        node: str = "",
+        is_promotable: bool = False,
         notifies: bool = False,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``is_managed`` says that a cluster reacts to a failed monitor; otherwise the machine stops."""
         self.state = State.NEW
         self.deadline: Usec | None = None
@@ -365,9 +370,11 @@ class Lifecycle:
     def _operate(self) -> None:
         operation, timing = self._plan[0], self._timing
         timeout = {
-            Operation.START: timing.start_usec, Operation.PROMOTE: timing.promote_usec,
-            Operation.DEMOTE: timing.demote_usec, Operation.STOP: timing.stop_usec,
-        }[operation]  # fmt: skip
+            Operation.START: timing.start_usec,
+            Operation.PROMOTE: timing.promote_usec,
+            Operation.DEMOTE: timing.demote_usec,
+            Operation.STOP: timing.stop_usec,
+        }[operation]
         if operation is Operation.PROMOTE:
             self._should_be_promoted = True
             self._peers.set_role(Role.PROMOTED)

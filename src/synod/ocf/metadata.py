@@ -72,9 +72,14 @@ class MetadataCheck:
 
 def _output(argv: list[str], environment: dict[str, str]) -> str:
     with subprocess.Popen(
-        argv, env=environment | {"PATH": _PATH}, cwd="/", start_new_session=True,
-        stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL,
-    ) as child:  # fmt: skip
+        argv,
+        env=environment | {"PATH": _PATH},
+        cwd="/",
+        start_new_session=True,
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.DEVNULL,
+    ) as child:
         try:
             return child.communicate(timeout=METADATA_SEC)[0].decode(errors="replace")
         except subprocess.TimeoutExpired:

@@ -54,9 +54,16 @@ class Peers:
             stopping=known.stopping if operation is Operation.PROMOTE else (),
         )
         self.report = replace(self.report, is_restarting=is_restarting)
-        self._send(Notification(
-            node=me, serial=0, operation=operation, is_post=False, members=members, is_recovery=is_recovery
-        ))  # fmt: skip
+        self._send(
+            Notification(
+                node=me,
+                serial=0,
+                operation=operation,
+                is_post=False,
+                members=members,
+                is_recovery=is_recovery,
+            )
+        )
 
     def announce_success(self) -> None:
         """Announce that the operation has succeeded."""

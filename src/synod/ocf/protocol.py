@@ -20,10 +20,19 @@ DEGRADED_PROMOTED: Final = 191
 REFUSALS: Final = range(2, NOT_RUNNING)
 """The exit codes of a resource agent that cannot work with these parameters, or on this node."""
 MEANINGS: Final = {
-    0: "running", 1: "error", 2: "invalid parameter", 3: "not implemented", 4: "insufficient privileges",
-    5: "not installed", 6: "not configured", 7: "not running", 8: "promoted", 9: "promoted and failed",
-    190: "degraded", 191: "promoted and degraded",
-}  # fmt: skip
+    0: "running",
+    1: "error",
+    2: "invalid parameter",
+    3: "not implemented",
+    4: "insufficient privileges",
+    5: "not installed",
+    6: "not configured",
+    7: "not running",
+    8: "promoted",
+    9: "promoted and failed",
+    190: "degraded",
+    191: "promoted and degraded",
+}
 
 
 class Request(Enum):

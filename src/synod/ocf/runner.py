@@ -88,9 +88,12 @@ class Runner:
         self._paths = paths
         self._terminated: int | None = terminated
         self._machine = Lifecycle(
-            saved.timing, is_managed=(paths.configuration / "member").exists(), node=saved.node,
-            is_promotable=saved.is_promotable, notifies=saved.notifies,
-        )  # fmt: skip
+            saved.timing,
+            is_managed=(paths.configuration / "member").exists(),
+            node=saved.node,
+            is_promotable=saved.is_promotable,
+            notifies=saved.notifies,
+        )
         self._agent = AgentLink(paths.agent_socket, unit)
         self._actions = Actions(saved)
         self._listener = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)

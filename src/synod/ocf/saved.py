@@ -79,10 +79,15 @@ def configure(unit: str, paths: Paths, inherited: Mapping[str, str]) -> Saved:
     environment |= api_environment(resource.agent, split_name(unit).instance or "", paths)
     environment |= {f"OCF_RESKEY_{name}": value for name, value in values.items()}
     return Saved(
-        agent=resource.agent, program=str(program_of(resource.agent, paths)), environment=environment,
-        secrets=list(secrets.values()), timing=resource.timing, node=node,
-        is_promotable=resource.is_promotable, notifies=resource.notifies,
-    )  # fmt: skip
+        agent=resource.agent,
+        program=str(program_of(resource.agent, paths)),
+        environment=environment,
+        secrets=list(secrets.values()),
+        timing=resource.timing,
+        node=node,
+        is_promotable=resource.is_promotable,
+        notifies=resource.notifies,
+    )
 
 
 def _node_name(paths: Paths) -> str:

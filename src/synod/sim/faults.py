@@ -315,14 +315,19 @@ def _ask_for_lock(world: World, machine: Machine, fault: Fault) -> None:
     """Start a program that takes a lock. Some ignore its loss, and some cannot even be killed."""
     rng = Rng("lock", fault.amount)
     request = LockRequest(
-        id=0, name=rng.pick(("x", "x", "y", "z")), is_shared=rng.chance(0.3), is_advisory=rng.chance(0.2),
+        id=0,
+        name=rng.pick(("x", "x", "y", "z")),
+        is_shared=rng.chance(0.3),
+        is_advisory=rng.chance(0.2),
         may_wait=rng.chance(0.8),
-    )  # fmt: skip
+    )
     if machine.agent is not None:
         machine.locks.ask(
-            request, hold_usec=rng.pick((1, 100, 1000, 3000, 15_000)) * USEC_PER_MSEC,
-            reaction_usec=rng.pick((0, 500 * USEC_PER_MSEC, None)), is_killable=rng.chance(0.7),
-        )  # fmt: skip
+            request,
+            hold_usec=rng.pick((1, 100, 1000, 3000, 15_000)) * USEC_PER_MSEC,
+            reaction_usec=rng.pick((0, 500 * USEC_PER_MSEC, None)),
+            is_killable=rng.chance(0.7),
+        )
 
 
 def _set_ticket(world: World, machine: Machine, fault: Fault) -> None:

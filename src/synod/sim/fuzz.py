@@ -66,8 +66,9 @@ def _with_choices(rng: Rng, specs: list[UnitSpec], names: tuple[NodeName, ...]) 
         on_node = Condition(attribute=NAME, operator=Operator.EQUAL, value=rng.pick(names))
         shares = tuple(
             rng.pick((Share(unit=one.unit, count=2), Share(unit=one.unit, where=(on_node,))))
-            for one in several if rng.chance(0.5)
-        )  # fmt: skip
+            for one in several
+            if rng.chance(0.5)
+        )
         changed = replace(
             spec,
             serialize=tuple(name for name in earlier if rng.chance(0.4)),
@@ -243,9 +244,17 @@ _WEIGHTED_NAMES: Final = tuple(name for name, weight in _WEIGHTS.items() for _ i
 
 
 _RARE_DEPENDENCIES: Final = (
-    "requisite", "part_of", "part_of", "upholds", "conflicts", "propagates_stop_to", "stop_propagated_from",
-    "on_failure", "on_success", "reload_propagated_from",
-)  # fmt: skip
+    "requisite",
+    "part_of",
+    "part_of",
+    "upholds",
+    "conflicts",
+    "propagates_stop_to",
+    "stop_propagated_from",
+    "on_failure",
+    "on_success",
+    "reload_propagated_from",
+)
 
 
 _REACTIONS: Final = (*(Reaction.RECOVER for _ in range(8)), *Reaction)

@@ -175,12 +175,20 @@ class World:
         for call in [self.synodctl(by, KeepToken(token=one, secret_hash=secret)) for one in tokens.values()]:
             self.wait(call)
         calls = {
-            name: self.synodctl(by, Admit(
-                token=token, secret_hash=secret, node=name, address=name, port=PORT,
-                fingerprint=f"cert-{name}", role=role,
-            ))
+            name: self.synodctl(
+                by,
+                Admit(
+                    token=token,
+                    secret_hash=secret,
+                    node=name,
+                    address=name,
+                    port=PORT,
+                    fingerprint=f"cert-{name}",
+                    role=role,
+                ),
+            )
             for name, token in tokens.items()
-        }  # fmt: skip
+        }
         admitted = [self[name] for name, call in calls.items() if self.wait(call).status == 0]
         self.network.roles |= {machine.name: role for machine in admitted}
         for machine in admitted:

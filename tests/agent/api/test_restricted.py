@@ -32,8 +32,23 @@ async def path(tmp_path: Path) -> AsyncIterator[Path]:
     await server.stop()
 
 
-@pytest.mark.parametrize("method", ["token", "list-tokens", "set-files", "files", "state", "backup", "leave",
-                                    "recover", "confirm-off", "fence", "adopt", "poweroff"])
+@pytest.mark.parametrize(
+    "method",
+    [
+        "token",
+        "list-tokens",
+        "set-files",
+        "files",
+        "state",
+        "backup",
+        "leave",
+        "recover",
+        "confirm-off",
+        "fence",
+        "adopt",
+        "poweroff",
+    ],
+)
 async def test_the_methods_of_root_are_refused(path: Path, method: str) -> None:
     with pytest.raises(NotPermittedError):
         await AgentSocket(path).ask(method, {})

@@ -28,19 +28,28 @@ def report(log, node, role=Role.UNPROMOTED):
     return log.add(ReportInstance(node=node, boot=node, resource="db", report=Report(role=role))).refusal
 
 
-@pytest.mark.parametrize(("write", "read", "output"), [
-    ("crm_attribute -p db -v -INFINITY", "crm_attribute -l reboot -N a -n master-db -G -q", "-INFINITY"),
-    ("crm_attribute -p -N b -v INFINITY", "crm_master -N b -l reboot -G --quiet", "1000000"),
-    ("crm_master --quiet --update 5", "crm_master --get-value", "scope=nodes name=master-db value=5"),
-    ("crm_master -v 5", "crm_master -l reboot -Q -G", 105),
-    ("crm_attribute -l forever -N b -n db-s -v 'STREAMING|SYNC'", "crm_attribute -N b -n db-s -q",
-     "STREAMING|SYNC"),
-    ("crm_attribute --type crm_config --name I -s set -v b -q", "crm_attribute -n I --query -q", "b"),
-    ("attrd_updater --private --lifetime reboot --name n --update 'a b'", "attrd_updater -n n -Q",
-     'name="n" host="a" value="a b"'),
-    ("attrd_updater -n '#health-cpu' -B red -d 5s", "crm_attribute -t status -n health-cpu -q", "red"),
-    ("attrd_updater -D -n n", "attrd_updater -n n -Q", 78),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("write", "read", "output"),
+    [
+        ("crm_attribute -p db -v -INFINITY", "crm_attribute -l reboot -N a -n master-db -G -q", "-INFINITY"),
+        ("crm_attribute -p -N b -v INFINITY", "crm_master -N b -l reboot -G --quiet", "1000000"),
+        ("crm_master --quiet --update 5", "crm_master --get-value", "scope=nodes name=master-db value=5"),
+        ("crm_master -v 5", "crm_master -l reboot -Q -G", 105),
+        (
+            "crm_attribute -l forever -N b -n db-s -v 'STREAMING|SYNC'",
+            "crm_attribute -N b -n db-s -q",
+            "STREAMING|SYNC",
+        ),
+        ("crm_attribute --type crm_config --name I -s set -v b -q", "crm_attribute -n I --query -q", "b"),
+        (
+            "attrd_updater --private --lifetime reboot --name n --update 'a b'",
+            "attrd_updater -n n -Q",
+            'name="n" host="a" value="a b"',
+        ),
+        ("attrd_updater -n '#health-cpu' -B red -d 5s", "crm_attribute -t status -n health-cpu -q", "red"),
+        ("attrd_updater -D -n n", "attrd_updater -n n -Q", 78),
+    ],
+)
 def test_a_write_is_read_back_and_not_repeated(write, read, output):
     log = clone_log()
     assert call(log, write) == ""

@@ -47,26 +47,33 @@ def test_the_best_time_wins_in_any_order(tmp_path: Path) -> None:
 def quorum_loss(path: Path, committed_sec: int) -> Store:
     """Two nodes lose the quorum at entry 5. The election is at 40 s, and the stop of db follows it."""
     events = [
-        (10, 5, "a", "quorum-lost", ""), (11, 5, "b", "quorum-lost", ""), (40, 6, "a", "leader-changed", ""),
-        (committed_sec, 6, "", "node-lost", ""), (41, 7, "", "unit-stopped", "db"),
-        (42, 8, "", "unit-started", "db"), (500, 9, "", "unit-stopped", "web"),
-    ]  # fmt: skip
+        (10, 5, "a", "quorum-lost", ""),
+        (11, 5, "b", "quorum-lost", ""),
+        (40, 6, "a", "leader-changed", ""),
+        (committed_sec, 6, "", "node-lost", ""),
+        (41, 7, "", "unit-stopped", "db"),
+        (42, 8, "", "unit-started", "db"),
+        (500, 9, "", "unit-stopped", "web"),
+    ]
     store = Store(path)
     for seconds, entry, observer, kind, unit in events:
         store.add([replace(record(entry, seconds * SEC, observer=observer, unit=unit), kind=kind)], [], 0)
     return store
 
 
-@pytest.mark.parametrize(("query", "has_late_stop"), [
-    (Query(), True),
-    (Query(name="db", lines=2), True),
-    (Query(since=41 * SEC, lines=1), True),
-    (Query(name="db", lines=1), False),
-    (Query(name="web"), False),
-    (Query(since=42 * SEC), False),
-    (Query(since=20 * SEC, before=(30 * SEC, 0, 0)), True),
-    (Query(before=(9 * SEC, 0, 0)), False),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("query", "has_late_stop"),
+    [
+        (Query(), True),
+        (Query(name="db", lines=2), True),
+        (Query(since=41 * SEC, lines=1), True),
+        (Query(name="db", lines=1), False),
+        (Query(name="web"), False),
+        (Query(since=42 * SEC), False),
+        (Query(since=20 * SEC, before=(30 * SEC, 0, 0)), True),
+        (Query(before=(9 * SEC, 0, 0)), False),
+    ],
+)
 def test_an_outage_is_reported_with_its_stops(tmp_path: Path, query: Query, has_late_stop: bool) -> None:
     assert quorum_loss(tmp_path / "a", 40).find(query).outages == [(10 * SEC, 40 * SEC)] * has_late_stop
 

@@ -56,9 +56,14 @@ class Bench:
         self.members: dict[NodeName, bool] = {}
         journal = Journal(self.root / "journal")
         self.fencer = Fencer(
-            ME, lambda: self.members, self.told.append, journal, self.root,
-            recheck_sec=0, absence_sec=absence_sec,
-        )  # fmt: skip
+            ME,
+            lambda: self.members,
+            self.told.append,
+            journal,
+            self.root,
+            recheck_sec=0,
+            absence_sec=absence_sec,
+        )
 
     async def look(self, members: dict[NodeName, bool]) -> None:
         if self.daemon.process.poll() is None:

@@ -41,8 +41,16 @@ except ConfigError as error:
 @contextlib.contextmanager
 def activated(path: Path, *sockets: Path, options: tuple[str, ...] = ()) -> Iterator[subprocess.Popen[str]]:
     """Listen on the sockets; the first connection starts a server whose own socket is ``path``."""
-    argv = ("systemd-socket-activate", *options, *(f"--listen={each}" for each in sockets),
-            f"--setenv=PYTHONPATH={os.pathsep.join(sys.path)}", sys.executable, "-Bc", SERVER, str(path))
+    argv = (
+        "systemd-socket-activate",
+        *options,
+        *(f"--listen={each}" for each in sockets),
+        f"--setenv=PYTHONPATH={os.pathsep.join(sys.path)}",
+        sys.executable,
+        "-Bc",
+        SERVER,
+        str(path),
+    )
     with subprocess.Popen(argv, stderr=subprocess.PIPE, text=True) as process:
         try:
             assert process.stderr is not None

@@ -62,7 +62,12 @@ async def read(unit: UnitName) -> LocalUnit:
 async def test_what_the_log_says_during_a_reading_asks_for_no_other(monkeypatch: pytest.MonkeyPatch) -> None:
     generated, events = Generated(), list[Event]()
     home = unit_monitor.UnitMonitor(
-        Bus(), generated, None, None, events.append, {}  # type: ignore[arg-type]
+        Bus(),
+        generated,
+        None,
+        None,
+        events.append,
+        {},  # type: ignore[arg-type]
     )
     generated.home = home
     monkeypatch.setattr(home.jobs, "read", read)
@@ -81,7 +86,12 @@ async def test_what_the_log_says_during_a_reading_asks_for_no_other(monkeypatch:
 async def test_of_all_new_jobs_the_node_hears_those_of_gates() -> None:
     events = list[Event]()
     home = unit_monitor.UnitMonitor(
-        Bus(), Generated(), None, None, events.append, {}  # type: ignore[arg-type]
+        Bus(),
+        Generated(),
+        None,
+        None,
+        events.append,
+        {},  # type: ignore[arg-type]
     )
     for unit in (DB, "synod-gate@db.service.service", "synod-hold@db.service.service"):
         home.on_job_new(UnitName(unit))
@@ -93,7 +103,12 @@ async def test_only_drop_ins_that_had_a_copy_are_reported_as_restored() -> None:
     journal = SimpleNamespace(send=lambda text, **_: texts.append(text))
     generated = Generated(restored=("web.service",), ungated=("new.service",))
     home = unit_monitor.UnitMonitor(
-        Bus(), generated, None, journal, lambda _: None, {}  # type: ignore[arg-type]
+        Bus(),
+        generated,
+        None,
+        journal,
+        lambda _: None,
+        {},  # type: ignore[arg-type]
     )
     generated.home = home
     home.jobs.read = read  # type: ignore[method-assign]

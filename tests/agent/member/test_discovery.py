@@ -29,11 +29,19 @@ REPORT = Report(generation=7, is_quorate=False)
 @pytest.mark.parametrize(
     ("voters", "answering", "may_change"),
     [
-        ("a", "", True), ("b", "", False), ("b", "b", True), ("ab", "", False), ("ab", "b", True),
-        ("abc", "bs", False), ("abc", "bc", True), ("bcd", "b", False), ("bcd", "bc", True),
-        ("abcde", "bc", False), ("abcde", "bcd", True),
+        ("a", "", True),
+        ("b", "", False),
+        ("b", "b", True),
+        ("ab", "", False),
+        ("ab", "b", True),
+        ("abc", "bs", False),
+        ("abc", "bc", True),
+        ("bcd", "b", False),
+        ("bcd", "bc", True),
+        ("abcde", "bc", False),
+        ("abcde", "bcd", True),
     ],
-)  # fmt: skip
+)
 def test_an_original_must_have_no_majority_left(voters: str, answering: str, *, may_change: bool) -> None:
     assert (not address_obstacle("a", b"own", list(voters), dict.fromkeys(answering, REPORT))) == may_change
 

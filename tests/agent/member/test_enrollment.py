@@ -38,25 +38,37 @@ class LocalAdmitter:
     def token(self, role: RequestedRole = RequestedRole.AUTOMATIC) -> Token:
         token = new_token("0" * 64)
         self.state.tokens[token.id] = AddToken(
-            token=token.id, secret_hash=hash_secret(token.secret), role=role,
+            token=token.id,
+            secret_hash=hash_secret(token.secret),
+            role=role,
             expires_usec=wall_clock_usec() + LIFETIME_USEC,
-        )  # fmt: skip
+        )
         return token
 
     def request(self, role: RequestedRole = RequestedRole.AUTOMATIC) -> JoinRequest:
         """Return a request with a new token for that role."""
         token = self.token(role)
         return JoinRequest(
-            token_id=token.id, secret=token.secret, node=B, request_pem=create_request(B, create_key()),
-            address="192.0.2.2", port=8470,
-        )  # fmt: skip
+            token_id=token.id,
+            secret=token.secret,
+            node=B,
+            request_pem=create_request(B, create_key()),
+            address="192.0.2.2",
+            port=8470,
+        )
 
     async def admit(self, request: Admit) -> None:
         self.asked.append(request)
         join = Join(
-            token=request.token, secret_hash=request.secret_hash, node=request.node, address=request.address,
-            port=request.port, fingerprint=request.fingerprint, role=request.role, at_usec=request.at_usec,
-        )  # fmt: skip
+            token=request.token,
+            secret_hash=request.secret_hash,
+            node=request.node,
+            address=request.address,
+            port=request.port,
+            fingerprint=request.fingerprint,
+            role=request.role,
+            at_usec=request.at_usec,
+        )
         refusal = self.state.join_refusal(join) if request.is_trial else self.state.apply(join, 1).refusal
         if refusal:
             raise RefusedError(refusal)
@@ -99,10 +111,15 @@ async def test_a_wrong_secret_gets_a_late_refusal_and_no_signature(member: Local
 async def test_malformed_fields_do_not_reach_the_engine(member: LocalAdmitter) -> None:
     good, long = member.request(), "x" * 1000
     requests = (
-        replace(good, token_id=long), replace(good, secret=""), replace(good, role=long),
-        replace(good, log=long), replace(good, address=long), replace(good, level=0),
-        replace(good, address="b.example"), replace(good, address=f"fe80::1%{long}"),
-    )  # fmt: skip
+        replace(good, token_id=long),
+        replace(good, secret=""),
+        replace(good, role=long),
+        replace(good, log=long),
+        replace(good, address=long),
+        replace(good, level=0),
+        replace(good, address="b.example"),
+        replace(good, address=f"fe80::1%{long}"),
+    )
     errors = await asyncio.gather(*map(member.authorize, requests), return_exceptions=True)
     assert all(isinstance(error, UsageError) and len(str(error)) < 200 for error in errors), errors
     assert member.asked == []

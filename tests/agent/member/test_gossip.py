@@ -190,9 +190,15 @@ def figure(node: Node, name: str) -> int:
 
 async def test_a_port_that_is_taken_is_one_line(make: Make, tmp_path: Path) -> None:
     (a,) = make(A)
-    other = GossipService(node=B, keys=GossipKeyring(B, KEYRING),
-                     heard=lambda _: None, feed=lambda _: None, journal=Journal(tmp_path),
-                     send_frame=lambda *_: None, facts={})  # fmt: skip
+    other = GossipService(
+        node=B,
+        keys=GossipKeyring(B, KEYRING),
+        heard=lambda _: None,
+        feed=lambda _: None,
+        journal=Journal(tmp_path),
+        send_frame=lambda *_: None,
+        facts={},
+    )
     with pytest.raises(SynodError, match="cannot use UDP"):
         other.start(LOOPBACK, a.gossip_service.port)
     other.stop()

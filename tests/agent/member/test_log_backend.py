@@ -23,9 +23,16 @@ ENTRY = Entry(
     index=Index(1), term=Term(3), payload=b"a decision", req=ReqId(client=NodeName("b"), boot="1", seq=1)
 )
 MEMBERSHIP = Membership(
-    cluster="demo", cluster_id="1234", node=NodeName("a"), address="", port=1, is_founder=False, members=(),
-    log=ETCD, moves=1,
-)  # fmt: skip
+    cluster="demo",
+    cluster_id="1234",
+    node=NodeName("a"),
+    address="",
+    port=1,
+    is_founder=False,
+    members=(),
+    log=ETCD,
+    moves=1,
+)
 
 
 def started(root: Path, membership: Membership = MEMBERSHIP) -> Log:

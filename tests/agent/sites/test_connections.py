@@ -175,11 +175,17 @@ async def test_another_site_is_no_member(nodes: Nodes, protocol: str) -> None:
     assert "not issued by the cluster's authority" in south1.log.lines[0]
 
 
-@pytest.mark.parametrize(("data", "reason"), [
-    (b"\0\1\0\0", "the limit is 16384"),
-    (encode_frame(JOIN_KIND, b"\xc1"), "not MessagePack"),
-    (encode_frame(JOIN_KIND, MESSAGES.encode(OpenLink(term=9, serial=0))), "no certificate of another site"),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("data", "reason"),
+    [
+        (b"\0\1\0\0", "the limit is 16384"),
+        (encode_frame(JOIN_KIND, b"\xc1"), "not MessagePack"),
+        (
+            encode_frame(JOIN_KIND, MESSAGES.encode(OpenLink(term=9, serial=0))),
+            "no certificate of another site",
+        ),
+    ],
+)
 async def test_a_stranger_is_refused(nodes: Nodes, data: bytes, reason: str) -> None:
     nodes[0].lead(1)
     channel = await Channel.open(LOOPBACK, nodes[0].endpoint.port, joining_context(ALPN_SITE))

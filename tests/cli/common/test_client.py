@@ -100,11 +100,24 @@ def test_an_agent_that_hangs_up_leaves_a_change_unknown(agent: ScriptedAgent, sc
         asked(is_query=True)
 
 
-@pytest.mark.parametrize("garbage", [
-    b"exit 0 fine\n", b"\n", b"[]\n", b"{}\n", b'{"exit": "0"}\n', b'{"exit": 256}\n', b'{"exit": -1}\n',
-    b'{"exit": true}\n', b'{"exit": 0.5}\n', b"\xff\xfe\n", b"[" * 100_000 + b"\n", b'{"exit": null}\n',
-    b'{"exit": ' + b"1" * 5000 + b"}\n",
-])  # fmt: skip
+@pytest.mark.parametrize(
+    "garbage",
+    [
+        b"exit 0 fine\n",
+        b"\n",
+        b"[]\n",
+        b"{}\n",
+        b'{"exit": "0"}\n',
+        b'{"exit": 256}\n',
+        b'{"exit": -1}\n',
+        b'{"exit": true}\n',
+        b'{"exit": 0.5}\n',
+        b"\xff\xfe\n",
+        b"[" * 100_000 + b"\n",
+        b'{"exit": null}\n',
+        b'{"exit": ' + b"1" * 5000 + b"}\n",
+    ],
+)
 def test_garbage_is_no_answer(agent: ScriptedAgent, garbage: bytes) -> None:
     agent.answers(garbage)
     with pytest.raises(BadReplyError, match="cannot parse the agent's reply"):
@@ -184,10 +197,30 @@ def test_no_bytes_make_a_traceback(agent: ScriptedAgent, data: bytes) -> None:
         asked(is_query=False)
 
 
-FIELDS = ("unit", "name", "instances", "state", "placed_on", "nodes", "text", "member", "units", "alarms",
-          "quorate", "port", "address")  # fmt: skip
-VERBS = (("status",), ("list-units",), ("list-nodes",), ("show", "a"), ("why", "a"), ("init", "--name", "c"),
-         ("token",))  # fmt: skip
+FIELDS = (
+    "unit",
+    "name",
+    "instances",
+    "state",
+    "placed_on",
+    "nodes",
+    "text",
+    "member",
+    "units",
+    "alarms",
+    "quorate",
+    "port",
+    "address",
+)
+VERBS = (
+    ("status",),
+    ("list-units",),
+    ("list-nodes",),
+    ("show", "a"),
+    ("why", "a"),
+    ("init", "--name", "c"),
+    ("token",),
+)
 
 
 def containers(inner: st.SearchStrategy[object]) -> st.SearchStrategy[object]:

@@ -13,16 +13,19 @@ class Terminal(io.StringIO):
         return True
 
 
-@pytest.mark.parametrize(("environment", "on_terminal", "elsewhere"), [
-    ({}, True, False),
-    ({"NO_COLOR": "1"}, False, False),
-    ({"NO_COLOR": ""}, True, False),
-    ({"TERM": "dumb"}, False, False),
-    ({"SYSTEMD_COLORS": "no"}, False, False),
-    ({"SYSTEMD_COLORS": "0"}, False, False),
-    ({"SYSTEMD_COLORS": "1", "NO_COLOR": "1"}, True, True),
-    ({"SYSTEMD_COLORS": "256"}, True, True),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("environment", "on_terminal", "elsewhere"),
+    [
+        ({}, True, False),
+        ({"NO_COLOR": "1"}, False, False),
+        ({"NO_COLOR": ""}, True, False),
+        ({"TERM": "dumb"}, False, False),
+        ({"SYSTEMD_COLORS": "no"}, False, False),
+        ({"SYSTEMD_COLORS": "0"}, False, False),
+        ({"SYSTEMD_COLORS": "1", "NO_COLOR": "1"}, True, True),
+        ({"SYSTEMD_COLORS": "256"}, True, True),
+    ],
+)
 def test_colours(
     monkeypatch: pytest.MonkeyPatch, environment: dict[str, str], on_terminal: bool, elsewhere: bool
 ) -> None:
@@ -56,10 +59,19 @@ def test_clean_text_is_one_printable_line(text: str) -> None:
     assert clean(text).isprintable()
 
 
-@pytest.mark.parametrize(("value", "text"), [
-    (None, "-"), ("", "-"), ([], "-"), (True, "yes"), (False, "no"), (0, "0"), (["a", "b"], "a b"),
-    ("x", "x"),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("value", "text"),
+    [
+        (None, "-"),
+        ("", "-"),
+        ([], "-"),
+        (True, "yes"),
+        (False, "no"),
+        (0, "0"),
+        (["a", "b"], "a b"),
+        ("x", "x"),
+    ],
+)
 def test_cells(value: object, text: str) -> None:
     assert cell(value) == text
 

@@ -7,8 +7,9 @@ from synod.cli.common.remote import ssh_command
 from synod.cli.main import run
 
 
-@pytest.mark.parametrize("line", ["-H a -q stop a", "-qHa stop a", "-qH a stop a", "-q stop --host=a a",
-                                  "-q stop a --host a"])
+@pytest.mark.parametrize(
+    "line", ["-H a -q stop a", "-qHa stop a", "-qH a stop a", "-q stop --host=a a", "-q stop a --host a"]
+)
 def test_only_the_option_is_removed(line: str) -> None:
     assert ssh_command("a", line.split(), "stop", is_terminal=False)[-2:] == ["a", "synodctl -q stop a"]
 

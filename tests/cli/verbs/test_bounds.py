@@ -6,9 +6,14 @@ import pytest
 from tests.cli.scripted_agent import ScriptedAgent, Synodctl, final
 
 ROW = {
-    "unit": "db.service", "lease_of_leader_usec": None, "pause_usec": 0, "outage_usec": None,
-    "slowest": "b", "hardware_wait_usec": 48_000_000, "why_never": "no quorum",
-}  # fmt: skip
+    "unit": "db.service",
+    "lease_of_leader_usec": None,
+    "pause_usec": 0,
+    "outage_usec": None,
+    "slowest": "b",
+    "hardware_wait_usec": 48_000_000,
+    "why_never": "no quorum",
+}
 
 
 @pytest.mark.parametrize(

@@ -23,14 +23,23 @@ def test_groups_and_variables(agent: ScriptedAgent, synodctl: Synodctl) -> None:
     agent.answers(final(data=status(*nodes, db=["b"], web=["a", "b", "c"], idle=[])))
     groups = json.loads(synodctl("inventory", "--list").out)
     assert groups.pop("_meta")["hostvars"]["a"]["synod_node"] == {
-        "address": "192.0.2.1", "role": "voter", "state": "online", "attributes": {"rack": "r-1"},
+        "address": "192.0.2.1",
+        "role": "voter",
+        "state": "online",
+        "attributes": {"rack": "r-1"},
         "units": ["web.service"],
-    }  # fmt: skip
+    }
     assert {name: "".join(group["hosts"]) for name, group in groups.items()} == {
-        "synod": "ab", "synod_leader": "a", "synod_role_voter": "ab", "synod_state_online": "a",
-        "synod_state_lost": "b", "synod_attribute_rack_r_1": "ab", "synod_unit_db_service": "b",
-        "synod_unit_web_service": "ab", "synod_unit_idle_service": "",
-    }  # fmt: skip
+        "synod": "ab",
+        "synod_leader": "a",
+        "synod_role_voter": "ab",
+        "synod_state_online": "a",
+        "synod_state_lost": "b",
+        "synod_attribute_rack_r_1": "ab",
+        "synod_unit_db_service": "b",
+        "synod_unit_web_service": "ab",
+        "synod_unit_idle_service": "",
+    }
 
 
 def test_an_ambiguous_group_is_omitted(agent: ScriptedAgent, synodctl: Synodctl) -> None:

@@ -13,15 +13,18 @@ from tests.cli.scripted_agent import ScriptedAgent, Synodctl, final
 from tests.paths import ROOT
 
 
-@pytest.mark.parametrize(("words", "text"), [
-    ("x", "expected a command"),
-    ("x --", "expected a command"),
-    ("x -n true", "options come before NAME"),
-    ("/x true", "not a valid lock name"),
-    ("-oF x true", "no process would hold"),
-    ("-w soon x true", "soon"),
-    ("-E 256 x true", "256"),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("words", "text"),
+    [
+        ("x", "expected a command"),
+        ("x --", "expected a command"),
+        ("x -n true", "options come before NAME"),
+        ("/x true", "not a valid lock name"),
+        ("-oF x true", "no process would hold"),
+        ("-w soon x true", "soon"),
+        ("-E 256 x true", "256"),
+    ],
+)
 def test_bad_arguments(words: str, text: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["lock", *words.split()]) == 2
     (line,) = capsys.readouterr().err.splitlines()
@@ -46,27 +49,39 @@ def supervise(setup: str, *, is_advisory: bool = False) -> subprocess.CompletedP
 
 
 def test_a_loss_is_reported_even_if_the_command_has_already_exited() -> None:
-    assert "was lost during the command" in supervise("""
+    assert (
+        "was lost during the command"
+        in supervise("""
         child = subprocess.Popen(["echo", "lost"], stdout=agent)
         os.waitid(os.P_PID, child.pid, os.WEXITED | os.WNOWAIT)
     """).stderr
+    )
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can change its user")
 def test_a_signal_that_cannot_be_passed_on_does_not_release_the_lock() -> None:
-    assert supervise("""
+    assert (
+        supervise("""
         signal.signal(signal.SIGTERM, signal.SIG_IGN)
         child = subprocess.Popen(["sh", "-c", "for i in 1 2 3 4 5; do kill $PPID; sleep 0.1; done; exit 3"])
         os.setuid(65534)
-    """).stdout == "3\n"
+    """).stdout
+        == "3\n"
+    )
 
 
 def test_the_loss_of_an_advisory_lock_is_reported_while_the_command_runs() -> None:
-    assert "the command continues without it" in supervise("""
+    assert (
+        "the command continues without it"
+        in supervise(
+            """
         os.write(agent, b"lost")
         child = subprocess.Popen(["head", "-n1"], stdin=subprocess.PIPE)
         os.dup2(child.stdin.fileno(), 2)
-    """, is_advisory=True).stdout
+    """,
+            is_advisory=True,
+        ).stdout
+    )
 
 
 def test_the_list_names_a_lost_holder(agent: ScriptedAgent, synodctl: Synodctl) -> None:

@@ -39,8 +39,11 @@ def flip(path: Path, offset: int) -> None:
 
 
 def test_a_flipped_bit_is_one_line_with_its_place_and_a_hint(log: Path, synodctl: Synodctl) -> None:
-    frames = [fact["offset"] for fact in json.loads(synodctl("log", "dump", str(log), "--json=short").out)
-              if "frame" in fact]
+    frames = [
+        fact["offset"]
+        for fact in json.loads(synodctl("log", "dump", str(log), "--json=short").out)
+        if "frame" in fact
+    ]
     flip(log, frames[1] + 30)
     for verb in ("check", "dump"):
         ran = synodctl("log", verb, str(log))
@@ -75,11 +78,14 @@ def test_an_incomplete_last_write_is_no_damage(log: Path, synodctl: Synodctl) ->
     assert "Incomplete: 4 bytes" in ran.out
 
 
-@pytest.mark.parametrize(("spoil", "reason"), [
-    (Path.unlink, "is missing"),
-    (lambda path: flip(path, -1), "it is damaged"),
-    (lambda path: path.write_text("hello"), "it is not a Synod snapshot"),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("spoil", "reason"),
+    [
+        (Path.unlink, "is missing"),
+        (lambda path: flip(path, -1), "it is damaged"),
+        (lambda path: path.write_text("hello"), "it is not a Synod snapshot"),
+    ],
+)
 def test_a_snapshot_that_does_not_fit_is_one_line(
     log: Path, synodctl: Synodctl, spoil: Callable[[Path], object], reason: str
 ) -> None:

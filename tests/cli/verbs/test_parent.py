@@ -51,9 +51,11 @@ def test_the_status_of_a_thousand_nodes_fits_on_a_screen(agent: ScriptedAgent, s
     up, down = names[:900], names[900:]
     nodes = [*(child(name, "a") for name in up), *(child(name, "", "lost") for name in down)]
     unit = {
-        "unit": "x.service", "placed_on": up, "reason": f"x.service runs on {', '.join(up)}",
+        "unit": "x.service",
+        "placed_on": up,
+        "reason": f"x.service runs on {', '.join(up)}",
         "instances": [{"node": name, "state": "unknown" if name in down else "active"} for name in names],
-    }  # fmt: skip
+    }
     own = {"member": True, "quorate": True, "node": "n7", "lease": "not-needed"}
     agent.answers(final(data=own | {"nodes": [{"name": "a", "state": "online"}, *nodes], "units": [unit]}))
     lines = [line.strip() for line in synodctl("status").out.splitlines()]

@@ -17,9 +17,13 @@ from tests.paths import SRC
 
 WELL = {"member": True, "quorate": True, "nodes": [], "units": [], "alarms": []}
 FAILED = {
-    "unit": "db.service", "desired": "started", "instances": [{"node": "b", "state": "failed"}],
-    "reason": "db.service failed on b", "failed": True, "health": "critical",
-}  # fmt: skip
+    "unit": "db.service",
+    "desired": "started",
+    "instances": [{"node": "b", "state": "failed"}],
+    "reason": "db.service failed on b",
+    "failed": True,
+    "health": "critical",
+}
 ALARM = {"index": 7, "text": "forged", "kind": "event", "time": 1797836400000000}
 ILL = WELL | {"units": [FAILED], "alarms": [ALARM], "nodes": [{"name": "c", "state": "lost"}]}
 
@@ -48,16 +52,19 @@ def test_problems_are_red(agent: ScriptedAgent, synodctl: Synodctl, monkeypatch:
     assert synodctl("status").out.startswith("\x1b[31m")
 
 
-@pytest.mark.parametrize(("data", "status", "line"), [
-    (WELL, 0, "SYNOD OK: no problems"),
-    (WELL | {"alarms": [ALARM | {"acknowledged": True}]}, 0, "SYNOD OK"),
-    (WELL | {"alarms": [ALARM | {"time": 1 << 63}]}, 1, "SYNOD WARNING: alarm 7: forged"),
-    (WELL | {"paused": True}, 1, "SYNOD WARNING: paused"),
-    (ILL, 2, "SYNOD CRITICAL: db.service failed on b (and 2 more)"),
-    (WELL | {"quorate": False}, 2, "SYNOD CRITICAL: no quorum"),
-    ({"member": False}, 2, "SYNOD CRITICAL: this node is not a member"),
-    ([], 2, "SYNOD CRITICAL: cannot parse"),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("data", "status", "line"),
+    [
+        (WELL, 0, "SYNOD OK: no problems"),
+        (WELL | {"alarms": [ALARM | {"acknowledged": True}]}, 0, "SYNOD OK"),
+        (WELL | {"alarms": [ALARM | {"time": 1 << 63}]}, 1, "SYNOD WARNING: alarm 7: forged"),
+        (WELL | {"paused": True}, 1, "SYNOD WARNING: paused"),
+        (ILL, 2, "SYNOD CRITICAL: db.service failed on b (and 2 more)"),
+        (WELL | {"quorate": False}, 2, "SYNOD CRITICAL: no quorum"),
+        ({"member": False}, 2, "SYNOD CRITICAL: this node is not a member"),
+        ([], 2, "SYNOD CRITICAL: cannot parse"),
+    ],
+)
 def test_is_healthy(agent: ScriptedAgent, synodctl: Synodctl, data: object, status: int, line: str) -> None:
     agent.answers(final(data=data))
     ran, quiet = synodctl("is-healthy"), synodctl("is-healthy", "-q")
@@ -83,14 +90,24 @@ def test_status_of_a_unit(agent: ScriptedAgent, synodctl: Synodctl, health: str,
     assert (ran.status, ran.out.splitlines()[-1].split()[:2]) == (status, ["b", "failed"])
 
 
-@pytest.mark.parametrize(("reason", "shown"), [
-    ("a.mount waits for b.mount: b.mount waits for c.mount: c.mount is starting on n",
-     "waits for b.mount, which waits for c.mount, which is starting on n"),
-    ("a.mount waits for b.mount on n: b.mount runs on m", "waits for b.mount on n: it runs on m"),
-    ("a.mount requires b.mount: no node may run b.mount (x)", "requires b.mount: no node may run it (x)"),
-    ("conflict: a.mount runs on n, m; run 'systemctl stop a.mount' on m",
-     "conflict: it runs on n, m; run 'systemctl stop a.mount' on m"),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("reason", "shown"),
+    [
+        (
+            "a.mount waits for b.mount: b.mount waits for c.mount: c.mount is starting on n",
+            "waits for b.mount, which waits for c.mount, which is starting on n",
+        ),
+        ("a.mount waits for b.mount on n: b.mount runs on m", "waits for b.mount on n: it runs on m"),
+        (
+            "a.mount requires b.mount: no node may run b.mount (x)",
+            "requires b.mount: no node may run it (x)",
+        ),
+        (
+            "conflict: a.mount runs on n, m; run 'systemctl stop a.mount' on m",
+            "conflict: it runs on n, m; run 'systemctl stop a.mount' on m",
+        ),
+    ],
+)
 def test_a_reason_repeats_no_name(reason: str, shown: str) -> None:
     assert without_subject("a.mount", reason) == shown
 

@@ -34,8 +34,13 @@ from synod.planner.whatif import counterfactual
 from tests.cli.scripted_agent import ScriptedAgent, Synodctl, final
 
 NODE, DB = NodeName("node1"), UnitName("db.service")
-ANSWER = {"unit": DB, "text": "no node may run db.service (node1: the node is drained)", "nodes": {"node1": {
-    "score": -1000000, "reasons": [], "blocked": "the node is drained", "placed": False}}}  # fmt: skip
+ANSWER = {
+    "unit": DB,
+    "text": "no node may run db.service (node1: the node is drained)",
+    "nodes": {
+        "node1": {"score": -1000000, "reasons": [], "blocked": "the node is drained", "placed": False}
+    },
+}
 TABLE = """
 NODE  SCORE     PLACED REASONS
 node1 -INFINITY no     the node is drained
@@ -47,13 +52,15 @@ node1 -INFINITY no     the node is drained
 def image(*, is_drained: bool = False, avoids: bool = False, is_wanted: bool = True) -> str:
     state = ClusterState()
     spec = UnitSpec(unit=DB, avoid_nodes=(NODE,) if avoids else ())
-    for index, command in enumerate((
-        InitCluster(cluster="c", cluster_id="i", node=NODE, address="a", port=1, fingerprint="f"),
-        SetNode(node=NODE, state=NodeState.ONLINE, boot="1"),
-        ReportSpecs(node=NODE, reports=(SpecReport(unit=DB, spec=spec),)),
-        DrainNode(node=NODE, is_drained=is_drained),
-        SetDesired(unit=DB, desired=Desired.STARTED if is_wanted else Desired.STOPPED, node=NODE),
-    )):  # fmt: skip
+    for index, command in enumerate(
+        (
+            InitCluster(cluster="c", cluster_id="i", node=NODE, address="a", port=1, fingerprint="f"),
+            SetNode(node=NODE, state=NodeState.ONLINE, boot="1"),
+            ReportSpecs(node=NODE, reports=(SpecReport(unit=DB, spec=spec),)),
+            DrainNode(node=NODE, is_drained=is_drained),
+            SetDesired(unit=DB, desired=Desired.STARTED if is_wanted else Desired.STOPPED, node=NODE),
+        )
+    ):
         assert not state.apply(command, index + 1).refusal
     return b64encode(encode_state(state)).decode()
 
@@ -63,10 +70,19 @@ def test_the_command_that_lets_it_run(agent: ScriptedAgent, synodctl: Synodctl) 
     ran = synodctl("why", "db")
     said = "It would run on node1 if node1 were not drained: synodctl undrain node1"
     assert (ran.status, ran.err, ran.out) == (0, "", f"{ANSWER['text']}\n{said}\n{TABLE}")
-    assert json.loads(synodctl("why", "db", "--json=short").out) == ANSWER | {"counterfactual": {
-        "node": "node1", "constraints": [{
-            "text": "node1 is drained", "otherwise": "node1 were not drained",
-            "command": "synodctl undrain node1"}]}, "proved": True}  # fmt: skip
+    assert json.loads(synodctl("why", "db", "--json=short").out) == ANSWER | {
+        "counterfactual": {
+            "node": "node1",
+            "constraints": [
+                {
+                    "text": "node1 is drained",
+                    "otherwise": "node1 were not drained",
+                    "command": "synodctl undrain node1",
+                }
+            ],
+        },
+        "proved": True,
+    }
 
 
 def test_several_things_of_which_one_is_no_command(agent: ScriptedAgent, synodctl: Synodctl) -> None:
@@ -108,14 +124,20 @@ def history(root: Path) -> None:
     wal, _ = Wal.open(log, owner)
     grant = NewGrant(unit=DB, instance=0, node=NODE)
     spec = UnitSpec(unit=DB)
-    for index, (year, command) in enumerate((
-        (2000, InitCluster(cluster="c", cluster_id="i", node=NODE, address="a", port=1, fingerprint="f")),
-        (2000, SetNode(node=NODE, state=NodeState.ONLINE, boot="1")),
-        (2000, ReportSpecs(node=NODE, reports=(SpecReport(unit=DB, spec=spec),))),
-        (2001, SetDesired(unit=DB, desired=Desired.STARTED, node=NODE)),
-        (2001, Plan(revision=4, grants=(grant,), revokes=())),
-        (2002, DrainNode(node=NODE, is_drained=True)),
-    ), 1):  # fmt: skip
+    for index, (year, command) in enumerate(
+        (
+            (
+                2000,
+                InitCluster(cluster="c", cluster_id="i", node=NODE, address="a", port=1, fingerprint="f"),
+            ),
+            (2000, SetNode(node=NODE, state=NodeState.ONLINE, boot="1")),
+            (2000, ReportSpecs(node=NODE, reports=(SpecReport(unit=DB, spec=spec),))),
+            (2001, SetDesired(unit=DB, desired=Desired.STARTED, node=NODE)),
+            (2001, Plan(revision=4, grants=(grant,), revokes=())),
+            (2002, DrainNode(node=NODE, is_drained=True)),
+        ),
+        1,
+    ):
         request = ReqId(client=NODE, boot="1", seq=index)
         entry = Entry(index=Index(index), term=Term(1), payload=encode_command(command), req=request)
         hard = HardState(term=Term(1), commit=Index(index - 1))
@@ -125,12 +147,21 @@ def history(root: Path) -> None:
     wal.close()
 
 
-@pytest.mark.parametrize(("when", "said"), [
-    ("2000-06-01", "After entry 3 (2000-01-01 00:00:00 UTC): no start of db.service has been requested yet"),
-    ("4", "After entry 4 (2001-01-01 00:00:00 UTC): db.service is not placed on any node"),
-    ("2001-06-01 12:00", "After entry 5 (2001-01-01 00:00:00 UTC): db.service is placed on node1 "
-     "(since 2001-01-01 00:00:00 UTC)"),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("when", "said"),
+    [
+        (
+            "2000-06-01",
+            "After entry 3 (2000-01-01 00:00:00 UTC): no start of db.service has been requested yet",
+        ),
+        ("4", "After entry 4 (2001-01-01 00:00:00 UTC): db.service is not placed on any node"),
+        (
+            "2001-06-01 12:00",
+            "After entry 5 (2001-01-01 00:00:00 UTC): db.service is placed on node1 "
+            "(since 2001-01-01 00:00:00 UTC)",
+        ),
+    ],
+)
 @pytest.mark.usefixtures("history")
 def test_where_it_was_at_another_time(synodctl: Synodctl, when: str, said: str) -> None:
     ran = synodctl("why", "db", "--at", when)
@@ -144,8 +175,7 @@ def test_only_the_agent_knows_whether_the_last_entry_counts(
 ) -> None:
     agent.answers(final(data={}))
     ran = synodctl("why", "db", "--at=-1s")
-    assert (ran.status, ran.err) == (
-        5, "synodctl: the local log has the state at entries 0 to 5, not 6\n")  # fmt: skip
+    assert (ran.status, ran.err) == (5, "synodctl: the local log has the state at entries 0 to 5, not 6\n")
     for applied, blocked in ((5, ""), (6, "the node is drained")):
         agent.answers(final(data={"applied_index": applied}))
         found = json.loads(synodctl("why", "db", "--at=-1s", "--json=short").out)
@@ -159,12 +189,15 @@ def test_what_would_have_let_it_run(synodctl: Synodctl) -> None:
     )
 
 
-@pytest.mark.parametrize(("when", "status", "said"), [
-    ("1999-01-01", 5, "is not available: the local log only goes back to 2000-01-01 00:00:00 UTC"),
-    ("1", 5, "after entry 1, no node of the cluster has an annotated unit 'db.service'"),
-    ("last night", 2, "'last night' is not a time"),
-    ("-soon", 2, "'-soon' is not a time"),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("when", "status", "said"),
+    [
+        ("1999-01-01", 5, "is not available: the local log only goes back to 2000-01-01 00:00:00 UTC"),
+        ("1", 5, "after entry 1, no node of the cluster has an annotated unit 'db.service'"),
+        ("last night", 2, "'last night' is not a time"),
+        ("-soon", 2, "'-soon' is not a time"),
+    ],
+)
 @pytest.mark.usefixtures("history")
 def test_times_of_which_nothing_is_known(synodctl: Synodctl, when: str, status: int, said: str) -> None:
     ran = synodctl("why", "db", f"--at={when}")

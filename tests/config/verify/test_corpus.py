@@ -75,8 +75,11 @@ def test_what_is_wrong_is_found_and_nothing_else(case: Path, tmp_path: Path) -> 
 
 
 def test_every_code_is_in_the_corpus(tmp_path: Path) -> None:
-    codes = {code for number, case in enumerate(CASES)
-             for _, _, code, _ in expected(plant(case, tmp_path / str(number)))}  # fmt: skip
+    codes = {
+        code
+        for number, case in enumerate(CASES)
+        for _, _, code, _ in expected(plant(case, tmp_path / str(number)))
+    }
     # Other tests have these: names and lists that are too long, a defect, a file in /run, and fence devices.
     devices = {code for code in CODES if code.endswith("-fence-device")}
     ocf = {code for code in CODES if "resource" in code}  # see tests/ocf/test_metadata.py

@@ -10,9 +10,17 @@ from synod.config.verify.linter import has_errors, verify
 from tests.config.units import load_units
 
 PACKAGES = (
-    "systemd", "systemd-container", "apt", "dbus", "dpkg", "e2fsprogs", "etcd-server", "man-db", "nftables",
+    "systemd",
+    "systemd-container",
+    "apt",
+    "dbus",
+    "dpkg",
+    "e2fsprogs",
+    "etcd-server",
+    "man-db",
+    "nftables",
     "util-linux",
-)  # fmt: skip
+)
 """What every machine of the tests has; see HOST_PACKAGES in the Makefile."""
 UNITS = "usr/lib/systemd/system"
 

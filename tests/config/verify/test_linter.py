@@ -149,9 +149,11 @@ SOUND = {
     "contradiction": {
         "a.service": annotated("Nodes=x y\nAvoidNodes=x z\nWhere=rack=r1 ram>4 ram<9 rack!=r2"),
     },
-    "no-effect": {"a.service": annotated(
-        "Nodes=x y\nPrefer=x:1 rack=r1:2 name!=z:3 ram<8:-INFINITY ram>=64:-INFINITY\nPriority=5"
-    )},
+    "no-effect": {
+        "a.service": annotated(
+            "Nodes=x y\nPrefer=x:1 rack=r1:2 name!=z:3 ram<8:-INFINITY ram>=64:-INFINITY\nPriority=5"
+        )
+    },
     "cycle": {"a.service": annotated("After=b.service"), "b.service": annotated("Requires=a.service")},
     "local-requires": {"a.service": annotated(), "b.service": "[Unit]\nBindsTo=a.service\n" + RUN},
     "gate-removed": {
@@ -288,20 +290,29 @@ def test_the_end_of_an_instance_may_start_a_unit(tmp_path, key):
 @pytest.mark.parametrize(
     ("keys", "other", "message"),
     [
-        ("PreferWith=b.service:5", "Nodes=y",
-         "PreferWith=b.service has no effect: no node allows both units"),
+        (
+            "PreferWith=b.service:5",
+            "Nodes=y",
+            "PreferWith=b.service has no effect: no node allows both units",
+        ),
         (
             "PreferApart=b.service:5",
             "Instances=all",
             "PreferApart=b.service has no effect: that unit has Instances=all",
         ),
-        ("ColocateWith=b.service\nPreferWith=b.service:5", "",
-         "PreferWith=b.service has no effect: ColocateWith=b.service takes precedence"),
-        ("SeparateFrom=b.service\nPreferWith=b.service:5", "",
-         "PreferWith=b.service has no effect: SeparateFrom=b.service takes precedence"),
+        (
+            "ColocateWith=b.service\nPreferWith=b.service:5",
+            "",
+            "PreferWith=b.service has no effect: ColocateWith=b.service takes precedence",
+        ),
+        (
+            "SeparateFrom=b.service\nPreferWith=b.service:5",
+            "",
+            "PreferWith=b.service has no effect: SeparateFrom=b.service takes precedence",
+        ),
         ("PreferWith=b.service:5\nPreferApart=c.service:5", "Nodes=x", ""),
     ],
-)  # fmt: skip
+)
 def test_affinities_that_have_no_effect(tmp_path, keys, other, message):
     units = {"b.service": annotated(other), "c.service": annotated()}
     put(tmp_path, **units, **{"a.service": annotated(f"Nodes=x\n{keys}")})

@@ -146,11 +146,14 @@ def test_a_leave_that_times_out_is_undone_except_in_a_shutdown(
     assert (NodeState.ONLINE in node.proposed) is not is_shutting_down
 
 
-@pytest.mark.parametrize(("state", "is_forced", "cause"), [
-    (NodeState.LEAVING, False, "another node to replace this voter"),
-    (NodeState.ONLINE, False, "the commit of the request"),
-    (NodeState.LEAVING, True, "the stop of the exclusive units"),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("state", "is_forced", "cause"),
+    [
+        (NodeState.LEAVING, False, "another node to replace this voter"),
+        (NodeState.ONLINE, False, "the commit of the request"),
+        (NodeState.LEAVING, True, "the stop of the exclusive units"),
+    ],
+)
 def test_a_leave_that_times_out_names_the_cause(state: NodeState, cause: str, *, is_forced: bool) -> None:
     node = LeavingNode(other=NodeState.LOST)
     node.view.state.nodes[A].state = state

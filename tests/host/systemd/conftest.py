@@ -137,9 +137,16 @@ class FakeSystemd:
     def signal(self, path: str, interface: str, member: str, signature: str, body: list[Any]) -> None:
         assert self.connection is not None
         self.connection.send(
-            Message(message_type=MessageType.SIGNAL, path=path, interface=interface, member=member,
-                    signature=signature, body=body, serial=self.connection.next_serial())
-        )  # fmt: skip
+            Message(
+                message_type=MessageType.SIGNAL,
+                path=path,
+                interface=interface,
+                member=member,
+                signature=signature,
+                body=body,
+                serial=self.connection.next_serial(),
+            )
+        )
 
     def set_state(self, name: str, active: str, sub: str) -> None:
         unit = self.units[name]
@@ -232,8 +239,11 @@ class FakeSystemd:
                 self.signal(PATH, MANAGER, "Reloading", "b", [False])
                 return Message.new_method_return(message)
             case "ListJobs":
-                rows = [[u.job, u.name, u.job_type, "running", self.job_path(u.job), unit_path(u.name)]
-                        for u in self.units.values() if u.job]  # fmt: skip
+                rows = [
+                    [u.job, u.name, u.job_type, "running", self.job_path(u.job), unit_path(u.name)]
+                    for u in self.units.values()
+                    if u.job
+                ]
                 return Message.new_method_return(message, "a(usssoo)", [rows])
             case "ListUnitsByNames" | "ListUnitsByPatterns":
                 names = body[0] if message.member == "ListUnitsByNames" else self.units

@@ -43,9 +43,14 @@ class Counter:
 
 async def ask(bus: Bus, member: str, *body: Any, timeout_msec: int | None = None) -> str:
     reply = await bus.call(
-        destination=NAME, path=PATH, interface=MANAGER, member=member, signature="s" * len(body), body=body,
+        destination=NAME,
+        path=PATH,
+        interface=MANAGER,
+        member=member,
+        signature="s" * len(body),
+        body=body,
         timeout_usec=None if timeout_msec is None else Usec(timeout_msec * USEC_PER_MSEC),
-    )  # fmt: skip
+    )
     return str(reply.body[0])
 
 

@@ -9,10 +9,16 @@ from synod.planner.whatif.downtime import Span
 
 COMMAND = ("/bin/true", ["/bin/true"], False, 0, 0, 0, 0, 0, 0, 0)
 SERVICE = {
-    "TimeoutStartUSec": 90, "TimeoutStopUSec": 30, "ExecStart": [COMMAND], "ExecStop": [], "NRestarts": 0,
-    "InactiveExitTimestampMonotonic": 500, "ActiveEnterTimestampMonotonic": 512,
-    "ActiveExitTimestampMonotonic": 400, "InactiveEnterTimestampMonotonic": 403,
-}  # fmt: skip
+    "TimeoutStartUSec": 90,
+    "TimeoutStopUSec": 30,
+    "ExecStart": [COMMAND],
+    "ExecStop": [],
+    "NRestarts": 0,
+    "InactiveExitTimestampMonotonic": 500,
+    "ActiveEnterTimestampMonotonic": 512,
+    "ActiveExitTimestampMonotonic": 400,
+    "InactiveEnterTimestampMonotonic": 403,
+}
 
 
 def spans(**changes: object) -> list[tuple[int, bool] | None]:
@@ -24,14 +30,17 @@ def test_it_takes_as_long_as_the_last_time() -> None:
     assert spans() == [(3, True), (12, True)]
 
 
-@pytest.mark.parametrize(("changes", "stop", "start"), [
-    ({"InactiveExitTimestampMonotonic": 520}, (3, True), (90, False)),  # it is starting
-    ({"ActiveExitTimestampMonotonic": 0, "InactiveEnterTimestampMonotonic": 0}, (30, False), (12, True)),
-    ({"ActiveExitTimestampMonotonic": 600}, (30, False), (12, True)),  # it is stopping
-    ({"NRestarts": 1}, (30, False), (90, False)),
-    ({"NRestarts": 1, "ExecStartPre": [COMMAND], "ExecStop": [COMMAND]}, (60, False), (180, False)),
-    ({"NRestarts": 1, "TimeoutStartUSec": 2**64 - 1}, (30, False), None),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("changes", "stop", "start"),
+    [
+        ({"InactiveExitTimestampMonotonic": 520}, (3, True), (90, False)),  # it is starting
+        ({"ActiveExitTimestampMonotonic": 0, "InactiveEnterTimestampMonotonic": 0}, (30, False), (12, True)),
+        ({"ActiveExitTimestampMonotonic": 600}, (30, False), (12, True)),  # it is stopping
+        ({"NRestarts": 1}, (30, False), (90, False)),
+        ({"NRestarts": 1, "ExecStartPre": [COMMAND], "ExecStop": [COMMAND]}, (60, False), (180, False)),
+        ({"NRestarts": 1, "TimeoutStartUSec": 2**64 - 1}, (30, False), None),
+    ],
+)
 def test_what_is_not_known_takes_no_longer_than_allowed(
     changes: dict[str, object], stop: tuple[int, bool], start: tuple[int, bool] | None
 ) -> None:

@@ -49,11 +49,20 @@ def synodctl(tmp_path, systemd, annotated):
     systemd.add("web.service")
 
     async def run(*words, address=systemd.address):
-        environment = {"SYNOD_ROOT": str(tmp_path), "DBUS_SYSTEM_BUS_ADDRESS": address,
-                       "PYTHONPATH": os.pathsep.join(sys.path)}
+        environment = {
+            "SYNOD_ROOT": str(tmp_path),
+            "DBUS_SYSTEM_BUS_ADDRESS": address,
+            "PYTHONPATH": os.pathsep.join(sys.path),
+        }
         process = await asyncio.create_subprocess_exec(
-            sys.executable, "-B", "-m", "synod", *words, env=environment,
-            stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.STDOUT,
+            sys.executable,
+            "-B",
+            "-m",
+            "synod",
+            *words,
+            env=environment,
+            stdout=asyncio.subprocess.PIPE,
+            stderr=asyncio.subprocess.STDOUT,
         )
         output, _ = await process.communicate()
         return process.returncode, output.decode().splitlines()
@@ -73,10 +82,18 @@ async def test_status_says_that_the_cluster_is_unknown(synodctl):
 
 async def test_show_prints_only_the_unit_asked_for(synodctl):
     instances = json.dumps([{"node": socket.gethostname().partition(".")[0], "state": "active", "role": ""}])
-    assert await synodctl("show", "db") == (7, [
-        "unit=db.service", "desired=unknown", f"instances={instances}", "placed_on=unknown",
-        f"reason={LOCAL}", "failed=no", NOT_RUNNING,
-    ])  # fmt: skip
+    assert await synodctl("show", "db") == (
+        7,
+        [
+            "unit=db.service",
+            "desired=unknown",
+            f"instances={instances}",
+            "placed_on=unknown",
+            f"reason={LOCAL}",
+            "failed=no",
+            NOT_RUNNING,
+        ],
+    )
 
 
 async def test_a_template_stands_for_its_loaded_instances(synodctl, systemd, annotated):

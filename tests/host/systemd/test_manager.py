@@ -148,7 +148,10 @@ async def test_a_reexecuted_manager_keeps_its_jobs(manager, systemd, recorder, e
     systemd.finish("kept.service")
     assert (await kept).is_done
     assert [event for event in recorder.events if event[0].endswith("connected")] == [
-        ("connected",), ("disconnected",), ("connected",)]  # fmt: skip
+        ("connected",),
+        ("disconnected",),
+        ("connected",),
+    ]
 
 
 # States
@@ -187,7 +190,11 @@ async def test_a_unit_stays_loaded_while_its_files_are_asked_for(manager, system
     await manager.unit_files("db.service")
     calls = [member for member, _ in systemd.calls]
     assert [name for name in calls if name in ("RefUnit", "Get", "UnrefUnit")][-4:] == [
-        "RefUnit", "Get", "Get", "UnrefUnit"]  # fmt: skip
+        "RefUnit",
+        "Get",
+        "Get",
+        "UnrefUnit",
+    ]
 
 
 async def test_a_unit_that_is_loaded_needs_no_reference_for_that(manager, systemd):
@@ -424,9 +431,16 @@ async def test_a_forged_signal_is_ignored(manager, systemd, recorder, eventually
     body = [1, "/org/freedesktop/systemd1/job/1", "db.service", "done"]
     for destination in (f":1.{number}" for number in range(8)):
         await forger.send(
-            Message(message_type=MessageType.SIGNAL, destination=destination, path=PATH, interface=MANAGER,
-                    member="JobRemoved", signature="uoss", body=body)
-        )  # fmt: skip
+            Message(
+                message_type=MessageType.SIGNAL,
+                destination=destination,
+                path=PATH,
+                interface=MANAGER,
+                member="JobRemoved",
+                signature="uoss",
+                body=body,
+            )
+        )
     await manager.ping()
     assert not start.done()
     assert ("job", "db.service", "done") not in recorder.events

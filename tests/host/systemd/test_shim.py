@@ -71,10 +71,17 @@ async def test_large_signals_are_discarded_and_small_signals_arrive_in_order(dae
     members = []
     receiver.add_message_handler(lambda message: members.append(message.member))
     for member, size in (("First", 10), ("Large", UNREQUESTED_BYTES_MAX), ("Last", 5000)):
-        await sender.send(Message(
-            message_type=MessageType.SIGNAL, destination=receiver.unique_name, path="/", interface="a.b",
-            member=member, signature="s", body=["x" * size],
-        ))  # fmt: skip
+        await sender.send(
+            Message(
+                message_type=MessageType.SIGNAL,
+                destination=receiver.unique_name,
+                path="/",
+                interface="a.b",
+                member=member,
+                signature="s",
+                body=["x" * size],
+            )
+        )
     await eventually(lambda: "Last" in members)
     assert [member for member in members if member != "NameAcquired"] == ["First", "Last"]
     sender.close()

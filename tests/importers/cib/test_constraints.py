@@ -29,22 +29,25 @@ def beside(score: str, more: str = "") -> str:
     return f'<rsc_colocation id="c" rsc="a" with-rsc="b" score="{score}" {more}/>'
 
 
-@pytest.mark.parametrize(("constraints", "lines"), [
-    (at("-INFINITY") + at("100"), ["AvoidNodes=n1"]),
-    (at("INFINITY") + at("-INFINITY"), ["AvoidNodes=n1"]),
-    (at("50") + at("50") + at("7", "n2"), ["Prefer=n1:100 n2:7"]),
-    (at("-INFINITY", subject='rsc-pattern="^a"'), ["AvoidNodes=n1"]),
-    (at("-INFINITY", "later"), ["AvoidNodes=later"]),
-    (at("0", subject='rsc="a" resource-discovery="exclusive"'), ["Nodes=n1"]),
-    (ban('attribute="#uname" operation="ne" value="n2"'), ["Nodes=n2"]),
-    (ban('attribute="#uname" operation="defined"'), ["AvoidNodes=n1 n2 n3"]),
-    (ban('attribute="rack" operation="eq" value="r1"'), ["Prefer=rack=r1:-INFINITY"]),
-    (ban('attribute="rack" operation="eq" value="R1"'), ["Nodes=n2 n3"]),
-    (beside("30") + beside("30") + beside("-10"), ["PreferWith=b.service:50"]),
-    (beside("-INFINITY") + beside("INFINITY"), ["SeparateFrom=b.service"]),
-    (beside("INFINITY", 'node-attribute="rack"'), ["ColocateWith=b.service"]),
-    ('<rsc_colocation id="d" rsc="b" with-rsc="a" score="INFINITY"/>' + beside("INFINITY"), []),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("constraints", "lines"),
+    [
+        (at("-INFINITY") + at("100"), ["AvoidNodes=n1"]),
+        (at("INFINITY") + at("-INFINITY"), ["AvoidNodes=n1"]),
+        (at("50") + at("50") + at("7", "n2"), ["Prefer=n1:100 n2:7"]),
+        (at("-INFINITY", subject='rsc-pattern="^a"'), ["AvoidNodes=n1"]),
+        (at("-INFINITY", "later"), ["AvoidNodes=later"]),
+        (at("0", subject='rsc="a" resource-discovery="exclusive"'), ["Nodes=n1"]),
+        (ban('attribute="#uname" operation="ne" value="n2"'), ["Nodes=n2"]),
+        (ban('attribute="#uname" operation="defined"'), ["AvoidNodes=n1 n2 n3"]),
+        (ban('attribute="rack" operation="eq" value="r1"'), ["Prefer=rack=r1:-INFINITY"]),
+        (ban('attribute="rack" operation="eq" value="R1"'), ["Nodes=n2 n3"]),
+        (beside("30") + beside("30") + beside("-10"), ["PreferWith=b.service:50"]),
+        (beside("-INFINITY") + beside("INFINITY"), ["SeparateFrom=b.service"]),
+        (beside("INFINITY", 'node-attribute="rack"'), ["ColocateWith=b.service"]),
+        ('<rsc_colocation id="d" rsc="b" with-rsc="a" score="INFINITY"/>' + beside("INFINITY"), []),
+    ],
+)
 def test_scores_are_added_and_a_ban_wins(root: Path, constraints: str, lines: list[str]) -> None:
     nodes = NODES.replace("/>", f">{pairs({'rack': 'r1'})}</node>", 1)
     assert Imported(root, cib(services("a", "b"), constraints, nodes)).lines("a.service", *PLACING) == lines
@@ -67,16 +70,21 @@ def on_link(head: str, *tests: str) -> str:
 BAN, CHECK = 'score="-INFINITY"', "HealthCheck=synodctl check-attribute"
 
 
-@pytest.mark.parametrize(("constraints", "lines"), [
-    (on_link(f'{BAN} boolean-op="or"', "not_defined", "lte:0"),
-     [f"{CHECK} up>=0 !up<=0", "Prefer=up<=0:-INFINITY", "Where=up>=0"]),
-    (on_link(BAN, "defined", "lt:1"), [f"{CHECK} !up<1", "Prefer=up<1:-INFINITY"]),
-    (on_link(BAN, "ne:1") + on_link('score="5"', "ne:1"), [f"{CHECK} !up!=1", "Prefer=up!=1:-INFINITY"]),
-    (on_link('score-attribute="up"', "defined"), ["Prefer=@up:1"]),
-    (on_link('score="5"', "gt:0"), ["Prefer=up>0:5"]),
-    (on_link(BAN, "gt:1", "lt:5"), []),
-    (on_link(BAN, "defined", "ne:1"), []),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("constraints", "lines"),
+    [
+        (
+            on_link(f'{BAN} boolean-op="or"', "not_defined", "lte:0"),
+            [f"{CHECK} up>=0 !up<=0", "Prefer=up<=0:-INFINITY", "Where=up>=0"],
+        ),
+        (on_link(BAN, "defined", "lt:1"), [f"{CHECK} !up<1", "Prefer=up<1:-INFINITY"]),
+        (on_link(BAN, "ne:1") + on_link('score="5"', "ne:1"), [f"{CHECK} !up!=1", "Prefer=up!=1:-INFINITY"]),
+        (on_link('score-attribute="up"', "defined"), ["Prefer=@up:1"]),
+        (on_link('score="5"', "gt:0"), ["Prefer=up>0:5"]),
+        (on_link(BAN, "gt:1", "lt:5"), []),
+        (on_link(BAN, "defined", "ne:1"), []),
+    ],
+)
 def test_rules_about_connectivity(root: Path, constraints: str, lines: list[str]) -> None:
     found = Imported(root, cib(LINK + services("a"), constraints))
     assert found.lines("a.service", "HealthCheck=", "Where", *PLACING) == lines
@@ -109,12 +117,17 @@ def test_fully_qualified_node_names(root: Path) -> None:
     assert found.commands[:2] == ["synodctl drain n1", "synodctl set-attribute -- n1 lag -1"]
 
 
-@pytest.mark.parametrize(("text", "reason"), [
-    (cib(services("a"), nodes='<node id="1" uname="n.east"/>\n<node id="2" uname="n.west"/>'),
-     "2: the nodes n.east and n.west would both be named n"),
-    (cib(services("a", "a")), "3: the id 'a' is empty or not unique"),
-    ("<cib/>", "1: the CIB has no <configuration>"),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("text", "reason"),
+    [
+        (
+            cib(services("a"), nodes='<node id="1" uname="n.east"/>\n<node id="2" uname="n.west"/>'),
+            "2: the nodes n.east and n.west would both be named n",
+        ),
+        (cib(services("a", "a")), "3: the id 'a' is empty or not unique"),
+        ("<cib/>", "1: the CIB has no <configuration>"),
+    ],
+)
 def test_bad_input_writes_nothing(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], text: str, reason: str
 ) -> None:
@@ -128,35 +141,45 @@ def test_bad_input_writes_nothing(
 def test_the_order_of_starts_wins_over_that_of_stops(root: Path) -> None:
     orders = "".join(
         f'<rsc_order id="{then}" first="m" first-action="{first}" then="a" then-action="{then}"'
-        ' symmetrical="false"/>' for first, then in (("demote", "stop"), ("promote", "start"))
-    )  # fmt: skip
+        ' symmetrical="false"/>'
+        for first, then in (("demote", "stop"), ("promote", "start"))
+    )
     found = Imported(root, cib(PROMOTABLE + services("a"), orders))
     assert found.lines("a.service", *ORDERING) == [f"After={ROLE}", f"Requires={ROLE}"]
     assert f"a.service stops before {ROLE}" in found.remarks("incomplete")["order stop"]
 
 
-@pytest.mark.parametrize(("order", "lines"), [
-    ('first="b" then="a" kind="Optional">', ["After=b.service"]),
-    ('first="b" then="a" kind="Serialize">', ["Serialize=b.service"]),
-    ('first="a" first-action="stop" then="b" symmetrical="false">', ["After=b.service"]),
-    ('><resource_set sequential="false" require-all="false"><resource_ref id="b"/><resource_ref id="c"/>'
-     '</resource_set><resource_set><resource_ref id="a"/></resource_set>',
-     ["AfterAny=b.service c.service", "RequiresAny=b.service c.service"]),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("order", "lines"),
+    [
+        ('first="b" then="a" kind="Optional">', ["After=b.service"]),
+        ('first="b" then="a" kind="Serialize">', ["Serialize=b.service"]),
+        ('first="a" first-action="stop" then="b" symmetrical="false">', ["After=b.service"]),
+        (
+            '><resource_set sequential="false" require-all="false">'
+            '<resource_ref id="b"/><resource_ref id="c"/>'
+            '</resource_set><resource_set><resource_ref id="a"/></resource_set>',
+            ["AfterAny=b.service c.service", "RequiresAny=b.service c.service"],
+        ),
+    ],
+)
 def test_other_orders(root: Path, order: str, lines: list[str]) -> None:
     found = Imported(root, cib(services("a", "b", "c"), f'<rsc_order id="o" {order}</rsc_order>'))
     assert found.lines("a.service", *ORDERING) == lines
     assert not found.remarks("dropped")
 
 
-@pytest.mark.parametrize("constraint", [
-    ban('attribute="pingd" operation="not_defined"'),
-    beside("-INFINITY", 'node-attribute="rack"'),
-    beside("INFINITY").replace('"b"', '"box"'),
-    '<rsc_order id="o" first="box" then="a"/>',
-    '<rsc_order id="o" first="a" then="b"/><rsc_order id="p" first="b" then="a"/>',
-    '<rsc_ticket id="t" rsc="a" ticket="no/name"/>',
-])  # fmt: skip
+@pytest.mark.parametrize(
+    "constraint",
+    [
+        ban('attribute="pingd" operation="not_defined"'),
+        beside("-INFINITY", 'node-attribute="rack"'),
+        beside("INFINITY").replace('"b"', '"box"'),
+        '<rsc_order id="o" first="box" then="a"/>',
+        '<rsc_order id="o" first="a" then="b"/><rsc_order id="p" first="b" then="a"/>',
+        '<rsc_ticket id="t" rsc="a" ticket="no/name"/>',
+    ],
+)
 def test_a_unit_that_has_lost_a_mandatory_constraint_is_not_started(root: Path, constraint: str) -> None:
     bundle = '<bundle id="box"><podman image="x"/><network ip-range-start="192.0.2.1"/></bundle>'
     found = Imported(root, cib(services("a", "b") + bundle, constraint))

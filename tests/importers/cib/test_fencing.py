@@ -39,11 +39,17 @@ def test_devices_without_levels_are_alternatives_and_get_the_full_host_name(root
     assert found.lines("dump.fence")[2:4] == ["Verify=no", "PortMap=n1:n1.example.org"]
 
 
-@pytest.mark.parametrize(("agent", "parameters", "reason"), [
-    ("fence_scsi", {}, "leaves it running"), ("fence_ipmilan", {"ip": "a"}, "the same machine"),
-    ("fence_none", {}, "not installed"), ("/tmp/fence_x", {}, "replace"),
-    ("fence_apc", {"passwd": "hunter2\nip=b"}, "cannot hold"), ("fence_apc", {"action": "on"}, "neither"),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("agent", "parameters", "reason"),
+    [
+        ("fence_scsi", {}, "leaves it running"),
+        ("fence_ipmilan", {"ip": "a"}, "the same machine"),
+        ("fence_none", {}, "not installed"),
+        ("/tmp/fence_x", {}, "replace"),
+        ("fence_apc", {"passwd": "hunter2\nip=b"}, "cannot hold"),
+        ("fence_apc", {"action": "on"}, "neither"),
+    ],
+)
 def test_a_device_without_a_file(root: Path, agent: str, parameters: dict[str, str], reason: str) -> None:
     found = Imported(root, cib(primitive("d", agent, **parameters)))
     assert reason in found.remarks("incomplete")["fence device d has no file"]

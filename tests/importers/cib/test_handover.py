@@ -22,8 +22,10 @@ def probed(node, **codes):
         'transition-key="1:1:7:x"/></lrm_resource>'
         for name, code in codes.items()
     )
-    return (f'<node_state id="{node}" uname="{node}" in_ccm="true" crmd="online" join="member" '
-            f'expected="member"><lrm><lrm_resources>{resources}</lrm_resources></lrm></node_state>')
+    return (
+        f'<node_state id="{node}" uname="{node}" in_ccm="true" crmd="online" join="member" '
+        f'expected="member"><lrm><lrm_resources>{resources}</lrm_resources></lrm></node_state>'
+    )
 
 
 def imported(directory, status, more=MAINTENANCE, resources=RESOURCES):
@@ -49,22 +51,30 @@ def test_another_placement_needs_another_preparation(tmp_path):
     assert first == again != moved
 
 
-@pytest.mark.parametrize(("status", "more", "words"), [
-    (probed("n1", a=0), "", "1: Pacemaker is not in maintenance mode"),
-    ("", MAINTENANCE, "1: the CIB does not say where"),
-    (probed("n1", a=0) + probed("n2", a=0), MAINTENANCE, "2: resource a runs on n1 and n2"),
-    (probed("n1", b=1), MAINTENANCE, "3: resource b has failed on n1"),
-    (probed("n1", unlisted=0), MAINTENANCE, ".*resource unlisted runs, but the import has no unit"),
-], ids=["managed", "no-status", "twice", "failed", "no-unit"])  # fmt: skip
+@pytest.mark.parametrize(
+    ("status", "more", "words"),
+    [
+        (probed("n1", a=0), "", "1: Pacemaker is not in maintenance mode"),
+        ("", MAINTENANCE, "1: the CIB does not say where"),
+        (probed("n1", a=0) + probed("n2", a=0), MAINTENANCE, "2: resource a runs on n1 and n2"),
+        (probed("n1", b=1), MAINTENANCE, "3: resource b has failed on n1"),
+        (probed("n1", unlisted=0), MAINTENANCE, ".*resource unlisted runs, but the import has no unit"),
+    ],
+    ids=["managed", "no-status", "twice", "failed", "no-unit"],
+)
 def test_an_uncertain_placement_is_refused(tmp_path, status, more, words):
     with pytest.raises(ConfigError, match=f"cib.xml:{words}"):
         imported(tmp_path, status, more)
 
 
-@pytest.mark.parametrize(("resources", "running"), [
-    ('<bundle id="x"><podman image="i"/></bundle>', "x-podman-0"),
-    (f'<clone id="c">{meta(globally_unique="true")}{primitive("x", "Dummy")}</clone>', "x:1"),
-], ids=["bundle", "unique"])  # fmt: skip
+@pytest.mark.parametrize(
+    ("resources", "running"),
+    [
+        ('<bundle id="x"><podman image="i"/></bundle>', "x-podman-0"),
+        (f'<clone id="c">{meta(globally_unique="true")}{primitive("x", "Dummy")}</clone>', "x:1"),
+    ],
+    ids=["bundle", "unique"],
+)
 def test_numbered_instances_have_to_be_stopped(tmp_path, resources, running):
     imported(tmp_path, probed("n1", **{running: 7}), resources=resources)
     with pytest.raises(ConfigError, match="cannot be adopted"):

@@ -20,22 +20,37 @@ def test_an_agent_keeps_its_parameters_and_operations(root: Path) -> None:
     resource = primitive("r", "Dummy", operations, state="/run/x", fake="a\n[Service]\\")
     found = Imported(root, cib(resource, more=f"<op_defaults>{meta(timeout='1')}</op_defaults>"))
     assert found.lines(OCF) == [
-        "[X-OCF]", "Agent=ocf:heartbeat:Dummy", "Parameter=state=/run/x",
-        "Credential=fake=fake", "MonitorIntervalSec=5", "MonitorTimeoutSec=2",
-        "[Service]", f"LoadCredential=fake:/etc/credstore/{OCF}.fake",
-        "TimeoutStartSec=120", "TimeoutStopSec=1", "[X-Synod]", "OnStopFailure=fence",
-    ]  # fmt: skip
+        "[X-OCF]",
+        "Agent=ocf:heartbeat:Dummy",
+        "Parameter=state=/run/x",
+        "Credential=fake=fake",
+        "MonitorIntervalSec=5",
+        "MonitorTimeoutSec=2",
+        "[Service]",
+        f"LoadCredential=fake:/etc/credstore/{OCF}.fake",
+        "TimeoutStartSec=120",
+        "TimeoutStopSec=1",
+        "[X-Synod]",
+        "OnStopFailure=fence",
+    ]
     assert list(found.remarks("dropped")) == ["r: operation monitor"]
     assert found.started == [OCF]
 
 
-@pytest.mark.parametrize(("agent", "parameters"), [
-    ("Dummy", {"test_passwd": "hunter2"}), ("Dummy", {"fake": "https://me:hunter2@db/"}),
-    ("Dummy", {"fake": "-u me -phunter2"}), ("Filesystem", DISK | {"options": "user=me,password=hunter2"}),
-    ("Dummy", {"fake": "/usr/bin/check me hunter2"}), ("Dummy", {"fake": "scott/hunter2"}),
-    ("Dummy", {"fake": "me:hunter2"}), ("Dummy", {"fake": "https://example.org/hook/hunter2"}),
-    ("fence_apc", {"ip": "pdu", "passwd": "hunter2"}),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("agent", "parameters"),
+    [
+        ("Dummy", {"test_passwd": "hunter2"}),
+        ("Dummy", {"fake": "https://me:hunter2@db/"}),
+        ("Dummy", {"fake": "-u me -phunter2"}),
+        ("Filesystem", DISK | {"options": "user=me,password=hunter2"}),
+        ("Dummy", {"fake": "/usr/bin/check me hunter2"}),
+        ("Dummy", {"fake": "scott/hunter2"}),
+        ("Dummy", {"fake": "me:hunter2"}),
+        ("Dummy", {"fake": "https://example.org/hook/hunter2"}),
+        ("fence_apc", {"ip": "pdu", "passwd": "hunter2"}),
+    ],
+)
 def test_only_root_can_read_a_password(root: Path, agent: str, parameters: dict[str, str]) -> None:
     found = Imported(root, cib(primitive("r", agent, **parameters)))
     (path,) = (name for name, text in found.files.items() if "hunter2" in text)
@@ -52,12 +67,15 @@ def test_simple_values_stay_readable(root: Path) -> None:
     assert found.lines(OCF, "Parameter") == [f"Parameter={name}={value}" for name, value in values.items()]
 
 
-@pytest.mark.parametrize(("parameters", "unit"), [
-    ({"ip": "192.0.2.1", "cidr_netmask": "255.255.255.0"}, "synod-address@192.0.2.1-24.service"),
-    ({"ip": "2001:DB8:0::1", "cidr_netmask": "64"}, "synod-address@2001:db8::1-64.service"),
-    ({"ip": "192.0.2.1"}, "synod-address@192.0.2.1-32.service"),
-    ({"ip": "192.0.2.1", "iflabel": "web"}, OCF),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("parameters", "unit"),
+    [
+        ({"ip": "192.0.2.1", "cidr_netmask": "255.255.255.0"}, "synod-address@192.0.2.1-24.service"),
+        ({"ip": "2001:DB8:0::1", "cidr_netmask": "64"}, "synod-address@2001:db8::1-64.service"),
+        ({"ip": "192.0.2.1"}, "synod-address@192.0.2.1-32.service"),
+        ({"ip": "192.0.2.1", "iflabel": "web"}, OCF),
+    ],
+)
 def test_an_address_keeps_its_interface(root: Path, parameters: dict[str, str], unit: str) -> None:
     found = Imported(root, cib(primitive("r", "IPaddr2", nic="eth1", **parameters)))
     assert ("Parameter=nic=eth1" if unit == OCF else "Environment=SYNOD_INTERFACE=eth1") in found.lines(unit)
@@ -68,16 +86,27 @@ def test_a_file_system_becomes_a_mount_whose_name_survives_a_shell(root: Path) -
     found = Imported(root, cib(primitive("r", "Filesystem", options="noatime", **DISK)))
     unit = subprocess.check_output(["systemd-escape", "-p", "--suffix=mount", "/srv/my-data"], text=True)
     assert found.lines(unit.strip())[:5] == [
-        "[Mount]", "What=/dev/disk/by-label/data", "Where=/srv/my-data", "Type=ext4", "Options=noatime",
-    ]  # fmt: skip
+        "[Mount]",
+        "What=/dev/disk/by-label/data",
+        "Where=/srv/my-data",
+        "Type=ext4",
+        "Options=noatime",
+    ]
     assert subprocess.check_output(["sh", "-c", f"printf '%s\\n' {found.started[0]}"], text=True) == unit
 
 
-@pytest.mark.parametrize(("resources", "line"), [
-    (f'<clone id="c">{primitive("r", "Filesystem", **DISK)}</clone>', "Meta=clone-max=3"),
-    (primitive("r", "Filesystem", run_fsck="force", **DISK), "Parameter=run_fsck=force"),
-    (primitive("r", "Filesystem", **DISK) + primitive("s", "Filesystem", **DISK), "Parameter=fstype=ext4"),
-], ids=["clone", "fsck", "same directory"])  # fmt: skip
+@pytest.mark.parametrize(
+    ("resources", "line"),
+    [
+        (f'<clone id="c">{primitive("r", "Filesystem", **DISK)}</clone>', "Meta=clone-max=3"),
+        (primitive("r", "Filesystem", run_fsck="force", **DISK), "Parameter=run_fsck=force"),
+        (
+            primitive("r", "Filesystem", **DISK) + primitive("s", "Filesystem", **DISK),
+            "Parameter=fstype=ext4",
+        ),
+    ],
+    ids=["clone", "fsck", "same directory"],
+)
 def test_a_file_system_that_needs_its_agent(root: Path, resources: str, line: str) -> None:
     assert line in Imported(root, cib(resources)).lines(OCF)
 
@@ -98,10 +127,18 @@ def test_a_promotable_resource(root: Path) -> None:
     settings = meta(promotable="true", notify="true", promoted_max="2")
     found = Imported(root, cib(f'<clone id="m">{settings}{primitive("r", "redis", operations)}</clone>'))
     assert found.lines(OCF)[4:] == [
-        "Promotable=yes", "Meta=master-max=2", "Notify=yes", "PromoteTimeoutSec=30", "DemoteTimeoutSec=120",
-        "NotifyTimeoutSec=60", "MonitorIntervalSec=16", "PromotedMonitorIntervalSec=15",
-        "MonitorTimeoutSec=11", "[X-Synod]", "Instances=all",
-    ]  # fmt: skip
+        "Promotable=yes",
+        "Meta=master-max=2",
+        "Notify=yes",
+        "PromoteTimeoutSec=30",
+        "DemoteTimeoutSec=120",
+        "NotifyTimeoutSec=60",
+        "MonitorIntervalSec=16",
+        "PromotedMonitorIntervalSec=15",
+        "MonitorTimeoutSec=11",
+        "[X-Synod]",
+        "Instances=all",
+    ]
     assert found.lines(ROLE) == ["[X-Synod]", "Instances=2", "OnStopFailure=fence"]
     assert (found.started, found.remarks("dropped")) == ([OCF, ROLE], {})
 
@@ -133,8 +170,10 @@ def test_each_instance_of_a_unique_clone_is_a_unit(root: Path) -> None:
     units = [f"synod-ocf@r:{number}.service" for number in range(5)]
     assert found.started == [*units, "a.service"]
     assert found.lines(units[4], "Meta=clone=", "Avoid", "Separate", "Instances") == [
-        "Meta=clone=4", "AvoidNodes=n1", f"SeparateFrom={units[0]} {units[2]}",
-    ]  # fmt: skip
+        "Meta=clone=4",
+        "AvoidNodes=n1",
+        f"SeparateFrom={units[0]} {units[2]}",
+    ]
     assert f"RequiresAny={' '.join(units)}" in found.lines("a.service")
 
 

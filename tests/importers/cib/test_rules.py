@@ -16,18 +16,37 @@ SPEC = '<date_expression operation="date_spec"'
 
 @pytest.mark.parametrize(
     ("text", "msec"),
-    [("30", 30_000), ("30s", 30_000), ("2min", 120_000), ("1h", 3_600_000), ("10ms", 10),
-     ("PT1M30S", 90_000), ("P30S", 30_000), ("P1DT1H", 90_000_000), ("", 0), ("soon", 0), ("5 parsecs", 0)],
-)  # fmt: skip
+    [
+        ("30", 30_000),
+        ("30s", 30_000),
+        ("2min", 120_000),
+        ("1h", 3_600_000),
+        ("10ms", 10),
+        ("PT1M30S", 90_000),
+        ("P30S", 30_000),
+        ("P1DT1H", 90_000_000),
+        ("", 0),
+        ("soon", 0),
+        ("5 parsecs", 0),
+    ],
+)
 def test_spans(text: str, msec: int) -> None:
     assert read_msec(text) == msec
 
 
 @pytest.mark.parametrize(
     "text",
-    ["2026-12-17 20:30:00Z", "20261217T203000Z", "2026-351 20:30Z", "2026-W51-4 20:30:00", "1797539400",
-     "2026-12-17T22:30:00+02:00", "2026-12-17 15:30:00 -05:00", "2026-12-17 20:30:00.5"],
-)  # fmt: skip
+    [
+        "2026-12-17 20:30:00Z",
+        "20261217T203000Z",
+        "2026-351 20:30Z",
+        "2026-W51-4 20:30:00",
+        "1797539400",
+        "2026-12-17T22:30:00+02:00",
+        "2026-12-17 15:30:00 -05:00",
+        "2026-12-17 20:30:00.5",
+    ],
+)
 def test_moments(text: str) -> None:
     assert read_moment(text) == NOW
 
@@ -55,7 +74,7 @@ def test_no_moments(text: str) -> None:
         (f'{SPEC}><date_spec hours="9-16" weekdays="1-5"/></date_expression>', False),
         (f'{SPEC}><date_spec weekdays="1-5" months="12"/></date_expression>', True),
     ],
-)  # fmt: skip
+)
 def test_rules(inside: str, is_true: bool) -> None:
     scope = Scope(now=NOW, node={"site": "a", "disks": "10", "kernel": "6.9"})
     assert holds(parse(f"<rule>{inside}</rule>".encode()), scope) is is_true

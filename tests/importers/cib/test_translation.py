@@ -54,24 +54,29 @@ def test_drop_ins_commands_and_losses(cib: Path) -> None:
     assert files == {
         "synod-address@192.0.2.10-24.service.d": ["After=db.service", "Requires=db.service"],
         "nginx.service.d": [
-            "After=synod-address@192.0.2.10-24.service", "ColocateWith=synod-address@192.0.2.10-24.service",
+            "After=synod-address@192.0.2.10-24.service",
+            "ColocateWith=synod-address@192.0.2.10-24.service",
             "Requires=synod-address@192.0.2.10-24.service",
         ],
         "db.service.d": [
-            "Failback=yes", "Prefer=alpha:200", "SeparateFrom=synod-address@192.0.2.10-24.service",
-            "Stickiness=50", "Ticket=north",
+            "Failback=yes",
+            "Prefer=alpha:200",
+            "SeparateFrom=synod-address@192.0.2.10-24.service",
+            "Stickiness=50",
+            "Ticket=north",
         ],
-    }  # fmt: skip
+    }
     assert found["commands"] == [
         "synodctl set-attribute alpha site north",
         "# synodctl start synod-address@192.0.2.10-24.service  # db.service stays stopped",
         "# synodctl start nginx.service  # db.service stays stopped",
-    ]  # fmt: skip
+    ]
     dropped = {(one["line"], one["what"]) for one in found["dropped"]}
     assert dropped == {
         (3, "cluster: stonith-enabled=false"),
-        (5, "node x; reboot"), (10, "ip: secret"),
-    }  # fmt: skip
+        (5, "node x; reboot"),
+        (10, "ip: secret"),
+    }
     assert "hunter2" not in json.dumps(found)
 
 
@@ -100,8 +105,10 @@ def test_what_it_writes_is_valid(cib: Path, tmp_path: Path) -> None:
     call(cib, "--to", tmp_path / "out")
     files = sorted((tmp_path / "out").rglob("*.conf"))
     assert [file.parent.name for file in files] == [
-        "db.service.d", "nginx.service.d", "synod-address@192.0.2.10-24.service.d"
-    ]  # fmt: skip
+        "db.service.d",
+        "nginx.service.d",
+        "synod-address@192.0.2.10-24.service.d",
+    ]
     found = CliRunner().invoke(synodctl, ["verify", "--json=short", *map(str, files)])
     assert [one["message"] for one in json.loads(found.output) if one["severity"] == "error"] == []
 
@@ -121,13 +128,19 @@ def test_optional_colocations(cib: Path) -> None:
     assert losses == ["colocation c", "colocation c3"]
 
 
-@pytest.mark.parametrize(("more", "keys", "losses"), [
-    ('rsc="web" ticket="south" loss-policy="freeze"', ["LossPolicy=freeze", "Ticket=south"], []),
-    ('rsc="web" ticket="south" loss-policy="demote" rsc-role="Started"', ["Ticket=south"], []),
-    ('rsc="web" ticket="south" loss-policy="fence"', ["LossPolicy=fence", "Ticket=south"],
-     ["ticket t1: loss-policy=fence"]),
-    ('rsc="web" ticket="south" rsc-role="Promoted"', ["Ticket=south"], []),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("more", "keys", "losses"),
+    [
+        ('rsc="web" ticket="south" loss-policy="freeze"', ["LossPolicy=freeze", "Ticket=south"], []),
+        ('rsc="web" ticket="south" loss-policy="demote" rsc-role="Started"', ["Ticket=south"], []),
+        (
+            'rsc="web" ticket="south" loss-policy="fence"',
+            ["LossPolicy=fence", "Ticket=south"],
+            ["ticket t1: loss-policy=fence"],
+        ),
+        ('rsc="web" ticket="south" rsc-role="Promoted"', ["Ticket=south"], []),
+    ],
+)
 def test_tickets(cib: Path, tmp_path: Path, more: str, keys: list[str], losses: list[str]) -> None:
     """Each member of a group needs the ticket."""
     text = CIB.replace("</constraints>", f'<rsc_ticket id="t1" {more}/></constraints>')
@@ -141,9 +154,10 @@ def test_tickets(cib: Path, tmp_path: Path, more: str, keys: list[str], losses: 
         assert ("OnStopFailure=fence\n" in text) is ("fence" in more and "db.service" not in name)
     assert [one["what"] for one in found["dropped"] if "ticket" in one["what"]] == losses
     assert [command for command in found["commands"] if "start" not in command.split()] == [
-        "synodctl set-attribute alpha site north", "synodctl ticket standby north",
+        "synodctl set-attribute alpha site north",
+        "synodctl ticket standby north",
         "synodctl ticket grant north",
-    ]  # fmt: skip
+    ]
 
 
 def test_one_policy_for_two_tickets(cib: Path) -> None:
@@ -151,8 +165,11 @@ def test_one_policy_for_two_tickets(cib: Path) -> None:
     more = '<rsc_ticket id="t1" rsc="db" ticket="south" loss-policy="freeze"/></constraints>'
     cib.write_text(CIB.replace("</constraints>", more))
     first = json.loads(call(cib, "--json=short"))
-    cib.write_text(cib.read_text().replace('ticket="north"', 'ticket="north" loss-policy="freeze"').replace(
-        'ticket="south" loss-policy="freeze"', 'ticket="south"'))  # fmt: skip
+    cib.write_text(
+        cib.read_text()
+        .replace('ticket="north"', 'ticket="north" loss-policy="freeze"')
+        .replace('ticket="south" loss-policy="freeze"', 'ticket="south"')
+    )
     for found in first, json.loads(call(cib, "--json=short")):
         text = found["files"]["etc/systemd/system/db.service.d/50-cib.conf"]
         assert "Ticket=north south\n" in text
@@ -161,16 +178,24 @@ def test_one_policy_for_two_tickets(cib: Path) -> None:
         assert lost == ["ticket t1: loss-policy=freeze"]
 
 
-@pytest.mark.parametrize(("operations", "fences", "keys", "losses"), [
-    ("monitor:10:stop", "false", ["OnUnitFailure=stop"], []),
-    ("monitor:10:ignore stop:0:block", "true", ["OnUnitFailure=ignore"], []),
-    ("monitor:10:block", "true", ["OnStopFailure=fence", "OnUnitFailure=ignore"], []),
-    ("monitor:10: monitor:20:ignore", "false", [], ["monitor: on-fail=ignore"]),
-    ("start:0:stop", "false", ["OnUnitFailure=stop"], []),
-    ("start:0:stop monitor:10:restart", "false", [], ["start: on-fail=stop"]),
-    ("monitor:10:standby stop:0:ignore", "false", [], ["monitor: on-fail=standby", "stop: on-fail=ignore"]),
-    ("stop:0:fence", "true", ["OnStopFailure=fence"], []),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("operations", "fences", "keys", "losses"),
+    [
+        ("monitor:10:stop", "false", ["OnUnitFailure=stop"], []),
+        ("monitor:10:ignore stop:0:block", "true", ["OnUnitFailure=ignore"], []),
+        ("monitor:10:block", "true", ["OnStopFailure=fence", "OnUnitFailure=ignore"], []),
+        ("monitor:10: monitor:20:ignore", "false", [], ["monitor: on-fail=ignore"]),
+        ("start:0:stop", "false", ["OnUnitFailure=stop"], []),
+        ("start:0:stop monitor:10:restart", "false", [], ["start: on-fail=stop"]),
+        (
+            "monitor:10:standby stop:0:ignore",
+            "false",
+            [],
+            ["monitor: on-fail=standby", "stop: on-fail=ignore"],
+        ),
+        ("stop:0:fence", "true", ["OnStopFailure=fence"], []),
+    ],
+)
 def test_what_is_done_about_failures(
     cib: Path, operations: str, fences: str, keys: list[str], losses: list[str]
 ) -> None:
@@ -199,9 +224,15 @@ def test_what_is_done_about_failures_by_default(cib: Path) -> None:
     assert not [one for one in found["dropped"] if "on-fail" in one["what"]]
 
 
-@pytest.mark.parametrize(("limit", "key"), [
-    ("0", "wait"), ("600s", "wait:600"), ("15min", "wait:900"), ("30d", "wait"),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("limit", "key"),
+    [
+        ("0", "wait"),
+        ("600s", "wait:600"),
+        ("15min", "wait:900"),
+        ("30d", "wait"),
+    ],
+)
 def test_who_waits_for_a_node_that_is_shut_down(cib: Path, limit: str, key: str) -> None:
     """Not the instances of a clone, whose others run on."""
     options = f"""<nvpair id="p3" name="shutdown-lock" value="true"/>
@@ -265,11 +296,17 @@ def test_what_is_not_managed(cib: Path, name: str, value: str) -> None:
     assert not [one for one in found["dropped"] if name in one["what"]]
 
 
-@pytest.mark.parametrize(("expression", "term"), [
-    ('operation="gte" value="64"', "ram>=64"), ('operation="ne" value="64"', "ram!=64"),
-    ('operation="lt" value="64" type="number"', "ram<64"), ('operation="lt" value="64" type="version"', ""),
-    ('operation="gt" value="much"', ""), ('operation="defined"', ""),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("expression", "term"),
+    [
+        ('operation="gte" value="64"', "ram>=64"),
+        ('operation="ne" value="64"', "ram!=64"),
+        ('operation="lt" value="64" type="number"', "ram<64"),
+        ('operation="lt" value="64" type="version"', ""),
+        ('operation="gt" value="much"', ""),
+        ('operation="defined"', ""),
+    ],
+)
 def test_rules_that_compare(cib: Path, expression: str, term: str) -> None:
     more = f"""<rsc_location id="size" rsc="db"><rule id="r" score="5">
 <expression id="e" attribute="ram" {expression}/></rule></rsc_location></constraints>"""
@@ -290,14 +327,17 @@ def test_who_goes_back_to_a_node(cib: Path, score: str, goes_back: bool) -> None
     assert ("Failback=yes\n" in text) is goes_back
 
 
-@pytest.mark.parametrize(("critical", "constraints", "has_influence", "losses"), [
-    ("", "", True, []),
-    ("false", "", False, []),
-    ("true", "", True, []),
-    ("false", 'influence="true"', True, ["influence of nginx.service"]),
-    ("false", 'influence="false"', False, []),
-    ("", 'influence="false"', True, ["influence of nginx.service"]),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("critical", "constraints", "has_influence", "losses"),
+    [
+        ("", "", True, []),
+        ("false", "", False, []),
+        ("true", "", True, []),
+        ("false", 'influence="true"', True, ["influence of nginx.service"]),
+        ("false", 'influence="false"', False, []),
+        ("", 'influence="false"', True, ["influence of nginx.service"]),
+    ],
+)
 def test_who_has_no_say(
     cib: Path, critical: str, constraints: str, has_influence: bool, losses: list[str]
 ) -> None:
@@ -322,9 +362,15 @@ def test_plan(cib: Path) -> None:
     assert "RESOURCE NODE ROLE" in " ".join(call(cib, "--plan").split())
 
 
-@pytest.mark.parametrize(("strategy", "is_translated"), [
-    ("balanced", True), ("Minimal", True), ("default", False), ("odd", False),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("strategy", "is_translated"),
+    [
+        ("balanced", True),
+        ("Minimal", True),
+        ("default", False),
+        ("odd", False),
+    ],
+)
 def test_room_counts_where_it_did(tmp_path: Path, strategy: str, is_translated: bool) -> None:
     room = '<utilization id="{0}"><nvpair id="{0}1" name="memory" value="{1}"/></utilization>'
     node = '<node id="2" uname="beta"'

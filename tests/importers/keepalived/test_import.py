@@ -97,16 +97,21 @@ def test_meaning(expected: str) -> None:
 
 @pytest.mark.parametrize(
     ("weight", "extra", "moves"),
-    [(-11, "", True), (11, "", True), (-10, "", False),
-     (-11, "nopreempt", False), (11, "@a nopreempt", True)],
-)  # fmt: skip
+    [
+        (-11, "", True),
+        (11, "", True),
+        (-10, "", False),
+        (-11, "nopreempt", False),
+        (11, "@a nopreempt", True),
+    ],
+)
 def test_a_weight_counts_if_it_lets_another_node_preempt(weight: int, extra: str, moves: bool) -> None:
     found = imported(SCRIPT + instance(f"track_script {{ s weight {weight} }}", "@a priority 110", extra))
     assert ("HealthCheck=" in found, f"3: s weight {weight}" in found) == (moves, not moves)
 
 
 def test_a_script_gets_the_arguments_that_keepalived_passes() -> None:
-    line = r'''script "printf [%s] a#b 'c d' | \"h i\" j\ k $X 'x\.y' \x41" # comment'''
+    line = r"""script "printf [%s] a#b 'c d' | \"h i\" j\ k $X 'x\.y' \x41" # comment"""
     found = imported(f"vrrp_script s {{\n{line}\n}}\n" + instance("track_script { s }"))
     argv = split_command(re.findall("HealthCheck=(.*)", found)[0], UnitName("a.service"), Host())
     assert subprocess.check_output(argv, text=True, timeout=30) == "[a#b][c d][|][h i][j][k][$X][x.y][A]"

@@ -29,10 +29,15 @@ def holding(module: ModuleType, text: str, index: int = 2, *, is_ours: bool = Fa
 @pytest.mark.parametrize(
     "text",
     [
-        "192.0.2.10-24", "10.0.0.1-32", "10.0.0.0-31", "10.0.0.0-32",
-        "2001:db8::10-64", "2001:db8::10-128", "fe80::1-10",
+        "192.0.2.10-24",
+        "10.0.0.1-32",
+        "10.0.0.0-31",
+        "10.0.0.0-32",
+        "2001:db8::10-64",
+        "2001:db8::10-128",
+        "fe80::1-10",
     ],
-)  # fmt: skip
+)
 def test_instances(synod_address, text):
     address = synod_address.parse_instance(text)
     host, _, prefix = text.rpartition("-")
@@ -95,19 +100,22 @@ def test_any_text_is_understood_or_complained_about(synod_address, text):
 
 
 @given(
-    st.one_of(st.ip_addresses(v=4), st.ip_addresses(v=6)), st.integers(min_value=1, max_value=128),
-)  # fmt: skip
+    st.one_of(st.ip_addresses(v=4), st.ip_addresses(v=6)),
+    st.integers(min_value=1, max_value=128),
+)
 def test_it_takes_what_the_library_calls_a_host(synod_address, host, prefix):
     prefix = min(prefix, host.max_prefixlen)
     network = ipaddress.ip_interface(f"{host}/{prefix}").network
     text = f"{synod_address.inet_ntop(10 if host.version == 6 else 2, host.packed)}-{prefix}"
     edges = [network.network_address] + ([network.broadcast_address] if host.version == 4 else [])
     is_odd = (
-        host.is_multicast or host.is_loopback or host.is_unspecified
+        host.is_multicast
+        or host.is_loopback
+        or host.is_unspecified
         or (host.version == 4 and (host.packed[0] in (0, 127) or host.packed[0] >= 224))
         or (host.version == 6 and int(host) >> 32 in (0, 0xFFFF))
         or (prefix < host.max_prefixlen - 1 and host in edges)
-    )  # fmt: skip
+    )
     try:
         synod_address.parse_instance(text)
     except synod_address.AddressError:
@@ -133,16 +141,15 @@ def test_bad_probe_times(synod_address, text):
 def test_an_arp_probe_is_that_of_rfc_5227(synod_address):
     (frame,) = synod_address.frames(link(synod_address), synod_address.parse_instance(V4), True)
     assert frame.hex() == (
-        "ffffffffffff" "020000000001" "0806" "0001" "0800" "06" "04" "0001"
-        "020000000001" "00000000" "000000000000" "c000020a"
-    )  # fmt: skip
+        "ffffffffffff0200000000010806000108000604000102000000000100000000000000000000c000020a"
+    )
 
 
 def test_a_gratuitous_arp_is_sent_in_both_forms(synod_address):
     request, reply = synod_address.frames(link(synod_address), synod_address.parse_instance(V4), False)
-    head = "ffffffffffff" "020000000001" "0806" "0001" "0800" "06" "04"
-    assert request.hex() == head + "0001" "020000000001" "c000020a" "000000000000" "c000020a"
-    assert reply.hex() == head + "0002" "020000000001" "c000020a" "020000000001" "c000020a"
+    head = "ffffffffffff0200000000010806000108000604"
+    assert request.hex() == head + "0001020000000001c000020a000000000000c000020a"
+    assert reply.hex() == head + "0002020000000001c000020a020000000001c000020a"
 
 
 def checksum(frame: bytes) -> int:
@@ -156,8 +163,8 @@ def checksum(frame: bytes) -> int:
 
 def test_a_neighbour_solicitation_is_that_of_rfc_4862(synod_address):
     (frame,) = synod_address.frames(link(synod_address), synod_address.parse_instance(V6), True)
-    assert frame[:14].hex() == "3333ff000010" "020000000001" "86dd"
-    assert frame[14:22].hex() == "60000000" "0018" "3a" "ff"
+    assert frame[:14].hex() == "3333ff00001002000000000186dd"
+    assert frame[14:22].hex() == "6000000000183aff"
     assert ipaddress.ip_address(frame[22:38]).is_unspecified
     assert str(ipaddress.ip_address(frame[38:54])) == "ff02::1:ff00:10"
     assert (frame[54], frame[55], frame[58:62]) == (135, 0, bytes(4))
@@ -167,7 +174,7 @@ def test_a_neighbour_solicitation_is_that_of_rfc_4862(synod_address):
 
 def test_an_unsolicited_advertisement_is_that_of_rfc_4861(synod_address):
     (frame,) = synod_address.frames(link(synod_address), synod_address.parse_instance(V6), False)
-    assert frame[:14].hex() == "333300000001" "020000000001" "86dd"
+    assert frame[:14].hex() == "33330000000102000000000186dd"
     assert [str(ipaddress.ip_address(frame[at : at + 16])) for at in (22, 38)] == ["2001:db8::10", "ff02::1"]
     # Override and not solicited; router only where the kernel forwards.
     assert (frame[54], frame[55], frame[58] & 0x60) == (136, 0, 0x20)

@@ -63,8 +63,12 @@ class Cable:
     def run(self, side: str, verb: str, instance: str, **environment: str) -> Done:
         return subprocess.run(
             ("ip", "netns", "exec", self.name(side), self.program, verb, instance),
-            env=os.environ | environment, capture_output=True, text=True, timeout=30, check=False,
-        )  # fmt: skip
+            env=os.environ | environment,
+            capture_output=True,
+            text=True,
+            timeout=30,
+            check=False,
+        )
 
     def ok(self, side: str, verb: str, instance: str, **environment: str) -> str:
         done = self.run(side, verb, instance, **environment)
@@ -299,7 +303,10 @@ def test_what_the_kernel_refuses_is_one_line(cable):
     bare = ("setpriv", "--bounding-set=-net_admin,-net_raw", "--inh-caps=-all")
     done = subprocess.run(
         ("nsenter", f"--net=/run/netns/{cable.name('left')}", *bare, cable.program, "start", V4),
-        capture_output=True, text=True, timeout=30, check=False,
-    )  # fmt: skip
+        capture_output=True,
+        text=True,
+        timeout=30,
+        check=False,
+    )
     assert done.returncode == 4
     assert done.stderr == "cannot start 192.0.2.10-24: Operation not permitted; run it as root\n"

@@ -114,11 +114,12 @@ class Service:
             return machine.is_on
         network, machines = self.world.network, self.world.machines.values()
         near = [
-            one for one in machines
+            one
+            for one in machines
             if one.is_on
             and not network.is_cut(machine.name, one.name)
             and not network.is_cut(one.name, machine.name)
-        ]  # fmt: skip
+        ]
         return machine.is_on and 2 * len(near) > len(machines)
 
     def ask(self, machine: Machine, ask: Ask | CancelRequests) -> None:

@@ -57,9 +57,7 @@ class Alone:
         self, etcd: Etcd | None = None, *, is_new: bool = True, durable: Durable | None = None
     ) -> None:
         self.etcd = etcd if etcd is not None else Etcd()
-        self.log = EtcdLog(
-            name=NodeName("a"), prefix="/p", entropy=Rng(1), is_new=is_new, durable=durable
-        )
+        self.log = EtcdLog(name=NodeName("a"), prefix="/p", entropy=Rng(1), is_new=is_new, durable=durable)
         self.disk = Stored(durable)
         self.now = Usec(self.etcd.now + USEC_PER_SEC)
         self.asked: list[str] = []

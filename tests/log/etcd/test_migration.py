@@ -37,9 +37,15 @@ class Machine:
         self.settings: Settings = replace(load_settings(directory).settings, log=log, endpoints=url)
         self.files = MembershipFiles(Paths(root=directory / name))
         self.membership = Membership(
-            cluster="demo", cluster_id=directory.name, node=name, address="", port=1, is_founder=name == "a",
-            members=(), log=EMBEDDED if log == ETCD else ETCD,
-        )  # fmt: skip
+            cluster="demo",
+            cluster_id=directory.name,
+            node=name,
+            address="",
+            port=1,
+            is_founder=name == "a",
+            members=(),
+            log=EMBEDDED if log == ETCD else ETCD,
+        )
         self.moved: asyncio.Queue[Membership] = asyncio.Queue()
         self.migration = self.migrate(self.membership)
 

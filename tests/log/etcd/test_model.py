@@ -88,8 +88,11 @@ def test_they_agree_word_by_word(etcd: Servers) -> None:
         if path == GRANT:
             leases = [real["ID"], said["ID"]]
     everything = watch("a", "z", model.compacted)
-    told = [event for body in model.see(everything["create_request"], model.compacted - 1)
-            for event in body["events"]]  # fmt: skip
+    told = [
+        event
+        for body in model.see(everything["create_request"], model.compacted - 1)
+        for event in body["events"]
+    ]
     assert told
     assert plain(told) == plain(etcd.watch(everything, len(told)))
 

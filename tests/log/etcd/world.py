@@ -400,8 +400,19 @@ class FuzzRun:
 
 
 _TROUBLES: dict[float, Callable[[FuzzRun, Host], object]] = {  # by weight, all different
-    40: FuzzRun.propose, 15: FuzzRun.read, 12: FuzzRun.retry, 8: FuzzRun.compact, 7.8: FuzzRun.heal,
-    6: FuzzRun.forget_history, 5: FuzzRun.crash, 4.9: FuzzRun.end_watch, 4: FuzzRun.cut, 3.9: FuzzRun.pause,
-    3.8: FuzzRun.transfer, 2: FuzzRun.stop_etcd, 1.9: FuzzRun.forget_watch, 1: FuzzRun.break_disk,
+    40: FuzzRun.propose,
+    15: FuzzRun.read,
+    12: FuzzRun.retry,
+    8: FuzzRun.compact,
+    7.8: FuzzRun.heal,
+    6: FuzzRun.forget_history,
+    5: FuzzRun.crash,
+    4.9: FuzzRun.end_watch,
+    4: FuzzRun.cut,
+    3.9: FuzzRun.pause,
+    3.8: FuzzRun.transfer,
+    2: FuzzRun.stop_etcd,
+    1.9: FuzzRun.forget_watch,
+    1: FuzzRun.break_disk,
     4.5: FuzzRun.follow,
-}  # fmt: skip
+}

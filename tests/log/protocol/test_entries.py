@@ -9,8 +9,12 @@ from synod.log.protocol.timing import BATCH_BYTES_MAX, BATCH_ENTRIES_MAX
 
 
 def entry(index: int, term: int = 1, size: int = 0) -> Entry:
-    return Entry(index=Index(index), term=Term(term), payload=b"x" * size,
-                 req=ReqId(client=NodeName("n1"), boot="b", seq=index))
+    return Entry(
+        index=Index(index),
+        term=Term(term),
+        payload=b"x" * size,
+        req=ReqId(client=NodeName("n1"), boot="b", seq=index),
+    )
 
 
 def log_of(*terms: int) -> Log:
@@ -39,7 +43,7 @@ class SavedLog(RuleBasedStateMachine):
     def truncate(self, data: st.DataObject) -> None:
         index = data.draw(st.integers(1, len(self.model)))
         self.log.truncate(Index(index))
-        del self.model[index - 1:]
+        del self.model[index - 1 :]
 
     @rule()
     def hand_over(self) -> None:
@@ -55,7 +59,7 @@ class SavedLog(RuleBasedStateMachine):
             seq, cut, entries = self.under_way.pop(0)
             if cut is not None:
                 assert cut <= len(self.disk)
-                del self.disk[cut - 1:]
+                del self.disk[cut - 1 :]
             for item in entries:
                 assert item.index == len(self.disk) + 1
                 self.disk.append(item)

@@ -17,12 +17,13 @@ NAMES = [NodeName(f"n{number}") for number in range(12)]
 def configurations(draw: st.DrawFn) -> Configuration:
     names = draw(st.permutations(NAMES))
     voters = draw(st.integers(1, 5))
-    return Configuration.of(voters=names[:voters], learners=names[voters:voters + draw(st.integers(0, 4))])
+    return Configuration.of(voters=names[:voters], learners=names[voters : voters + draw(st.integers(0, 4))])
 
 
 @given(configurations(), st.sampled_from(Operation), st.sampled_from(NAMES))
-def test_majorities_before_and_after_a_change_overlap(before: Configuration, operation: Operation,
-                                                      node: NodeName) -> None:
+def test_majorities_before_and_after_a_change_overlap(
+    before: Configuration, operation: Operation, node: NodeName
+) -> None:
     if before.refusal(operation, node) is not None:
         return
     after = before.changed(operation, node)
@@ -41,16 +42,19 @@ def test_demote_undoes_promote_and_remove_undoes_add(before: Configuration, node
             assert before.changed(there, node).changed(back, node) == before
 
 
-@pytest.mark.parametrize(("operation", "node", "reason"), [
-    (Operation.ADD_LEARNER, "n1", "'n1' is already a member"),
-    (Operation.ADD_LEARNER, "n2", "'n2' is already a member"),
-    (Operation.PROMOTE, "n1", "'n1' is not a learner"),
-    (Operation.PROMOTE, "n3", "'n3' is not a learner"),
-    (Operation.DEMOTE, "n2", "'n2' is not a voter"),
-    (Operation.DEMOTE, "n1", "'n1' is the last voter"),
-    (Operation.REMOVE, "n3", "'n3' is not a member"),
-    (Operation.REMOVE, "n1", "'n1' is the last voter"),
-])
+@pytest.mark.parametrize(
+    ("operation", "node", "reason"),
+    [
+        (Operation.ADD_LEARNER, "n1", "'n1' is already a member"),
+        (Operation.ADD_LEARNER, "n2", "'n2' is already a member"),
+        (Operation.PROMOTE, "n1", "'n1' is not a learner"),
+        (Operation.PROMOTE, "n3", "'n3' is not a learner"),
+        (Operation.DEMOTE, "n2", "'n2' is not a voter"),
+        (Operation.DEMOTE, "n1", "'n1' is the last voter"),
+        (Operation.REMOVE, "n3", "'n3' is not a member"),
+        (Operation.REMOVE, "n1", "'n1' is the last voter"),
+    ],
+)
 def test_refusals(operation: Operation, node: str, reason: str) -> None:
     configuration = Configuration.of(voters=[NodeName("n1")], learners=[NodeName("n2")])
     assert configuration.refusal(operation, NodeName(node)) == reason
@@ -61,12 +65,15 @@ def test_there_is_a_limit_to_voters() -> None:
     assert "already 9 voters" in str(full.refusal(Operation.PROMOTE, NAMES[-1]))
 
 
-@pytest.mark.parametrize("configuration", [
-    Configuration(voters=(NAMES[1], NAMES[0])),
-    Configuration(voters=(NAMES[0], NAMES[0])),
-    Configuration(voters=(NAMES[0],), learners=(NAMES[0],)),
-    Configuration.of(voters=NAMES[:VOTERS_MAX + 1]),
-])
+@pytest.mark.parametrize(
+    "configuration",
+    [
+        Configuration(voters=(NAMES[1], NAMES[0])),
+        Configuration(voters=(NAMES[0], NAMES[0])),
+        Configuration(voters=(NAMES[0],), learners=(NAMES[0],)),
+        Configuration.of(voters=NAMES[: VOTERS_MAX + 1]),
+    ],
+)
 def test_invalid_configurations(configuration: Configuration) -> None:
     assert not configuration.is_valid
 

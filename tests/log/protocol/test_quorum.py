@@ -15,8 +15,12 @@ voters = st.lists(st.sampled_from(NAMES), unique=True, max_size=7)
 
 def majorities(names: list[NodeName]) -> list[tuple[NodeName, ...]]:
     """Return every group that outnumbers the rest."""
-    return [group for size in range(len(names) + 1) for group in combinations(names, size)
-            if size > len(names) - size]
+    return [
+        group
+        for size in range(len(names) + 1)
+        for group in combinations(names, size)
+        if size > len(names) - size
+    ]
 
 
 @given(voters, st.dictionaries(st.sampled_from(NAMES), st.integers(0, 5)))

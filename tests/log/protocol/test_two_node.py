@@ -27,8 +27,10 @@ class Rng:
 def after_a_crash(name: NodeName, *payloads: bytes) -> Raft:
     """Return a node to which neither change of members is known to be committed."""
     views = [Entry(index=Index(at), term=Term(1), configuration=view) for at, view in enumerate(VIEWS, 1)]
-    more = [Entry(index=Index(at), term=Term(1), payload=text, req=ReqId(client=A, boot="1", seq=at))
-            for at, text in enumerate(payloads, 3)]  # fmt: skip
+    more = [
+        Entry(index=Index(at), term=Term(1), payload=text, req=ReqId(client=A, boot="1", seq=at))
+        for at, text in enumerate(payloads, 3)
+    ]
     durable = Durable(hard_state=HardState(term=Term(1), vote=A), entries=(*views, *more))
     return Raft(name=name, entropy=Rng(len(name)), durable=durable, initial=ALONE)
 

@@ -29,15 +29,16 @@ from synod.log.raft.state import State
 
 Mutate = Callable[[pytest.MonkeyPatch], None]
 MUTATIONS: dict[str, tuple[Mutate, tuple[str, ...]]] = {}
-TWO_TRUTHS = ("log matching", "election safety", "leader completeness", "state machine safety",
-               "durability")
+TWO_TRUTHS = ("log matching", "election safety", "leader completeness", "state machine safety", "durability")
 
 
 def caught_by(*properties: str) -> Callable[[Mutate], Mutate]:
     """Register a mutation with the properties of which one must be seen broken."""
+
     def register(mutate: Mutate) -> Mutate:
         MUTATIONS[mutate.__name__] = mutate, properties
         return mutate
+
     return register
 
 
@@ -50,6 +51,7 @@ def repeated_vote_counts_twice(patch: pytest.MonkeyPatch) -> None:
             others = [name for name in self._state.voters if name != self._state.name]
             peer = next((name for name in others if name not in self._votes), peer)
         count(self, peer, reply)
+
     patch.setattr(Election, "count_vote", careless)
 
 
@@ -61,6 +63,7 @@ def vote_forgets_whom_it_confirmed(patch: pytest.MonkeyPatch) -> None:
         before = self._state.confirmed_at
         acknowledge(self, peer)
         self._state.confirmed_at = before
+
     patch.setattr(Follower, "_acknowledge", careless)
 
 
@@ -74,6 +77,7 @@ def late_pre_vote_counts(patch: pytest.MonkeyPatch) -> None:
     def careless(self: Election, peer: NodeName, reply: PreVoteReply) -> None:
         if self._state.posture is Role.PRE_CANDIDATE:
             self._votes[peer] = reply.granted
+
     patch.setattr(Election, "count_pre_vote", careless)
 
 
@@ -83,6 +87,7 @@ def entry_of_an_older_term_is_committed_by_counting(patch: pytest.MonkeyPatch) -
         matches: dict[NodeName, int] = {peer: progress.match for peer, progress in self._peers.items()}
         matches[self._state.name] = self._state.log.stable
         return Index(reached(self._state.voters, matches))
+
     patch.setattr(Replication, "committable", careless)
 
 
@@ -93,6 +98,7 @@ def leader_counts_its_own_copy_before_it_is_durable(patch: pytest.MonkeyPatch) -
         matches[self._state.name] = self._state.log.last_index
         index = Index(reached(self._state.voters, matches))
         return index if self._state.log.term_at(index) == self._state.term else Index(0)
+
     patch.setattr(Replication, "committable", careless)
 
 
@@ -106,6 +112,7 @@ def overlapping_entries_truncate_without_a_conflict(patch: pytest.MonkeyPatch) -
         for entry in entries:
             state.append(entry)
         return True
+
     patch.setattr(Follower, "merge", careless)
 
 
@@ -114,6 +121,7 @@ def entries_are_acknowledged_before_persisted(patch: pytest.MonkeyPatch) -> None
     def careless(self: Follower, peer: NodeName) -> None:
         term = self._state.term
         self._state.send(peer, AppendAccepted(term=term, round=self._round, match=self._verified))
+
     patch.setattr(Follower, "_acknowledge", careless)
 
 
@@ -130,6 +138,7 @@ def acknowledgement_of_an_older_term_counts(patch: pytest.MonkeyPatch) -> None:
         if isinstance(message, AppendAccepted) and self._leading is not None:
             message = replace(message, term=self._state.term)
         receive(self, peer, message)
+
     patch.setattr(Raft, "_receive_reply", careless)
 
 
@@ -146,6 +155,7 @@ def requests_are_forgotten_at_a_new_term(patch: pytest.MonkeyPatch) -> None:
         if entry.configuration is not None:
             self._requests = EffectiveRequests()
         return deliver(self, entry)
+
     patch.setattr(Delivery, "deliver", careless)
 
 
@@ -161,6 +171,7 @@ def new_leader_answers_reads_before_its_first_commit(patch: pytest.MonkeyPatch) 
     def careless(self: Leadership, state: object) -> None:
         begin(self, state)  # type: ignore[arg-type]
         self._first_index = Index(0)
+
     patch.setattr(Leadership, "__init__", careless)
 
 
@@ -173,6 +184,7 @@ def pair_is_left_without_the_word_of_both(patch: pytest.MonkeyPatch) -> None:
 def node_that_has_just_booted_goes_on_alone(patch: pytest.MonkeyPatch) -> None:
     def careless(self: State) -> NodeName | None:
         return partner(self.name, self.views.open_after(self.commit))
+
     patch.setattr(State, "partner", property(careless))
 
 
@@ -189,12 +201,14 @@ def proof_outlives_the_next_word_of_who_was_off(patch: pytest.MonkeyPatch) -> No
         absent = self._state.absent
         receive(self, event)  # type: ignore[arg-type]
         self._state.absent = self._state.absent or absent
+
     patch.setattr(Raft, "_take", careless)
 
     def forgetful(self: State, index: Index) -> None:
         absent = self.absent
         settle(self, index)
         self.absent = absent
+
     patch.setattr(State, "commit_to", forgetful)
 
 
@@ -203,6 +217,7 @@ def proof_is_used_for_a_cluster_of_three(patch: pytest.MonkeyPatch) -> None:
     def careless(self: State) -> NodeName | None:
         others = [voter for voter in self.electors if voter != self.name]
         return others[0] if self._is_current and others else None
+
     patch.setattr(State, "partner", property(careless))
 
 
@@ -212,6 +227,7 @@ def node_without_a_vote_votes_for_anyone(patch: pytest.MonkeyPatch) -> None:
 
     def careless(self: State, last_term: Term, last_index: Index) -> bool:
         return self.name not in self.electors or elect(self, last_term, last_index)
+
     patch.setattr(State, "may_elect", careless)
 
 
@@ -221,6 +237,7 @@ def votes_of_an_older_term_count(patch: pytest.MonkeyPatch) -> None:
 
     def careless(self: Election, peer: NodeName, reply: VoteReply) -> None:
         count(self, peer, replace(reply, term=self._state.term))
+
     patch.setattr(Election, "count_vote", careless)
 
 
@@ -237,6 +254,7 @@ def follower_commits_what_the_leader_has_not_verified(patch: pytest.MonkeyPatch)
         receive(self, peer, message)
         if message.term == self._state.term:
             self._state.commit_to(min(message.commit, self._state.log.last_index))
+
     patch.setattr(Follower, "receive", careless)
 
 
@@ -246,6 +264,7 @@ def whole_log_is_acknowledged_not_what_was_verified(patch: pytest.MonkeyPatch) -
         state = self._state
         state.confirmed_at = state.now
         state.send(peer, AppendAccepted(term=state.term, round=self._round, match=state.log.stable))
+
     patch.setattr(Follower, "_acknowledge", careless)
 
 
@@ -264,6 +283,7 @@ def members_change_while_another_change_is_open(patch: pytest.MonkeyPatch) -> No
             return change(self, operation, node)  # type: ignore[arg-type]
         finally:
             self._state.commit = commit
+
     patch.setattr(Leadership, "change", careless)
 
 
@@ -279,14 +299,16 @@ def heartbeat_from_before_the_question_confirms_a_read(patch: pytest.MonkeyPatch
 
     def careless(self: Barrier, **fields: object) -> None:
         begin(self, **{**fields, "round": int(str(fields["round"])) - 1})  # type: ignore[arg-type]
+
     patch.setattr(Barrier, "__init__", careless)
 
 
 @caught_by("definite", "linearizability")
 def proposal_lost_with_its_leader_is_said_to_have_failed(patch: pytest.MonkeyPatch) -> None:
     reject = Clients._reject
-    patch.setattr(Clients, "_reject", lambda self, req, reason, *, definite: reject(self, req, reason,
-                                                                                    definite=True))
+    patch.setattr(
+        Clients, "_reject", lambda self, req, reason, *, definite: reject(self, req, reason, definite=True)
+    )
 
 
 @caught_by("one answer")
@@ -295,8 +317,12 @@ def proposal_is_rejected_after_it_was_committed(patch: pytest.MonkeyPatch) -> No
 
     def careless(self: Clients) -> None:
         settle(self)
-        self._state.effects += [ProposalRejected(req=effect.req, reason="", definite=False)
-                                for effect in self._state.effects if isinstance(effect, Committed)]
+        self._state.effects += [
+            ProposalRejected(req=effect.req, reason="", definite=False)
+            for effect in self._state.effects
+            if isinstance(effect, Committed)
+        ]
+
     patch.setattr(Clients, "settle", careless)
 
 
@@ -307,4 +333,5 @@ def node_that_starts_forgets_what_was_committed_before(patch: pytest.MonkeyPatch
     def careless(self: Raft) -> None:
         start(self)
         self._state.effects = [effect for effect in self._state.effects if not isinstance(effect, Committed)]
+
     patch.setattr(Raft, "_start", careless)

@@ -21,8 +21,15 @@ from synod.sim.log.host import Host
 from synod.sim.log.seeded import SeededWorld
 from tests.log.raft.core_mutations import caught_by
 
-_FORGOTTEN = ("one vote per term", "leader completeness", "state machine safety", "durability",
-              "election safety", "log matching", "linearizability")
+_FORGOTTEN = (
+    "one vote per term",
+    "leader completeness",
+    "state machine safety",
+    "durability",
+    "election safety",
+    "log matching",
+    "linearizability",
+)
 
 
 # The disk
@@ -35,6 +42,7 @@ def vote_is_forgotten_by_a_crash(patch: pytest.MonkeyPatch) -> None:
     def amnesic(self: Disk) -> Durable:
         durable = read(self)
         return replace(durable, hard_state=replace(durable.hard_state, vote=None))
+
     patch.setattr(Disk, "read", amnesic)
 
 
@@ -45,6 +53,7 @@ def host_reports_persisted_before_the_sync(patch: pytest.MonkeyPatch) -> None:
     def careless(self: SeededWorld, host: Host, persist: Persist) -> None:
         self.after(0, lambda: self.feed(host, Persisted(seq=persist.seq)))
         later(self, host, persist)
+
     patch.setattr(SeededWorld, "written_later", careless)
 
 
@@ -56,6 +65,7 @@ def sync_makes_nothing_durable(patch: pytest.MonkeyPatch) -> None:
         before = bytes(self._bytes)
         write(self, writes)
         self._bytes[:] = before
+
     patch.setattr(Disk, "write", lying)
 
 
@@ -63,8 +73,10 @@ def sync_makes_nothing_durable(patch: pytest.MonkeyPatch) -> None:
 def failed_sync_is_taken_for_a_good_one(patch: pytest.MonkeyPatch) -> None:
     def careless(self: SeededWorld, host: Host) -> None:
         for number in range(self.places[host.name].syncing):
-            host.writing[number] = replace(host.writing[number], hard_state=None, truncate_from=None,
-                                           entries=())
+            host.writing[number] = replace(
+                host.writing[number], hard_state=None, truncate_from=None, entries=()
+            )
+
     patch.setattr(SeededWorld, "break_disk", careless)
 
 
@@ -83,13 +95,16 @@ def checksums_are_not_looked_at(patch: pytest.MonkeyPatch) -> None:
     def careless(head: bytes, body: bytes) -> Frame | None:
         patch.setattr("synod.log.wal.frames._checksum", lambda *_: int.from_bytes(head[8:12]))
         return decode_frame(head, body)
+
     patch.setattr("synod.log.wal.replay.decode_frame", careless)
 
 
 @caught_by("torn write", *_FORGOTTEN)
 def truncation_is_not_written(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr("synod.sim.log.disk.encode_writes",
-                  lambda persist: encode_writes(replace(persist, truncate_from=None)))
+    patch.setattr(
+        "synod.sim.log.disk.encode_writes",
+        lambda persist: encode_writes(replace(persist, truncate_from=None)),
+    )
 
 
 # Operators
@@ -105,6 +120,7 @@ def damaged_node_comes_back_empty_under_its_old_identity(patch: pytest.MonkeyPat
         except StorageError:
             self.replace()
             return read(self)
+
     patch.setattr(Disk, "read", careless)
 
 
@@ -121,6 +137,7 @@ def read_is_answered_without_a_barrier(patch: pytest.MonkeyPatch) -> None:
     def careless(self: SeededWorld, host: Host, key: str) -> None:
         clients = self.places[host.name].clients
         clients.ready(clients.read(key))
+
     patch.setattr(SeededWorld, "read", careless)
 
 
@@ -134,15 +151,18 @@ def write_is_acknowledged_when_the_leader_takes_it(patch: pytest.MonkeyPatch) ->
         if waiting is not None and call[0] == "write" and host in self.leaders():
             self.recorder.end(waiting.number, None)
         return req
+
     patch.setattr(SeededWorld, "write", careless)
     patch.setattr(Recorder, "end", _end_once(Recorder.end))
 
 
 def _end_once(end: Callable[[Recorder, int, Value], None]) -> Callable[[Recorder, int, Value], None]:
     """Let the first answer count."""
+
     def once(self: Recorder, number: int, answer: Value) -> None:
         if self._operations[number].ended is None:
             end(self, number, answer)
+
     return once
 
 
@@ -152,6 +172,7 @@ def repeated_write_is_applied_again(patch: pytest.MonkeyPatch) -> None:
 
     def careless(self: Registers, effect: Committed | Install) -> None:
         apply(self, effect if isinstance(effect, Install) else replace(effect, duplicate=False))
+
     patch.setattr(Registers, "apply", careless)
 
 
@@ -161,6 +182,7 @@ def open_write_is_said_to_have_failed(patch: pytest.MonkeyPatch) -> None:
 
     def careless(self: Clients, req: ReqId, *, definite: bool, tries: int) -> bool:
         return rejected(self, req, definite=True, tries=1)
+
     patch.setattr(Clients, "rejected", careless)
 
 
@@ -170,6 +192,7 @@ def client_that_starts_again_counts_from_one_again(patch: pytest.MonkeyPatch) ->
 
     def careless(self: Clients, name: object, boot: int, recorder: object) -> None:
         begin(self, name, 1, recorder)  # type: ignore[arg-type]
+
     patch.setattr(Clients, "__init__", careless)
 
 
@@ -182,4 +205,5 @@ def some_writes_are_acknowledged_and_not_applied(patch: pytest.MonkeyPatch) -> N
         apply(self, effect)
         if effect.index % 5 == 0:
             self.values = before
+
     patch.setattr(Registers, "apply", careless)

@@ -159,8 +159,11 @@ class Stage(World):
         end = self.now + parse_span(span)
         for _ in range(ROUNDS_MAX):
             self.do_settle()
-            due = [(host.raft.deadline, host.name) for host in self.hosts.values()
-                   if host.is_up and host.raft.deadline is not None]
+            due = [
+                (host.raft.deadline, host.name)
+                for host in self.hosts.values()
+                if host.is_up and host.raft.deadline is not None
+            ]
             time, name = min(due, default=(Usec(end + 1), NodeName("")))
             if time > end:
                 break
@@ -279,11 +282,14 @@ class Stage(World):
             raft, log = host.raft, host.raft._state.log
             terms = " ".join(str(entry.term) for entry in log.between(Index(1), raft.last_index))
             terms = f"{log.base_index} gone, {terms}".rstrip(" ,") if log.base_index else terms
-            self._lines.append(f"{host.name}: down" if not host.is_up else
-                               f"{host.name}: {raft.role.value}, term {raft.term}, "
-                               f"leader {raft.leader or '-'}, committed {raft.commit_index}, "
-                               f"terms of the log [{terms}]"
-                               f"{'' if raft.quorate else ', not quorate'}")
+            self._lines.append(
+                f"{host.name}: down"
+                if not host.is_up
+                else f"{host.name}: {raft.role.value}, term {raft.term}, "
+                f"leader {raft.leader or '-'}, committed {raft.commit_index}, "
+                f"terms of the log [{terms}]"
+                f"{'' if raft.quorate else ', not quorate'}"
+            )
 
     def do_log(self, name: str) -> None:
         raft = self._host(name).raft

@@ -31,6 +31,7 @@ def snapshot_has_the_table_of_requests_of_now(patch: pytest.MonkeyPatch) -> None
 
     def careless(self: Compaction, snapshot: Snapshot) -> None:
         write(self, replace(snapshot, requests=self._state._delivery._requests.heard()))
+
     patch.setattr(Compaction, "_write", careless)
 
 
@@ -41,6 +42,7 @@ def snapshot_of_a_leader_is_used_before_it_is_durable(patch: pytest.MonkeyPatch)
     def careless(self: Compaction, snapshot: Snapshot) -> None:
         take(self, snapshot)
         self.persisted(snapshot.index)
+
     patch.setattr(Compaction, "take", careless)
 
 
@@ -50,6 +52,7 @@ def entries_are_forgotten_before_their_snapshot_is_durable(patch: pytest.MonkeyP
         compact(self, event)
         if self._writing:
             self._state.forget(event.index, 0)
+
     compact = Compaction.compact
     patch.setattr(Compaction, "compact", careless)
 
@@ -63,6 +66,7 @@ def snapshot_is_installed_over_newer_commits(patch: pytest.MonkeyPatch) -> None:
             if snapshot is not None:
                 self._state.is_installing = True
                 self._archive._write(snapshot)
+
     patch.setattr(Follower, "receive_piece", careless)
 
     def install(self: Compaction, index: Index) -> None:
@@ -71,6 +75,7 @@ def snapshot_is_installed_over_newer_commits(patch: pytest.MonkeyPatch) -> None:
             if self._state.is_installing:
                 self._state.log.base_term = Term(0)
                 self._state.install(snapshot)
+
     patch.setattr(Compaction, "persisted", install)
 
 
@@ -80,6 +85,7 @@ def members_of_a_snapshot_are_ignored(patch: pytest.MonkeyPatch) -> None:
 
     def careless(self: State, snapshot: Snapshot) -> None:
         install(self, replace(snapshot, configuration=self.views.current))
+
     patch.setattr(State, "install", careless)
 
 
@@ -89,10 +95,12 @@ def pieces_of_two_snapshots_are_mixed(patch: pytest.MonkeyPatch) -> None:
         if message.offset == len(self._data):
             self._data += message.data
         return len(self._data)
+
     patch.setattr(Incoming, "add", add)
 
     def finish(self: Incoming, message: InstallSnapshot) -> Snapshot | None:
         return decode_snapshot(bytes(self._data)) if len(self._data) == message.size else None
+
     patch.setattr(Incoming, "finish", finish)
 
 
@@ -105,6 +113,7 @@ def log_that_disagrees_with_a_snapshot_keeps_what_follows(patch: pytest.MonkeyPa
         restart(self, index, term)
         self._entries = suffix
         self.stable = self._handed = self.last_index
+
     patch.setattr(Log, "restart", careless)
 
 
@@ -115,6 +124,7 @@ def disk_lets_go_of_what_follows_a_snapshot(patch: pytest.MonkeyPatch) -> None:
     def careless(self: Stored, snapshot: Snapshot) -> None:
         self.entries.clear()
         begin(self, snapshot)
+
     patch.setattr(Stored, "begin_after", careless)
 
 
@@ -122,4 +132,5 @@ def disk_lets_go_of_what_follows_a_snapshot(patch: pytest.MonkeyPatch) -> None:
 def host_reports_a_snapshot_before_the_sync(patch: pytest.MonkeyPatch) -> None:
     def careless(self: Host) -> Index:
         return self.saving.popleft().index
+
     patch.setattr(Host, "save", careless)

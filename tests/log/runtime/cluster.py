@@ -149,11 +149,15 @@ class EmbeddedCluster(Cluster):
 
     def _introduce(self) -> None:
         for name, (executor, _) in self._members.items():
-            executor.set_peers({
-                peer: Peer(address=address, fingerprint=fingerprint(self._identities[peer].certificate_pem))
-                for peer, address in self._addresses.items()
-                if peer != name and not self._cut & {peer, name}
-            })
+            executor.set_peers(
+                {
+                    peer: Peer(
+                        address=address, fingerprint=fingerprint(self._identities[peer].certificate_pem)
+                    )
+                    for peer, address in self._addresses.items()
+                    if peer != name and not self._cut & {peer, name}
+                }
+            )
 
 
 def _files(directory: Path) -> tuple[Path, Path]:

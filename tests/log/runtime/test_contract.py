@@ -64,8 +64,12 @@ async def insist(log: OrderedLog, payload: bytes) -> Position:
 
 
 async def test_g1_all_members_deliver_one_order(cluster: Cluster) -> None:
-    await asyncio.gather(*(append_all(cluster.log(name), [f"{name} {number}" for number in range(20)])
-                           for name in cluster.names))
+    await asyncio.gather(
+        *(
+            append_all(cluster.log(name), [f"{name} {number}" for number in range(20)])
+            for name in cluster.names
+        )
+    )
     one, two, three = [await take(cluster.log(name), 60) for name in cluster.names]
     assert one == two == three
     assert len(set(words(one))) == 60

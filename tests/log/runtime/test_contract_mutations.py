@@ -160,8 +160,13 @@ def a_barrier_asks_nobody(patch: Patch) -> None:
 def a_batch_is_many_things(patch: Patch) -> None:
     append = Driver.append_batch
 
-    async def one_by_one(self: Driver, payloads: Sequence[bytes], *, req: ReqId | None = None,
-                         timeout_usec: Usec = driver.TIMEOUT_USEC) -> Position:
+    async def one_by_one(
+        self: Driver,
+        payloads: Sequence[bytes],
+        *,
+        req: ReqId | None = None,
+        timeout_usec: Usec = driver.TIMEOUT_USEC,
+    ) -> Position:
         return [await append(self, (payload,), req=req, timeout_usec=timeout_usec) for payload in payloads][
             -1
         ]

@@ -42,8 +42,7 @@ class Outcome:
         self.failed: list[int] = []
         self.has_saved = asyncio.Event()
         self.has_ended = asyncio.Event()
-        self.writer = LogWriter(directory, NODE1, persisted=self.persist, saved=self.save,
-                                failed=self.fail)
+        self.writer = LogWriter(directory, NODE1, persisted=self.persist, saved=self.save, failed=self.fail)
 
     def persist(self, seq: int) -> None:
         self.persisted.append(seq)
@@ -82,8 +81,9 @@ async def test_writes_overtake_a_snapshot_and_the_log_begins_after_it(tmp_path: 
     begun = time.time() - 1
     create_log(tmp_path, NODE1)
     outcome = Outcome(tmp_path)
-    snapshot = Snapshot(index=Index(2), term=Term(1), configuration=Configuration(), requests=(),
-                        state=b"x" * 5_000_000)
+    snapshot = Snapshot(
+        index=Index(2), term=Term(1), configuration=Configuration(), requests=(), state=b"x" * 5_000_000
+    )
     for seq in range(1, 4):
         outcome.writer.put(write(seq))
     outcome.writer.put(Persist(seq=4, hard_state=None, truncate_from=None, entries=(), snapshot=snapshot))

@@ -49,7 +49,8 @@ class Power:
         """Yield directories with what may be left."""
         now = self._meet()
         for number, (names, is_written) in enumerate(
-                (names, is_written) for names in (self._names, now) for is_written in (False, True)):
+            (names, is_written) for names in (self._names, now) for is_written in (False, True)
+        ):
             (where / str(number)).mkdir(parents=True)
             for name, inode in names.items():
                 content = _content(self._files[inode]) if is_written else self._synced.get(inode, b"")
@@ -88,6 +89,7 @@ class Power:
             if self._left == 0:
                 raise PowerCutError
             return result
+
         return watched
 
 

@@ -17,10 +17,18 @@ NAMES = [NodeName(name) for name in ("n1", "n2", "n3", "a-long-host-name")]
 
 def write(index: int, term: int = 1, payload: bytes = b"payload", cut: int | None = None) -> Persist:
     """Return a write of one entry."""
-    entry = Entry(index=Index(index), term=Term(term), payload=payload,
-                  req=ReqId(client=NAMES[0], boot="boot", seq=index))
-    return Persist(seq=index, hard_state=HardState(term=Term(term), vote=NAMES[1]),
-                   truncate_from=Index(cut) if cut is not None else None, entries=(entry,))
+    entry = Entry(
+        index=Index(index),
+        term=Term(term),
+        payload=payload,
+        req=ReqId(client=NAMES[0], boot="boot", seq=index),
+    )
+    return Persist(
+        seq=index,
+        hard_state=HardState(term=Term(term), vote=NAMES[1]),
+        truncate_from=Index(cut) if cut is not None else None,
+        entries=(entry,),
+    )
 
 
 def meaning(writes: Sequence[Persist]) -> Durable:
@@ -44,16 +52,26 @@ def writes(draw: st.DrawFn) -> list[Persist]:
         if draw(st.booleans()):
             term += draw(st.integers(0, 3))
             commit, horizon = draw(st.integers(0, 9)), draw(st.integers(0, 2**40))
-            hard = HardState(term=Term(term), vote=draw(st.sampled_from([None, *NAMES])),
-                             commit=Index(commit), horizon=Index(horizon))
+            hard = HardState(
+                term=Term(term),
+                vote=draw(st.sampled_from([None, *NAMES])),
+                commit=Index(commit),
+                horizon=Index(horizon),
+            )
         cut = draw(st.none() | st.integers(1, len(entries))) if entries else None
         if cut is not None:
-            del entries[cut - 1:]
+            del entries[cut - 1 :]
         first = len(entries) + 1
         added = [draw(entry_at(index, term)) for index in range(first, first + draw(st.integers(0, 4)))]
         entries += added
-        made.append(Persist(seq=seq, hard_state=hard, truncate_from=Index(cut) if cut is not None else None,
-                            entries=tuple(added)))
+        made.append(
+            Persist(
+                seq=seq,
+                hard_state=hard,
+                truncate_from=Index(cut) if cut is not None else None,
+                entries=tuple(added),
+            )
+        )
     return made
 
 
@@ -62,8 +80,12 @@ def entry_at(draw: st.DrawFn, index: int, term: int) -> Entry:
     """Draw an entry for a place."""
     if draw(st.booleans()):
         names = draw(st.lists(st.sampled_from(NAMES), unique=True))
-        return Entry(index=Index(index), term=Term(term),
-                     configuration=Configuration.of(voters=names[:2], learners=names[2:]))
-    req = ReqId(client=draw(st.sampled_from(NAMES)), boot=draw(st.text(max_size=8)),
-                seq=draw(st.integers(1, 2**61)))
+        return Entry(
+            index=Index(index),
+            term=Term(term),
+            configuration=Configuration.of(voters=names[:2], learners=names[2:]),
+        )
+    req = ReqId(
+        client=draw(st.sampled_from(NAMES)), boot=draw(st.text(max_size=8)), seq=draw(st.integers(1, 2**61))
+    )
     return Entry(index=Index(index), term=Term(term), payload=draw(st.binary(max_size=700)), req=req)

@@ -55,8 +55,9 @@ def test_a_newer_format_is_named() -> None:
         decode_header(bytes(header))
 
 
-@pytest.mark.parametrize("identity", [Identity(cluster="x" * 256, node=MINE.node),
-                                      Identity(cluster="x", node=NodeName("../n1"))])
+@pytest.mark.parametrize(
+    "identity", [Identity(cluster="x" * 256, node=MINE.node), Identity(cluster="x", node=NodeName("../n1"))]
+)
 def test_an_impossible_identity_is_not_written(identity: Identity) -> None:
     with pytest.raises(ValueError, match="invalid cluster or node name"):
         encode_header(identity)
@@ -71,7 +72,8 @@ def test_frame_round_trip(items: list[Persist]) -> None:
     assert frame is not None
     assert frame.number == 7
     assert [(item.hard_state, item.truncate_from, item.entries) for item in frame.writes] == [
-        (item.hard_state, item.truncate_from, item.entries) for item in items]
+        (item.hard_state, item.truncate_from, item.entries) for item in items
+    ]
 
 
 @given(st.data())
@@ -85,18 +87,21 @@ def test_a_frame_with_any_bit_flipped_is_no_frame(data: st.DataObject) -> None:
     assert length is None or decode_frame(head, bytes(flipped[FRAME_HEADER_BYTES:][:length])) is None
 
 
-@pytest.mark.parametrize("content", [
-    1,
-    [None, None],
-    [None, -1, []],
-    [None, True, []],
-    [[1, 2, 3, 4], None, []],
-    [[1, None, 0], None, []],
-    [None, None, [[1, 1, "text", None, None]]],
-    [None, None, [[1, 1, b"", ["n1", "b"], None]]],
-    [None, None, [[1, 1, b"", None, [["n2", "n1"], []]]]],
-    [None, None, [[1, 1, b"", None, [["n1"], ["n1"]]]]],
-])
+@pytest.mark.parametrize(
+    "content",
+    [
+        1,
+        [None, None],
+        [None, -1, []],
+        [None, True, []],
+        [[1, 2, 3, 4], None, []],
+        [[1, None, 0], None, []],
+        [None, None, [[1, 1, "text", None, None]]],
+        [None, None, [[1, 1, b"", ["n1", "b"], None]]],
+        [None, None, [[1, 1, b"", None, [["n2", "n1"], []]]]],
+        [None, None, [[1, 1, b"", None, [["n1"], ["n1"]]]]],
+    ],
+)
 def test_a_whole_frame_with_strange_content_is_refused_and_not_skipped(content: object) -> None:
     data = encode_frame(1, [msgpack.packb(content)])
     with pytest.raises(FormatError):
@@ -125,7 +130,7 @@ def test_any_beginning_of_a_frame_may_be_torn(length: int, offset: int) -> None:
 @pytest.mark.parametrize("sector", [0, 1, 2])
 def test_a_complete_frame_that_lacks_a_sector_may_be_torn(sector: int) -> None:
     tail = bytearray(WHOLE)
-    tail[sector * 512:sector * 512 + 512] = bytes(512)
+    tail[sector * 512 : sector * 512 + 512] = bytes(512)
     assert damage_in(bytes(tail), 0, 1) is None
 
 

@@ -23,8 +23,13 @@ ITEMS = [write(1), write(2), write(3), write(4, term=2), write(5, term=2)]
 
 def snapshot(index: int, term: int = 1) -> Snapshot:
     heard = Heard(client=NAMES[0], boot="boot", last=index, window=bytes(127) + b"\7")
-    return Snapshot(index=Index(index), term=Term(term), configuration=Configuration.of(voters=NAMES[:3]),
-                    requests=(heard,), state=b"state after %d" % index * 100)
+    return Snapshot(
+        index=Index(index),
+        term=Term(term),
+        configuration=Configuration.of(voters=NAMES[:3]),
+        requests=(heard,),
+        state=b"state after %d" % index * 100,
+    )
 
 
 def make(path: Path, items: Sequence[Persist] = ITEMS) -> Wal:
@@ -91,8 +96,13 @@ def test_a_log_of_the_first_format_is_read_and_goes_on(tmp_path: Path) -> None:
 
 # Power cuts
 
-def cut_everywhere(tmp_path: Path, patch: pytest.MonkeyPatch,
-                   prepare: Callable[[Path], Callable[[], object]], check: Callable[[Path], None]) -> int:
+
+def cut_everywhere(
+    tmp_path: Path,
+    patch: pytest.MonkeyPatch,
+    prepare: Callable[[Path], Callable[[], object]],
+    check: Callable[[Path], None],
+) -> int:
     """Cut the power after each system call of an action; return how many there are."""
     for calls in range(1, 1000):
         place = tmp_path / str(calls)
@@ -108,11 +118,17 @@ def cut_everywhere(tmp_path: Path, patch: pytest.MonkeyPatch,
     raise AssertionError("it does not end")
 
 
-@pytest.mark.parametrize(("item", "left"), [
-    (snapshot(3), [4, 5]), (snapshot(9), []), (snapshot(3, term=2), []),
-])
+@pytest.mark.parametrize(
+    ("item", "left"),
+    [
+        (snapshot(3), [4, 5]),
+        (snapshot(9), []),
+        (snapshot(3, term=2), []),
+    ],
+)
 def test_a_power_cut_at_any_moment_leaves_the_state_before_or_after(
-        tmp_path: Path, monkeypatch: pytest.MonkeyPatch, item: Snapshot, left: list[int]) -> None:
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, item: Snapshot, left: list[int]
+) -> None:
     hard_state = HardState(term=Term(2), vote=NAMES[1])
 
     def check(path: Path) -> None:
@@ -138,7 +154,8 @@ def test_a_power_cut_at_any_moment_leaves_the_state_before_or_after(
 
 
 def test_a_power_cut_in_the_start_after_a_power_cut_is_harmless(
-        tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     def interrupted(path: Path) -> Callable[[], object]:
         make(path).close()
         snapshots.stage(path, MINE, snapshot(3))
@@ -153,7 +170,8 @@ def test_a_power_cut_in_the_start_after_a_power_cut_is_harmless(
 
 
 def test_a_power_cut_in_a_second_snapshot_leaves_one_of_the_two(
-        tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     def second(path: Path) -> Callable[[], object]:
         wal = make(path)
         save(wal, path, snapshot(2))
@@ -168,6 +186,7 @@ def test_a_power_cut_in_a_second_snapshot_leaves_one_of_the_two(
 
 # Snapshots that were lost or damaged
 
+
 @pytest.fixture
 def saved(tmp_path: Path) -> Path:
     path = tmp_path / "log"
@@ -180,7 +199,7 @@ def damaged(whole: bytes) -> Iterator[bytes]:
     """Yield the file cut off at each byte, and with one bit flipped in each byte."""
     for at, byte in enumerate(whole):
         yield whole[:at]
-        yield whole[:at] + bytes([byte ^ 1 << at % 8]) + whole[at + 1:]
+        yield whole[:at] + bytes([byte ^ 1 << at % 8]) + whole[at + 1 :]
 
 
 def test_a_damaged_snapshot_is_refused_in_one_line(saved: Path) -> None:

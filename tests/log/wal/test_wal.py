@@ -22,8 +22,9 @@ from tests.paths import ROOT, SRC
 
 ENVIRONMENT = {**os.environ, "PYTHONPATH": f"{ROOT}:{SRC}"}
 
-relaxed = settings(max_examples=60, deadline=None,
-                   suppress_health_check=[HealthCheck.function_scoped_fixture])
+relaxed = settings(
+    max_examples=60, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture]
+)
 
 
 def make(path: Path, *groups: Sequence[Persist]) -> bytes:
@@ -77,7 +78,7 @@ def test_an_absent_log_is_an_error(tmp_path: Path) -> None:
 @relaxed
 @given(items=writes(), size=st.integers(1, 4))
 def test_what_was_appended_is_recovered(tmp_path: Path, items: list[Persist], size: int) -> None:
-    groups = [items[first:first + size] for first in range(0, len(items), size)]
+    groups = [items[first : first + size] for first in range(0, len(items), size)]
     make(tmp_path / "log", *groups)
     recovered = recover(tmp_path / "log")
     assert recovered.durable == meaning(items)
@@ -147,16 +148,19 @@ def test_missing_bytes_in_the_middle_are_refused(tmp_path: Path, data: st.DataOb
     first = len(make(path))
     whole = make(path, *[[item] for item in ITEMS])
     begin = data.draw(st.integers(first, len(whole) - 200))
-    path.write_bytes(whole[:begin] + whole[begin + data.draw(st.integers(1, 100)):])
+    path.write_bytes(whole[:begin] + whole[begin + data.draw(st.integers(1, 100)) :])
     with pytest.raises(LostError, match="is damaged at offset"):
         Wal.open(path, MINE)
 
 
-@pytest.mark.parametrize(("items", "reason"), [
-    ([write(2)], "entry 2 of term 1 follows entry 0"),
-    ([write(1, term=2), write(2, term=1)], "term 1 follows term 2"),
-    ([write(1), write(2, cut=5)], "truncation at 5 is outside entries 1 to 1"),
-])
+@pytest.mark.parametrize(
+    ("items", "reason"),
+    [
+        ([write(2)], "entry 2 of term 1 follows entry 0"),
+        ([write(1, term=2), write(2, term=1)], "term 1 follows term 2"),
+        ([write(1), write(2, cut=5)], "truncation at 5 is outside entries 1 to 1"),
+    ],
+)
 def test_writes_that_contradict_are_refused(tmp_path: Path, items: list[Persist], reason: str) -> None:
     frames = [encode_frame(number, [encode_writes(item)]) for number, item in enumerate(items, 1)]
     (tmp_path / "log").write_bytes(b"".join([encode_header(MINE), *frames]))
@@ -187,8 +191,10 @@ def test_another_file_is_refused(tmp_path: Path, content: bytes) -> None:
         Wal.open(tmp_path / "log", MINE)
 
 
-@pytest.mark.parametrize("other", [Identity(cluster="testbed", node=NodeName("n2")),
-                                   Identity(cluster="production", node=NodeName("n1"))])
+@pytest.mark.parametrize(
+    "other",
+    [Identity(cluster="testbed", node=NodeName("n2")), Identity(cluster="production", node=NodeName("n1"))],
+)
 def test_the_log_of_another_node_or_cluster_is_refused(tmp_path: Path, other: Identity) -> None:
     create(tmp_path / "log", MINE)
     with pytest.raises(LostError, match="belongs to node 'n1' of cluster 'testbed'"):
@@ -211,6 +217,7 @@ def test_a_second_opener_is_refused_until_the_first_closes(tmp_path: Path) -> No
 
 
 # Disks that fail
+
 
 def test_a_failed_write_is_the_last(tmp_path: Path) -> None:
     whole = make(tmp_path / "log", [write(1)])
@@ -287,8 +294,9 @@ def fill(*command: str) -> tuple[int, int, str]:
 @pytest.mark.root
 def test_a_full_file_system_loses_nothing_that_was_acknowledged(tmp_path: Path) -> None:
     script = 'mount -t tmpfs -o size=64k none "$1" && exec "$2" -c "$3" "$1" "$4" "$5"'
-    count, recovered, message = fill("unshare", "--mount", "sh", "-c", script, "sh", str(tmp_path),
-                                     sys.executable, FILL)
+    count, recovered, message = fill(
+        "unshare", "--mount", "sh", "-c", script, "sh", str(tmp_path), sys.executable, FILL
+    )
     assert 10 < count == recovered
     assert "No space left on device; free some space" in message
 

@@ -31,16 +31,19 @@ def site(*commands: Command) -> ClusterState:
     return state_after(JOIN, ClaimMember(owner=1), ClaimMember(owner=2), vote, *commands)
 
 
-@pytest.mark.parametrize(("command", "reason"), [
-    (SaveMember(owner=1, sequence=2, writes=(b"deposed",)), "another leader"),
-    (SaveMember(owner=2, sequence=1, writes=(b"repeated",)), "another leader"),
-    (SaveMember(owner=2, sequence=3, writes=(b"early",)), "another leader"),
-    (SaveMember(owner=2, sequence=2, writes=(b"next",), registry=b"?"), "cannot be read"),
-    (ClaimMember(owner=2), "another leader"),
-    (JOIN, "already the site 'a'"),
-    (SetSite(name=""), "synodctl ticket standby t"),
-    (GRANT, "share the ticket"),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("command", "reason"),
+    [
+        (SaveMember(owner=1, sequence=2, writes=(b"deposed",)), "another leader"),
+        (SaveMember(owner=2, sequence=1, writes=(b"repeated",)), "another leader"),
+        (SaveMember(owner=2, sequence=3, writes=(b"early",)), "another leader"),
+        (SaveMember(owner=2, sequence=2, writes=(b"next",), registry=b"?"), "cannot be read"),
+        (ClaimMember(owner=2), "another leader"),
+        (JOIN, "already the site 'a'"),
+        (SetSite(name=""), "synodctl ticket standby t"),
+        (GRANT, "share the ticket"),
+    ],
+)
 def test_a_refused_command_changes_nothing(command: Command, reason: str) -> None:
     state = site()
     assert reason in state.apply(command, state.applied).refusal

@@ -41,8 +41,12 @@ def test_a_chain_of_completed_providers_may_be_longer_than_the_stack() -> None:
     names = [UnitName(f"u{number}.service") for number in range(sys.getrecursionlimit() + 2)]
     done = Failure(node=NODES[0], ending=StopReason.FINISHED, reason="", is_done=True)
     rows = {
-        name: Row(unit=name, spec=UnitSpec(unit=name, requires=tuple(names[place + 1 : place + 2])),
-                  desired=Desired.STARTED, failure=done if place else None)
+        name: Row(
+            unit=name,
+            spec=UnitSpec(unit=name, requires=tuple(names[place + 1 : place + 2])),
+            desired=Desired.STARTED,
+            failure=done if place else None,
+        )
         for place, name in enumerate(names)
-    }  # fmt: skip
+    }
     assert ask_again(rows, rows[names[0]], 9) == names[1:]

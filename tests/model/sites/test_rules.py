@@ -34,26 +34,32 @@ def held(*, is_manual: bool = False) -> Registry:
     return after(Registry(sites=SITES), create, ops.GrantTicket(ticket="t", site="a"))
 
 
-@pytest.mark.parametrize(("operation", "reason"), [
-    (ops.AddSite(site=Site(name="a/1")), "cannot name a site"),
-    (ops.AddSite(site=Site(name="b", ca=b"b")), "'b' exists already"),
-    (ops.AddSite(site=Site(name="d", ca=b"b")), "'b' has the same CA"),
-    (ops.AddSite(site=Site(name="d", ca=bytes(1 << 20))), "exceed"),
-    (ops.RemoveSite(site="a"), "holds the ticket 't'"),
-    (ops.RemoveSite(site="d"), "no site 'd'"),
-    (ops.CreateTicket(ticket="a b"), "cannot name a ticket"),
-    (ops.CreateTicket(ticket="t", settings=Settings(expiry_usec=20 * SEC)), "other settings"),
-    (ops.CreateTicket(ticket="u", settings=Settings(is_manual=True, acquire_after_usec=1)), "never expires"),
-    (ops.ChangeTicket(ticket="t", expiry_usec=9 * SEC), "between 10s and 1d"),
-    (ops.ChangeTicket(ticket="t", acquire_after_usec=-1), "between 0 and 1d"),
-    (ops.ChangeTicket(ticket="t", preferred=("b", "b")), "twice"),
-    (ops.ChangeTicket(ticket="t", preferred=("d",)), "no site 'd'"),
-    (ops.DeleteTicket(ticket="t"), "revoke it first"),
-    (ops.GrantTicket(ticket="u", site="a"), "no ticket 'u'"),
-    (ops.GrantTicket(ticket="t", site="b", is_forced=True), "'a' holds"),
-    (ops.MoveTicket(ticket="t", site="z"), "arbitrator"),
-    (ops.ReleaseTicket(ticket="t", tenure=1), "has changed"),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("operation", "reason"),
+    [
+        (ops.AddSite(site=Site(name="a/1")), "cannot name a site"),
+        (ops.AddSite(site=Site(name="b", ca=b"b")), "'b' exists already"),
+        (ops.AddSite(site=Site(name="d", ca=b"b")), "'b' has the same CA"),
+        (ops.AddSite(site=Site(name="d", ca=bytes(1 << 20))), "exceed"),
+        (ops.RemoveSite(site="a"), "holds the ticket 't'"),
+        (ops.RemoveSite(site="d"), "no site 'd'"),
+        (ops.CreateTicket(ticket="a b"), "cannot name a ticket"),
+        (ops.CreateTicket(ticket="t", settings=Settings(expiry_usec=20 * SEC)), "other settings"),
+        (
+            ops.CreateTicket(ticket="u", settings=Settings(is_manual=True, acquire_after_usec=1)),
+            "never expires",
+        ),
+        (ops.ChangeTicket(ticket="t", expiry_usec=9 * SEC), "between 10s and 1d"),
+        (ops.ChangeTicket(ticket="t", acquire_after_usec=-1), "between 0 and 1d"),
+        (ops.ChangeTicket(ticket="t", preferred=("b", "b")), "twice"),
+        (ops.ChangeTicket(ticket="t", preferred=("d",)), "no site 'd'"),
+        (ops.DeleteTicket(ticket="t"), "revoke it first"),
+        (ops.GrantTicket(ticket="u", site="a"), "no ticket 'u'"),
+        (ops.GrantTicket(ticket="t", site="b", is_forced=True), "'a' holds"),
+        (ops.MoveTicket(ticket="t", site="z"), "arbitrator"),
+        (ops.ReleaseTicket(ticket="t", tenure=1), "has changed"),
+    ],
+)
 def test_a_refused_operation_changes_nothing(operation: ops.Operation, reason: str) -> None:
     registry, refusal = apply(held(), operation)
     assert reason in refusal
@@ -82,12 +88,18 @@ def choices(registry: Registry, site: str, lag: int) -> list[ops.Operation]:
     number, renewal = registry.tickets[0].tenure.number, registry.tickets[0].renewal
     forced = Tenure(number=number - 1 if lag else registry.last_tenure + 9, site=site, stage=Stage.HELD)
     return [
-        ops.Renew(), ops.GrantTicket(ticket="t", site=site), ops.MoveTicket(ticket="t", site=site),
-        ops.RevokeTicket(ticket="t"), ops.ReleaseTicket(ticket="t", tenure=number - lag, ready=site),
-        ops.ExpireTicket(ticket="t", renewal=renewal - lag), ops.ForceTenure(ticket="t", tenure=forced),
-        ops.ExpireTicket(ticket="t", renewal=renewal - lag, is_revoked=True), ops.DeleteTicket(ticket="t"),
-        ops.ChangeTicket(ticket="t", expiry_usec=10 * SEC), ops.RemoveSite(site=site),
-    ]  # fmt: skip
+        ops.Renew(),
+        ops.GrantTicket(ticket="t", site=site),
+        ops.MoveTicket(ticket="t", site=site),
+        ops.RevokeTicket(ticket="t"),
+        ops.ReleaseTicket(ticket="t", tenure=number - lag, ready=site),
+        ops.ExpireTicket(ticket="t", renewal=renewal - lag),
+        ops.ForceTenure(ticket="t", tenure=forced),
+        ops.ExpireTicket(ticket="t", renewal=renewal - lag, is_revoked=True),
+        ops.DeleteTicket(ticket="t"),
+        ops.ChangeTicket(ticket="t", expiry_usec=10 * SEC),
+        ops.RemoveSite(site=site),
+    ]
 
 
 NAMES = st.sampled_from("abcz")

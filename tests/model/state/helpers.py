@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """A log that applies commands to the replicated state, and the unit specs that these tests share."""
 
-
 from synod.base.ids import NodeName, UnitName
 from synod.model.commands import (
     Command,
@@ -58,5 +57,12 @@ def found(cluster: str = "demo") -> InitCluster:
 
 
 def join(node: NodeName, token: str = "t", secret: bytes = SECRET) -> Join:
-    return Join(token=token, secret_hash=secret, node=node, address="10.0.0.2", port=7000, fingerprint="fb",
-                role=RequestedRole.AUTOMATIC)  # fmt: skip
+    return Join(
+        token=token,
+        secret_hash=secret,
+        node=node,
+        address="10.0.0.2",
+        port=7000,
+        fingerprint="fb",
+        role=RequestedRole.AUTOMATIC,
+    )

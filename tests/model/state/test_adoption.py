@@ -120,9 +120,7 @@ def test_who_has_left_runs_nothing_of_the_cluster_s(log: Log) -> None:
     assert row.found == {}
 
 
-@pytest.mark.parametrize(
-    ("proof", "found"), [(Proof.LEASE, [B]), (Proof.DEVICE, []), (Proof.OPERATOR, [])]
-)
+@pytest.mark.parametrize(("proof", "found"), [(Proof.LEASE, [B]), (Proof.DEVICE, []), (Proof.OPERATOR, [])])
 def test_a_lease_that_is_over_proves_nothing_of_what_needed_none(
     log: Log, proof: Proof, found: list[NodeName]
 ) -> None:

@@ -69,8 +69,20 @@ def signals(apps: Cluster, node: str) -> Iterator[Callable[[str], str]]:
         return file.read_text()
 
     read(apps, node, "State")
-    apps.ok(node, "systemd-run", "-Gu", "signals", "--uid=bob", "-pStandardOutput=truncate:/run/signals",
-            "-pType=exec", "gdbus", "monitor", "--system", "-d", "org.synod1")  # fmt: skip
+    apps.ok(
+        node,
+        "systemd-run",
+        "-Gu",
+        "signals",
+        "--uid=bob",
+        "-pStandardOutput=truncate:/run/signals",
+        "-pType=exec",
+        "gdbus",
+        "monitor",
+        "--system",
+        "-d",
+        "org.synod1",
+    )
     try:
         expect("is owned by")
         yield expect

@@ -124,8 +124,13 @@ def test_bad_input_gets_named_errors(apps: Cluster) -> None:
     assert (denied.returncode, "org.synod1.lock" in denied.stderr) == (4, True)
     apps.ok("node1", *BOB, "busctl", "call", "org.synod1", "/org/synod1", "org.synod1.Locks", "ListLocks")
     assert apps.ok("node1", *ALICE, "python3", "-c", BAD_INPUT).split() == [
-        "UsageError", "UsageError", "LockBusyError", "LockBusyError", "LimitExceededError", "granted",
-    ]  # fmt: skip
+        "UsageError",
+        "UsageError",
+        "LockBusyError",
+        "LockBusyError",
+        "LimitExceededError",
+        "granted",
+    ]
 
 
 def test_the_message_bus_refuses_a_call_with_a_descriptor(apps: Cluster) -> None:

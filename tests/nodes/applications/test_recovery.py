@@ -67,8 +67,12 @@ HOOKS = {
     "ExecStart=/bin/echo ${SYNOD_EVENT_KIND} ${SYNOD_EVENT_NODE} ${SYNOD_LOCAL_NODE} ${SYNOD_EVENT_TEXT}\n",
 }
 TAKEOVER = [
-    "node-lost node3", "node-fenced node3", "unit-stopped node3", "unit-moved node1", "unit-started node1",
-]  # fmt: skip
+    "node-lost node3",
+    "node-fenced node3",
+    "unit-stopped node3",
+    "unit-moved node1",
+    "unit-started node1",
+]
 
 
 @contextmanager
@@ -175,8 +179,12 @@ def test_a_holder_of_a_shared_lock_is_fenced_and_continues_after_its_own_power_l
 
 def test_bad_calls_get_named_errors(apps: Cluster) -> None:
     assert apps.ok("node1", *ALICE, "python3", "-c", BAD_CALLS).split() == [
-        "UsageError", "UsageError", "UsageError", "NoSuchObjectError", "LimitExceededError",
-    ]  # fmt: skip
+        "UsageError",
+        "UsageError",
+        "UsageError",
+        "NoSuchObjectError",
+        "LimitExceededError",
+    ]
     gdbus = "gdbus", "call", "-y", "-d", RECOVERY[0], "-o", RECOVERY[1], "-m", f"{RECOVERY[2]}.Inhibit"
     assert "InteractiveAuthorizationRequired" in apps.run("node1", *BOB, *gdbus, "a", "b", "1").stderr
     busctl = "busctl", "call", *RECOVERY, "ReadEvents", "st", "oldest", "0"

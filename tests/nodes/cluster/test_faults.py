@@ -65,8 +65,10 @@ def test_all_agents_killed_at_once_touch_no_unit(running: Cluster) -> None:
         assert (*lives(running), running.invocation("node3", "bound.service")) == before
         running.ok("node1", "systemctl", "kill", "--signal=KILL", "db.service")
         running.wait(
-            lambda: running.active("bound.service") == ["node3"]
-            and running.invocation("node3", "bound.service") != before[-1],
+            lambda: (
+                running.active("bound.service") == ["node3"]
+                and running.invocation("node3", "bound.service") != before[-1]
+            ),
             "bound goes down with db, and comes back with it",
         )
         check_stop_and_start(running)
@@ -186,9 +188,12 @@ def test_a_start_that_is_skipped_before_a_new_agent_watches_is_made_again(cluste
         cluster.wait(lambda: cluster.property("node1", "late.service", "Job") != "", "it waits for the disk")
         agent = cluster.agent("node1")
         steps = (
-            f"kill -STOP {agent}", "rm /run/synod/lease", "systemctl stop disk.service",
-            "systemctl start synod-hold@late.service.service", f"kill -KILL {agent}",
-        )  # fmt: skip
+            f"kill -STOP {agent}",
+            "rm /run/synod/lease",
+            "systemctl stop disk.service",
+            "systemctl start synod-hold@late.service.service",
+            f"kill -KILL {agent}",
+        )
         cluster.ok("node1", "sh", "-c", "; ".join(steps))
         cluster.wait(lambda: cluster.active("late.service") == ["node1"], "it is started again")
 

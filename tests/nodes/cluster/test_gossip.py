@@ -27,10 +27,13 @@ def accusers(cluster: Cluster, by: str, of: str) -> list[str]:
 def losses(cluster: Cluster) -> int:
     """Return how often anybody was called lost."""
     return sum(
-        len(cluster.run(node, "journalctl", "-b", "-o", "cat", "--no-pager", f"MESSAGE_ID={NODE_LOST}")
-            .stdout.splitlines())
+        len(
+            cluster.run(
+                node, "journalctl", "-b", "-o", "cat", "--no-pager", f"MESSAGE_ID={NODE_LOST}"
+            ).stdout.splitlines()
+        )
         for node in NODES
-    )  # fmt: skip
+    )
 
 
 def lives(cluster: Cluster) -> tuple[str, str]:
@@ -42,8 +45,10 @@ def test_everybody_knows_what_each_node_says_of_itself(cluster: Cluster) -> None
     kernel, os = cluster.ok("node1", "uname", "-r").strip(), "debian 13"
     for by in NODES:
         cluster.wait(
-            lambda by=by: {(row["os"], row["kernel"]) for row in cluster.ask(by, "list-nodes")[1]}  # type: ignore[misc]
-            == {(os, kernel)},
+            lambda by=by: (
+                {(row["os"], row["kernel"]) for row in cluster.ask(by, "list-nodes")[1]}  # type: ignore[misc]
+                == {(os, kernel)}
+            ),
             f"{by} has heard all",
         )
 
@@ -108,8 +113,10 @@ def test_a_node_whose_own_link_is_down_accuses_nobody(cluster: Cluster) -> None:
     try:
         cluster.wait(lambda: accusers(cluster, "node1", "node3"), "node3 is missed", timeout=SUSPICION_SEC)
         cluster.wait(
-            lambda: "is down; not suspecting any peer"
-            in cluster.ok("node3", "journalctl", "-b", "-o", "cat", "--no-pager", "-u", "synod.service"),
+            lambda: (
+                "is down; not suspecting any peer"
+                in cluster.ok("node3", "journalctl", "-b", "-o", "cat", "--no-pager", "-u", "synod.service")
+            ),
             "node3 knows why",
         )
         assert [accusers(cluster, "node3", of) for of in ("node1", "node2")] == [[], []]
@@ -137,4 +144,3 @@ def test_all_members_have_one_key_and_a_removed_one_has_an_old_one(cluster: Clus
 
 def key(cluster: Cluster, node: str) -> str:
     return cluster.run(node, "sha256sum", "/var/lib/synod/tls/gossip.key").stdout
-

@@ -24,9 +24,18 @@ LEASE_SEC = 5
 def inhibit(cluster: Cluster, mode: str, seconds: int) -> None:
     """Have somebody hold a lock against a shutdown of node1 for a while."""
     cluster.ok(
-        "node1", "systemd-run", "--quiet", "--unit=busy", "--collect", "systemd-inhibit", "--what=shutdown",
-        f"--mode={mode}", "--who=test", "sleep", str(seconds),
-    )  # fmt: skip
+        "node1",
+        "systemd-run",
+        "--quiet",
+        "--unit=busy",
+        "--collect",
+        "systemd-inhibit",
+        "--what=shutdown",
+        f"--mode={mode}",
+        "--who=test",
+        "sleep",
+        str(seconds),
+    )
     cluster.wait(lambda: "test" in cluster.ok("node1", "systemd-inhibit", "--list"), "the lock is taken")
 
 

@@ -58,8 +58,9 @@ class Browser:
         self.driver.execute_cdp_cmd("Network.clearBrowserCookies", {})
         self.driver.get(f"https://{address}:9090/synod")
         # The button "Turn on administrative access" leaves this choice for the next login.
-        self.script("localStorage.setItem(...arguments)", f"superuser:{user}",
-                    "sudo" if is_administrator else "none")  # fmt: skip
+        self.script(
+            "localStorage.setItem(...arguments)", f"superuser:{user}", "sudo" if is_administrator else "none"
+        )
         self.find("#login-user-input").send_keys(user)
         self.find("#login-password-input").send_keys(password + ENTER)
         self.driver.switch_to.frame(self.find(FRAME))

@@ -9,9 +9,17 @@ import pytest
 from synod.lab import remains
 from tests.paths import ROOT
 
-WORDS = ("systemctl start web", "the start of web fails", "killed with SIGKILL", "node2 loses power",
-         "no second instance starts", "synodctl why", "synodctl move", "systemctl poweroff on node1",
-         "its health check failed")
+WORDS = (
+    "systemctl start web",
+    "the start of web fails",
+    "killed with SIGKILL",
+    "node2 loses power",
+    "no second instance starts",
+    "synodctl why",
+    "synodctl move",
+    "systemctl poweroff on node1",
+    "its health check failed",
+)
 """What README says that is shown."""
 DRAWN = ("power lost", "fenced", "powered on", "no response for")
 

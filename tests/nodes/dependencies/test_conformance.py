@@ -4,7 +4,6 @@
 tests/scenarios/test_conformance.py runs the whole matrix in the simulator.
 """
 
-
 import pytest
 
 from conformance.matrix import cells
@@ -20,14 +19,28 @@ pytestmark = [pytest.mark.system, pytest.mark.smoke]
 RECORD = read(GOLDEN / "conformance/trixie.jsonl")
 EVENTS = ("stop", "restart")
 RULES = (
-    "Requires=", "Requisite=", "BindsTo=", "PartOf=", "Upholds=", "Conflicts=", "StopWhenUnneeded=",
-    "OnFailure=", "StopPropagatedFrom=", "group",
-)  # fmt: skip
+    "Requires=",
+    "Requisite=",
+    "BindsTo=",
+    "PartOf=",
+    "Upholds=",
+    "Conflicts=",
+    "StopWhenUnneeded=",
+    "OnFailure=",
+    "StopPropagatedFrom=",
+    "group",
+)
 MORE = (
-    ("BindsTo=", "crash"), ("Requires=", "crash"), ("OnFailure=", "crash"),
-    ("OnFailure=", "crash, Restart="), ("group", "crash, Restart="), ("PropagatesReloadTo=", "reload"),
-    ("Requisite=", "start"), ("OnSuccess=", "unclean restart"), ("Requires=", "unclean restart"),
-)  # fmt: skip
+    ("BindsTo=", "crash"),
+    ("Requires=", "crash"),
+    ("OnFailure=", "crash"),
+    ("OnFailure=", "crash, Restart="),
+    ("group", "crash, Restart="),
+    ("PropagatesReloadTo=", "reload"),
+    ("Requisite=", "start"),
+    ("OnSuccess=", "unclean restart"),
+    ("Requires=", "unclean restart"),
+)
 
 
 @ONE_RELEASE

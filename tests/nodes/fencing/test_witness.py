@@ -91,11 +91,12 @@ def test_a_pair_a_witness_and_the_loss_of_either_node(trio: Cluster) -> None:
         since = time.monotonic()
         trio.lab.kill(victim)
         trio.wait(
-            lambda other=other, since=since: newest(trio, "web").node == other
-            and newest(trio, "web").since > since,
+            lambda other=other, since=since: (
+                newest(trio, "web").node == other and newest(trio, "web").since > since
+            ),
             f"{other} has taken over",
             timeout=promised + 10,
-        )  # fmt: skip
+        )
         assert newest(trio, "web").since - since <= promised
         assert trio.status(other)["leader"] == other
         trio.lab.boot(victim)

@@ -132,10 +132,11 @@ def test_what_requires_a_command_starts_when_that_is_done_or_skipped(cluster: Cl
     user = "[X-Synod]\nNodes=node1\nRequires={0}\nAfter={0}\n[Service]\nExecStart=/bin/sleep infinity\n"
     command = "[X-Synod]\nNodes=node2\n[Service]\nType=oneshot\nExecStart=/bin/sleep 1\n"
     units = {
-        "tables.service": command, "shop.service": user.format("tables.service"),
+        "tables.service": command,
+        "shop.service": user.format("tables.service"),
         "idle.service": f"[Unit]\nConditionPathExists=/none\n{command}",
         "guest.service": user.format("idle.service"),
-    }  # fmt: skip
+    }
     with cluster.units(units):
         for count in (1, 2):
             assert cluster.systemctl("node1", "start", "shop.service") == 0
@@ -183,8 +184,13 @@ def test_an_automatic_restart_waits_for_what_it_comes_after(cluster: Cluster) ->
         before = cluster.invocation("node1", "head.service")
         starts = len(cluster.message_times("node2", "part.service", STARTED))
         cluster.ok("node1", "systemctl", "kill", "--signal=KILL", "head.service")
-        cluster.wait(lambda: cluster.invocation("node1", "head.service") not in ("", before)
-                     and cluster.active("head.service") == ["node1"], "it is back")  # fmt: skip
+        cluster.wait(
+            lambda: (
+                cluster.invocation("node1", "head.service") not in ("", before)
+                and cluster.active("head.service") == ["node1"]
+            ),
+            "it is back",
+        )
         assert len(cluster.message_times("node2", "part.service", STARTED)) == starts + 1
         begun = cluster.last("node1", "head.service", STARTED)
         assert cluster.last("node2", "part.service", STARTED) < begun

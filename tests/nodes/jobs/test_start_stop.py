@@ -202,8 +202,10 @@ def test_a_crashed_provider_stops_a_bound_dependent(running: Cluster) -> None:
     before = running.invocation("node3", "bound.service")
     running.ok("node1", "sh", "-c", KILL.format("db.service"))
     running.wait(
-        lambda: running.invocation("node3", "bound.service") not in ("", before)
-        and running.active("bound.service") == ["node3"],
+        lambda: (
+            running.invocation("node3", "bound.service") not in ("", before)
+            and running.active("bound.service") == ["node3"]
+        ),
         "bound is back with db",
     )
     assert running.last("node3", "bound.service", STOPPED) < running.last("node1", "db.service", STARTED)

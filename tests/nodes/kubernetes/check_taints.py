@@ -54,12 +54,18 @@ class Kubernetes:
     def serving(self) -> Iterator[None]:
         here = self.directory
         with self.running(
-            f"{PROGRAMS}/kube-apiserver", "--etcd-servers=http://127.0.0.1:2379", f"--cert-dir={here}",
-            f"--advertise-address={self.address}", f"--token-auth-file={here}/tokens",
-            "--authorization-mode=RBAC", "--service-account-issuer=https://kubernetes.invalid",
-            f"--service-account-key-file={here}/key", f"--service-account-signing-key-file={here}/key",
-            "--service-cluster-ip-range=10.96.0.0/24", "--disable-admission-plugins=TaintNodesByCondition",
-        ):  # fmt: skip
+            f"{PROGRAMS}/kube-apiserver",
+            "--etcd-servers=http://127.0.0.1:2379",
+            f"--cert-dir={here}",
+            f"--advertise-address={self.address}",
+            f"--token-auth-file={here}/tokens",
+            "--authorization-mode=RBAC",
+            "--service-account-issuer=https://kubernetes.invalid",
+            f"--service-account-key-file={here}/key",
+            f"--service-account-signing-key-file={here}/key",
+            "--service-cluster-ip-range=10.96.0.0/24",
+            "--disable-admission-plugins=TaintNodesByCondition",
+        ):
             self.shell("until kubectl get --raw /readyz; do sleep 1; done")
             yield
 
@@ -74,9 +80,12 @@ class Kubernetes:
         }
         (self.directory / "admin").write_text(json.dumps(config))
         environment = (
-            f"PATH={PROGRAMS}:/usr/bin", f"HOME={self.directory}", f"KUBECONFIG={self.directory}/admin",
-            f"SERVER={server}", f"CA={authority}",
-        )  # fmt: skip
+            f"PATH={PROGRAMS}:/usr/bin",
+            f"HOME={self.directory}",
+            f"KUBECONFIG={self.directory}/admin",
+            f"SERVER={server}",
+            f"CA={authority}",
+        )
         return self.cluster.lab.outside(("env", "-i", *environment, "sh", "-ec", script), timeout=90).stdout
 
     def taints(self, name: str) -> set[str]:

@@ -74,13 +74,25 @@ def command_line(process: Path) -> str:
 
 
 def leftovers(name: str) -> list[str]:
-    mounts = [line for line in Path("/proc/self/mountinfo").read_text().splitlines()
-              if f"/{name}/" in line or f"-{name}-" in line]
-    commands = [command for pid in Path("/proc").glob("[0-9]*")
-                if f"\0{name}\0" in (command := command_line(pid)) or f"={name}-node" in command]
+    mounts = [
+        line
+        for line in Path("/proc/self/mountinfo").read_text().splitlines()
+        if f"/{name}/" in line or f"-{name}-" in line
+    ]
+    commands = [
+        command
+        for pid in Path("/proc").glob("[0-9]*")
+        if f"\0{name}\0" in (command := command_line(pid)) or f"={name}-node" in command
+    ]
     directories = [str(path) for path in (DIRECTORY / name, state.RUN / name) if path.exists()]
-    return [*mounts, *commands, *directories, *network.remains(name), *map(str, cgroup.members(name)),
-            *(group for group in cgroup.names() if group == name)]
+    return [
+        *mounts,
+        *commands,
+        *directories,
+        *network.remains(name),
+        *map(str, cgroup.members(name)),
+        *(group for group in cgroup.names() if group == name),
+    ]
 
 
 def test_nodes_are_separate_machines_that_reach_each_other(lab: Lab) -> None:
@@ -192,8 +204,13 @@ def test_a_second_lab_of_the_same_name_is_refused_and_another_one_is_not(lab: La
         assert other.exec("node1", ("ping", "-c1", "-W1", "10.77.0.2"), check=False).returncode != 0
         boot = other.exec("node1", ("cat", "/proc/sys/kernel/random/boot_id")).stdout
         other.popen("node1", ("systemctl", "reboot", "--force", "--force"), stdout=subprocess.DEVNULL).wait()
-        assert eventually(lambda: other.status("node1") == "running" and boot != other.exec(
-            "node1", ("cat", "/proc/sys/kernel/random/boot_id"), check=False).stdout)
+        assert eventually(
+            lambda: (
+                other.status("node1") == "running"
+                and boot
+                != other.exec("node1", ("cat", "/proc/sys/kernel/random/boot_id"), check=False).stdout
+            )
+        )
         assert reaches(other, "node1", "outside")
         other.exec("node1", ("systemctl", "poweroff"), check=False)
         # Powering off is no reset.

@@ -15,8 +15,16 @@ NAME = "testcommand"
 def synodctl_lab(*arguments: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
     environment = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path), "SYNOD_LAB": NAME}
     command = (sys.executable, "-c", "from synod.cli.verbs.lab import lab; lab()", *arguments)
-    return subprocess.run(command, env=environment, input=stdin, text=True, capture_output=True, timeout=60,
-                          check=False, cwd="/")
+    return subprocess.run(
+        command,
+        env=environment,
+        input=stdin,
+        text=True,
+        capture_output=True,
+        timeout=60,
+        check=False,
+        cwd="/",
+    )
 
 
 def test_a_session_at_the_command_line() -> None:
@@ -34,7 +42,9 @@ def test_a_session_at_the_command_line() -> None:
         assert synodctl_lab("boot", "node2").returncode == 0
         listed = [line.split("\t") for line in synodctl_lab("list").stdout.splitlines()]
         assert [fields[1:] for fields in listed if fields[0] == NAME] == [
-            ["node1", "10.77.0.1", "off"], ["node2", "10.77.0.2", "running"]]
+            ["node1", "10.77.0.1", "off"],
+            ["node2", "10.77.0.2", "running"],
+        ]
     finally:
         assert synodctl_lab("down").returncode == 0
     assert NAME not in remains.labs()

@@ -16,12 +16,19 @@ from tests.paths import ROOT
 
 pytestmark = [pytest.mark.system, pytest.mark.skipif(os.geteuid() != 0, reason="needs root")]
 
-PLACES = ("/usr/bin/synodctl", "/usr/lib/synod/synodd", "/usr/lib/synod/synod-ask",
-          "/usr/lib/synod/synod-wait", "/usr/lib/systemd/system-generators/synod-generator",
-          "/usr/lib/systemd/system/synod.service", "/usr/lib/systemd/catalog/synod.catalog",
-          "/usr/lib/tmpfiles.d/synod.conf", "/usr/lib/synod/synod-watchdog",
-          "/usr/share/dbus-1/system.d/org.synod1.conf",
-          "/usr/share/bash-completion/completions/synodctl")
+PLACES = (
+    "/usr/bin/synodctl",
+    "/usr/lib/synod/synodd",
+    "/usr/lib/synod/synod-ask",
+    "/usr/lib/synod/synod-wait",
+    "/usr/lib/systemd/system-generators/synod-generator",
+    "/usr/lib/systemd/system/synod.service",
+    "/usr/lib/systemd/catalog/synod.catalog",
+    "/usr/lib/tmpfiles.d/synod.conf",
+    "/usr/lib/synod/synod-watchdog",
+    "/usr/share/dbus-1/system.d/org.synod1.conf",
+    "/usr/share/bash-completion/completions/synodctl",
+)
 
 # What is tested is how the package treats the agent, not the agent.
 STAND_IN = """[Unit]
@@ -88,8 +95,13 @@ def test_the_same_sources_make_the_same_package_anywhere_and_only_once(tmp_path:
 
 
 def test_lintian_finds_no_error(deb: Path) -> None:
-    done = subprocess.run(("lintian", "--allow-root", "--fail-on=error", *deb.parent.glob("*_all.deb")),
-                          text=True, capture_output=True, check=False, timeout=300)
+    done = subprocess.run(
+        ("lintian", "--allow-root", "--fail-on=error", *deb.parent.glob("*_all.deb")),
+        text=True,
+        capture_output=True,
+        check=False,
+        timeout=300,
+    )
     assert done.returncode == 0, done.stdout
 
 
@@ -104,10 +116,12 @@ def test_files_are_in_their_conventional_places_and_the_node_is_healthy(lab: Lab
 
 
 def test_grants_of_the_life_before_are_void_after_a_boot(lab: Lab) -> None:
-    script = ("touch /run/synod/grant/a.service /run/synod/up/a.service /run/synod/lease; "
-              "systemd-tmpfiles --create --remove --prefix=/run/synod; ls /run/synod/grant; echo --; "
-              "systemd-tmpfiles --create --remove --boot --prefix=/run/synod; "
-              "ls -A /run/synod/grant /run/synod/up; test ! -e /run/synod/lease")
+    script = (
+        "touch /run/synod/grant/a.service /run/synod/up/a.service /run/synod/lease; "
+        "systemd-tmpfiles --create --remove --prefix=/run/synod; ls /run/synod/grant; echo --; "
+        "systemd-tmpfiles --create --remove --boot --prefix=/run/synod; "
+        "ls -A /run/synod/grant /run/synod/up; test ! -e /run/synod/lease"
+    )
     assert shell(lab, script).stdout == "a.service\n--\n/run/synod/grant:\n\n/run/synod/up:\n"
 
 
@@ -115,16 +129,20 @@ def test_only_a_boot_removes_the_watchdogs_deadline(lab: Lab) -> None:
     """/run and CLOCK_BOOTTIME survive a soft-reboot, so an old deadline would reset the machine."""
     tmpfiles = "systemd-tmpfiles --create --remove --prefix=/run/synod"
     count = "grep -c 9 /run/synod/watchdog-deadline"
-    script = (f"echo 999999999999999 1<>/run/synod/watchdog-deadline; {tmpfiles}; {count}; "
-              f"{tmpfiles} --boot; cat /run/synod/watchdog-deadline")
+    script = (
+        f"echo 999999999999999 1<>/run/synod/watchdog-deadline; {tmpfiles}; {count}; "
+        f"{tmpfiles} --boot; cat /run/synod/watchdog-deadline"
+    )
     assert shell(lab, script).stdout == "1\n0"
 
 
 @pytest.mark.parametrize(("line", "word"), [("synodctl log mi", "migrate"), ("fencectl conf", "confirm")])
 def test_bash_completes_what_the_program_knows(lab: Lab, line: str, word: str) -> None:
     program = line.split()[0]
-    script = (f". /usr/share/bash-completion/completions/{program}; "
-              f"COMP_LINE='{line}' COMP_POINT={len(line)}; _{program}; echo ${{COMPREPLY[@]}}")
+    script = (
+        f". /usr/share/bash-completion/completions/{program}; "
+        f"COMP_LINE='{line}' COMP_POINT={len(line)}; _{program}; echo ${{COMPREPLY[@]}}"
+    )
     assert lab.exec("node1", ("bash", "-c", script)).stdout == f"{word}\n"
 
 
@@ -152,13 +170,22 @@ def test_an_upgrade_replaces_the_agent_and_touches_no_other_unit(lab: Lab, deb: 
     assert agent_after != agent
 
 
-@pytest.mark.parametrize(("obstacle", "complaint"), [
-    ("/run/synod/grant/db.service", "synod: not removed: this node still holds the grant of 'db.service'"),
-    ("/etc/systemd/system/db.service.d/zzzz-synod-fallback.conf",
-     "synod: not removed: the drop-in '/etc/systemd/system/db.service.d/zzzz-synod-fallback.conf'"),
-])
-def test_removal_is_refused_while_the_node_answers_for_units(lab: Lab, obstacle: str,
-                                                             complaint: str) -> None:
+@pytest.mark.parametrize(
+    ("obstacle", "complaint"),
+    [
+        (
+            "/run/synod/grant/db.service",
+            "synod: not removed: this node still holds the grant of 'db.service'",
+        ),
+        (
+            "/etc/systemd/system/db.service.d/zzzz-synod-fallback.conf",
+            "synod: not removed: the drop-in '/etc/systemd/system/db.service.d/zzzz-synod-fallback.conf'",
+        ),
+    ],
+)
+def test_removal_is_refused_while_the_node_answers_for_units(
+    lab: Lab, obstacle: str, complaint: str
+) -> None:
     lab.write("node1", obstacle, "")
     shell(lab, "systemctl start synod.service")
     done = shell(lab, "apt-get remove --yes synod", check=False)

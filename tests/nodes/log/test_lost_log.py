@@ -65,8 +65,11 @@ def listeners(cluster: Cluster) -> list[str]:
     """Return the sockets on which node3 would hear other agents."""
     lines = cluster.ok("node3", "sh", "-c", "cat /proc/net/tcp* /proc/net/udp*").splitlines()
     found = [line.split() for line in lines if f":{PORT_DEFAULT:04X} " in line]
-    return [local for _, local, _, state, *_ in found
-            if local.endswith(f":{PORT_DEFAULT:04X}") and state in (TCP_LISTEN, UDP_OPEN)]
+    return [
+        local
+        for _, local, _, state, *_ in found
+        if local.endswith(f":{PORT_DEFAULT:04X}") and state in (TCP_LISTEN, UDP_OPEN)
+    ]
 
 
 def is_aside(cluster: Cluster) -> bool:

@@ -95,14 +95,22 @@ class TestStateful:
         nodes.settle()
         nodes.ok("node1", "synodctl", "move", "--wait", ROLE, "node1")
         assert actions(nodes) == [
-            ("pre-demote", "123"), ("demote", "3"), ("post-demote", "123"),
-            ("pre-promote", "123"), ("promote", "1"), ("post-promote", "123"),
-        ]  # fmt: skip
+            ("pre-demote", "123"),
+            ("demote", "3"),
+            ("post-demote", "123"),
+            ("pre-promote", "123"),
+            ("promote", "1"),
+            ("post-promote", "123"),
+        ]
         nodes.ok("node2", "systemctl", "restart", BASE)
         assert actions(nodes) == [
-            ("pre-stop", "123"), ("stop", "2"), ("post-stop", "13"),
-            ("pre-start", "13"), ("start", "2"), ("post-start", "123"),
-        ]  # fmt: skip
+            ("pre-stop", "123"),
+            ("stop", "2"),
+            ("post-stop", "13"),
+            ("pre-start", "13"),
+            ("start", "2"),
+            ("post-start", "123"),
+        ]
 
     def test_a_node_without_a_quorum_demotes_and_is_not_reset(self, nodes: Cluster) -> None:
         before = nodes.invocation("node3", BASE)

@@ -27,9 +27,10 @@ SERVICE = "[Service]\nExecStartPre=/bin/sleep 0.5\nExecStart=/bin/sleep infinity
 UNITS = {
     "db.service": f"[X-Synod]\nNodes=node1 node3\nPrefer=node1:10\n{SERVICE}",
     "web.service": f"[X-Synod]\nNodes=node2\nBindsTo=db.service\nAfter=db.service\n{SERVICE}",
-    f"{ADDRESS_UNIT}.d/test.conf":
-        "[X-Synod]\nColocateWith=db.service\nRequires=web.service\nAfter=web.service\n",
-}  # fmt: skip
+    f"{ADDRESS_UNIT}.d/test.conf": (
+        "[X-Synod]\nColocateWith=db.service\nRequires=web.service\nAfter=web.service\n"
+    ),
+}
 CHAIN = [ADDRESS_UNIT, "web.service", "db.service"]
 
 

@@ -150,8 +150,10 @@ def control(blank: Control, first_run: tuple[str, str]) -> Control:
 def test_the_cluster_is_built_once(control: Control, first_run: tuple[str, str]) -> None:
     assert min(changes(first_run[0])) > 0
     assert [(row["role"], row["attributes"]) for row in control.cluster.status()["nodes"]] == [
-        ("voter", {"rack": "r1"}), ("voter", {"rack": "r2"}), ("witness", {}),
-    ]  # fmt: skip
+        ("voter", {"rack": "r1"}),
+        ("voter", {"rack": "r2"}),
+        ("witness", {}),
+    ]
     assert len(control.cluster.active("hello.service")) == 1
     assert changes(control.run("ansible-playbook", "cluster.yml")) == [0, 0, 0]
     assert "without --limit" in control.run("ansible-playbook", "cluster.yml", "-lnode2", succeeds=False)

@@ -40,10 +40,15 @@ def scraped(tmp_path: Path) -> Iterator[Cluster]:
         settings = re.sub(r"node\d", lambda name: cluster.lab.state.address(name[0]), dedent(settings))
         settings += "global: {scrape_interval: 3s, evaluation_interval: 2s}"
         (tmp_path / "prometheus.yml").write_text(settings)
-        with cluster.lab.outside_popen((
-            "prometheus", f"--config.file={tmp_path}/prometheus.yml", f"--storage.tsdb.path={tmp_path}/data",
-            f"--web.listen-address={WEB_ADDRESS}", "--log.level=warn",
-        )) as prometheus:  # fmt: skip
+        with cluster.lab.outside_popen(
+            (
+                "prometheus",
+                f"--config.file={tmp_path}/prometheus.yml",
+                f"--storage.tsdb.path={tmp_path}/data",
+                f"--web.listen-address={WEB_ADDRESS}",
+                "--log.level=warn",
+            )
+        ) as prometheus:
             try:
                 yield cluster
             finally:
@@ -67,8 +72,9 @@ def has_labels(cluster: Cluster, expression: str, name: str, values: list[str]) 
     """Wait until the series of an expression have exactly these values of a label."""
     cluster.wait(
         lambda: [series["metric"][name] for series in query(cluster, expression) or ()] == values,
-        f"{expression} has the labels {values}", poll=0.5,
-    )  # fmt: skip
+        f"{expression} has the labels {values}",
+        poll=0.5,
+    )
 
 
 def test_prometheus_follows_a_failover_and_keeps_no_old_state(scraped: Cluster) -> None:

@@ -115,9 +115,15 @@ def _prepare_redfish(directory: Path) -> tuple[str, ...]:
     subprocess.run((*request, *files), cwd=directory, check=True, capture_output=True, timeout=60)
     system = {"uuid": SYSTEM, "name": directory.name, "power_state": "On", "external_notifier": True}
     settings = {
-        "FAKE_DRIVER": True, "FAKE_SYSTEMS": [system], "STATE_DIR": str(directory), "SSL_KEY": "key.pem",
-        "SSL_CERT": "certificate.pem", "LISTEN_IP": REDFISH, "LISTEN_PORT": 443, "FEATURE_SET": "minimum",
-    }  # fmt: skip
+        "FAKE_DRIVER": True,
+        "FAKE_SYSTEMS": [system],
+        "STATE_DIR": str(directory),
+        "SSL_KEY": "key.pem",
+        "SSL_CERT": "certificate.pem",
+        "LISTEN_IP": REDFISH,
+        "LISTEN_PORT": 443,
+        "FEATURE_SET": "minimum",
+    }
     text = "".join(f"SUSHY_EMULATOR_{name}={value!r}\n" for name, value in settings.items())
     config = directory / "sushy.conf"
     config.write_text(f"{text}EXTERNAL_NOTIFICATION_URL='http://127.0.0.1:{NOTIFICATION_PORT}'\n")

@@ -96,9 +96,13 @@ def assert_ordered(cluster: Cluster, old: str, new: str) -> None:
     """Wait for front. It must have stopped before store on ``old``, and started after store on ``new``."""
     cluster.wait(lambda: cluster.systemctl("node5", "is-active", FRONT) == 0, "front is active")
     steps = [
-        ("node5", "front.stopped"), (old, "store.stopping"), (old, "store.stopped"),
-        (new, "store.starting"), (new, "store.started"), ("node5", "front.starting"),
-    ]  # fmt: skip
+        ("node5", "front.stopped"),
+        (old, "store.stopping"),
+        (old, "store.stopped"),
+        (new, "store.starting"),
+        (new, "store.started"),
+        ("node5", "front.starting"),
+    ]
     assert sorted(steps, key=lambda step: stamp(cluster, *step)) == steps
 
 

@@ -26,9 +26,16 @@ def mount(*lines: str) -> str:
 def in_use(cluster: Cluster, node: str) -> Iterator[None]:
     """Have a process in the mount of which PID 1 does not know that, as it would by WorkingDirectory=."""
     cluster.ok(
-        node, "systemd-run", "--quiet", "--unit=user", "--collect", "--service-type=forking",
-        "sh", "-c", "cd /mnt/busy && (sleep infinity &)",
-    )  # fmt: skip
+        node,
+        "systemd-run",
+        "--quiet",
+        "--unit=user",
+        "--collect",
+        "--service-type=forking",
+        "sh",
+        "-c",
+        "cd /mnt/busy && (sleep infinity &)",
+    )
     try:
         yield
     finally:

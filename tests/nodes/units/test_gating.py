@@ -183,8 +183,10 @@ def test_quadlet_and_postgresql_of_debian() -> None:
             first = cluster.invocation("node2", "postgresql@17-main.service")
             cluster.ok("node2", "systemctl", "kill", "--signal=KILL", "postgresql@17-main.service")
             cluster.wait(
-                lambda: cluster.invocation("node2", "postgresql@17-main.service") not in ("", first)
-                or servers() == ["node1"],
+                lambda: (
+                    cluster.invocation("node2", "postgresql@17-main.service") not in ("", first)
+                    or servers() == ["node1"]
+                ),
                 "the server is recovered",
                 timeout=30,
             )

@@ -26,24 +26,40 @@ ZONES = ("north", "south")
 
 
 def cluster(
-    sizes: Sequence[int], capacities: Sequence[int], *, bans: Sequence[tuple[int, int]] = (),
-    spreads: Sequence[Spread] = (), pairs: Sequence[Pair] = (), repairs: int = 9,
-) -> Cluster:  # fmt: skip
+    sizes: Sequence[int],
+    capacities: Sequence[int],
+    *,
+    bans: Sequence[tuple[int, int]] = (),
+    spreads: Sequence[Spread] = (),
+    pairs: Sequence[Pair] = (),
+    repairs: int = 9,
+) -> Cluster:
     """Return a cluster of units that all want to start; names are the order."""
     nodes = [
-        Node(name=f"n{number}", is_online=True, is_seen=True, capacity={"cpu": capacity},
-             attributes={"zone": ZONES[number % 2]})
+        Node(
+            name=f"n{number}",
+            is_online=True,
+            is_seen=True,
+            capacity={"cpu": capacity},
+            attributes={"zone": ZONES[number % 2]},
+        )
         for number, capacity in enumerate(capacities)
-    ]  # fmt: skip
+    ]
     base = dict.fromkeys((node.name for node in nodes), 0)
     return Cluster(
-        nodes=nodes, spreads=spreads, pairs=pairs,
-        resources=[Resource(id=f"u{number}", name=f"u{number}", utilization={"cpu": size}, table=base,
-                            stickiness=1) for number, size in enumerate(sizes)],
-        locations=[Location(resource=f"u{unit % len(sizes)}", scores={f"n{node % len(nodes)}": -INFINITY})
-                   for unit, node in bans],
+        nodes=nodes,
+        spreads=spreads,
+        pairs=pairs,
+        resources=[
+            Resource(id=f"u{number}", name=f"u{number}", utilization={"cpu": size}, table=base, stickiness=1)
+            for number, size in enumerate(sizes)
+        ],
+        locations=[
+            Location(resource=f"u{unit % len(sizes)}", scores={f"n{node % len(nodes)}": -INFINITY})
+            for unit, node in bans
+        ],
         tunables=Tunables(fences=False, strategy=Strategy.UTILIZATION, repairs=repairs),
-    )  # fmt: skip
+    )
 
 
 def running(facts: Cluster) -> dict[str, str]:
@@ -66,8 +82,11 @@ def is_valid(facts: Cluster, where: Mapping[str, str]) -> bool:
         if one is not None and (one == other) is not (pair.score > 0):
             return False
     for spread in facts.spreads:
-        places = Counter(nodes[where[name]].attributes["zone"] if spread.attribute else where[name]
-                         for name in spread.members if name in where)  # fmt: skip
+        places = Counter(
+            nodes[where[name]].attributes["zone"] if spread.attribute else where[name]
+            for name in spread.members
+            if name in where
+        )
         if any(count > spread.most for count in places.values()):
             return False
     return True
@@ -101,21 +120,21 @@ def test_no_unit_is_stopped_that_would_fit(sizes, capacities, banned):
     check(cluster(sizes, capacities, bans=banned))
 
 
-@given(numbers, rooms, bans, some.integers(2, 5), some.booleans(),
-       some.integers(1, 2))  # fmt: skip
+@given(numbers, rooms, bans, some.integers(2, 5), some.booleans(), some.integers(1, 2))
 def test_sets_keep_apart(sizes, capacities, banned, count, by_zone, most):
     members = [f"u{number}" for number in range(min(count, len(sizes)))]
     spread = Spread(members=members, attribute="zone" if by_zone else "", most=most)
     check(cluster(sizes, capacities, bans=banned, spreads=[spread]))
 
 
-@given(numbers, rooms, some.integers(0, 4), some.integers(0, 4),
-       some.booleans())  # fmt: skip
+@given(numbers, rooms, some.integers(0, 4), some.integers(0, 4), some.booleans())
 def test_pairs_hold_when_others_move(sizes, capacities, one, other, is_apart):
     one, other = one % len(sizes), other % len(sizes)
-    pairs = [] if one == other else [
-        Pair(dependent=f"u{one}", primary=f"u{other}", score=-INFINITY if is_apart else INFINITY)
-    ]  # fmt: skip
+    pairs = (
+        []
+        if one == other
+        else [Pair(dependent=f"u{one}", primary=f"u{other}", score=-INFINITY if is_apart else INFINITY)]
+    )
     facts = cluster(sizes, capacities, pairs=pairs)
     assert is_valid(facts, running(facts))
 
@@ -128,9 +147,11 @@ def test_without_repairs_it_stays_stopped_as_with_pacemaker():
 
 @given(some.integers(1, 7), some.integers(2, 4))
 def test_zones_get_as_many(count, nodes):
-    facts = cluster([1] * count, [9] * nodes, spreads=[
-        Spread(members=[f"u{number}" for number in range(count)], attribute="zone", most=0)
-    ])  # fmt: skip
+    facts = cluster(
+        [1] * count,
+        [9] * nodes,
+        spreads=[Spread(members=[f"u{number}" for number in range(count)], attribute="zone", most=0)],
+    )
     zone = {node.name: node.attributes["zone"] for node in facts.nodes}
     found = Counter({"north": 0, "south": 0})
     found.update(zone[node] for node in running(facts).values())
@@ -144,9 +165,11 @@ def test_each_part_of_a_plan_says_why():
     facts.nodes[1].is_leaving = True
     found = plan(facts)
     assert {(planned.task, planned.resource, planned.node, planned.reason) for planned in found.actions} == {
-        ("start", "u0", "n0", "wanted"), ("stop", "u1", "n1", "moves"), ("start", "u1", "n0", "moves"),
+        ("start", "u0", "n0", "wanted"),
+        ("stop", "u1", "n1", "moves"),
+        ("start", "u1", "n0", "moves"),
         ("do_shutdown", "", "n1", "leaves"),
-    }  # fmt: skip
+    }
     assert [place.reason for place in found.places] == ["", "", "no-node"]
 
 

@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Helpers that the tests of the placement of units share."""
 
-
 from synod.base.ids import NodeName, UnitName
 from synod.model.commands import Plan
 from synod.model.rows import Row

@@ -61,9 +61,10 @@ def test_any_entry_in_between_makes_the_grants_void_and_leaves_the_request() -> 
 
 def test_room_is_made_by_the_leader() -> None:
     state = at_rest(
-        UnitSpec(unit=U, nodes=(A,), priority=1, separate_from=(V,), wants=(W,)), UnitSpec(unit=V),
+        UnitSpec(unit=U, nodes=(A,), priority=1, separate_from=(V,), wants=(W,)),
+        UnitSpec(unit=V),
         UnitSpec(unit=W),
-    )  # fmt: skip
+    )
     state.rows[V].desired = Desired.STARTED
     hold(state, V, A)
     assert not start_with_grants(state, U, A).grants

@@ -49,20 +49,25 @@ def as_pacemaker(
     request: int, likes: dict[UnitName, Scores], running: dict[UnitName, NodeName]
 ) -> dict[UnitName, NodeName | None]:
     """Let the core do it as for an imported configuration, where INFINITY keeps what runs in its place."""
-    found = plan_by_core(Cluster(
-        nodes=[Node(name=name, is_online=True, is_seen=True) for name in NODES],
-        resources=[
-            Resource(
-                id=unit, name=unit, table=dict.fromkeys(NODES, 0),
-                stickiness=INFINITY if unit in running else 0,
-                active=[running[unit]] if unit in running else [],
-                role=Role.STARTED if unit in running else Role.STOPPED,
-            )
-            for unit in (U, V)
-        ],
-        locations=[Location(resource=unit, scores=dict(table)) for unit, table in likes.items()],
-        pairs=[Pair(dependent=U, primary=V, score=request)], tunables=NATIVE,
-    ))  # fmt: skip
+    found = plan_by_core(
+        Cluster(
+            nodes=[Node(name=name, is_online=True, is_seen=True) for name in NODES],
+            resources=[
+                Resource(
+                    id=unit,
+                    name=unit,
+                    table=dict.fromkeys(NODES, 0),
+                    stickiness=INFINITY if unit in running else 0,
+                    active=[running[unit]] if unit in running else [],
+                    role=Role.STARTED if unit in running else Role.STOPPED,
+                )
+                for unit in (U, V)
+            ],
+            locations=[Location(resource=unit, scores=dict(table)) for unit, table in likes.items()],
+            pairs=[Pair(dependent=U, primary=V, score=request)],
+            tunables=NATIVE,
+        )
+    )
     where = {place.resource: place.nodes for place in found.places}
     return {unit: NodeName(where[unit][0][0]) if where.get(unit) else None for unit in (U, V)}
 
@@ -77,7 +82,7 @@ def test_two_units_are_placed_as_by_pacemaker(
     likes = {
         U: banned if place is None else {} if U in running else first,
         V: {} if V in running else second,
-    }  # fmt: skip
+    }
     assert natively(request, likes, running) == as_pacemaker(request, likes, running)
 
 

@@ -32,17 +32,21 @@ def cluster(rng: random.Random, *, is_plain: bool) -> ClusterState:
     nodes = NODES[: rng.randint(2, 3)]
     units = [UnitName(f"{name}@{number}.service") for name in "ab" for number in range(rng.randint(1, 4))]
     specs = [
-        UnitSpec(unit=unit, uses=(Use(attribute="memory", amount=rng.randint(1, 6)),)) if is_plain
+        UnitSpec(unit=unit, uses=(Use(attribute="memory", amount=rng.randint(1, 6)),))
+        if is_plain
         else UnitSpec(
-            unit=unit, priority=rng.choice((0, 0, 1)), instances=rng.choice((1, 1, 2)),
-            uses=(Use(attribute="memory", amount=rng.randint(1, 6)),), spread=rng.choice(SPREADS),
+            unit=unit,
+            priority=rng.choice((0, 0, 1)),
+            instances=rng.choice((1, 1, 2)),
+            uses=(Use(attribute="memory", amount=rng.randint(1, 6)),),
+            spread=rng.choice(SPREADS),
             separate_from=tuple(name for name in units if name != unit and rng.random() < 0.05),
             colocate_with=tuple(name for name in units if name < unit and rng.random() < 0.05),
             prefer=(Preference(attribute="name", value=rng.choice(nodes), score=9),),
             fails_back=rng.random() < 0.5,
         )
         for unit in units
-    ]  # fmt: skip
+    ]
     state = make(*specs, nodes=nodes)
     for name, zone in zip(nodes, "eew", strict=False):
         state.nodes[name].attributes = {"memory": str(rng.randint(4, 12)), "zone": zone}
@@ -84,9 +88,11 @@ def happen(rng: random.Random, state: ClusterState, command: Command) -> None:
 def check_crowds(state: ClusterState) -> None:
     """No node has two of a set that keeps apart by name."""
     places = Counter(
-        (row.unit.partition("@")[0], grant.node) for row in state.rows.values()
-        if any(spread.most for spread in spec_of(state, row.unit).spread) for grant in row.grants.values()
-    )  # fmt: skip
+        (row.unit.partition("@")[0], grant.node)
+        for row in state.rows.values()
+        if any(spread.most for spread in spec_of(state, row.unit).spread)
+        for grant in row.grants.values()
+    )
     assert max(places.values(), default=0) <= 1
 
 
@@ -164,10 +170,13 @@ def test_instances_of_a_template_share_nodes_as_spread_says() -> None:
 def test_who_is_left_alone_makes_no_room(alone: UnitName) -> None:
     """U fits on B when one of the others goes to A."""
     sizes = {U: 8, V: 2, W: 2}
-    state = make(*(
-        UnitSpec(unit=unit, uses=(Use(attribute="memory", amount=size),), is_managed=unit != alone)
-        for unit, size in sizes.items()
-    ), nodes=(A, B))  # fmt: skip
+    state = make(
+        *(
+            UnitSpec(unit=unit, uses=(Use(attribute="memory", amount=size),), is_managed=unit != alone)
+            for unit, size in sizes.items()
+        ),
+        nodes=(A, B),
+    )
     state.nodes[A].attributes, state.nodes[B].attributes = {"memory": "2"}, {"memory": "10"}
     hold(state, V, B)
     hold(state, W, B)

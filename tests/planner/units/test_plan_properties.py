@@ -150,9 +150,7 @@ def pleasure(state: ClusterState, unit: UnitName, node: NodeName, placed: Placem
 Line = tuple[list[UnitName], list[int]]
 
 
-def lines(
-    state: ClusterState, unit: UnitName, placed: Placement, kept: Kept = ()
-) -> dict[NodeName, Line]:
+def lines(state: ClusterState, unit: UnitName, placed: Placement, kept: Kept = ()) -> dict[NodeName, Line]:
     """For each node what is in the way and what is liked, followers included."""
     found = {
         node: (in_the_way(state, unit, node, placed, kept), pleasure(state, unit, node, placed))
@@ -438,9 +436,15 @@ def test_no_order_changes_a_plan(state: ClusterState, rng: random.Random) -> Non
     for unit in shuffled(rng, state.rows):
         row, spec = state.rows[unit], spec_of(state, unit)
         lists = (
-            "nodes", "avoid_nodes", "where", "prefer", "colocate_with", "separate_from", "prefer_with",
+            "nodes",
+            "avoid_nodes",
+            "where",
+            "prefer",
+            "colocate_with",
+            "separate_from",
+            "prefer_with",
             "prefer_apart",
-        )  # fmt: skip
+        )
         keys = {key: tuple(shuffled(rng, getattr(spec, key))) for key in lists}
         mixed = replace(spec, **keys)  # type: ignore[arg-type]
         text = other.specs.add(mixed)

@@ -56,21 +56,30 @@ def test_a_unit_that_runs_may_be_moved() -> None:
     assert ask(made, DB, "c") == ("c", [], [])
 
 
-@pytest.mark.parametrize(("events", "db", "otherwise"), [
-    ((), "", "db.service were started"),
-    (("start db.service", "stop db.service"), "", "db.service were started"),
-    (("drain b", "start db.service"), "", "b were not drained"),
-    (("lost b", "start db.service"), "", "b were online"),
-    (("start db.service", "lost b"), "", "b were online"),
-    (("start db.service",), "AvoidNodes=b", "AvoidNodes=b of db.service were removed"),
-    (("start db.service",), "Where=ram>=8", "Where=ram>=8 of db.service were removed"),
-    (("start db.service",), "Prefer=b:-INFINITY", "Prefer=b:-INFINITY of db.service were removed"),
-    (("start db.service", "up db.service b", "failed db.service b"), "FailureLimit=1",
-     "db.service were started"),
-    (("start db.service",), "Ticket=north", "the ticket 'north' were granted"),
-    (("ticket grant north", "start db.service", "ticket standby north", "stopped db.service b"),
-     "Ticket=north", "the ticket 'north' were not on standby"),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("events", "db", "otherwise"),
+    [
+        ((), "", "db.service were started"),
+        (("start db.service", "stop db.service"), "", "db.service were started"),
+        (("drain b", "start db.service"), "", "b were not drained"),
+        (("lost b", "start db.service"), "", "b were online"),
+        (("start db.service", "lost b"), "", "b were online"),
+        (("start db.service",), "AvoidNodes=b", "AvoidNodes=b of db.service were removed"),
+        (("start db.service",), "Where=ram>=8", "Where=ram>=8 of db.service were removed"),
+        (("start db.service",), "Prefer=b:-INFINITY", "Prefer=b:-INFINITY of db.service were removed"),
+        (
+            ("start db.service", "up db.service b", "failed db.service b"),
+            "FailureLimit=1",
+            "db.service were started",
+        ),
+        (("start db.service",), "Ticket=north", "the ticket 'north' were granted"),
+        (
+            ("ticket grant north", "start db.service", "ticket standby north", "stopped db.service b"),
+            "Ticket=north",
+            "the ticket 'north' were not on standby",
+        ),
+    ],
+)
 def test_one_thing_is_in_the_way(events: tuple[str, ...], db: str, otherwise: str) -> None:
     found = ask(stage(*events, db=db, nodes="b"), DB)
     assert found is not None
@@ -99,9 +108,7 @@ def test_another_unit_goes_elsewhere_before_an_annotation_is_changed() -> None:
 def test_room_is_in_the_way() -> None:
     size = ("set b memory=8", "start web.service", "start db.service")
     made = stage(*size, db="Uses=memory:5", web="Uses=memory:6", nodes="b")
-    assert ask(made, DB) == (
-        "b", ["Uses=memory:5 of db.service were removed"], [""]
-    )  # fmt: skip
+    assert ask(made, DB) == ("b", ["Uses=memory:5 of db.service were removed"], [""])
     made = stage("set b zone=x", "start web.service", db="Spread=zone:1", web="Nodes=b", nodes="ab")
     assert ask(made, DB) is not None
 
@@ -117,9 +124,10 @@ def test_one_change_comes_before_two_that_are_cheaper() -> None:
     made = stage("lost b", "drain a", "move db.service b", "start db.service", nodes="ab")
     assert ask(made, DB) == ("b", ["b were online"], [""])
     assert ask(made, DB, "a") == (
-        "a", ["a were not drained", "db.service were moved to a"],
+        "a",
+        ["a were not drained", "db.service were moved to a"],
         ["synodctl undrain a", "synodctl move db.service a"],
-    )  # fmt: skip
+    )
 
 
 def test_what_cannot_be_helped_is_not_promised() -> None:
@@ -129,9 +137,15 @@ def test_what_cannot_be_helped_is_not_promised() -> None:
 
 def test_who_is_about_to_leave_is_not_in_the_way() -> None:
     made = stage(
-        "move web.service b", "start web.service", "lost b", "move web.service a", "start db.service",
-        db="AvoidNodes=a", web="SeparateFrom=db.service; Priority=1", nodes="ab",
-    )  # fmt: skip
+        "move web.service b",
+        "start web.service",
+        "lost b",
+        "move web.service a",
+        "start db.service",
+        db="AvoidNodes=a",
+        web="SeparateFrom=db.service; Priority=1",
+        nodes="ab",
+    )
     assert ask(made, DB) == ("b", ["b were online"], [""])
 
 

@@ -31,11 +31,15 @@ def test_one_unit_stops_and_starts() -> None:
 def test_who_needs_it_stops_before_and_starts_after() -> None:
     """W stops within 1, V within 50; then U is away for 300, and both start after it."""
     found = reckon(
-        UnitSpec(unit=U), UnitSpec(unit=V, requires=(U,)), UnitSpec(unit=W, binds_to=(U,)),
+        UnitSpec(unit=U),
+        UnitSpec(unit=V, requires=(U,)),
+        UnitSpec(unit=W, binds_to=(U,)),
         UnitSpec(unit=X, requires=(W,)),
-        u=Times(stop=span(100), start=span(200)), v=Times(stop=span(50), start=span(5)),
-        w=Times(stop=span(1), start=span(7)), x=Times(stop=span(10), start=span(1000)),
-    )  # fmt: skip
+        u=Times(stop=span(100), start=span(200)),
+        v=Times(stop=span(50), start=span(5)),
+        w=Times(stop=span(1), start=span(7)),
+        x=Times(stop=span(10), start=span(1000)),
+    )
     assert found == {"u": span(300), "v": span(355), "w": span(50 - 10 + 300 + 7), "x": span(1357)}
 
 
@@ -45,7 +49,9 @@ def test_one_limit_makes_the_whole_a_limit() -> None:
     found = reckon(*units, u=limit, v=Times(stop=span(2), start=span(3)))
     assert found == {"u": span(91, is_measured=False), "v": span(96, is_measured=False)}
     assert reckon(*units, u=Times(stop=span(1), start=span(1)), v=Times(stop=None, start=span(3))) == {
-        "u": span(2), "v": None}  # fmt: skip
+        "u": span(2),
+        "v": None,
+    }
     assert reckon(UnitSpec(unit=U)) == {"u": None}
 
 

@@ -85,9 +85,13 @@ def test_planned_departures_are_no_losses() -> None:
     world.run(5 * SEC)
     assert synodctl(world, "a", Remove(node="c")).status == 0
     assert reader.lines("node") == [
-        "node-unmanaged c", "node-joined c returned", "node-leaving c", "node-joined c new",
-        "node-leaving c", "node-left c",
-    ]  # fmt: skip
+        "node-unmanaged c",
+        "node-joined c returned",
+        "node-leaving c",
+        "node-joined c new",
+        "node-leaving c",
+        "node-left c",
+    ]
 
 
 def test_a_failure_a_move_and_a_stop() -> None:
@@ -100,10 +104,14 @@ def test_a_failure_a_move_and_a_stop() -> None:
     systemctl(world, "a", "stop", "db")
     world.run(SEC)
     assert reader.lines() == [
-        "unit-stopped db.service c failed", "unit-failed db.service c", "unit-started db.service c",
-        "unit-stopped db.service c inactive", "unit-moved db.service c a", "unit-started db.service a",
+        "unit-stopped db.service c failed",
+        "unit-failed db.service c",
+        "unit-started db.service c",
+        "unit-stopped db.service c inactive",
+        "unit-moved db.service c a",
+        "unit-started db.service a",
         "unit-stopped db.service a inactive",
-    ]  # fmt: skip
+    ]
 
 
 def test_an_expired_lease_does_not_report_a_per_node_unit_as_stopped() -> None:
@@ -127,9 +135,11 @@ def test_tickets_and_alarms_are_reported_when_they_change() -> None:
     synodctl(world, "a", Commit(command=Alarm(node="a", unit=u("db"), text="x", kind=AlarmKind.ROGUE)))
     world.run(SEC)
     assert reader.lines() == [
-        "ticket-changed north granted", "ticket-changed north standby",
-        "alarm-raised db.service a rogue", "alarm-cleared db.service a rogue",
-    ]  # fmt: skip
+        "ticket-changed north granted",
+        "ticket-changed north standby",
+        "alarm-raised db.service a rogue",
+        "alarm-cleared db.service a rogue",
+    ]
 
 
 def test_only_the_minority_reports_a_lost_quorum() -> None:

@@ -39,9 +39,14 @@ def commit(world: World, node: str, command: Command) -> int | None:
 
 def inhibit(world: World, node: str, delay: int = DELAY) -> AddInhibitor:
     command = AddInhibitor(
-        node=node, boot=world[node].boot, id=f"{len(world.calls):016x}", uid=7, who="lockd", why="replay",
+        node=node,
+        boot=world[node].boot,
+        id=f"{len(world.calls):016x}",
+        uid=7,
+        who="lockd",
+        why="replay",
         delay_usec=delay,
-    )  # fmt: skip
+    )
     assert commit(world, node, command) == 0
     return command
 

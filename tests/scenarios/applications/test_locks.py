@@ -264,9 +264,13 @@ def test_locks_at_full_speed_are_limited_and_do_not_delay_a_failover() -> None:
 
 def take_loss_for_proof(patch: pytest.MonkeyPatch) -> None:
     changed = LockTable.node_changed
-    patch.setattr(LockTable, "node_changed", lambda self, node, event, *rest: changed(
-        self, node, NodeEvent.FENCED if event is NodeEvent.LOST else event, *rest
-    ))  # fmt: skip
+    patch.setattr(
+        LockTable,
+        "node_changed",
+        lambda self, node, event, *rest: changed(
+            self, node, NodeEvent.FENCED if event is NodeEvent.LOST else event, *rest
+        ),
+    )
 
 
 def grant_to_all(patch: pytest.MonkeyPatch) -> None:
@@ -277,12 +281,15 @@ def grant_to_all(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(LockTable, "_grant", grant)
 
 
-@pytest.mark.parametrize(("mutate", "violation"), [
-    (take_loss_for_proof, "lock claim"),
-    (grant_to_all, "lock exclusion"),
-    (lambda patch: patch.setattr(ClusterState, "awaits_proof", lambda *_: False), "lock claim"),
-    (lambda patch: patch.setattr(NodeView, "may_run_exclusive", False), "lock watchdog"),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("mutate", "violation"),
+    [
+        (take_loss_for_proof, "lock claim"),
+        (grant_to_all, "lock exclusion"),
+        (lambda patch: patch.setattr(ClusterState, "awaits_proof", lambda *_: False), "lock claim"),
+        (lambda patch: patch.setattr(NodeView, "may_run_exclusive", False), "lock watchdog"),
+    ],
+)
 def test_the_checker_catches_a_mutation(
     world: World, monkeypatch: pytest.MonkeyPatch, mutate: Callable[..., None], violation: str
 ) -> None:

@@ -28,13 +28,16 @@ def back(world: World) -> str:
     return where(world, "db")
 
 
-@pytest.mark.parametrize(("keys", "goes_back"), [
-    ({}, False),
-    ({"stickiness": 0}, False),
-    ({"fails_back": True}, True),
-    ({"fails_back": True, "stickiness": 9}, True),
-    ({"fails_back": True, "stickiness": 11}, False),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("keys", "goes_back"),
+    [
+        ({}, False),
+        ({"stickiness": 0}, False),
+        ({"fails_back": True}, True),
+        ({"fails_back": True, "stickiness": 9}, True),
+        ({"fails_back": True, "stickiness": 11}, False),
+    ],
+)
 def test_it_goes_back_only_if_it_is_to(keys: dict[str, int], goes_back: bool) -> None:
     world = away(spec("db", prefer="b:10", **keys))
     home = where(world, "db")

@@ -19,12 +19,15 @@ def pair(*, seed: int = 0, **keys: object) -> World:
     return world
 
 
-@pytest.mark.parametrize(("keys", "home"), [
-    ({"colocate_with": "db"}, "c"),
-    ({"colocate_with": "db", "has_influence": False}, "a"),
-    ({"prefer_with": "db.service:99"}, "c"),
-    ({"prefer_with": "db.service:99", "has_influence": False}, "a"),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("keys", "home"),
+    [
+        ({"colocate_with": "db"}, "c"),
+        ({"colocate_with": "db", "has_influence": False}, "a"),
+        ({"prefer_with": "db.service:99"}, "c"),
+        ({"prefer_with": "db.service:99", "has_influence": False}, "a"),
+    ],
+)
 @pytest.mark.parametrize("seed", range(8))
 def test_where_a_unit_goes_that_has_to_leave_its_node(keys: dict[str, object], home: str, seed: int) -> None:
     world = pair(seed=seed, **keys)
@@ -60,7 +63,9 @@ def test_a_failure_is_no_reason_to_leave_a_node_that_would_not_do_any_more(has_i
 
 def test_it_counts_for_a_start() -> None:
     """Both are wanted before either runs."""
-    world = cluster(spec("db", prefer="a:5"), on("monitor", "c", colocate_with="db", has_influence=False,
-                                                 requires="db", after="db"))  # fmt: skip
+    world = cluster(
+        spec("db", prefer="a:5"),
+        on("monitor", "c", colocate_with="db", has_influence=False, requires="db", after="db"),
+    )
     assert systemctl(world, "a", "start", "monitor").status == 0
     assert (where(world, "db"), where(world, "monitor")) == ("c", "c")

@@ -34,9 +34,16 @@ def start_all(world: World, count: int) -> str:
     return "".join(where(world, name) for name in NAMES[:count])
 
 
-@pytest.mark.parametrize(("strategy", "nodes"), [
-    ("", "abca"), ("utilization", "abca"), ("minimal", "aabb"), ("balanced", "cccb"), ("default", "abca"),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("strategy", "nodes"),
+    [
+        ("", "abca"),
+        ("utilization", "abca"),
+        ("minimal", "aabb"),
+        ("balanced", "cccb"),
+        ("default", "abca"),
+    ],
+)
 def test_where_units_go(strategy: str, nodes: str) -> None:
     """With balanced there are 8 left on b when c has 10, 10, 10 and 4 less."""
     world = world_with(strategy, 2, 2, 5, 2)
@@ -74,6 +81,9 @@ def test_it_is_shown_and_outlives_the_leader() -> None:
     survivor = next(name for name in "abc" if name != leader.name)
     shown = status.status(node_of(world, survivor))["properties"]
     assert shown == {
-        "Strategy": "minimal", "VoterReplaceSec": "5min", "InhibitMaxSec": "30s", "FenceLostNodes": "needed",
+        "Strategy": "minimal",
+        "VoterReplaceSec": "5min",
+        "InhibitMaxSec": "30s",
+        "FenceLostNodes": "needed",
         "VotersMin": "3",
-    }  # fmt: skip
+    }

@@ -38,9 +38,12 @@ def both(world: World) -> World:
 
 
 STOP_PROPAGATING = [
-    {"part_of": "db"}, {"stop_propagated_from": "db"}, {"requisite": "db"},
-    {"part_of": "db", "after": "db"}, {"requisite": "db", "after": "db"},
-]  # fmt: skip
+    {"part_of": "db"},
+    {"stop_propagated_from": "db"},
+    {"requisite": "db"},
+    {"part_of": "db", "after": "db"},
+    {"requisite": "db", "after": "db"},
+]
 
 
 # Requisite=
@@ -71,8 +74,12 @@ def test_requisite_waits_for_a_starting_unit() -> None:
 
 
 def test_a_start_fails_if_a_required_unit_lacks_its_requisite() -> None:
-    world = cluster(on("db", "a"), on("web", "b", requisite="db"), on("app", "c", requires="web"),
-                    on("all", "c", wants="web"))  # fmt: skip
+    world = cluster(
+        on("db", "a"),
+        on("web", "b", requisite="db"),
+        on("app", "c", requires="web"),
+        on("all", "c", wants="web"),
+    )
     world.run(3 * SEC)
     assert systemctl(world, "a", "start", "app").status == 1
     said = gate_text(world["a"], "app")[-1]
@@ -117,10 +124,16 @@ def test_a_unit_stopped_by_propagation_can_be_started_alone(keys: dict[str, str]
     assert places(world) == ("", "b")
 
 
-@pytest.mark.parametrize(("keys", "left"), [
-    ({"part_of": "db"}, "b"), ({"requisite": "db"}, "b"), ({"stop_propagated_from": "db"}, ""),
-    ({"stop_propagated_from": "db", "after": "db"}, ""),
-], ids=str)  # fmt: skip
+@pytest.mark.parametrize(
+    ("keys", "left"),
+    [
+        ({"part_of": "db"}, "b"),
+        ({"requisite": "db"}, "b"),
+        ({"stop_propagated_from": "db"}, ""),
+        ({"stop_propagated_from": "db", "after": "db"}, ""),
+    ],
+    ids=str,
+)
 def test_a_crash_that_is_not_recovered(keys: dict[str, str], left: str) -> None:
     world = both(pair(**keys))
     world["a"].services.crash(u("db"))
@@ -169,8 +182,11 @@ def test_propagates_stop_to_stops_the_named_unit() -> None:
 
 def test_a_group_whose_parts_come_before_it() -> None:
     """As of a target that wants services which are PartOf= it: it stops before they do, and starts after."""
-    world = cluster(on("db", "a", part_of="all"), on("web", "b", part_of="all"),
-                    on("all", "c", wants="db web", after="db web"))  # fmt: skip
+    world = cluster(
+        on("db", "a", part_of="all"),
+        on("web", "b", part_of="all"),
+        on("all", "c", wants="db web", after="db web"),
+    )
     assert systemctl(world, "a", "start", "all").status == 0
     becomes(world, lambda: (*places(world), where(world, "all")) == ("a", "b", "c"), "all are up")
     order = Order(world)

@@ -243,10 +243,11 @@ def test_a_bound_unit_can_be_started_beside_an_instance_with_stop_propagation_on
 ) -> None:
     """Its gate is open all the time, for it needs nothing."""
     world = cluster(
-        on("db", "b", failure_limit=0), on("web", "c", binds_to="db", after="db", instances=instances),
+        on("db", "b", failure_limit=0),
+        on("web", "c", binds_to="db", after="db", instances=instances),
         on("each", "c", requires="db", after="db", instances=None),
         on("part", "c", stop_propagated_from="db", instances=None),
-    )  # fmt: skip
+    )
     for name in ("web", "each", "part"):
         systemctl(world, "c", "start", name)
     for count in (1, 2):

@@ -25,11 +25,13 @@ KINDS = pytest.mark.parametrize(("users", "providers"), [(1, 1), (1, None), (Non
 def running(users: int | None, providers: int | None) -> World:
     """Return a cluster in which web, which has a part, needs one or two; each of those needs a disk."""
     world = cluster(
-        on("disk1", "a"), on("one", "b", instances=providers, requires="disk1", after="disk1"),
-        on("disk2", "a"), on("two", "a", instances=providers, requires="disk2", after="disk2"),
+        on("disk1", "a"),
+        on("one", "b", instances=providers, requires="disk1", after="disk1"),
+        on("disk2", "a"),
+        on("two", "a", instances=providers, requires="disk2", after="disk2"),
         on("web", "c", instances=users, requires_any="one two"),
         on("part", "c", instances=users, part_of="web", after="web"),
-    )  # fmt: skip
+    )
     world.run(2 * SEC)
     send(world, "start", "web", "part")
     return world
@@ -145,10 +147,13 @@ def test_an_instance_that_was_started_after_its_stop_serves(users: int | None) -
 def test_both_providers_go_down_at_once(cause: str) -> None:
     is_crash = "fail" in cause
     world = cluster(
-        on("disk", "a", failure_limit=0), on("one", "b", binds_to="disk", after="disk"),
+        on("disk", "a", failure_limit=0),
+        on("one", "b", binds_to="disk", after="disk"),
         on("two", "b", binds_to="disk", after="disk") if is_crash else on("two", "b", requires_any="own"),
-        on("own", "a"), on("web", "c", requires_any="one two"), on("part", "c", part_of="web", after="web"),
-    )  # fmt: skip
+        on("own", "a"),
+        on("web", "c", requires_any="one two"),
+        on("part", "c", part_of="web", after="web"),
+    )
     send(world, "start", "web", "part")
     behave(world, "two", stop_usec=SEC // 2)
     if is_crash:

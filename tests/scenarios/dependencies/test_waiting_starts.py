@@ -107,8 +107,12 @@ def test_an_instance_on_a_node_is_needed(text: str, is_started: bool) -> None:
 
 def test_starts_that_must_not_coincide() -> None:
     names = ["db", "web", "app"]
-    specs = [on("db", "a"), on("web", "b", serialize="db app"), on("app", "c", serialize="db"),
-             on("all", "a", wants="db web app")]  # fmt: skip
+    specs = [
+        on("db", "a"),
+        on("web", "b", serialize="db app"),
+        on("app", "c", serialize="db"),
+        on("all", "a", wants="db web app"),
+    ]
     world = cluster(*specs)
     for name in names:
         behave(world, name, start_usec=SEC)
@@ -257,8 +261,11 @@ def test_a_start_that_ends_with_its_annotation_is_not_canceled() -> None:
 
 def test_a_unit_that_survives_a_failed_provider_keeps_running() -> None:
     """When nobody needs the mirror of db any more, some seconds later, the hold of web goes with it."""
-    chain = [on("db", "a"), on("web", "b", requires="db", after="db", failure_limit=0),
-             on("app", "c", requires="web", after="web")]  # fmt: skip
+    chain = [
+        on("db", "a"),
+        on("web", "b", requires="db", after="db", failure_limit=0),
+        on("app", "c", requires="web", after="web"),
+    ]
     world = cluster(*chain)
     assert systemctl(world, "c", "start", "app").status == 0
     world["b"].services.crash(u("web"))
@@ -270,9 +277,11 @@ def test_a_unit_that_survives_a_failed_provider_keeps_running() -> None:
 def test_a_cycle_of_propagated_stops_does_not_deadlock(seed: int) -> None:
     """The restart of web stops db, db stops app, and app stops web. web stops first."""
     world = cluster(
-        on("db", "a"), on("app", "b", requires="db"), on("web", "b", binds_to="app", after="app",
-                                                         propagates_stop_to="db"), seed=seed,
-    )  # fmt: skip
+        on("db", "a"),
+        on("app", "b", requires="db"),
+        on("web", "b", binds_to="app", after="app", propagates_stop_to="db"),
+        seed=seed,
+    )
     assert systemctl(world, "b", "start", "web").status == 0
     order = Order(world)
     world.systemctl("b", "restart", u("web"))
@@ -283,8 +292,11 @@ def test_a_cycle_of_propagated_stops_does_not_deadlock(seed: int) -> None:
 
 def test_parts_are_restarted_once_their_head_is_down() -> None:
     """As on one node: the head comes after them, and stops before them."""
-    world = cluster(on("db", "a", wants="web app", after="web app"), on("web", "b", part_of="db"),
-                    on("app", "c", part_of="db"))  # fmt: skip
+    world = cluster(
+        on("db", "a", wants="web app", after="web app"),
+        on("web", "b", part_of="db"),
+        on("app", "c", part_of="db"),
+    )
     behave(world, "db", stop_usec=2 * SEC)
     assert systemctl(world, "a", "start", "db").status == 0
     order = Order(world)
@@ -296,8 +308,11 @@ def test_parts_are_restarted_once_their_head_is_down() -> None:
 
 
 def test_a_head_that_comes_back_by_its_restart_waits_for_its_parts() -> None:
-    world = cluster(on("db", "a", wants="web app", after="web app"), on("web", "b", part_of="db"),
-                    on("app", "c", part_of="db"))  # fmt: skip
+    world = cluster(
+        on("db", "a", wants="web app", after="web app"),
+        on("web", "b", part_of="db"),
+        on("app", "c", part_of="db"),
+    )
     behave(world, "db", restart_usec=200 * MSEC)
     behave(world, "web", start_usec=SEC, stop_usec=SEC)
     assert systemctl(world, "a", "start", "db").status == 0

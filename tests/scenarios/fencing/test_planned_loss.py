@@ -174,9 +174,11 @@ def test_an_agent_that_stops_before_it_has_registered_disarms_the_watchdog(*, is
 @pytest.mark.parametrize("has_devices", [False, True])
 def test_poweroff_stops_in_order_moves_nothing_and_keeps_the_desired_states(*, has_devices: bool) -> None:
     world = cluster(
-        spec("db", prefer="a:100"), spec("web", prefer="b:100", requires="db", after="db"), spec("old"),
+        spec("db", prefer="a:100"),
+        spec("web", prefer="b:100", requires="db", after="db"),
+        spec("old"),
         spec("log", after="web", instances=None),
-    )  # fmt: skip
+    )
     behave(world, "web", stop_usec=25 * SEC)
     behave(world, "db", stop_usec=15 * SEC)
     world.run(3 * SEC)

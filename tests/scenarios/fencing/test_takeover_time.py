@@ -215,21 +215,26 @@ def needs(name: str) -> str:
 APART = "no other node may run it together with db.service"
 
 
-@pytest.mark.parametrize(("specs", "reason"), [
-    ((on("db", "a"), spec("web", colocate_with="db")), APART),
-    ((on("db", "a", "b"), on("web", "b", "c", colocate_with="db")), APART),
-    ((on("disk", "a"), spec("db", colocate_with="disk"), spec("web", colocate_with="db")), APART),
-    ((on("db", "a", "b"), spec("web", colocate_with="db")), ""),
-    ((spec("db", is_managed=False), spec("web", colocate_with="db")), needs("db")),
-    ((on("db", "a"), spec("web", requires="db")), needs("db")),
-    ((on("db", "a"), spec("x", binds_to="db"), spec("web", requires="x")), needs("x")),
-    ((on("db", "a"), on("web", "b", "c", requires="db")), ""),
-    ((on("db", "a"), spec("web", wants="db")), ""),
-    ((on("db", "a"), on("x", "b"), spec("web", requires_any="db x")), ""),
-    ((on("db", "a"), spec("x", requires="db"), spec("web", requires_any="db x")), needs("db")),
-    ((spec("db", instances=None), spec("web", requires="db", shares=(Share(unit=u("db"), count=3),))),
-     needs("db")),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("specs", "reason"),
+    [
+        ((on("db", "a"), spec("web", colocate_with="db")), APART),
+        ((on("db", "a", "b"), on("web", "b", "c", colocate_with="db")), APART),
+        ((on("disk", "a"), spec("db", colocate_with="disk"), spec("web", colocate_with="db")), APART),
+        ((on("db", "a", "b"), spec("web", colocate_with="db")), ""),
+        ((spec("db", is_managed=False), spec("web", colocate_with="db")), needs("db")),
+        ((on("db", "a"), spec("web", requires="db")), needs("db")),
+        ((on("db", "a"), spec("x", binds_to="db"), spec("web", requires="x")), needs("x")),
+        ((on("db", "a"), on("web", "b", "c", requires="db")), ""),
+        ((on("db", "a"), spec("web", wants="db")), ""),
+        ((on("db", "a"), on("x", "b"), spec("web", requires_any="db x")), ""),
+        ((on("db", "a"), spec("x", requires="db"), spec("web", requires_any="db x")), needs("db")),
+        (
+            (spec("db", instances=None), spec("web", requires="db", shares=(Share(unit=u("db"), count=3),))),
+            needs("db"),
+        ),
+    ],
+)
 def test_a_bound_follows_colocation_and_requirements(specs: tuple[UnitSpec, ...], reason: str) -> None:
     (web,) = (one for one in bounds(state_of(*specs), TIMING, LEASE, (A, B, C)) if one.unit == u("web"))
     assert (web.why_never, web.worst is None) == (reason, bool(reason))

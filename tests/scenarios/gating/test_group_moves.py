@@ -20,9 +20,11 @@ SHAPES = {
     "chain": CHAIN,
     "two-heads": (DISK, spec("app", after="disk"), follower("ip", "disk app")),
     "only-ordered": (
-        DISK, spec("app", after="disk", colocate_with="disk"), spec("ip", after="app", colocate_with="disk")
+        DISK,
+        spec("app", after="disk", colocate_with="disk"),
+        spec("ip", after="app", colocate_with="disk"),
     ),
-}  # fmt: skip
+}
 
 
 def move(world: World, name: str, node: str | None = None, *, wait: bool = True) -> Call:

@@ -117,10 +117,15 @@ def test_a_per_node_requisite_counts_as_soon_as_it_is_up() -> None:
 def test_a_part_of_several_instances_stays_down_with_the_last_instance() -> None:
     world = cluster(on("db", "a", "b", instances=None), on("web", "c", part_of="db", after="db"))
     steps = (
-        ("a", "start", "db", ""), ("b", "start", "db", ""), ("c", "start", "web", "c"),
-        ("a", "stop", "db", "c"), ("b", "stop", "db", ""), ("a", "start", "db", "c"),
-        ("a", "stop", "db", ""), ("b", "start", "web", "c"),
-    )  # fmt: skip
+        ("a", "start", "db", ""),
+        ("b", "start", "db", ""),
+        ("c", "start", "web", "c"),
+        ("a", "stop", "db", "c"),
+        ("b", "stop", "db", ""),
+        ("a", "start", "db", "c"),
+        ("a", "stop", "db", ""),
+        ("b", "start", "web", "c"),
+    )
     for node, verb, name, home in steps:
         assert systemctl(world, node, verb, name).status == 0
         world.run(SEC)

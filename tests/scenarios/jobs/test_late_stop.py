@@ -162,9 +162,7 @@ def test_the_stop_of_a_target_that_has_been_up_since_is_no_cause() -> None:
     view.set_observed(BOUND)
     view.now = Usec(10 * SEC)
     mirror_stops.stop(u("db"), BOUND.unit, lambda _: None)
-    assert causes.is_first(
-        HoldRequest(unit=u("web"), job="stop", since=Usec(9 * SEC))
-    )
+    assert causes.is_first(HoldRequest(unit=u("web"), job="stop", since=Usec(9 * SEC)))
 
 
 @pytest.mark.parametrize(("has_given_way", "desired"), [(True, Desired.STARTED), (False, Desired.STOPPED)])

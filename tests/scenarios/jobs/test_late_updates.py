@@ -272,8 +272,11 @@ def test_a_unit_found_up_after_a_stop_request_is_not_published_as_ready(seed: in
 
 def stopped_provider(start_usec: int) -> World:
     """Somebody has stopped db; then web moves, which wants it, and may be up before the await has asked."""
-    world = cluster(on("db", "a"), on("web", "b", "c", wants="db", prefer="b:9"),
-                    on("user", "c", instances=None, requires="db", after="db"))  # fmt: skip
+    world = cluster(
+        on("db", "a"),
+        on("web", "b", "c", wants="db", prefer="b:9"),
+        on("user", "c", instances=None, requires="db", after="db"),
+    )
     world.run(3 * SEC)
     behave(world, "web", start_usec=start_usec)
     assert systemctl(world, "b", "start", "web").status == 0

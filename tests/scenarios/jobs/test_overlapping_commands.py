@@ -24,9 +24,12 @@ UNHEARD: Final = [(first, "systemctl stop web") for first in ("synodctl start we
 """Stopping a unit that is down here, or that the cluster stops, is no request: synod-differences(7)."""
 PAIRS: Final = [
     (f"{first} {one}", f"{second} {other}")
-    for first in LATER for one in HOMES for second in LATER for other in HOMES
+    for first in LATER
+    for one in HOMES
+    for second in LATER
+    for other in HOMES
     if (f"{first} {one}", f"{second} {other}") not in UNHEARD
-]  # fmt: skip
+]
 
 
 def slow_pair(per_node: str = "", *, is_up: bool = True, spare: str = "b") -> World:

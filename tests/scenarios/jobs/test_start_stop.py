@@ -266,8 +266,10 @@ def test_an_unknown_unit_cannot_be_started() -> None:
     world = cluster(on("web", "b", requires="ghost", after="ghost"))
     call = systemctl(world, "c", "start", "web")
     assert call.status == 1
-    assert any("no node of the cluster has an annotated unit 'ghost.service'" in text
-               for text in gate_text(world["c"], "web"))
+    assert any(
+        "no node of the cluster has an annotated unit 'ghost.service'" in text
+        for text in gate_text(world["c"], "web")
+    )
 
 
 def test_a_cycle_is_refused_and_printed() -> None:

@@ -13,12 +13,18 @@ def start(world: World) -> Call:
     return synodctl(world, "c", StartUnits(unit=u("db"), is_waiting=True))
 
 
-@pytest.mark.parametrize(("node", "behaviour", "answer"), [
-    ("b", {"failures": 9}, (ExitStatus.FAILURE, "db.service has failed on b; see the journal there")),
-    ("b", {"is_skipped": True},
-     (ExitStatus.SUCCESS, "db.service was skipped because of an unmet condition on b")),
-    (None, {"is_brief": True}, (ExitStatus.SUCCESS, "db.service has completed on a, b")),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("node", "behaviour", "answer"),
+    [
+        ("b", {"failures": 9}, (ExitStatus.FAILURE, "db.service has failed on b; see the journal there")),
+        (
+            "b",
+            {"is_skipped": True},
+            (ExitStatus.SUCCESS, "db.service was skipped because of an unmet condition on b"),
+        ),
+        (None, {"is_brief": True}, (ExitStatus.SUCCESS, "db.service has completed on a, b")),
+    ],
+)
 def test_an_instance_that_does_not_come_up_is_reported(
     node: str | None, behaviour: dict[str, int], answer: tuple[int, str]
 ) -> None:

@@ -73,10 +73,13 @@ def test_the_wait_ends_when_a_start_supersedes_the_stop(instances: int | None) -
     assert (stop.status, stop.answer) == (1, "the stop of db.service was canceled: it was started again")
 
 
-@pytest.mark.parametrize(("instances", "answer"), [
-    (1, (0, "")),
-    (None, (1, "the stop of db.service was canceled: web.service upholds it")),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("instances", "answer"),
+    [
+        (1, (0, "")),
+        (None, (1, "the stop of db.service was canceled: web.service upholds it")),
+    ],
+)
 def test_the_wait_for_the_stop_of_an_upheld_unit(instances: int | None, answer: tuple[int, str]) -> None:
     world = cluster(on("db", "a", instances=instances), on("web", "b", upholds="db"))
     assert systemctl(world, "b", "start", "web").status == 0

@@ -19,22 +19,25 @@ def numbers(world: World, node: str) -> tuple[object, ...]:
 
 
 @pytest.mark.sweep(keep=3, over_all=True)
-@pytest.mark.parametrize(("nodes", "has_devices", "setting", "at_once", "in_turn"), [
-    ("a", False, "VotersMin=", 0, 0),
-    ("ab", False, "VotersMin=", 0, 0),
-    ("ab", True, "VotersMin=", 1, 1),
-    ("abc", True, "VotersMin=", 1, 1),
-    ("abc", True, "VotersMin=1", 1, 2),
-    ("abcd", False, "VotersMin=1", 1, 2),
-    ("abcx", False, "VotersMin=", 1, 1),
-    ("abcdw", False, "VotersMin=", 2, 3),
-    ("abw", True, "VotersMin=1", 1, 1),
-    ("abcxyz", True, "VotersMin=1", 1, 2),
-    ("abxyz", True, "VotersMin=", 1, 1),
-    ("abcde", False, "VotersMin=5", 2, 2),
-    ("abcdef", False, "VotersMin=", 2, 4),
-    ("abcd", False, "VoterReplaceSec=infinity", 1, 1),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("nodes", "has_devices", "setting", "at_once", "in_turn"),
+    [
+        ("a", False, "VotersMin=", 0, 0),
+        ("ab", False, "VotersMin=", 0, 0),
+        ("ab", True, "VotersMin=", 1, 1),
+        ("abc", True, "VotersMin=", 1, 1),
+        ("abc", True, "VotersMin=1", 1, 2),
+        ("abcd", False, "VotersMin=1", 1, 2),
+        ("abcx", False, "VotersMin=", 1, 1),
+        ("abcdw", False, "VotersMin=", 2, 3),
+        ("abw", True, "VotersMin=1", 1, 1),
+        ("abcxyz", True, "VotersMin=1", 1, 2),
+        ("abxyz", True, "VotersMin=", 1, 1),
+        ("abcde", False, "VotersMin=5", 2, 2),
+        ("abcdef", False, "VotersMin=", 2, 4),
+        ("abcd", False, "VoterReplaceSec=infinity", 1, 1),
+    ],
+)
 def test_exactly_the_reported_losses_are_survived(
     nodes: str, has_devices: bool, setting: str, at_once: int, in_turn: int
 ) -> None:

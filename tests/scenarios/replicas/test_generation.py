@@ -38,9 +38,12 @@ def recover(world: World) -> Index:
     node, state, index = node_of(world, "a"), world.grants.state, Index(len(world.log.committed))
     begin_generation(state, state.nodes[A], index, running=node.view.boot if node.may_run_exclusive else "")
     snapshot = Snapshot(
-        index=index, term=Term(100), configuration=Configuration.of(voters=(A,)), requests=(),
+        index=index,
+        term=Term(100),
+        configuration=Configuration.of(voters=(A,)),
+        requests=(),
         state=encode_state(state),
-    )  # fmt: skip
+    )
     world["a"].kill_agent()
     world["a"].disk.stored = Stored(Durable(hard_state=HardState(term=snapshot.term), snapshot=snapshot))
     becomes(world, lambda: where(world, "db") == where(world, "web") == "a", "the units run on a")

@@ -16,9 +16,15 @@ from tests.scenarios.helpers import MSEC, SEC, cluster, node_of, state, synodctl
 
 TOKEN = KeepToken(token="t", secret_hash=b"secret", role=RequestedRole.SATELLITE, at_usec=1, expires_usec=9)
 ADMIT = Admit(
-    token="t", secret_hash=b"secret", node=NodeName("d"), address="d", port=1, fingerprint="f",
-    role=RequestedRole.AUTOMATIC, at_usec=5,
-)  # fmt: skip
+    token="t",
+    secret_hash=b"secret",
+    node=NodeName("d"),
+    address="d",
+    port=1,
+    fingerprint="f",
+    role=RequestedRole.AUTOMATIC,
+    at_usec=5,
+)
 
 
 @pytest.fixture

@@ -159,7 +159,12 @@ def test_the_leader_keeps_a_satellite_from_administering() -> None:
         ReportFiles(node=W, revision=0),
         commands.RestoreDesired(started=(), stopped=()),
         commands.Join(
-            token="t", secret_hash=b"s", node=W, address="w", port=1, fingerprint="f",
+            token="t",
+            secret_hash=b"s",
+            node=W,
+            address="w",
+            port=1,
+            fingerprint="f",
             role=RequestedRole.VOTER,
         ),
         commands.RemoveNode(node=C),
@@ -178,7 +183,7 @@ def test_the_leader_keeps_a_satellite_from_administering() -> None:
         commands.AcknowledgeAlarms(indexes=(1,)),
         commands.ResetFailed(units=()),
         fenced(world, Proof.OPERATOR, S),
-    ]  # fmt: skip
+    ]
     for count, command in enumerate(forbidden, 1):
         forward(world, S, encode_command(command))
         assert (refusals(world, "a"), node_of(world, "a").log_core.last_index) == (count, last), command

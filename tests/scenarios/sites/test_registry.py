@@ -315,8 +315,10 @@ def test_a_manual_ticket_leaves_a_lost_site_only_by_force(layout: Mapping[str, s
     stays_at(world, ["south"], 20 * SEC)
     require(world.ask("north", MOVE))
     assert world.state("north").tickets["t"].tenure > forced > 1
-    texts = [*said(world["north"]["a"], MessageId.TENURE_CHANGED),
-             *said(world["south"]["d"], MessageId.TENURE_CHANGED)]
+    texts = [
+        *said(world["north"]["a"], MessageId.TENURE_CHANGED),
+        *said(world["south"]["d"], MessageId.TENURE_CHANGED),
+    ]
     assert sum("may have run at both sites" in text for text in texts) == 1
 
 

@@ -42,8 +42,9 @@ def do(world: World, verb: str, name: str) -> dict[str, str]:
     places = len if is_open else "".join
     assert {unit: (before[unit], places(where(world, unit))) for unit in changed} == {
         unit: ("".join(one.before), places(one.after))
-        for unit, one in plan.items() if one.action is not Action.NOTHING
-    }  # fmt: skip
+        for unit, one in plan.items()
+        if one.action is not Action.NOTHING
+    }
     return {unit: f"{one.action}: {one.reason}".removesuffix(": ") for unit, one in plan.items()}
 
 

@@ -70,9 +70,13 @@ def reset(world: World) -> None:
     world.run(3 * SEC)
 
 
-@pytest.mark.parametrize(("instances", "word", "text"), [
-    (1, "warning", "was last seen on b;"), (2, "ok", "runs on"),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("instances", "word", "text"),
+    [
+        (1, "warning", "was last seen on b;"),
+        (2, "ok", "runs on"),
+    ],
+)
 def test_only_a_reported_instance_makes_a_unit_healthy(instances: int, word: str, text: str) -> None:
     world = running(replace(DB, instances=instances))
     world["b"].stop_agent()

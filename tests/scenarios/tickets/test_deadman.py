@@ -94,9 +94,10 @@ CIRCUMSTANCES: dict[str, Callable[[World], object]] = {
     "pause": lambda world: synodctl(world, "a", PauseAll(is_paused=True)),
     "slow stop": lambda world: behave(world, "db", stop_usec=90 * SEC),
     "crash in the stop": lambda world: (
-        behave(world, "db", stop_usec=SEC), world.clock.after(7500 * MSEC, world["b"].kill_agent)
+        behave(world, "db", stop_usec=SEC),
+        world.clock.after(7500 * MSEC, world["b"].kill_agent),
     ),
-}  # fmt: skip
+}
 
 
 @both_kinds
@@ -152,9 +153,7 @@ def test_a_new_agent_without_a_quorum_keeps_the_deadline(db: UnitSpec) -> None:
 @both_kinds
 def test_restarts_of_agents_and_the_loss_of_the_leader_stop_nothing(db: UnitSpec) -> None:
     world = Holder(db)
-    for fault in (
-        world["a"].reset, world["b"].kill_agent, lambda: world["b"].stop_agent(is_restart=True)
-    ):  # fmt: skip
+    for fault in (world["a"].reset, world["b"].kill_agent, lambda: world["b"].stop_agent(is_restart=True)):
         fault()
         world.run(EXPIRY)
     assert not [line for line in world.order.lines if line.startswith("db")]

@@ -31,8 +31,11 @@ def test_a_unit_outlasts_the_outage_of_bounds_and_restarts_of_all_agents(sites: 
     with_devices(north, "b", "works", "a")
     node, order = node_of(north, "a"), Order(north)
     assert status.list_tickets(node)[0]["bounds"] == {
-        "stop_usec": 7_500_000, "kill_usec": 9_187_500, "reset_usec": 9_750_000, "takeover_usec": 11_600_000,
-    }  # fmt: skip
+        "stop_usec": 7_500_000,
+        "kill_usec": 9_187_500,
+        "reset_usec": 9_750_000,
+        "takeover_usec": 11_600_000,
+    }
     assert status.list_bounds(node)[0]["outage_usec"] == 2 * SEC
     for name in "ab":
         north.network.isolate(name.__eq__, tuple(north.machines))

@@ -82,9 +82,12 @@ class Site:
         """Do on a node what agent/member/log_migration.py does."""
         machine, keys, is_to_etcd = self.world[name], Keys(PREFIX), closed.successor == "etcd"
         snapshot = Snapshot(
-            index=closed.index, term=closed.term, requests=(), state=closed.state,
+            index=closed.index,
+            term=closed.term,
+            requests=(),
+            state=closed.state,
             configuration=Configuration.of(voters=() if is_to_etcd else closed.voters),
-        )  # fmt: skip
+        )
         machine.kill_agent()
         machine.disk.wipe()
         if not is_to_etcd:

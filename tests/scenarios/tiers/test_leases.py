@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The leases of children, and when the leader declares a child lost."""
 
-
 import pytest
 
 from synod.base.ids import NodeName

@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Readiness, barriers and remote jobs between children, and what a satellite may send its parent."""
 
-
 import pytest
 
 from synod.base.streams import StreamKind

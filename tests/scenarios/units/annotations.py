@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Helpers for scenarios in which annotations change while units run."""
 
-
 from synod.base.ids import NodeName
 from synod.model.spec import UnitSpec
 from synod.sim.world import World

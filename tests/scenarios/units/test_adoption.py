@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Units that ran before they were annotated, and rogue instances that have no grant."""
 
-
 from synod.base.messages import MessageId
 from synod.engine.protocol.requests import Drain, StartUnits, StopUnits
 from synod.model.commands import Desired

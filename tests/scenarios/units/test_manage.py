@@ -127,10 +127,18 @@ def test_requests_of_administrators_are_carried_out() -> None:
 
 def test_nobody_waits_for_a_unit_that_has_lost_its_colocated_unit_and_is_not_moved() -> None:
     """app goes with the instance of db on its node, and that has failed for good."""
-    db, app = on("db", "a", "b", instances=None), spec(
-        "app", is_managed=False, prefer="a:9", requires="db", after="db", colocate_with="db",
-        dependency_timeout_usec=5 * SEC,
-    )  # fmt: skip
+    db, app = (
+        on("db", "a", "b", instances=None),
+        spec(
+            "app",
+            is_managed=False,
+            prefer="a:9",
+            requires="db",
+            after="db",
+            colocate_with="db",
+            dependency_timeout_usec=5 * SEC,
+        ),
+    )
     world = cluster(db, app, on("web", "c", wants="app", after="app"))
     world.run(3 * SEC)
     behave(world, "db", "a", start_usec=SEC, failures=9)

@@ -132,10 +132,13 @@ def test_an_end_that_the_log_has_not_got_outlives_the_agent() -> None:
     assert runs(world) == (0, 1)
 
 
-@pytest.mark.parametrize(("setting", "reason"), [
-    ("is_brief", "finished successfully on b"),
-    ("is_skipped", "ended on b: its start was skipped or canceled"),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("setting", "reason"),
+    [
+        ("is_brief", "finished successfully on b"),
+        ("is_skipped", "ended on b: its start was skipped or canceled"),
+    ],
+)
 def test_an_end_without_a_failure_does_not_read_like_a_fault(setting: str, reason: str) -> None:
     world = cluster(on("report", "b"))
     behave(world, "report", **{setting: True})

@@ -86,9 +86,15 @@ def test_other_instances(reaction: Reaction, left: int, seed: int) -> None:
     becomes(world, lambda: len(where(world, "db")) == 2, "both run again")
 
 
-@pytest.mark.parametrize("keys", [
-    {"requires": "db"}, {"part_of": "db"}, {"requires": "db", "instances": None},
-], ids=str)  # fmt: skip
+@pytest.mark.parametrize(
+    "keys",
+    [
+        {"requires": "db"},
+        {"part_of": "db"},
+        {"requires": "db", "instances": None},
+    ],
+    ids=str,
+)
 @pytest.mark.parametrize("home", "ab")
 @pytest.mark.parametrize(("reaction", "left"), [(STOP, ""), (IGNORE, "x")])
 def test_dependents(keys: dict[str, str], home: str, reaction: Reaction, left: str) -> None:

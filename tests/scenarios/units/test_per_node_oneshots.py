@@ -82,10 +82,17 @@ def test_skipped_on_one_node_it_is_needed_on_the_other(failures: int, status: in
     assert (start(world).status, where(world, "tables")) == (status, "" if status else "b")
 
 
-@pytest.mark.parametrize(("selector", "count", "failing", "status"), [
-    ("", "", "a", 0), ("", "", "ab", 1), ("", "2", "", 0), ("", "2", "a", 1), ("a", "", "b", 0),
-    ("a", "", "a", 1),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("selector", "count", "failing", "status"),
+    [
+        ("", "", "a", 0),
+        ("", "", "ab", 1),
+        ("", "2", "", 0),
+        ("", "2", "a", 1),
+        ("a", "", "b", 0),
+        ("a", "", "a", 1),
+    ],
+)
 def test_as_many_have_to_succeed_as_would_have_to_be_up(
     selector: str, count: str, failing: str, status: int
 ) -> None:
@@ -250,15 +257,18 @@ def test_a_snapshot_keeps_the_oneshot_results() -> None:
     assert (known.is_done, known) == (True, row(world, "tables"))
 
 
-@pytest.mark.parametrize(("result", "end", "is_handled", "is_oneshot_result"), [
-    ("done", {"has_worked": True}, True, True),
-    ("done", {"was_skipped": True}, True, True),
-    ("", {"has_worked": True}, True, True),  # somebody else's job
-    ("", {"was_skipped": True}, True, False),  # which may never have got to the conditions
-    ("error", {"has_worked": True}, True, False),  # masked: that is of the run before
-    ("done", {"has_worked": True, "active": "failed"}, True, False),  # a service that crashed at once
-    ("done", {"has_worked": True}, False, False),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("result", "end", "is_handled", "is_oneshot_result"),
+    [
+        ("done", {"has_worked": True}, True, True),
+        ("done", {"was_skipped": True}, True, True),
+        ("", {"has_worked": True}, True, True),  # somebody else's job
+        ("", {"was_skipped": True}, True, False),  # which may never have got to the conditions
+        ("error", {"has_worked": True}, True, False),  # masked: that is of the run before
+        ("done", {"has_worked": True, "active": "failed"}, True, False),  # a service that crashed at once
+        ("done", {"has_worked": True}, False, False),
+    ],
+)
 def test_which_starts_have_a_oneshot_result(
     result: str, end: dict[str, object], *, is_handled: bool, is_oneshot_result: bool
 ) -> None:

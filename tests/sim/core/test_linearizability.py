@@ -30,10 +30,19 @@ moments = st.tuples(st.sampled_from(ANSWERED + LOST), st.integers(0, 12), st.int
 
 def histories(most: int, key: str = "x") -> st.SearchStrategy[list[Operation]]:
     """Draw whatever clients could tell, most of it impossible."""
-    return st.lists(moments, max_size=most).map(lambda found: [
-        Operation(client=str(number), key=key, call=call, begun=begun,
-                  ended=begun + length if is_known else None, answer=answer)
-        for number, ((call, answer, is_known), begun, length) in enumerate(found)])
+    return st.lists(moments, max_size=most).map(
+        lambda found: [
+            Operation(
+                client=str(number),
+                key=key,
+                call=call,
+                begun=begun,
+                ended=begun + length if is_known else None,
+                answer=answer,
+            )
+            for number, ((call, answer, is_known), begun, length) in enumerate(found)
+        ]
+    )
 
 
 def is_explained(value: Value, rest: Sequence[Operation]) -> bool:
@@ -84,12 +93,18 @@ def test_there_are_stored_histories() -> None:
     assert len(HISTORIES) >= 8
 
 
-@pytest.mark.parametrize(("line", "reason"), [
-    ("{", "line 1 is not an operation: Expecting"),
-    ("[]", "line 1 is not an operation: a field is missing"),
-    ('{"client": "a", "key": "x", "call": ["read"], "begun": 5, "ended": 4}', "it ended before it began"),
-    ('{"client": "a", "key": "x", "call": ["write", [1]], "begun": 5}', "has the wrong type"),
-])
+@pytest.mark.parametrize(
+    ("line", "reason"),
+    [
+        ("{", "line 1 is not an operation: Expecting"),
+        ("[]", "line 1 is not an operation: a field is missing"),
+        (
+            '{"client": "a", "key": "x", "call": ["read"], "begun": 5, "ended": 4}',
+            "it ended before it began",
+        ),
+        ('{"client": "a", "key": "x", "call": ["write", [1]], "begun": 5}', "has the wrong type"),
+    ],
+)
 def test_a_line_that_is_no_operation(line: str, reason: str) -> None:
     with pytest.raises(ValueError, match=reason):
         list(read([line]))
@@ -126,8 +141,10 @@ def test_lost_answers_do_not_multiply(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_too_many_orders_are_undecided_unless_one_is_known(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(linearizability, "CONFIGURATIONS_MAX", 100)
-    history = [Operation(client=str(number), key="x", call=("write", number), begun=0, ended=1)
-               for number in range(12)]
+    history = [
+        Operation(client=str(number), key="x", call=("write", number), begun=0, ended=1)
+        for number in range(12)
+    ]
     read = Operation(client="12", key="x", call=("read",), begun=2, ended=3, answer=5)
     with pytest.raises(UndecidedError):
         check([*history, read], specify, None)
@@ -138,8 +155,10 @@ def test_too_many_orders_are_undecided_unless_one_is_known(monkeypatch: pytest.M
 
 
 @settings(max_examples=1000, deadline=None)
-@given(histories(6).flatmap(lambda history: st.tuples(st.just(history), st.permutations(history))),
-       st.integers(0, 6))
+@given(
+    histories(6).flatmap(lambda history: st.tuples(st.just(history), st.permutations(history))),
+    st.integers(0, 6),
+)
 def test_no_order_that_is_proposed_changes_the_verdict(
     found: tuple[list[Operation], list[Operation]], count: int
 ) -> None:

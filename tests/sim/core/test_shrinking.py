@@ -22,7 +22,7 @@ def test_nothing_of_the_result_can_be_left_out(numbers: list[int]) -> None:
 
     kept = shrink(numbers, fails, 10_000)
     assert fails(kept)
-    assert not any(fails(kept[:place] + kept[place + 1:]) for place in range(len(kept)))
+    assert not any(fails(kept[:place] + kept[place + 1 :]) for place in range(len(kept)))
 
 
 def test_it_gives_up_and_says_what_it_has() -> None:

@@ -15,9 +15,14 @@ def test_snapshots_are_installed_in_a_good_part_of_the_fuzz_runs() -> None:
 
 def run(*arguments: str, **environment: str) -> "subprocess.CompletedProcess[str]":
     path = os.pathsep.join(filter(None, sys.path))
-    return subprocess.run([sys.executable, "-B", "-m", "synod.sim.log", *arguments], capture_output=True,
-                          text=True, timeout=60, check=False,
-                          env={**os.environ, "PYTHONPATH": path, **environment})
+    return subprocess.run(
+        [sys.executable, "-B", "-m", "synod.sim.log", *arguments],
+        capture_output=True,
+        text=True,
+        timeout=60,
+        check=False,
+        env={**os.environ, "PYTHONPATH": path, **environment},
+    )
 
 
 def test_one_seed_is_one_run_whatever_the_hash_seed() -> None:

@@ -102,9 +102,15 @@ def test_a_restart_restarts_what_requires_it_around_it() -> None:
     bench.states.clear()
     assert bench.do("restart", DB) == "done"
     assert bench.states == [
-        "web deactivating", "web inactive", "db deactivating", "db inactive",
-        "db activating", "db active", "web activating", "web active",
-    ]  # fmt: skip
+        "web deactivating",
+        "web inactive",
+        "db deactivating",
+        "db inactive",
+        "db activating",
+        "db active",
+        "web activating",
+        "web active",
+    ]
 
 
 def test_a_restart_starts_what_does_not_run_and_leaves_others_alone() -> None:

@@ -41,11 +41,12 @@ def test_a_mutation_is_caught(mutation: str, monkeypatch: pytest.MonkeyPatch) ->
     monkeypatch.setattr(*patch)
     # The node's own lease does not cover a per-node unit, so only the ticket ends it.
     fuzz_run = next(
-        run for run in map(make_fuzz_run, range(1000))
+        run
+        for run in map(make_fuzz_run, range(1000))
         if all(len(site.machines) == 1 for site in run.world.sites.values())
         and not any(one.is_exclusive for one in run.world["north"].specs.values())
         and not run.tickets["gold"].is_manual
-    )  # fmt: skip
+    )
     fault = SiteFault(SEC, name, Target.HOLDER, "gold", u("db"), 999)
     with pytest.raises(AssertionError, match=invariant):
         play(replace(fuzz_run, faults=[fault, replace(fault, after_usec=20 * SEC, name="repair")]))

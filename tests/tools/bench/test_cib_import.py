@@ -15,6 +15,11 @@ def test_each_primitive_has_one_outcome(tmp_path: Path) -> None:
     resources = f'<master id="m">{a}</master>{b}<clone id="k">{c}</clone><group id="g">{d}{e}</group>'
     (tmp_path / "cib.xml").write_text(cib(resources, constraints))
     found = outcomes(tmp_path / "cib.xml", Machine(tmp_path), {"ocf:heartbeat:Dummy": False})
-    expected = ("promotable, but its agent has no roles", DEPENDENT, INDEPENDENT, INDEPENDENT,
-                "error of verify")  # fmt: skip
+    expected = (
+        "promotable, but its agent has no roles",
+        DEPENDENT,
+        INDEPENDENT,
+        INDEPENDENT,
+        "error of verify",
+    )
     assert list(found) == [(SHIPPED, outcome) for outcome in expected]

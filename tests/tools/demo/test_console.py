@@ -21,8 +21,11 @@ def console(out: io.StringIO) -> Console:
 
 
 def gap(first: int, then: int) -> Gap:
-    return Gap(first=Moment(usec=first, node="node2", unit="web.service", step=Step.STOPPED),
-               then=Moment(usec=then, node="node1", unit="db.service", step=Step.STOPPING), text="order")
+    return Gap(
+        first=Moment(usec=first, node="node2", unit="web.service", step=Step.STOPPED),
+        then=Moment(usec=then, node="node1", unit="db.service", step=Step.STOPPING),
+        text="order",
+    )
 
 
 def test_a_promise_that_is_kept_is_remembered(console: Console, out: io.StringIO) -> None:
@@ -76,10 +79,14 @@ def test_colours_are_for_terminals_only(out: io.StringIO) -> None:
 
 def test_what_happens_is_told_with_the_time_since_its_cause(console: Console, out: io.StringIO) -> None:
     reason = "a fence device confirmed it (fence device 'lab' reports 'node2' as off)"
-    console.happened([Mark(usec=1_000_000, node="node2", change=Change.POWER_LOST),
-                       Mark(usec=1_600_000, node="node2", change=Change.FENCED, reason=reason),
-                       Moment(usec=1_700_000, node="node3", unit="web.service", step=Step.STARTING)],
-                      since=1_000_000)
+    console.happened(
+        [
+            Mark(usec=1_000_000, node="node2", change=Change.POWER_LOST),
+            Mark(usec=1_600_000, node="node2", change=Change.FENCED, reason=reason),
+            Moment(usec=1_700_000, node="node3", unit="web.service", step=Step.STARTING),
+        ],
+        since=1_000_000,
+    )
 
     lost, fenced, starting = [line.split() for line in out.getvalue().splitlines()[-3:]]
     assert lost == ["+0.000", "s", "node2", "loses", "power"]

@@ -13,8 +13,16 @@ FAILED = "be02cf6855d2428ba40df7e9d022f03d"
 
 
 def entry(usec: int, unit: str, message_id: str, message: str = "", **fields: str) -> str:
-    return json.dumps({"__REALTIME_TIMESTAMP": str(usec + 999), "_SOURCE_REALTIME_TIMESTAMP": str(usec),
-                       "UNIT": unit, "MESSAGE_ID": message_id, "MESSAGE": message, **fields})
+    return json.dumps(
+        {
+            "__REALTIME_TIMESTAMP": str(usec + 999),
+            "_SOURCE_REALTIME_TIMESTAMP": str(usec),
+            "UNIT": unit,
+            "MESSAGE_ID": message_id,
+            "MESSAGE": message,
+            **fields,
+        }
+    )
 
 
 def test_pid_1_s_own_time_counts() -> None:
@@ -36,8 +44,12 @@ def test_a_start_that_was_skipped_is_no_start() -> None:
 
 
 def test_a_job_whose_dependency_failed_is_no_failure_of_the_unit() -> None:
-    text = "\n".join((entry(1, "web.service", FAILED, JOB_RESULT="dependency"),
-                      entry(2, "db.service", FAILED, JOB_RESULT="failed")))
+    text = "\n".join(
+        (
+            entry(1, "web.service", FAILED, JOB_RESULT="dependency"),
+            entry(2, "db.service", FAILED, JOB_RESULT="failed"),
+        )
+    )
 
     assert [found.step for found in journal.moments("node3", text)] == [Step.REFUSED, Step.FAILED]
 
@@ -49,9 +61,17 @@ def test_messages_from_before_the_same_second_s_command_are_left_out() -> None:
 
 
 def test_the_gap_counts_from_the_last_end_to_the_first_begin() -> None:
-    found = journal.moments("n", "\n".join((
-        entry(10, "web.service", STOPPED), entry(30, "web.service", STOPPED),
-        entry(50, "db.service", STARTING), entry(90, "db.service", STARTING))))
+    found = journal.moments(
+        "n",
+        "\n".join(
+            (
+                entry(10, "web.service", STOPPED),
+                entry(30, "web.service", STOPPED),
+                entry(50, "db.service", STARTING),
+                entry(90, "db.service", STARTING),
+            )
+        ),
+    )
     gap = journal.gap(found, ("web.service", Step.STOPPED), ("db.service", Step.STARTING), "order")
 
     assert gap is not None
@@ -59,8 +79,9 @@ def test_the_gap_counts_from_the_last_end_to_the_first_begin() -> None:
 
 
 def test_the_gap_of_a_wrong_order_is_negative() -> None:
-    found = journal.moments("n", "\n".join((
-        entry(50, "web.service", STOPPED), entry(20, "db.service", STARTING))))
+    found = journal.moments(
+        "n", "\n".join((entry(50, "web.service", STOPPED), entry(20, "db.service", STARTING)))
+    )
     gap = journal.gap(found, ("web.service", Step.STOPPED), ("db.service", Step.STARTING), "order")
 
     assert gap is not None
@@ -82,14 +103,18 @@ def test_only_what_pid_1_wrote_about_the_units_is_read() -> None:
 
 def test_what_the_agent_says_of_a_node_becomes_a_mark() -> None:
     lost, fenced = MessageId.NODE_LOST.value, MessageId.NODE_FENCED.value
-    text = "\n".join((
-        entry(5, "", lost, "'node2' is lost: its heartbeats timed out."),
-        entry(9, "", fenced, "'node2' is fenced: a fence device confirmed it ('lab': off)."),
-        entry(9, "", fenced, "a text that nobody expected")))
+    text = "\n".join(
+        (
+            entry(5, "", lost, "'node2' is lost: its heartbeats timed out."),
+            entry(9, "", fenced, "'node2' is fenced: a fence device confirmed it ('lab': off)."),
+            entry(9, "", fenced, "a text that nobody expected"),
+        )
+    )
 
     assert [(found.usec, found.node, found.change, found.reason) for found in journal.marks(text)] == [
         (5, "node2", Change.LOST, "its heartbeats timed out"),
-        (9, "node2", Change.FENCED, "a fence device confirmed it ('lab': off)")]
+        (9, "node2", Change.FENCED, "a fence device confirmed it ('lab': off)"),
+    ]
 
 
 def test_marks_are_the_agent_s_own_words() -> None:

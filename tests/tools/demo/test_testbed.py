@@ -11,5 +11,7 @@ def test_requests_are_in_the_order_of_the_questions(tmp_path: Path) -> None:
     rows = [{"usec": 20, "end": 25, "ok": True}, {"usec": 10, "end": 30, "ok": False}]
     output.write_text("".join(f"{json.dumps(row)}\n" for row in rows) + '{"usec": 3')
 
-    assert read_requests(output) == [Request(usec=10, end=30, is_answered=False),
-                                   Request(usec=20, end=25, is_answered=True)]
+    assert read_requests(output) == [
+        Request(usec=10, end=30, is_answered=False),
+        Request(usec=20, end=25, is_answered=True),
+    ]

@@ -23,8 +23,15 @@ import pytest
 def test_a_wrong_call_gets_one_line(argv, status, line, tmp_path):
     (tmp_path / "file").touch()
     environment = os.environ | {"PYTHONPATH": os.pathsep.join(sys.path)}
-    done = subprocess.run([sys.executable, "-B", "-m", *argv], cwd=tmp_path, env=environment,
-                          capture_output=True, text=True, check=False, timeout=120)
+    done = subprocess.run(
+        [sys.executable, "-B", "-m", *argv],
+        cwd=tmp_path,
+        env=environment,
+        capture_output=True,
+        text=True,
+        check=False,
+        timeout=120,
+    )
     (printed,) = done.stderr.splitlines()
     assert printed.startswith(line)
     assert done.returncode == status

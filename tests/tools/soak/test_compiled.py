@@ -15,7 +15,7 @@ from soak.compiled import IMPLEMENTATIONS, REMEMBERED, compile_modules
 pytestmark = pytest.mark.slow
 
 MODULES = ("synod", "synod.names", "synod.records")
-RECORDS = '''
+RECORDS = """
 from dataclasses import dataclass, field, fields, replace
 from typing import get_type_hints
 
@@ -49,7 +49,7 @@ def tell() -> None:
             action()
         except (ValueError, AttributeError) as error:
             print(type(error).__name__)
-'''
+"""
 
 
 @pytest.fixture(scope="module")

@@ -17,21 +17,30 @@ PLAIN: Final = "systemd"
 """A unit that no cluster manages."""
 
 _ADDRESS: Final = "... the client misses the address for"
-UNFENCED: Final = Measure(name="unfenced", text="power loss -> pair active, no fence device", unit="s",
-                          goal="12.0 (LeaseSec= and 1)")
+UNFENCED: Final = Measure(
+    name="unfenced",
+    text="power loss -> pair active, no fence device",
+    unit="s",
+    goal="12.0 (LeaseSec= and 1)",
+)
 UNFENCED_ADDRESS: Final = Measure(name="unfenced_address", text=_ADDRESS, unit="s")
-FENCED: Final = Measure(name="fenced", text="power loss -> pair active, fence device", unit="s",
-                        goal="3.3, max 3.6")
+FENCED: Final = Measure(
+    name="fenced", text="power loss -> pair active, fence device", unit="s", goal="3.3, max 3.6"
+)
 FENCED_ADDRESS: Final = Measure(name="fenced_address", text=_ADDRESS, unit="s")
-ADDRESS_START: Final = Measure(name="address_start", text="start of the address, in these failovers",
-                               unit="s", goal="below 0.1")
+ADDRESS_START: Final = Measure(
+    name="address_start", text="start of the address, in these failovers", unit="s", goal="below 0.1"
+)
 CRASH: Final = Measure(name="crash", text="db killed -> db active again", unit="s")
-MOVE: Final = Measure(name="move", text="move of mount, service, address -> client served", unit="s",
-                      goal="ratio of 5 or more")
-MOVE_OVERHEAD: Final = Measure(name="move_overhead", text="... beyond the units' own stops and starts",
-                               unit="s", goal="at most 0.3")
-PROMOTION: Final = Measure(name="promotion", text="power loss of a primary -> write succeeds", unit="s",
-                           goal="ratio of 2 or more")
+MOVE: Final = Measure(
+    name="move", text="move of mount, service, address -> client served", unit="s", goal="ratio of 5 or more"
+)
+MOVE_OVERHEAD: Final = Measure(
+    name="move_overhead", text="... beyond the units' own stops and starts", unit="s", goal="at most 0.3"
+)
+PROMOTION: Final = Measure(
+    name="promotion", text="power loss of a primary -> write succeeds", unit="s", goal="ratio of 2 or more"
+)
 
 
 class Figures(Comparison):
@@ -39,8 +48,17 @@ class Figures(Comparison):
 
     title = "Failovers, restarts and moves: Synod and Pacemaker on the same machine"
     heading = "seconds"
-    measures = (UNFENCED, UNFENCED_ADDRESS, FENCED, FENCED_ADDRESS, ADDRESS_START, CRASH,
-                MOVE, MOVE_OVERHEAD, PROMOTION)
+    measures = (
+        UNFENCED,
+        UNFENCED_ADDRESS,
+        FENCED,
+        FENCED_ADDRESS,
+        ADDRESS_START,
+        CRASH,
+        MOVE,
+        MOVE_OVERHEAD,
+        PROMOTION,
+    )
     systems = (OURS, FAST, PEER, PLAIN)
     baseline, compared = OURS, (PEER,)
     summaries = ("median", "max")

@@ -113,8 +113,9 @@ class Pacemaker(System):
     def enable_fencing(self) -> None:
         """Make the lab's power switch a device of the cluster."""
         switch = fence.start(self.cluster.lab.name)
-        device = _DEVICE.format(address=switch.address, port=switch.port, token=switch.token,
-                                nodes=" ".join(NODES))
+        device = _DEVICE.format(
+            address=switch.address, port=switch.port, token=switch.token, nodes=" ".join(NODES)
+        )
         self.cluster.ok(NODES[0], "cibadmin", "--create", "--scope=resources", "--xml-pipe", stdin=device)
         self._set("crm_config", "stonith-enabled", "true")
 
@@ -123,8 +124,10 @@ class Pacemaker(System):
         leader = self.leader()
         if not leader:
             return False
-        states = [(node.get("name"), node.get("online"), node.get("pending"), node.get("unclean"))
-                  for node in self._status().iterfind("./nodes/node")]
+        states = [
+            (node.get("name"), node.get("online"), node.get("pending"), node.get("unclean"))
+            for node in self._status().iterfind("./nodes/node")
+        ]
         whole = sorted(states) == [(node, "true", "false", "false") for node in NODES]
         said = self.cluster.run(leader, "crmadmin", f"--status={leader}").stdout
         return whole and "S_IDLE" in said and self._has_started_all()

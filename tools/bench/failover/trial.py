@@ -41,10 +41,16 @@ def lose_power(system: System, replies: Path) -> Outage:
     begin = clock()
     system.cluster.cut_power(victim)
     others = [node for node in NODES if node != victim]
-    system.cluster.wait(lambda: any(system.invocation(node, APP) for node in others), "app starts elsewhere",
-             timeout=RECOVERY_SEC)
-    system.cluster.wait(lambda: system.holder() in others and is_served(replies),
-             "the pair is active elsewhere, and the client is served", timeout=RECOVERY_SEC)
+    system.cluster.wait(
+        lambda: any(system.invocation(node, APP) for node in others),
+        "app starts elsewhere",
+        timeout=RECOVERY_SEC,
+    )
+    system.cluster.wait(
+        lambda: system.holder() in others and is_served(replies),
+        "the pair is active elsewhere, and the client is served",
+        timeout=RECOVERY_SEC,
+    )
     gap = silence.longest(read_replies(replies), begin)
     if gap is None:
         raise SynodError(f"{system.name}: the client got no reply before the power loss")

@@ -54,9 +54,11 @@ class System(ABC):
         with self._clients(modes, size):
             for node in NODES:
                 self.cluster.wait(
-                    lambda node=node: len(self._lines(node, "rate")) > seconds, f"{self.name}: rates",
-                    _WAIT_SEC + seconds, poll=_POLL_SEC,
-                )  # fmt: skip
+                    lambda node=node: len(self._lines(node, "rate")) > seconds,
+                    f"{self.name}: rates",
+                    _WAIT_SEC + seconds,
+                    poll=_POLL_SEC,
+                )
             rates = [self._lines(node, "rate")[1 : seconds + 1] for node in NODES]
         return min(statistics.mean(line[0] for line in lines) for lines in rates)
 

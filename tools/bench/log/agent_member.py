@@ -46,8 +46,15 @@ class Agent:
         identity, files = load_identity(disk / "tls"), MembershipFiles(Paths(root=disk))
         me = next(member for member in members if member.name == identity.node)
         others = tuple(member for member in members if member != me)
-        membership = Membership(cluster=CLUSTER, cluster_id=CLUSTER, node=me.name, address=me.address,
-                                port=PORT, is_founder=me == members[0], members=members)
+        membership = Membership(
+            cluster=CLUSTER,
+            cluster_id=CLUSTER,
+            node=me.name,
+            address=me.address,
+            port=PORT,
+            is_founder=me == members[0],
+            members=members,
+        )
         is_new, boot = not files.log.exists(), uuid.uuid4().hex
         files.log.parent.mkdir(parents=True, exist_ok=True)
         self.must_found = is_new and membership.is_founder
@@ -55,14 +62,35 @@ class Agent:
         self._numbers = itertools.count()
         self._replies: dict[int, asyncio.Future[tuple[int, str]]] = {}
         self._log = open_log(load_settings(disk).settings, files, membership, self._feed, is_new=is_new)
-        self._node = node = Node(name=me.name, boot=boot, agent=now(), log_core=self._log.core,
-                                 lease=self._log.lease, is_booting=False, gates={}, up_files=())
+        self._node = node = Node(
+            name=me.name,
+            boot=boot,
+            agent=now(),
+            log_core=self._log.core,
+            lease=self._log.lease,
+            is_booting=False,
+            gates={},
+            up_files=(),
+        )
         self._streams = Streams(identity, others, None, self._feed, lambda: not node.view.is_registered)
         self._executor = Executor(
-            node=me.name, boot=boot, log=self._log, streams=self._streams, clients=self, jobs=None,
-            gate_files=None, journal=None, activation_filter=None, watchdog=None,
-            fencer=None, gossip=None, site_links=None, power_off=None, left=None, log_closed=None,
-        )  # fmt: skip
+            node=me.name,
+            boot=boot,
+            log=self._log,
+            streams=self._streams,
+            clients=self,
+            jobs=None,
+            gate_files=None,
+            journal=None,
+            activation_filter=None,
+            watchdog=None,
+            fencer=None,
+            gossip=None,
+            site_links=None,
+            power_off=None,
+            left=None,
+            log_closed=None,
+        )
         self._host = Host(node, self._perform, events.Tick())
         self._streams.start(me.address, PORT)
         self._streams.keep_pace(has_devices=False)
@@ -71,13 +99,28 @@ class Agent:
     async def found(self) -> None:
         """Found the cluster, and admit the other members."""
         me, *others = self._members
-        await self._ask(InitRequest(cluster=CLUSTER, cluster_id=CLUSTER, address=me.address, port=PORT,
-                                     fingerprint=me.fingerprint))
+        await self._ask(
+            InitRequest(
+                cluster=CLUSTER,
+                cluster_id=CLUSTER,
+                address=me.address,
+                port=PORT,
+                fingerprint=me.fingerprint,
+            )
+        )
         for one in others:
             token = {"token": one.name, "secret_hash": b"bench"}
             await self._ask(KeepToken(**token))
-            await self._ask(Admit(**token, node=one.name, address=one.address, port=PORT,
-                                  fingerprint=one.fingerprint, role=RequestedRole.AUTOMATIC))
+            await self._ask(
+                Admit(
+                    **token,
+                    node=one.name,
+                    address=one.address,
+                    port=PORT,
+                    fingerprint=one.fingerprint,
+                    role=RequestedRole.AUTOMATIC,
+                )
+            )
 
     async def write(self, payload: bytes) -> None:
         """Commit one entry; each replaces the same token, so the replicated state does not grow."""
@@ -120,11 +163,18 @@ class Agent:
 
 async def main(disk: Path, addresses: dict[NodeName, str]) -> None:
     """Take part in the log, and serve the benchmark's requests."""
-    agent = Agent(disk, tuple(
-        Member(name=name, address=address, port=PORT,
-               fingerprint=fingerprint((disk.parent / name / "certificate.pem").read_bytes()))
-        for name, address in addresses.items()
-    ))  # fmt: skip
+    agent = Agent(
+        disk,
+        tuple(
+            Member(
+                name=name,
+                address=address,
+                port=PORT,
+                fingerprint=fingerprint((disk.parent / name / "certificate.pem").read_bytes()),
+            )
+            for name, address in addresses.items()
+        ),
+    )
     if agent.must_found:
         await agent.found()
     await workload.serve(agent.write, agent.leader, (SynodError,))

@@ -34,11 +34,16 @@ async def main(disk: Path, addresses: dict[NodeName, str]) -> None:
     executor = RaftExecutor(disk / "log", CLUSTER, identity, PeerAddress(host=addresses[me], port=PORT))
     log = open_log(executor, tuple(addresses))
     log.start()
-    executor.set_peers({
-        name: Peer(address=PeerAddress(host=address, port=PORT),
-                   fingerprint=fingerprint((disk.parent / name / "certificate.pem").read_bytes()))
-        for name, address in addresses.items() if name != me
-    })
+    executor.set_peers(
+        {
+            name: Peer(
+                address=PeerAddress(host=address, port=PORT),
+                fingerprint=fingerprint((disk.parent / name / "certificate.pem").read_bytes()),
+            )
+            for name, address in addresses.items()
+            if name != me
+        }
+    )
     await workload.serve(log.append, lambda: log.status.leader or "", (SynodError,))
     await log.stop()
 

@@ -29,8 +29,11 @@ def program(directory: Path) -> Path:
     path = directory / "usr/bin/etcd"
     if not path.exists():
         directory.mkdir(parents=True, exist_ok=True)
-        process.run(("sh", "-c", _DOWNLOAD, "sh", str(directory), PACKAGE), timeout=_DOWNLOAD_SEC,
-                    what=f"download {PACKAGE}")
+        process.run(
+            ("sh", "-c", _DOWNLOAD, "sh", str(directory), PACKAGE),
+            timeout=_DOWNLOAD_SEC,
+            what=f"download {PACKAGE}",
+        )
     return path
 
 
@@ -59,19 +62,33 @@ def start_server(hosts: Hosts, node: str, server: Path, data: Path) -> subproces
     """Start etcd's program on a machine, with its log in the file ``log`` there."""
     disk, address = hosts.disk(node), hosts.address(node)
     client, peer = f"https://{address}:{etcd_proposer.PORT}", f"https://{address}:{_PEER_PORT}"
-    identity = {"cert-file": disk / "tls/node.pem", "key-file": disk / "tls/node.pem",
-                "trusted-ca-file": disk / "tls/authority.pem", "client-cert-auth": "true"}
+    identity = {
+        "cert-file": disk / "tls/node.pem",
+        "key-file": disk / "tls/node.pem",
+        "trusted-ca-file": disk / "tls/authority.pem",
+        "client-cert-auth": "true",
+    }
     servers = (f"{one}=https://{hosts.address(one)}:{_PEER_PORT}" for one in NODES)
     options = {
-        "name": node, "data-dir": data, "logger": "zap", "log-level": "error",
-        "listen-client-urls": client, "advertise-client-urls": client,
-        "listen-peer-urls": peer, "initial-advertise-peer-urls": peer,
+        "name": node,
+        "data-dir": data,
+        "logger": "zap",
+        "log-level": "error",
+        "listen-client-urls": client,
+        "advertise-client-urls": client,
+        "listen-peer-urls": peer,
+        "initial-advertise-peer-urls": peer,
         "initial-cluster": ",".join(servers),
-        **identity, **{f"peer-{key}": value for key, value in identity.items()},
+        **identity,
+        **{f"peer-{key}": value for key, value in identity.items()},
     }
     with (disk / "log").open("ab") as log:
-        return hosts.run(node, (str(server), *(f"--{key}={value}" for key, value in options.items())),
-                        stdout=log, stderr=subprocess.STDOUT)
+        return hosts.run(
+            node,
+            (str(server), *(f"--{key}={value}" for key, value in options.items())),
+            stdout=log,
+            stderr=subprocess.STDOUT,
+        )
 
 
 def leader_of(roles: Sequence[str]) -> str:

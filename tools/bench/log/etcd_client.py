@@ -55,8 +55,10 @@ class EtcdClient(asyncio.Protocol):
         body = b"\0" + len(message).to_bytes(4, "big") + message
         if not self._queue:
             asyncio.get_running_loop().call_soon(self._flush)
-        self._queue += (_frame(_HEADERS, _END_HEADERS, stream, self._headers),
-                        _frame(_DATA, _END_STREAM, stream, body))
+        self._queue += (
+            _frame(_HEADERS, _END_HEADERS, stream, self._headers),
+            _frame(_DATA, _END_STREAM, stream, body),
+        )
         self._headers = _LATER_HEADERS
         try:
             await call
@@ -88,7 +90,7 @@ class EtcdClient(asyncio.Protocol):
             end = offset + _FRAME_BYTES + (high << 8 | low)
             if end > len(buffer):
                 break
-            self._take(kind, flags, stream, buffer[offset + _FRAME_BYTES:end])
+            self._take(kind, flags, stream, buffer[offset + _FRAME_BYTES : end])
             offset = end
         self._buffer = buffer[offset:]
 
@@ -130,8 +132,18 @@ def _literal(text: bytes) -> bytes:
 
 def _first_headers() -> bytes:
     """Return the headers of a call, to be remembered by the server as 62 to 65 where they are not known."""
-    return (b"\x83\x87" + b"\x44" + _literal(_PATH) + b"\x41" + _literal(b"etcd")
-            + b"\x40" + _literal(b"te") + _literal(b"trailers") + b"\x5f" + _literal(b"application/grpc"))
+    return (
+        b"\x83\x87"
+        + b"\x44"
+        + _literal(_PATH)
+        + b"\x41"
+        + _literal(b"etcd")
+        + b"\x40"
+        + _literal(b"te")
+        + _literal(b"trailers")
+        + b"\x5f"
+        + _literal(b"application/grpc")
+    )
 
 
 _LATER_HEADERS: Final = b"\x83\x87" + bytes([0x80 | 65, 0x80 | 64, 0x80 | 63, 0x80 | 62])

@@ -48,8 +48,11 @@ async def main(disk: Path, address: str) -> None:
     """Write what is ordered."""
     client = await EtcdClient.connect(address, PORT, context(disk / "tls"))
     numbers = itertools.count()
-    await workload.serve(lambda payload: client.put(b"bench/%d" % (next(numbers) % _KEYS), payload),
-                       lambda: role(address, disk / "tls"), (CallError,))
+    await workload.serve(
+        lambda payload: client.put(b"bench/%d" % (next(numbers) % _KEYS), payload),
+        lambda: role(address, disk / "tls"),
+        (CallError,),
+    )
 
 
 if __name__ == "__main__":

@@ -14,8 +14,12 @@ PROPOSERS: Final = (1, 8, 64)
 
 def throughput(proposers: int) -> Measure:
     """Return the measure of entries per second."""
-    return Measure(name=f"throughput_{proposers}", text=f"entries, {proposers} at a time", unit="/s",
-                   goal=">= 2" if proposers == max(PROPOSERS) else ">= 1")
+    return Measure(
+        name=f"throughput_{proposers}",
+        text=f"entries, {proposers} at a time",
+        unit="/s",
+        goal=">= 2" if proposers == max(PROPOSERS) else ">= 1",
+    )
 
 
 def p50(proposers: int) -> Measure:
@@ -25,14 +29,17 @@ def p50(proposers: int) -> Measure:
 
 def p99(proposers: int) -> Measure:
     """Return the measure of the time that one entry in a hundred exceeds."""
-    return Measure(name=f"p99_{proposers}", text=f"99th percentile, {proposers} at a time", unit="ms",
-                   goal="<= 1")
+    return Measure(
+        name=f"p99_{proposers}", text=f"99th percentile, {proposers} at a time", unit="ms", goal="<= 1"
+    )
 
 
-GAP: Final = Measure(name="gap", text="no write succeeds after the leader's power is cut", unit="s",
-                     goal="ours <= 0.5 s")
-PAUSE: Final = Measure(name="pause", text="longest without a write, all processors busy", unit="s",
-                       goal="no election")
+GAP: Final = Measure(
+    name="gap", text="no write succeeds after the leader's power is cut", unit="s", goal="ours <= 0.5 s"
+)
+PAUSE: Final = Measure(
+    name="pause", text="longest without a write, all processors busy", unit="s", goal="no election"
+)
 
 
 class Figures(Comparison):

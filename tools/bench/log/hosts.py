@@ -71,8 +71,14 @@ def make_hosts(name: str) -> Iterator[Hosts]:
     require_unused(name)
     with tempfile.TemporaryDirectory(prefix="synod-bench-", dir=_DISKS) as directory:
         remains.remove(name, Path(directory))
-        lab = state.LabState(name=name, directory=directory, layers=(), nodes=NODES, on_reset="stay",
-                             owner=Identity.of(os.getpid()))
+        lab = state.LabState(
+            name=name,
+            directory=directory,
+            layers=(),
+            nodes=NODES,
+            on_reset="stay",
+            owner=Identity.of(os.getpid()),
+        )
         try:
             state.create(lab)
             network.make_lan(name)

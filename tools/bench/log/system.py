@@ -48,8 +48,12 @@ class System(ABC):
         for node in NODES:
             key, name = create_key(), NodeName(node)
             certificate = issue(authority, name, create_request(name, key), [hosts.address(node)])
-            save_identity(hosts.disk(node) / "tls", TlsIdentity(
-                authority_pem=authority.certificate_pem, certificate_pem=certificate, key_pem=key))
+            save_identity(
+                hosts.disk(node) / "tls",
+                TlsIdentity(
+                    authority_pem=authority.certificate_pem, certificate_pem=certificate, key_pem=key
+                ),
+            )
             (hosts.disk(node) / "certificate.pem").write_bytes(certificate)
 
     def start(self) -> None:
@@ -92,8 +96,11 @@ class System(ABC):
     def pause(self) -> float:
         """Keep all processors busy; return the longest time in which nothing could be written."""
         leader = self.leader()
-        loops = [self.hosts.run(node, (sys.executable, "-c", "while True: pass"))
-                 for node in NODES for _ in range(_LOOPS)]  # fmt: skip
+        loops = [
+            self.hosts.run(node, (sys.executable, "-c", "while True: pass"))
+            for node in NODES
+            for _ in range(_LOOPS)
+        ]
         try:
             successes = self.request(leader, f"watch {_BUSY_SEC}")
         finally:
@@ -117,8 +124,14 @@ class System(ABC):
         """Start the program that serves requests on a host, with the module path of this process."""
         environment = os.environ | {"PYTHONPATH": os.pathsep.join(sys.path)}
         self._proposers[node] = self.hosts.run(
-            node, (sys.executable, "-B", "-m", module, str(self.hosts.disk(node)), *words), env=environment,
-            stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=stderr, text=True)
+            node,
+            (sys.executable, "-B", "-m", module, str(self.hosts.disk(node)), *words),
+            env=environment,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=stderr,
+            text=True,
+        )
 
     def request(self, node: str, words: str) -> Any:
         """Send a request to a proposer, and return its reply."""

@@ -71,16 +71,20 @@ class Figures(Comparison):
 
     def regressions(self) -> list[str]:
         """Return one line for each ratio that exceeds its limit."""
-        return [f"{name} is {ratio:.2f} times plain systemd; the limit is {LIMITS[name]}"
-                for name, ratio in self.ratios(self.measures, 2).items()
-                if name in LIMITS and ratio is not None and ratio > LIMITS[name]]
+        return [
+            f"{name} is {ratio:.2f} times plain systemd; the limit is {LIMITS[name]}"
+            for name, ratio in self.ratios(self.measures, 2).items()
+            if name in LIMITS and ratio is not None and ratio > LIMITS[name]
+        ]
 
     def result(self, idle: Idle) -> str:
         """Return the last line: ratios, medians, and the cost of idle units."""
         flat = self.flat("{}_{}_median_s", 4) | {
-            "idle_units": idle.units, "idle_reloads": idle.reloads,
+            "idle_units": idle.units,
+            "idle_reloads": idle.reloads,
             "idle_cpu_percent": round(idle.cpu_percent, 4),
             "idle_follower_cpu_percent": round(idle.follower_cpu_percent, 4),
-            "agent_kb_per_unit": round(idle.agent_kb, 4), "manager_kb_per_unit": round(idle.manager_kb, 4),
-        }  # fmt: skip
+            "agent_kb_per_unit": round(idle.agent_kb, 4),
+            "manager_kb_per_unit": round(idle.manager_kb, 4),
+        }
         return last_line("ordering", flat, self.ratios(self.measures, 4))

@@ -39,8 +39,14 @@ def measure(cluster: Cluster) -> Idle:
     if cluster.request(NODES[0], "status")["term"] != status["term"]:
         raise SynodError("there was an election while nothing was to happen")
     agent_kb, manager_kb = ((late - early) / UNITS for early, late in zip(before, after, strict=True))
-    return Idle(units=UNITS, cpu_percent=percent.pop(leader), follower_cpu_percent=max(percent.values()),
-                reloads=_reloads(cluster, leader) - reloads, agent_kb=agent_kb, manager_kb=manager_kb)
+    return Idle(
+        units=UNITS,
+        cpu_percent=percent.pop(leader),
+        follower_cpu_percent=max(percent.values()),
+        reloads=_reloads(cluster, leader) - reloads,
+        agent_kb=agent_kb,
+        manager_kb=manager_kb,
+    )
 
 
 def _settle(cluster: Cluster, processes: tuple[Path, ...]) -> None:

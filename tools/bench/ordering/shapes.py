@@ -76,7 +76,7 @@ def chain(stem: str, length: int) -> tuple[Unit, ...]:
     """Return units each of which needs the one before."""
     names = [f"{stem}{number}.service" for number in range(length)]
     return tuple(
-        Unit(name=name, node=NODES[number % len(NODES)], needs=names[max(number - 1, 0):number])
+        Unit(name=name, node=NODES[number % len(NODES)], needs=names[max(number - 1, 0) : number])
         for number, name in enumerate(names)
     )
 

@@ -35,8 +35,11 @@ _SIZES: Final = (SMALL, 24, 36)
 """The sizes at which the old build is measured on the way to the full size."""
 _LOAD_MAX: Final = 0.6
 """The share of all processors that an idle cluster may need. Joining needs much more."""
-_PANELS: Final = {"cpu_percent": "% of a processor", "packets_per_s": "packets per second",
-                  "rss_mb": "MB of memory"}
+_PANELS: Final = {
+    "cpu_percent": "% of a processor",
+    "packets_per_s": "packets per second",
+    "rss_mb": "MB of memory",
+}
 _NOTES: Final = f"""\
 All systems have their default settings. {OLD} is Synod with a stream between every two nodes; its children
 are its nodes without a vote. A parent is a voter other than the leader, and a holder is a child that runs
@@ -49,10 +52,18 @@ def main() -> int:
     parser = command.make_parser("bench-scale", "What a large cluster costs.", "bench", release="bookworm")
     parser.add_argument("--nodes", type=command.positive, default=48, help="nodes to boot (default: 48)")
     parser.add_argument("--keys", default="", help=f"what to measure (default: {_DEFAULT_KEYS})")
-    parser.add_argument("--rounds", type=command.positive, default=5,
-                        help="power losses of idle children (default: 5); parents have half as many")
-    parser.add_argument("--seconds", type=command.positive, default=20,
-                        help="length of an idle measurement (default: 20); nodes are busy twice as long")
+    parser.add_argument(
+        "--rounds",
+        type=command.positive,
+        default=5,
+        help="power losses of idle children (default: 5); parents have half as many",
+    )
+    parser.add_argument(
+        "--seconds",
+        type=command.positive,
+        default=20,
+        help="length of an idle measurement (default: 20); nodes are busy twice as long",
+    )
     return command.run(parser, _measure)
 
 
@@ -144,8 +155,11 @@ def _simulate(figures: Figures) -> None:
 
 def _draw(figures: Figures, output: Path) -> Iterator[Path]:
     if figures.costs:
-        panels = {f"{kind}: {unit}": figures.curves(kind, field)
-                  for field, unit in _PANELS.items() for kind in (Kind.LEADER, Kind.CHILD)}
+        panels = {
+            f"{kind}: {unit}": figures.curves(kind, field)
+            for field, unit in _PANELS.items()
+            for kind in (Kind.LEADER, Kind.CHILD)
+        }
         yield chart.save(chart.curves("The cost of an idle node", "nodes", panels), output / "scale.svg")
     if figures.values:
         yield chart.save(chart.dots(figures), output / "scale-detection.svg")

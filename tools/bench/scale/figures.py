@@ -18,16 +18,27 @@ SERF: Final = "serf"
 SMALL: Final = 8
 """The number of nodes from which growth is measured: five voters and three children."""
 
-DETECTION: Final = Measure(name="detection", text="power loss of an idle child -> all nodes know", unit="s",
-                           goal="ratio of 2 or more")
-DETECTION_HOLDER: Final = Measure(name="detection_holder", text="... of a child with an exclusive unit",
-                                  unit="s")
+DETECTION: Final = Measure(
+    name="detection",
+    text="power loss of an idle child -> all nodes know",
+    unit="s",
+    goal="ratio of 2 or more",
+)
+DETECTION_HOLDER: Final = Measure(
+    name="detection_holder", text="... of a child with an exclusive unit", unit="s"
+)
 DETECTION_PARENT: Final = Measure(name="detection_parent", text="... of a parent", unit="s")
-REATTACH: Final = Measure(name="reattach", text="a child notices its parent's loss -> attached", unit="s",
-                          goal="at most 2")
+REATTACH: Final = Measure(
+    name="reattach", text="a child notices its parent's loss -> attached", unit="s", goal="at most 2"
+)
 REATTACH_TOTAL: Final = Measure(name="reattach_total", text="power loss of its parent -> attached", unit="s")
-_GOALS: Final = {"leader_cpu": "4 or more", "satellite_cpu": "5 or more", "satellite_packets": "20 or more",
-                 "satellite_growth": "at most 1.25", "detection": "2 or more"}
+_GOALS: Final = {
+    "leader_cpu": "4 or more",
+    "satellite_cpu": "5 or more",
+    "satellite_packets": "20 or more",
+    "satellite_growth": "at most 1.25",
+    "detection": "2 or more",
+}
 
 
 class Kind(StrEnum):
@@ -110,21 +121,39 @@ class Figures(Comparison):
 
     def tables(self) -> list[list[str]]:
         """Return the tables that have rows."""
-        columns = ("idle", "system", "nodes:d", "CPU %:.2f", "agent alone:.2f", "packets/s:.1f",
-                   "RSS MB:.1f", "streams:g")
+        columns = (
+            "idle",
+            "system",
+            "nodes:d",
+            "CPU %:.2f",
+            "agent alone:.2f",
+            "packets/s:.1f",
+            "RSS MB:.1f",
+            "streams:g",
+        )
         costs = [(*key, *cost) for key, cost in sorted(self.costs.items())]
-        totals = [(name, value, _GOALS.get(name, "")) for name, value in (self.more | self.targets()).items()
-                  if value is not None]
-        return [*([table(columns, costs)] if costs else []), *([self.table()] if self.values else []),
-                table(("", "result:g", "goal at 48 nodes"), totals)]
+        totals = [
+            (name, value, _GOALS.get(name, ""))
+            for name, value in (self.more | self.targets()).items()
+            if value is not None
+        ]
+        return [
+            *([table(columns, costs)] if costs else []),
+            *([self.table()] if self.values else []),
+            table(("", "result:g", "goal at 48 nodes"), totals),
+        ]
 
     def result(self) -> str:
         """Return the last line."""
-        costs = {f"{kind}_{system}_{size}_{field}": round(value, 3)
-                 for (kind, system, size), cost in self.costs.items()
-                 for field, value in cost._asdict().items()}
-        growth = {"satellite_cpu_growth": self._growth("cpu_percent"),
-                  "satellite_rss_growth": self._growth("rss_mb")}
+        costs = {
+            f"{kind}_{system}_{size}_{field}": round(value, 3)
+            for (kind, system, size), cost in self.costs.items()
+            for field, value in cost._asdict().items()
+        }
+        growth = {
+            "satellite_cpu_growth": self._growth("cpu_percent"),
+            "satellite_rss_growth": self._growth("rss_mb"),
+        }
         times = self.flat("{}_{}_median_s", 3) | self.flat("{}_{}_max_s", 3, "max")
         return last_line("scale", {**self.more, **growth, **times, **costs}, self.targets())
 

@@ -31,8 +31,10 @@ class _Meter:
 
     def read(self) -> _Counters:
         """Read cpu.stat, which counts microseconds. The ticks of /proc/PID/stat are too coarse."""
-        usec = {file.parent.name: int(file.read_text(encoding="ascii").split("usage_usec")[1].split()[0])
-                for file in self._services.glob("synod*/cpu.stat")}
+        usec = {
+            file.parent.name: int(file.read_text(encoding="ascii").split("usage_usec")[1].split()[0])
+            for file in self._services.glob("synod*/cpu.stat")
+        }
         device = self._text("net/dev").partition("eth0:")[2].split()
         packets = int(device[1]) + int(device[9])
         return _Counters(time.monotonic(), sum(usec.values()), usec["synod.service"], packets)
@@ -40,8 +42,11 @@ class _Meter:
     def cost_since(self, before: _Counters) -> Cost:
         """Return the rates since an earlier read(), and the present memory and streams."""
         seconds, cpu, agent_cpu, packets = (new - old for new, old in zip(self.read(), before, strict=True))
-        sockets = [line.split() for file in self._agent.glob("net/tcp*")
-                   for line in file.read_text(encoding="ascii").splitlines()]
+        sockets = [
+            line.split()
+            for file in self._agent.glob("net/tcp*")
+            for line in file.read_text(encoding="ascii").splitlines()
+        ]
         return Cost(
             cpu_percent=cpu / seconds / 1e4,
             agent_cpu_percent=agent_cpu / seconds / 1e4,

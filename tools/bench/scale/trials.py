@@ -97,5 +97,8 @@ def _read(cluster: Cluster, node: str, begin: int) -> list[Record]:
     """Return the records of both systems from ``begin`` on. A sync of the journal would delay commits."""
     units = (f"_SYSTEMD_UNIT={unit}" for unit in ("synod.service", SERF_UNIT))
     text = cluster.ok(node, "journalctl", "--output=json", f"--since=@{begin // 1_000_000}", *units)
-    return [Record((unit_messages.stamp(entry) - begin) / 1e6, str(entry["MESSAGE"]))
-            for entry in journal.entries(text) if unit_messages.stamp(entry) >= begin]
+    return [
+        Record((unit_messages.stamp(entry) - begin) / 1e6, str(entry["MESSAGE"]))
+        for entry in journal.entries(text)
+        if unit_messages.stamp(entry) >= begin
+    ]

@@ -72,16 +72,27 @@ def _measure(options: argparse.Namespace) -> int:
     problems += [_describe(one) for one in results[OURS] if one.kind.expected not in (None, one.outcome)]
     for one in waits:
         figures.add(MOVE, OURS, sum(one.values()))
-    columns = ("fault", "system", "runs:d", "kept running:d", "failed over:d", "resets:d", "overlaps:d",
-               "longest overlap:.2f")
+    columns = (
+        "fault",
+        "system",
+        "runs:d",
+        "kept running:d",
+        "failed over:d",
+        "resets:d",
+        "overlaps:d",
+        "longest overlap:.2f",
+    )
     print("", *table(columns, _rows(results)), "", *figures.table(), "", _NOTES, sep="\n")
     medians = [f"{job} {statistics.median(one[job] for one in waits):.2f}" for job in waits[0]]
     print(f"median wait before each job of a move: {', '.join(medians)}")
     print(f"chart: {chart.save(chart.dots(figures), options.output / 'sites.svg')}")
     for problem in problems:
         print(f"FAILED: {OURS}: {problem}")
-    counts = {"faults": len(kinds), "overlaps": _overlaps(results[OURS]),
-              "overlaps_booth": _overlaps(results[PEER])}
+    counts = {
+        "faults": len(kinds),
+        "overlaps": _overlaps(results[OURS]),
+        "overlaps_booth": _overlaps(results[PEER]),
+    }
     print(last_line("sites", counts | figures.flat("{}_{}", 3), figures.ratios([FAILOVER], 2)), flush=True)
     return 1 if problems else 0
 
@@ -107,10 +118,16 @@ def _rows(results: Mapping[str, Sequence[trial.Result]]) -> Iterator[tuple[objec
         for name, every in results.items():
             if found := [result for result in every if result.kind is kind]:
                 count = [one.outcome for one in found].count
-                yield (kind.text if name == OURS else "", name, len(found),
-                       count(trial.Outcome.KEPT_RUNNING), count(trial.Outcome.FAILED_OVER),
-                       sum(one.resets for one in found),
-                       _overlaps(found), max(one.overlap_sec for one in found) or None)
+                yield (
+                    kind.text if name == OURS else "",
+                    name,
+                    len(found),
+                    count(trial.Outcome.KEPT_RUNNING),
+                    count(trial.Outcome.FAILED_OVER),
+                    sum(one.resets for one in found),
+                    _overlaps(found),
+                    max(one.overlap_sec for one in found) or None,
+                )
 
 
 if __name__ == "__main__":

@@ -54,7 +54,9 @@ class Booth(Testbed):
 
     name: ClassVar[str] = PEER
     nodes: ClassVar[Mapping[str, tuple[str, ...]]] = {
-        NORTH: ("node1",), SOUTH: ("node2",), THIRD: ("node3",),
+        NORTH: ("node1",),
+        SOUTH: ("node2",),
+        THIRD: ("node3",),
     }
     daemon: ClassVar[str] = "bench-booth.service"
 

@@ -53,12 +53,21 @@ KINDS: Final = (
     Kind("outage", "the holder is cut off for 9 s", _isolate, expected=None, seconds=9),
     Kind("no-input", "the holder cannot receive", lambda bed, at: bed.cut((OTHER[at], at), (THIRD, at))),
     Kind("no-output", "the holder cannot send", lambda bed, at: bed.cut((at, OTHER[at]), (at, THIRD))),
-    Kind("between", "a cut between the sites only", lambda bed, _: bed.cut((NORTH, SOUTH), (SOUTH, NORTH)),
-         expected=Outcome.KEPT_RUNNING),
-    Kind("all-links", "all links are cut", lambda bed, _: bed.cut(*permutations(bed.nodes, 2)),
-         expected=None),
-    Kind("arbitrator", "the arbitrator loses power", lambda bed, _: bed.without_power(THIRD),
-         expected=Outcome.KEPT_RUNNING),
+    Kind(
+        "between",
+        "a cut between the sites only",
+        lambda bed, _: bed.cut((NORTH, SOUTH), (SOUTH, NORTH)),
+        expected=Outcome.KEPT_RUNNING,
+    ),
+    Kind(
+        "all-links", "all links are cut", lambda bed, _: bed.cut(*permutations(bed.nodes, 2)), expected=None
+    ),
+    Kind(
+        "arbitrator",
+        "the arbitrator loses power",
+        lambda bed, _: bed.without_power(THIRD),
+        expected=Outcome.KEPT_RUNNING,
+    ),
     Kind("killed", "the holder's daemons are killed", lambda bed, at: bed.signalled(at, "KILL")),
     Kind("frozen", "the holder's daemons are frozen", lambda bed, at: bed.signalled(at, "STOP")),
 )
@@ -96,5 +105,10 @@ def run(bed: Testbed, kind: Kind) -> Result:
     bed.settle()
     was_down = any(one.since > begin for one in bed.copies(begin))
     outcome = Outcome.FAILED_OVER if has_moved else Outcome.STOPPED if was_down else Outcome.KEPT_RUNNING
-    return Result(kind=kind, outcome=outcome, resets=resets, failover_sec=failover_sec,
-                  overlap_sec=bed.overlap_sec(begin))
+    return Result(
+        kind=kind,
+        outcome=outcome,
+        resets=resets,
+        failover_sec=failover_sec,
+        overlap_sec=bed.overlap_sec(begin),
+    )

@@ -39,9 +39,19 @@ def measure() -> float:
     with TemporaryDirectory(prefix="synod-bench-") as directory:
         write_units(Path(directory))
         argv = [
-            "env", f"PYTHONPATH={Path(synod.__file__).parents[1]}", sys.executable, "-B", "-m", "synod",
-            "simulate", "--each-failure", "--json=short", "--nodes", ",".join(NODES), directory,
-        ]  # fmt: skip
+            "env",
+            f"PYTHONPATH={Path(synod.__file__).parents[1]}",
+            sys.executable,
+            "-B",
+            "-m",
+            "synod",
+            "simulate",
+            "--each-failure",
+            "--json=short",
+            "--nodes",
+            ",".join(NODES),
+            directory,
+        ]
         begun = time.monotonic()
         printed = process.run(argv, timeout=TIMEOUT_SEC, what="run synodctl simulate")
         seconds = time.monotonic() - begun

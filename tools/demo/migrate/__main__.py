@@ -33,8 +33,9 @@ def _present(options: argparse.Namespace) -> int:
     begin = time.monotonic()
     with (
         disk.loop_device(testbed.LABEL) as device,
-        boot("migrate", release=options.release, packages=PACEMAKER_AND_POSTGRESQL,
-             deb=options.deb) as cluster,
+        boot(
+            "migrate", release=options.release, packages=PACEMAKER_AND_POSTGRESQL, deb=options.deb
+        ) as cluster,
     ):
         cluster.wait_sec = cluster.command_sec = 90
         console.step("three systemd containers have booted", time.monotonic() - begin)

@@ -36,10 +36,17 @@ class Session:
         """Run and print a command, which must succeed, or be refused with the words in ``refusal``."""
         begin = clock()
         done = self.bed.cluster.run(self.bed.nodes[site][0], "synodctl", *line.split())
-        command = self.console.command(Command(
-            node=site, text=f"synodctl {line}", begin=begin, end=clock(), status=done.returncode,
-            stdout=done.stdout, stderr=done.stderr,
-        ))
+        command = self.console.command(
+            Command(
+                node=site,
+                text=f"synodctl {line}",
+                begin=begin,
+                end=clock(),
+                status=done.returncode,
+                stdout=done.stdout,
+                stderr=done.stderr,
+            )
+        )
         self.console.quote((done.stdout + done.stderr).splitlines())
         if refusal:
             is_refused = done.returncode == ExitStatus.REFUSED and refusal in done.stderr
@@ -56,8 +63,10 @@ class Session:
         text = cluster.ok(node, "cat", f"/proc/{cluster.property(node, DB, 'MainPID')}/environ")
         variables = dict(item.split("=", 1) for item in text.split("\0") if item)
         tenure, data = int(variables.get("SYNOD_TENURE", 0)), variables.get("DATA")
-        self.console.promise(tenure > max(self.tenures, default=0) and data == f"/srv/{site}",
-                             f"the units run at {site}, with SYNOD_TENURE={tenure} and DATA={data}")
+        self.console.promise(
+            tenure > max(self.tenures, default=0) and data == f"/srv/{site}",
+            f"the units run at {site}, with SYNOD_TENURE={tenure} and DATA={data}",
+        )
         self.tenures.append(tenure)
 
     def check_takeover(self, site: str) -> None:
@@ -71,8 +80,10 @@ class Session:
     def check_undisturbed(self, site: str) -> None:
         """Check that the units run at a site, and that none has started in this scenario."""
         self.bed.wait_running(site)
-        self.console.promise(all(one.since < self.begin for one in self.bed.copies()),
-                             f"the units keep running at {site}, and none starts at {OTHER[site]}")
+        self.console.promise(
+            all(one.since < self.begin for one in self.bed.copies()),
+            f"the units keep running at {site}, and none starts at {OTHER[site]}",
+        )
 
 
 def grant_and_push(session: Session) -> None:
@@ -82,8 +93,10 @@ def grant_and_push(session: Session) -> None:
         session.synodctl(site, line)
     session.check_start(NORTH)
     lines = session.synodctl(NORTH, f"site diff {SOUTH}").stdout.splitlines()
-    session.console.promise([line.split()[2] for line in lines] == ["ADDRESS", "DATA"],
-                            "the sites differ only in their two own values")
+    session.console.promise(
+        [line.split()[2] for line in lines] == ["ADDRESS", "DATA"],
+        "the sites differ only in their two own values",
+    )
     session.synodctl(SOUTH, f"site push --ticket {TICKET} {NORTH}", refusal="does not hold")
 
 
@@ -130,8 +143,10 @@ def freeze_agents(session: Session) -> None:
     with session.bed.signalled(NORTH, "STOP"):
         session.check_takeover(SOUTH)
     used = {one.node for one in session.bed.copies(session.begin)} & set(session.bed.nodes[NORTH])
-    session.console.promise(set(session.bed.boot_reset_nodes()) == used,
-                            f"the watchdog has reset the nodes with units: {', '.join(sorted(used))}")
+    session.console.promise(
+        set(session.bed.boot_reset_nodes()) == used,
+        f"the watchdog has reset the nodes with units: {', '.join(sorted(used))}",
+    )
     session.console.promise(session.bed.settle() == SOUTH, "north is back, and south keeps the ticket")
 
 

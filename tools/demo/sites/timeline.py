@@ -28,11 +28,19 @@ def draw(bed: Testbed, scenarios: Sequence[Scenario]) -> Figure:
         # Neighbouring labels get different heights, because a scenario may be shorter than its title.
         at, height = scenario.begin / USEC_PER_SEC - origin, -1.9 + 0.5 * (index % 3)
         axes.vlines(at, height, len(rows), color="#6b7785", linewidth=0.8)
-        axes.text(at, height, f" {scenario.number} {scenario.title}", va="top", fontsize="small",
-                  bbox={"facecolor": "white", "linewidth": 0, "pad": 0})
+        axes.text(
+            at,
+            height,
+            f" {scenario.number} {scenario.title}",
+            va="top",
+            fontsize="small",
+            bbox={"facecolor": "white", "linewidth": 0, "pad": 0},
+        )
     axes.set_yticks(range(len(rows)), [f"{site}: {unit}" for site, unit in rows])
     axes.set(xlabel="seconds", ylim=(len(rows) - 0.5, -2), xlim=(-0.5, None))
-    axes.set_title(f"Where the ticket's units ran (expiry {EXPIRY_SEC} s, "
-                   f"round trip {ROUND_TRIP_SEC * 1000:g} ms)", loc="left")
+    axes.set_title(
+        f"Where the ticket's units ran (expiry {EXPIRY_SEC} s, round trip {ROUND_TRIP_SEC * 1000:g} ms)",
+        loc="left",
+    )
     axes.spines[["top", "right", "left"]].set_visible(False)
     return figure

@@ -73,19 +73,28 @@ class Label:
     def box(self) -> lanes.Box:
         """What nothing else may cover."""
         begin, end = self.text
-        return lanes.Box(left=min(self.left, begin) - 2, right=max(self.right, end) + 8,
-                         stem=self.left if self.tick else None)
+        return lanes.Box(
+            left=min(self.left, begin) - 2,
+            right=max(self.right, end) + 8,
+            stem=self.left if self.tick else None,
+        )
 
     def draw(self, y: float) -> list[str]:
         """Return the elements; ``y`` is the top of the row."""
         begin, end = self.text
         # The font's true width is not known: words before a bar end there.
-        text = (svg.text(begin, y + 12, self.words, self.kind) if begin > self.left
-                else svg.text(end, y + 12, self.words, f"{self.kind} right"))
+        text = (
+            svg.text(begin, y + 12, self.words, self.kind)
+            if begin > self.left
+            else svg.text(end, y + 12, self.words, f"{self.kind} right")
+        )
         if not self.bar:
             return [text]
-        return [svg.rect(self.left, y + 1, self.right - self.left, ROW - 4, "command", self.title),
-                svg.rect(self.left - 1, y + 1, 3, ROW - 4, "begin"), text]
+        return [
+            svg.rect(self.left, y + 1, self.right - self.left, ROW - 4, "command", self.title),
+            svg.rect(self.left - 1, y + 1, 3, ROW - 4, "begin"),
+            text,
+        ]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -102,22 +111,36 @@ class Stack:
 
     def ticks(self, bottom: float) -> list[str]:
         """Return the lines that go down from the labels."""
-        return [svg.line(label.left, top, label.left, bottom, label.tick)
-                for label, top in self.placed if label.tick]
+        return [
+            svg.line(label.left, top, label.left, bottom, label.tick)
+            for label, top in self.placed
+            if label.tick
+        ]
 
 
 def stack(labels: Iterable[Label], y: float) -> Stack:
     """Put labels into rows, the first of which begins at ``y``."""
     found = sorted(labels, key=lambda label: (label.left, label.right))
     chosen = lanes.rows([label.box for label in found])
-    return Stack(placed=[(label, y + row * ROW) for label, row in zip(found, chosen, strict=True)],
-                 bottom=y + (max(chosen, default=-1) + 1) * ROW)
+    return Stack(
+        placed=[(label, y + row * ROW) for label, row in zip(found, chosen, strict=True)],
+        bottom=y + (max(chosen, default=-1) + 1) * ROW,
+    )
 
 
 def commands(window: Window, found: Iterable[Command]) -> list[Label]:
     """Return what was typed."""
-    return [Label(left=left, right=max(window.x(command.end), left + 2), words=_words(command), bar=True,
-                  title=command.text) for command in found for left in (window.x(command.begin),)]
+    return [
+        Label(
+            left=left,
+            right=max(window.x(command.end), left + 2),
+            words=_words(command),
+            bar=True,
+            title=command.text,
+        )
+        for command in found
+        for left in (window.x(command.begin),)
+    ]
 
 
 def changes(window: Window, found: Iterable[Mark]) -> list[Label]:
@@ -127,18 +150,29 @@ def changes(window: Window, found: Iterable[Mark]) -> list[Label]:
 
 def skips(window: Window, found: Iterable[Moment], names: dict[str, str]) -> list[Label]:
     """Return where systemd found that a unit is not to be started on the node."""
-    return [_tick(window.x(moment.usec), f"{names.get(moment.unit, moment.unit)} skipped here", "change")
-            for moment in found if moment.step is Step.SKIPPED]
+    return [
+        _tick(window.x(moment.usec), f"{names.get(moment.unit, moment.unit)} skipped here", "change")
+        for moment in found
+        if moment.step is Step.SKIPPED
+    ]
 
 
 def silences(window: Window, found: Iterable[Silence]) -> list[Label]:
     """Return how long there was no answer, as words above the stretch of time."""
-    return [Label(left=window.x(silence.begin), right=window.x(silence.end), kind="alarm",
-                  words=f"no response for {silence.seconds:.2f} s") for silence in found]
+    return [
+        Label(
+            left=window.x(silence.begin),
+            right=window.x(silence.end),
+            kind="alarm",
+            words=f"no response for {silence.seconds:.2f} s",
+        )
+        for silence in found
+    ]
 
 
-def units(window: Window, states: Sequence[Segment], labels: dict[str, str],
-          y: float) -> tuple[list[str], float]:
+def units(
+    window: Window, states: Sequence[Segment], labels: dict[str, str], y: float
+) -> tuple[list[str], float]:
     """Draw the states of a node's units, a row for each; return where the rows end."""
     elements = []
     rows = sorted({segment.unit for segment in states})
@@ -157,15 +191,28 @@ def units(window: Window, states: Sequence[Segment], labels: dict[str, str],
 
 def outages(window: Window, found: Iterable[Span], top: float, bottom: float) -> list[str]:
     """Draw when a node was off."""
-    return [svg.rect(left, top, window.x(span.end) - left, bottom - top, "off", f"{span.node} is off")
-            for span in found for left in (window.x(span.begin),)]
+    return [
+        svg.rect(left, top, window.x(span.end) - left, bottom - top, "off", f"{span.node} is off")
+        for span in found
+        for left in (window.x(span.begin),)
+    ]
 
 
-def requests(window: Window, requests: Iterable[Request], missed: Iterable[Silence], y: float,
-             radius: float) -> list[str]:
+def requests(
+    window: Window, requests: Iterable[Request], missed: Iterable[Silence], y: float, radius: float
+) -> list[str]:
     """Draw the requests of the client outside, over the time without an answer."""
-    elements = [svg.rect(window.x(silence.begin), y - 8, window.x(silence.end) - window.x(silence.begin), 16,
-                         "silence", f"no response for {silence.seconds:.3f} s") for silence in missed]
+    elements = [
+        svg.rect(
+            window.x(silence.begin),
+            y - 8,
+            window.x(silence.end) - window.x(silence.begin),
+            16,
+            "silence",
+            f"no response for {silence.seconds:.3f} s",
+        )
+        for silence in missed
+    ]
     elements += [
         svg.circle(window.x(request.usec), y, radius, "answered" if request.is_answered else "refused")
         for request in requests
@@ -179,7 +226,7 @@ def _tick(x: float, words: str, kind: str) -> Label:
 
 
 def _words(command: Command) -> str:
-    words = command.text if len(command.text) <= _LABEL_MAX else f"{command.text[:_LABEL_MAX - 1]}…"
+    words = command.text if len(command.text) <= _LABEL_MAX else f"{command.text[: _LABEL_MAX - 1]}…"
     return words if command.status == 0 else f"{words}  → exit status {command.status}"
 
 

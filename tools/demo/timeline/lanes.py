@@ -68,8 +68,11 @@ def outages(marks: Iterable[Mark], end: int) -> list[Span]:
 
 def clip(found: Iterable[_AnySpan], begin: int, end: int) -> list[_AnySpan]:
     """Return what of the spans lies within a window."""
-    return [replace(span, begin=max(span.begin, begin), end=min(span.end, end))
-            for span in found if span.begin < end and span.end > begin]
+    return [
+        replace(span, begin=max(span.begin, begin), end=min(span.end, end))
+        for span in found
+        if span.begin < end and span.end > begin
+    ]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

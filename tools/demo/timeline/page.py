@@ -23,8 +23,10 @@ _SMALL_DOT: Final = 1.3
 _CAPTION: Final = 52.0
 _COLUMN: Final = (WIDTH - 80) / 2
 _TITLE: Final = "Synod: systemd dependencies across three nodes"
-_GUIDE: Final = ("The first chart shows the whole run of make demo; the others enlarge its numbered "
-                 "scenarios. Each node has a lane. The client lane shows HTTP requests to web.")
+_GUIDE: Final = (
+    "The first chart shows the whole run of make demo; the others enlarge its numbered "
+    "scenarios. Each node has a lane. The client lane shows HTTP requests to web."
+)
 _OVERVIEW_GUIDE: Final = "Each node has a lane. The client lane shows HTTP requests to web."
 
 
@@ -33,10 +35,16 @@ def render(recording: Recording, *, is_overview: bool = False) -> str:
     begin = min((scenario.begin for scenario in recording.scenarios), default=0)
     end = max((scenario.end for scenario in recording.scenarios), default=begin)
     last = max((_window_of(recording, scenario).end for scenario in recording.scenarios), default=end)
-    canvas = _Canvas(recording=recording, states=lanes.segments(recording.moments, last, recording.marks),
-                     outages=lanes.outages(recording.marks, last))
-    page = [svg.text(MARGIN, 36, _TITLE, "title"), svg.text(MARGIN, 56, recording.subtitle, "quiet"),
-            svg.text(MARGIN, 56 + LINE, _OVERVIEW_GUIDE if is_overview else _GUIDE, "quiet")]
+    canvas = _Canvas(
+        recording=recording,
+        states=lanes.segments(recording.moments, last, recording.marks),
+        outages=lanes.outages(recording.marks, last),
+    )
+    page = [
+        svg.text(MARGIN, 36, _TITLE, "title"),
+        svg.text(MARGIN, 56, recording.subtitle, "quiet"),
+        svg.text(MARGIN, 56 + LINE, _OVERVIEW_GUIDE if is_overview else _GUIDE, "quiet"),
+    ]
     elements, y = legend(MARGIN, 80 + LINE)
     page += elements
     elements, y = canvas.overview(begin, max(end, begin + 1), y + 34)
@@ -87,28 +95,42 @@ class _Canvas:
         back, front, upper = [], [], y
         for number, node in enumerate((*self.recording.nodes, OUTSIDE)):
             top = y
-            drawn, behind, y = (self._client(window, scenario, top) if node == OUTSIDE
-                                else self._node(window, scenario, node, top))
+            drawn, behind, y = (
+                self._client(window, scenario, top)
+                if node == OUTSIDE
+                else self._node(window, scenario, node, top)
+            )
             name = "client" if node == OUTSIDE else node
-            back += [svg.rect(LEFT, top, RIGHT - LEFT, y - top, "lane" if number % 2 else "band"),
-                     svg.text(LEFT - 10, (top + y) / 2 + 4, name, "right"), *behind]
+            back += [
+                svg.rect(LEFT, top, RIGHT - LEFT, y - top, "lane" if number % 2 else "band"),
+                svg.text(LEFT - 10, (top + y) / 2 + 4, name, "right"),
+                *behind,
+            ]
             front += drawn
         gaps = scenario.gaps if scenario is not None else []
         return [*back, *_grid(window, origin, upper, y), *_evidence(window, gaps, upper, y), *front], y
 
-    def _node(self, window: Window, scenario: Scenario | None, node: str,
-              top: float) -> tuple[list[str], list[str], float]:
+    def _node(
+        self, window: Window, scenario: Scenario | None, node: str, top: float
+    ) -> tuple[list[str], list[str], float]:
         """Draw a node's lane: what is in it, what is behind that, and where it ends."""
         marks = [mark for mark in self.recording.marks if mark.node == node and window.has(mark.usec)]
-        moments = [moment for moment in self.recording.moments
-                   if moment.node == node and window.has(moment.usec)]
-        labels = [] if scenario is None else [
-            *bars.changes(window, marks),
-            *bars.commands(window, [command for command in scenario.commands if command.node == node]),
-            *bars.skips(window, moments, self.recording.labels)]
+        moments = [
+            moment for moment in self.recording.moments if moment.node == node and window.has(moment.usec)
+        ]
+        labels = (
+            []
+            if scenario is None
+            else [
+                *bars.changes(window, marks),
+                *bars.commands(window, [command for command in scenario.commands if command.node == node]),
+                *bars.skips(window, moments, self.recording.labels),
+            ]
+        )
         words = bars.stack(labels, top + _PAD)
-        states = [segment for segment in lanes.clip(self.states, window.begin, window.end)
-                  if segment.node == node]
+        states = [
+            segment for segment in lanes.clip(self.states, window.begin, window.end) if segment.node == node
+        ]
         off = [span for span in lanes.clip(self.outages, window.begin, window.end) if span.node == node]
         drawn, bottom = bars.units(window, states, self.recording.labels, words.bottom)
         if off or not (labels or states):
@@ -121,22 +143,40 @@ class _Canvas:
         self, window: Window, scenario: Scenario | None, top: float
     ) -> tuple[list[str], list[str], float]:
         """Draw the lane of the client outside, likewise."""
-        missed = [silence for silence in self.recording.silences
-                  if silence.begin < window.end and silence.end > window.begin]
-        labels = [] if scenario is None else [
-            *bars.silences(window, missed),
-            *bars.commands(window, [command for command in scenario.commands if command.node == OUTSIDE])]
+        missed = [
+            silence
+            for silence in self.recording.silences
+            if silence.begin < window.end and silence.end > window.begin
+        ]
+        labels = (
+            []
+            if scenario is None
+            else [
+                *bars.silences(window, missed),
+                *bars.commands(
+                    window, [command for command in scenario.commands if command.node == OUTSIDE]
+                ),
+            ]
+        )
         words = bars.stack(labels, top + _PAD)
-        requests = bars.requests(window, self.recording.requests, missed, words.bottom + bars.UNIT / 2,
-                                 _DOT if scenario is not None else _SMALL_DOT)
+        requests = bars.requests(
+            window,
+            self.recording.requests,
+            missed,
+            words.bottom + bars.UNIT / 2,
+            _DOT if scenario is not None else _SMALL_DOT,
+        )
         return [*words.draw(), *requests], [], words.bottom + bars.UNIT + _PAD
 
 
 def _happenings(recording: Recording, scenario: Scenario) -> list[tuple[int, int]]:
     """Begin and end of all that happened in a scenario."""
     found = [(command.begin, command.end) for command in scenario.commands]
-    found += [(silence.begin, silence.end) for silence in recording.silences
-              if scenario.begin <= silence.end <= scenario.end]
+    found += [
+        (silence.begin, silence.end)
+        for silence in recording.silences
+        if scenario.begin <= silence.end <= scenario.end
+    ]
     events: list[Moment | Mark] = [*recording.moments, *recording.marks]
     return found + [
         (event.usec, event.usec) for event in events if scenario.begin <= event.usec <= scenario.end
@@ -185,19 +225,25 @@ def _distances(window: Window, gaps: Sequence[Gap], y: float) -> tuple[list[str]
     middles = [(window.x(gap.first.usec) + window.x(gap.then.usec)) / 2 for gap in gaps]
     halves = [svg.width(word, FONT) / 2 + 3 for word in words]
     middles = [min(max(x, LEFT + half), RIGHT - half) for x, half in zip(middles, halves, strict=True)]
-    chosen = lanes.rows([lanes.Box(left=x - half, right=x + half)
-                         for x, half in zip(middles, halves, strict=True)])
+    chosen = lanes.rows(
+        [lanes.Box(left=x - half, right=x + half) for x, half in zip(middles, halves, strict=True)]
+    )
     top = y + (max(chosen, default=-1) + 1) * (LINE - 2)
-    return [svg.text(x, top - 4 - row * (LINE - 2), word, "middle")
-            for x, word, row in zip(middles, words, chosen, strict=True)], top
+    return [
+        svg.text(x, top - 4 - row * (LINE - 2), word, "middle")
+        for x, word, row in zip(middles, words, chosen, strict=True)
+    ], top
 
 
 def _evidence(window: Window, gaps: Sequence[Gap], top: float, bottom: float) -> list[str]:
     elements = []
     for gap in gaps:
         left, right = sorted((window.x(gap.first.usec), window.x(gap.then.usec)))
-        elements += [svg.rect(left, top, max(right - left, 1.5), bottom - top, "gap", gap.text),
-                     svg.line(left, top, left, bottom, "edge"), svg.line(right, top, right, bottom, "edge")]
+        elements += [
+            svg.rect(left, top, max(right - left, 1.5), bottom - top, "gap", gap.text),
+            svg.line(left, top, left, bottom, "edge"),
+            svg.line(right, top, right, bottom, "edge"),
+        ]
     return elements
 
 
@@ -205,8 +251,10 @@ def _grid(window: Window, origin: int, top: float, bottom: float) -> list[str]:
     elements = []
     for seconds in svg.ticks((window.end - origin) / 1e6, _TICKS_MAX):
         x = window.x(origin + round(seconds * 1e6))
-        elements += [svg.line(x, top, x, bottom + 3, "grid"),
-                     svg.text(x, bottom + 15, f"{seconds:g} s", "axis")]
+        elements += [
+            svg.line(x, top, x, bottom + 3, "grid"),
+            svg.text(x, bottom + 15, f"{seconds:g} s", "axis"),
+        ]
     return elements
 
 

@@ -38,13 +38,22 @@ text { font: 11px 'DejaVu Sans', 'Segoe UI', Helvetica, Arial, sans-serif; fill:
 .halo { paint-order: stroke; stroke: #fff; stroke-width: 3px; stroke-linejoin: round }
 .silence { fill: #d92d20; fill-opacity: .16; stroke: #b42318 } .alarm { fill: #b42318; font-weight: bold }
 """
-DEFINITIONS: Final = ('<defs><pattern id="hatch" width="7" height="7" patternUnits="userSpaceOnUse" '
-                      'patternTransform="rotate(45)"><rect class="hatched" width="7" height="7"/>'
-                      '<line class="hatch" x1="0" y1="0" x2="0" y2="7"/></pattern></defs>')
+DEFINITIONS: Final = (
+    '<defs><pattern id="hatch" width="7" height="7" patternUnits="userSpaceOnUse" '
+    'patternTransform="rotate(45)"><rect class="hatched" width="7" height="7"/>'
+    '<line class="hatch" x1="0" y1="0" x2="0" y2="7"/></pattern></defs>'
+)
 
-_BARS: Final = (("passing", "starting or stopping"), ("db", "db active"), ("address", "IP address active"),
-                ("web", "web active"), ("failed", "unit failed"), ("off", "node is off"),
-                ("gap", "gap between two ordered events"), ("silence", "HTTP outage"))
+_BARS: Final = (
+    ("passing", "starting or stopping"),
+    ("db", "db active"),
+    ("address", "IP address active"),
+    ("web", "web active"),
+    ("failed", "unit failed"),
+    ("off", "node is off"),
+    ("gap", "gap between two ordered events"),
+    ("silence", "HTTP outage"),
+)
 _DOTS: Final = (("answered", "HTTP request answered"), ("refused", "HTTP request failed"))
 
 

@@ -65,8 +65,11 @@ class Recorder:
         wrong, home, away = "", "", bound + _SLACK_SEC
         try:
             kind.inject(testbed.cluster, holder)
-            testbed.cluster.wait(lambda: self._is_over(kind, holder), f"{kind.text}: the pair is active",
-                       timeout=bound + _SLACK_SEC)
+            testbed.cluster.wait(
+                lambda: self._is_over(kind, holder),
+                f"{kind.text}: the pair is active",
+                timeout=bound + _SLACK_SEC,
+            )
             now = testbed.newest(APP)
             home, away = now.node, max(0.0, now.since - begin / 1e6) if now.run != before.run else 0.0
             wrong = kind.fault(away, bound)
@@ -75,9 +78,20 @@ class Recorder:
         address = self._missed(begin)
         self._repair(kind)
         found = tuple(str(pair) for unit in PAIR for pair in overlaps(testbed.copies(unit)))
-        run = Run(number=len(self.runs) + 1, kind=kind.name, text=kind.text, is_fenced=is_fenced,
-                  holder=holder, leader=leader, home=home, away_sec=round(away, 3), address_sec=address,
-                  bound_sec=bound, overlaps=found, wrong=wrong)
+        run = Run(
+            number=len(self.runs) + 1,
+            kind=kind.name,
+            text=kind.text,
+            is_fenced=is_fenced,
+            holder=holder,
+            leader=leader,
+            home=home,
+            away_sec=round(away, 3),
+            address_sec=address,
+            bound_sec=bound,
+            overlaps=found,
+            wrong=wrong,
+        )
         self._keep(run)
 
     def _prepare(self, kind: Kind) -> None:

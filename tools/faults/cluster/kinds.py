@@ -158,8 +158,11 @@ def reboot(cluster: Cluster, holder: str) -> None:
     """Restart the holder in order."""
     before = cluster.lab.pid(holder)
     _shut_down(cluster, holder, "reboot")
-    cluster.wait(lambda: machine.leader(cluster.lab.name, holder) not in (None, before),
-               "the holder is on again", timeout=_COMMAND_SEC)
+    cluster.wait(
+        lambda: machine.leader(cluster.lab.name, holder) not in (None, before),
+        "the holder is on again",
+        timeout=_COMMAND_SEC,
+    )
 
 
 def soft_reboot(cluster: Cluster, holder: str) -> None:

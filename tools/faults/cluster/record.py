@@ -50,8 +50,16 @@ def table(runs: Sequence[Run]) -> list[str]:
         group = [run for run in runs if (run.kind, run.is_fenced) == (name, is_fenced)]
         away = [run.away_sec for run in group]
         address = [run.address_sec for run in group if run.address_sec is not None]
-        rows.append((group[0].text, "yes" if is_fenced else "no", len(group), *results.median_and_max(away),
-                     max(run.bound_sec for run in group), *results.median_and_max(address)))
+        rows.append(
+            (
+                group[0].text,
+                "yes" if is_fenced else "no",
+                len(group),
+                *results.median_and_max(away),
+                max(run.bound_sec for run in group),
+                *results.median_and_max(address),
+            )
+        )
     columns = (
         "what happened",
         "fence",

@@ -50,8 +50,10 @@ class Testbed(Ours):
     def unit_files(self, stop_sec: int = 0) -> dict[str, str]:
         """Return the unit files of the pair; db takes ``stop_sec`` seconds to stop."""
         stops = {DB: stop_sec, APP: 0}
-        return {unit: _UNIT.format(name=unit, unit=unit, section=_SECTIONS[unit], stop=stops[unit])
-                for unit in PAIR}
+        return {
+            unit: _UNIT.format(name=unit, unit=unit, section=_SECTIONS[unit], stop=stops[unit])
+            for unit in PAIR
+        }
 
     def let_stop_take(self, seconds: int) -> None:
         """Restart db so that its next stop takes this long, and settle."""

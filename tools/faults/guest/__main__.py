@@ -51,8 +51,9 @@ def set_up(cluster: Cluster, guest: Guest) -> None:
     token = cluster.ok(VOTER, "synodctl", "token")
     # After a timeout the outcome is unknown, and the next wait decides.
     guest.ok(f"synodctl join {address} --role satellite --token {token} || [ $? = 124 ]")
-    cluster.wait(lambda: NAME in cluster.show(UNIT, VOTER).get("reports", ()), "the guest reports the unit",
-                 poll=0.5)
+    cluster.wait(
+        lambda: NAME in cluster.show(UNIT, VOTER).get("reports", ()), "the guest reports the unit", poll=0.5
+    )
     cluster.ok(VOTER, "synodctl", "start", UNIT)
     wait_for_unit(cluster, guest)
     say(guest.ok("uname -sr; synodctl status | grep Hardware"))
@@ -99,13 +100,18 @@ def pause(cluster: Cluster, guest: Guest) -> None:
     cluster.wait(lambda: cluster.states(VOTER)[NAME] == "online", "the guest returns", poll=0.5)
     returned = time.time()
     guest.ok(f"! systemctl is-active {UNIT}")
-    say(f"Pause: takeover after {taken - paused:.1f} s. The guest's clock advanced by {seen:.1f} s, and "
+    say(
+        f"Pause: takeover after {taken - paused:.1f} s. The guest's clock advanced by {seen:.1f} s, and "
         f"nothing reset it. After the pause, the unit ran twice for {guest.last_tick - resumed:.1f} s, and "
-        f"the guest was online after {returned - resumed:.1f} s.")
+        f"the guest was online after {returned - resumed:.1f} s."
+    )
     if guest.last_tick - resumed > LEASE_SEC:
         raise SynodError("the resumed guest must stop the unit within its lease")
-    cluster.wait(lambda: cluster.run(VOTER, "synodctl", "move", UNIT, NAME).returncode == 0,
-                 "the guest can run the unit again", poll=2)
+    cluster.wait(
+        lambda: cluster.run(VOTER, "synodctl", "move", UNIT, NAME).returncode == 0,
+        "the guest can run the unit again",
+        poll=2,
+    )
 
 
 def hang(cluster: Cluster, guest: Guest) -> None:
@@ -115,8 +121,10 @@ def hang(cluster: Cluster, guest: Guest) -> None:
     guest.begin("echo c >/proc/sysrq-trigger")
     reset = guest.wait_for_watchdog() - guest.last_tick
     taken = wait_for_takeover(cluster) - guest.last_tick
-    say(f"Hang: with a lease of {LEASE_SEC} s and a timeout of {TIMEOUT_SEC} s, the hardware reset the "
-        f"guest after {reset:.1f} s. Takeover after {taken:.1f} s; the bound is {bound:.1f} s.")
+    say(
+        f"Hang: with a lease of {LEASE_SEC} s and a timeout of {TIMEOUT_SEC} s, the hardware reset the "
+        f"guest after {reset:.1f} s. Takeover after {taken:.1f} s; the bound is {bound:.1f} s."
+    )
     if not LEASE_SEC < reset < taken <= bound:
         raise SynodError("expected the lease's end, the reset, the takeover and the bound in this order")
 

@@ -63,8 +63,11 @@ mke2fs -q -t ext4 -d . "$1" 1G
 def fetch_kernel(directory: Path) -> None:
     """Put ``vmlinuz`` and ``initrd`` into a directory, unless they are there."""
     if not (directory / "vmlinuz").exists():
-        process.run(("sh", "-euc", _KERNEL, "sh", str(directory)), what="unpack Debian's kernel for amd64",
-                    timeout=_BUILD_SEC)
+        process.run(
+            ("sh", "-euc", _KERNEL, "sh", str(directory)),
+            what="unpack Debian's kernel for amd64",
+            timeout=_BUILD_SEC,
+        )
 
 
 def make_disk(disk: Path, layers: Sequence[str], name: str, address: str, files: Mapping[str, str]) -> None:

@@ -56,8 +56,11 @@ def _record(options: argparse.Namespace) -> int:
 
 def _print_progress(run: Run) -> None:
     still = "no answer afterwards" if run.still_sec is None else f"still for {run.still_sec:.3f} s"
-    print(f"{run.number:>4} {run.text:<34} {run.engine:<8} {run.node} {run.operations:>5} calls, {still}"
-          f"{'' if run.is_good else '  BAD'}", flush=True)
+    print(
+        f"{run.number:>4} {run.text:<34} {run.engine:<8} {run.node} {run.operations:>5} calls, {still}"
+        f"{'' if run.is_good else '  BAD'}",
+        flush=True,
+    )
     for text in run.wrong:
         print(text, flush=True)
 

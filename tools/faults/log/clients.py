@@ -47,15 +47,25 @@ class Copy:
                 self.registers.apply(event)
             elif isinstance(event, Entry):
                 place = event.position
-                self.registers.apply(Committed(index=place.index, term=place.epoch, req=event.req,
-                                               payload=event.payload, duplicate=False))
+                self.registers.apply(
+                    Committed(
+                        index=place.index,
+                        term=place.epoch,
+                        req=event.req,
+                        payload=event.payload,
+                        duplicate=False,
+                    )
+                )
                 if place.index % _SNAPSHOT_ENTRIES == 0:
                     self._log.snapshot(place, self.registers.state)
 
     def sum(self, run: str) -> dict[str, object]:
         """Return the fields of a histories.Sum; to be asked after a barrier."""
-        answers = {_client(req): answer for req, answer in self.registers.answers.items()
-                   if req.boot.startswith(f"{run}-")}
+        answers = {
+            _client(req): answer
+            for req, answer in self.registers.answers.items()
+            if req.boot.startswith(f"{run}-")
+        }
         return {"digest": self.registers.digest.hex(), "answers": answers}
 
 
@@ -74,8 +84,9 @@ class Clients:
         self._history = history
         self._numbers = count(1)
         self._is_resting = False
-        self._tasks = [asyncio.create_task(self._work(writes=number < WRITERS))
-                       for number in range(WRITERS + 1)]
+        self._tasks = [
+            asyncio.create_task(self._work(writes=number < WRITERS)) for number in range(WRITERS + 1)
+        ]
 
     async def rest(self) -> None:
         """Let everybody finish the call under way, and end."""

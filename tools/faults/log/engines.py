@@ -38,7 +38,7 @@ class Embedded(Members):
 
     def has_noticed(self, node: str) -> bool:
         """Whether the member has said so in this life."""
-        return _FAILED in self.stderr_file(node).read_bytes()[self._offsets[node]:]
+        return _FAILED in self.stderr_file(node).read_bytes()[self._offsets[node] :]
 
     def leader(self) -> str:
         """Return the leader that all members name."""

@@ -75,8 +75,13 @@ def faults(operations: Iterable[Operation], sums: Mapping[str, Sum]) -> Iterator
     if len({item.digest for item in sums.values()}) != 1:
         yield f"the nodes do not agree on the log: {', '.join(sums)}"
     for node, item in sums.items():
-        lost = [one for one in operations if one.call != ("read",) and one.ended is not None
-                and (one.client not in item.answers or item.answers[one.client] != one.answer)]
+        lost = [
+            one
+            for one in operations
+            if one.call != ("read",)
+            and one.ended is not None
+            and (one.client not in item.answers or item.answers[one.client] != one.answer)
+        ]
         if lost:
             yield f"{node} lacks {len(lost)} acknowledged writes, the first is {lost[0]}"
     try:

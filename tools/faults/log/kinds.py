@@ -103,8 +103,15 @@ _FAULTS: Final[tuple[tuple[str, str, Inject], ...]] = (
     ("full", "full disk of", fill),
 )
 KINDS: Final = (
-    *(Kind(name=f"{name}-{role}", text=f"{text} {'the leader' if leads else 'a follower'}", inject=inject,
-           leads=leads)
-      for name, text, inject in _FAULTS for role, leads in (("leader", True), ("follower", False))),
+    *(
+        Kind(
+            name=f"{name}-{role}",
+            text=f"{text} {'the leader' if leads else 'a follower'}",
+            inject=inject,
+            leads=leads,
+        )
+        for name, text, inject in _FAULTS
+        for role, leads in (("leader", True), ("follower", False))
+    ),
     Kind(name="power-all", text="power loss of all at once", inject=cut_all_power, leads=True),
 )

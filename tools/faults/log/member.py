@@ -38,18 +38,24 @@ Asked = Callable[[Driver, Path, str], Awaitable[str]]
 """What a member says when asked for the leader, from its end of the log, its place and its address."""
 
 
-def embedded(place: Path, identity: TlsIdentity, addresses: Addresses,
-             make: type[RaftExecutor] = RaftExecutor) -> Driver:
+def embedded(
+    place: Path, identity: TlsIdentity, addresses: Addresses, make: type[RaftExecutor] = RaftExecutor
+) -> Driver:
     """Open the embedded log on the node's disk."""
     me, directory = identity.node, place / "disk/log"
     if not (directory / FILE).exists():
         create_log(directory, Identity(cluster=CLUSTER, node=me))
     executor = make(directory, CLUSTER, identity, PeerAddress(host=addresses[me], port=PORT))
-    executor.set_peers({
-        name: Peer(address=PeerAddress(host=address, port=PORT),
-                   fingerprint=fingerprint((place.parent / name / "certificate.pem").read_bytes()))
-        for name, address in addresses.items() if name != me
-    })
+    executor.set_peers(
+        {
+            name: Peer(
+                address=PeerAddress(host=address, port=PORT),
+                fingerprint=fingerprint((place.parent / name / "certificate.pem").read_bytes()),
+            )
+            for name, address in addresses.items()
+            if name != me
+        }
+    )
     return open_log(executor, tuple(addresses))
 
 

@@ -56,8 +56,9 @@ class Members(System):
     def start_clients(self, node: str, module: str) -> None:
         """Start the program with a machine's clients, and let them work if there is a run."""
         with self.stderr_file(node).open("ab") as log:
-            self.start_proposer(node, module, *(f"{one}={self.hosts.address(one)}" for one in NODES),
-                                stderr=log)
+            self.start_proposer(
+                node, module, *(f"{one}={self.hosts.address(one)}" for one in NODES), stderr=log
+            )
         if self._run:
             self._work(node)
 

@@ -53,8 +53,17 @@ def table(runs: Sequence[Run]) -> list[str]:
         group = [run for run in runs if (run.engine, run.kind) == (engine, kind)]
         still = [run.still_sec for run in group if run.still_sec is not None]
         bad, calls = sum(not run.is_good for run in group), sum(run.operations for run in group)
-        rows.append((group[0].text, engine, len(group), bad, calls, sum(run.unknown for run in group),
-                     *results.median_and_max(still)))
+        rows.append(
+            (
+                group[0].text,
+                engine,
+                len(group),
+                bad,
+                calls,
+                sum(run.unknown for run in group),
+                *results.median_and_max(still),
+            )
+        )
     columns = ("what happened", "engine", "runs:d", "bad:d", "calls:d", "unknown:d", "still:.3f", "max:.3f")
     return results.table(columns, rows)
 

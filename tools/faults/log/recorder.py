@@ -47,10 +47,18 @@ class Recorder:
         members.repair()
         time.sleep(_AFTER_SEC)
         operations, sums = members.end()
-        run = Run(number=number, engine=members.name, kind=kind.name, text=kind.text, node=node,
-                  leader=leader, operations=len(operations),
-                  unknown=sum(one.ended is None for one in operations),
-                  still_sec=longest_gap(operations, begin), wrong=tuple(faults(operations, sums)))
+        run = Run(
+            number=number,
+            engine=members.name,
+            kind=kind.name,
+            text=kind.text,
+            node=node,
+            leader=leader,
+            operations=len(operations),
+            unknown=sum(one.ended is None for one in operations),
+            still_sec=longest_gap(operations, begin),
+            wrong=tuple(faults(operations, sums)),
+        )
         self.runs.append(run)
         with (self._output / "runs.jsonl").open("a", encoding="utf-8") as file:
             file.write(run.line() + "\n")

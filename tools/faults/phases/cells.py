@@ -80,18 +80,44 @@ class Phase:
 
 _START: Final = tuple(Command(node=node, verb="start", roles=(WEB, BOUND)) for node in (DEPENDENT, OTHER))
 _RESTART: Final = (Command(node=PROVIDER, verb="restart", roles=(DB,)),)
-LATE: Final = Phase(name="late", text="a start comes right after the fault", is_up=False, commands=_START,
-                    takes_sec=START_SEC)  # fmt: skip
-WAITING: Final = Phase(name="waiting", text="a start waits for the provider", is_up=False, commands=_START,
-                       moment=(DB, "activating"), takes_sec=START_SEC)  # fmt: skip
+LATE: Final = Phase(
+    name="late",
+    text="a start comes right after the fault",
+    is_up=False,
+    commands=_START,
+    takes_sec=START_SEC,
+)
+WAITING: Final = Phase(
+    name="waiting",
+    text="a start waits for the provider",
+    is_up=False,
+    commands=_START,
+    moment=(DB, "activating"),
+    takes_sec=START_SEC,
+)
 RUNNING: Final = Phase(name="running", text="all of them run")
-STOPPING: Final = Phase(name="stopping", text="a stop waits for the dependents",
-                        commands=(Command(node=PROVIDER, verb="stop", roles=(DB,)),),
-                        moment=(WEB, "deactivating"), takes_sec=STOP_SEC, after=(AID,))  # fmt: skip
-RESTARTING: Final = Phase(name="restarting", text="a restart waits for the dependents", commands=_RESTART,
-                          moment=(WEB, "deactivating"), takes_sec=STOP_SEC + START_SEC)  # fmt: skip
-RETURNING: Final = Phase(name="returning", text="a restarted provider is on its way up", commands=_RESTART,
-                         moment=(DB, "activating"), takes_sec=START_SEC)  # fmt: skip
+STOPPING: Final = Phase(
+    name="stopping",
+    text="a stop waits for the dependents",
+    commands=(Command(node=PROVIDER, verb="stop", roles=(DB,)),),
+    moment=(WEB, "deactivating"),
+    takes_sec=STOP_SEC,
+    after=(AID,),
+)
+RESTARTING: Final = Phase(
+    name="restarting",
+    text="a restart waits for the dependents",
+    commands=_RESTART,
+    moment=(WEB, "deactivating"),
+    takes_sec=STOP_SEC + START_SEC,
+)
+RETURNING: Final = Phase(
+    name="returning",
+    text="a restarted provider is on its way up",
+    commands=_RESTART,
+    moment=(DB, "activating"),
+    takes_sec=START_SEC,
+)
 PHASES: Final = (LATE, WAITING, RUNNING, STOPPING, RESTARTING, RETURNING)
 
 
@@ -152,16 +178,36 @@ FAULTS: Final = (
     Fault(name="cut-both", text="link cut both ways", cuts=(_THERE, _BACK)),
     Fault(name="alone-provider", text="provider's node cut off from all", cuts=_around(PROVIDER)),
     Fault(name="alone-dependent", text="dependents' node cut off from all", cuts=_around(DEPENDENT)),
-    Fault(name="kill-provider-leads", text="kill -9 of the provider's agent, which leads",
-          kills=(PROVIDER,), leader=PROVIDER),
-    Fault(name="power-provider-leads", text="power loss of the provider's node, which leads",
-          powers_off=PROVIDER, leader=PROVIDER),
-    Fault(name="power-dependent-leads", text="power loss of the dependents' node, which leads",
-          powers_off=DEPENDENT, leader=DEPENDENT),
-    Fault(name="cut-provider-leads", text="link cut both ways, the provider leads", cuts=(_THERE, _BACK),
-          leader=PROVIDER),
-    Fault(name="cut-dependent-leads", text="link cut both ways, the dependents lead", cuts=(_THERE, _BACK),
-          leader=DEPENDENT),
+    Fault(
+        name="kill-provider-leads",
+        text="kill -9 of the provider's agent, which leads",
+        kills=(PROVIDER,),
+        leader=PROVIDER,
+    ),
+    Fault(
+        name="power-provider-leads",
+        text="power loss of the provider's node, which leads",
+        powers_off=PROVIDER,
+        leader=PROVIDER,
+    ),
+    Fault(
+        name="power-dependent-leads",
+        text="power loss of the dependents' node, which leads",
+        powers_off=DEPENDENT,
+        leader=DEPENDENT,
+    ),
+    Fault(
+        name="cut-provider-leads",
+        text="link cut both ways, the provider leads",
+        cuts=(_THERE, _BACK),
+        leader=PROVIDER,
+    ),
+    Fault(
+        name="cut-dependent-leads",
+        text="link cut both ways, the dependents lead",
+        cuts=(_THERE, _BACK),
+        leader=DEPENDENT,
+    ),
 )
 
 

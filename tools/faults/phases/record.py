@@ -34,10 +34,16 @@ class Cell:
         answers = [[one.node, one.status, one.took_sec] for one in self.outcome.answers]
         injected_at, steps = self.outcome.injected_at, sorted(self.outcome.steps)
         told = [[round(step.when - injected_at, 3), step.role, step.state] for step in steps]
-        return json.dumps({
-            "fault": self.fault.name, "phase": self.phase.name, "answers": answers,
-            "meanwhile": self.outcome.meanwhile, "steps": told, "wrong": self.wrong,
-        })  # fmt: skip
+        return json.dumps(
+            {
+                "fault": self.fault.name,
+                "phase": self.phase.name,
+                "answers": answers,
+                "meanwhile": self.outcome.meanwhile,
+                "steps": told,
+                "wrong": self.wrong,
+            }
+        )
 
 
 def cells_of(fault: Fault, outcomes: Mapping[Phase, Outcome]) -> list[Cell]:
@@ -62,6 +68,9 @@ def _word(cell: Cell) -> str:
 def result(cells: Sequence[Cell]) -> str:
     """Return the last line."""
     times = [cell.slowest_sec for cell in cells if cell.slowest_sec is not None]
-    figures = {"cells": len(cells), "wrong": sum(bool(cell.wrong) for cell in cells),
-               "slowest_answer_s": round(max(times, default=0.0), 1)}  # fmt: skip
+    figures = {
+        "cells": len(cells),
+        "wrong": sum(bool(cell.wrong) for cell in cells),
+        "slowest_answer_s": round(max(times, default=0.0), 1),
+    }
     return results.last_line("faults-phases", figures)

@@ -25,10 +25,14 @@ Typed = dict[cells.Phase, list[Future[Answer]]]
 
 UNITS: Final = {phase.unit(role): (phase, role) for phase in PHASES for role in ALL}
 _STATES: Final = {
-    unit_messages.STARTING: STARTING, unit_messages.STARTED: UP, unit_messages.STOPPING: STOPPING_NOW,
-    unit_messages.STOPPED: DOWN, unit_messages.INACTIVE: DOWN, unit_messages.ENDED: DOWN,
+    unit_messages.STARTING: STARTING,
+    unit_messages.STARTED: UP,
+    unit_messages.STOPPING: STOPPING_NOW,
+    unit_messages.STOPPED: DOWN,
+    unit_messages.INACTIVE: DOWN,
+    unit_messages.ENDED: DOWN,
     unit_messages.FAILED: DOWN,
-}  # fmt: skip
+}
 _TEMPLATES: Final = tuple(f"synod-{name}@*" for name in ("gate", "await", "hold", "mirror", "bound"))
 _ANSWER_SEC: Final = 60.0
 """When a command is given up: longer than any answer may take."""
@@ -127,8 +131,12 @@ class Runner:
         self._cluster.settle()
         for unit in (phase.unit(role) for phase in PHASES if not phase.is_up for role in ALL):
             self._cluster.request(OTHER, "stop", unit=unit)
-        self._cluster.ok(OTHER, "systemctl", "start", *(phase.unit(role) for phase in PHASES if phase.is_up
-                                                 for role in (cells.WEB, cells.BOUND)))  # fmt: skip
+        self._cluster.ok(
+            OTHER,
+            "systemctl",
+            "start",
+            *(phase.unit(role) for phase in PHASES if phase.is_up for role in (cells.WEB, cells.BOUND)),
+        )
         self._cluster.elect(*([leader] if leader else NODES))
         wanted = {phase: ALL if phase.is_up else () for phase in PHASES}
         if self._running(wanted) != wanted:
@@ -141,8 +149,9 @@ class Runner:
         others = [phase for phase in PHASES if phase not in (RETURNING, LATE)]
         typed |= {phase: self._type(phase) for phase in others}
         timed = [phase for phase in (*others, RETURNING) if phase.moment[0]]
-        if not process.wait_until(lambda: all(map(self._is_at_its_moment, timed)), timeout=cells.START_SEC,
-                                  poll=_POLL_SEC):  # fmt: skip
+        if not process.wait_until(
+            lambda: all(map(self._is_at_its_moment, timed)), timeout=cells.START_SEC, poll=_POLL_SEC
+        ):
             raise _MissedError("not all phases came to their moments at once")
         return typed
 
@@ -151,9 +160,13 @@ class Runner:
         return self._show(HOMES[role], [phase.unit(role)])[phase.unit(role)][0] == state
 
     def _type(self, phase: cells.Phase, *, off: str = "") -> list[Future[Answer]]:
-        return [self._pool.submit(self._answer, command.node, command.verb,
-                                  [phase.unit(role) for role in command.roles])
-                for command in phase.commands if command.node != off]  # fmt: skip
+        return [
+            self._pool.submit(
+                self._answer, command.node, command.verb, [phase.unit(role) for role in command.roles]
+            )
+            for command in phase.commands
+            if command.node != off
+        ]
 
     def _answer(self, node: str, verb: str, units: Iterable[str]) -> Answer:
         begun, status = time.time(), None
@@ -177,8 +190,11 @@ class Runner:
         if fault.powers_off:
             self._cluster.lab.kill(fault.powers_off)
             now = time.time()
-            self._losses += [(phase, Step(when=now, role=role, state=DOWN)) for phase, role in UNITS.values()
-                             if HOMES[role] == fault.powers_off]  # fmt: skip
+            self._losses += [
+                (phase, Step(when=now, role=role, state=DOWN))
+                for phase, role in UNITS.values()
+                if HOMES[role] == fault.powers_off
+            ]
         for source, target in fault.cuts:
             self._cluster.lab.cut(source, target, one_way=True)
 
@@ -194,8 +210,10 @@ class Runner:
         deadline, since = time.monotonic() + _CHANGE_SEC, None
         while True:
             states = {unit: state for unit, (state, _) in self._invocations().items()}
-            found = {phase: tuple(role for role in ALL if states.get(phase.unit(role)) == "active")
-                     for phase in PHASES}  # fmt: skip
+            found = {
+                phase: tuple(role for role in ALL if states.get(phase.unit(role)) == "active")
+                for phase in PHASES
+            }
             now, is_good = time.monotonic(), all(set(found[phase]) == set(wanted[phase]) for phase in PHASES)
             since = (since or now) if is_good else None
             if (since is not None and now - since > _REST_SEC) or now > deadline:

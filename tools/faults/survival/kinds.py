@@ -230,8 +230,13 @@ def _run_on_all(script: str) -> Callable[[Testbed], None]:
 
 def _outages(seconds: Sequence[float], setup: Setup = Setup.DEFAULT) -> Iterator[Kind]:
     for length in seconds:
-        yield Kind(name=f"outage-{length:g}", text=f"total outage of {length:g} s", setup=setup,
-                   inject=partial(outage, seconds=length), may_stop=setup is Setup.DEFAULT and length > 3)
+        yield Kind(
+            name=f"outage-{length:g}",
+            text=f"total outage of {length:g} s",
+            setup=setup,
+            inject=partial(outage, seconds=length),
+            may_stop=setup is Setup.DEFAULT and length > 3,
+        )
 
 
 def _named(kind: Kind) -> Kind:

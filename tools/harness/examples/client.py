@@ -26,9 +26,13 @@ class Postgresql:
     def __init__(self, url: str) -> None:
         # There is no statement timeout, because PostgreSQL reports a cancelled commit as successful.
         connection = psycopg2.connect(
-            url, sslmode="disable", connect_timeout=5, tcp_user_timeout=SILENCE_SEC * 1000,
-            keepalives_idle=SILENCE_SEC, keepalives_interval=SILENCE_SEC,
-        )  # fmt: skip
+            url,
+            sslmode="disable",
+            connect_timeout=5,
+            tcp_user_timeout=SILENCE_SEC * 1000,
+            keepalives_idle=SILENCE_SEC,
+            keepalives_interval=SILENCE_SEC,
+        )
         connection.autocommit = True
         self._cursor = connection.cursor()
         self.close = connection.close

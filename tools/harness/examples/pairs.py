@@ -80,15 +80,28 @@ class Pair:
 
 
 PLAIN: Final = Pair(
-    "postgresql-pair", "postgresql@17-main.service", "pg-primary.service", "10.77.0.103", 5432,
+    "postgresql-pair",
+    "postgresql@17-main.service",
+    "pg-primary.service",
+    "10.77.0.103",
+    5432,
     ("pg-data", "current"),
-)  # fmt: skip
+)
 PGSQL: Final = Pair(
-    "postgresql-ocf", "synod-ocf@pg.service", "synod-ocf-promoted@pg.service", "10.77.0.104", 5433,
+    "postgresql-ocf",
+    "synod-ocf@pg.service",
+    "synod-ocf-promoted@pg.service",
+    "10.77.0.104",
+    5433,
     ("master-pg", "100"),
-)  # fmt: skip
+)
 REDIS: Final = Pair(
-    "redis-ocf", "synod-ocf@redis.service", "synod-ocf-promoted@redis.service", "10.77.0.105", 6379,
-    ("master-redis", r"\d+"), is_postgresql=False,
-)  # fmt: skip
+    "redis-ocf",
+    "synod-ocf@redis.service",
+    "synod-ocf-promoted@redis.service",
+    "10.77.0.105",
+    6379,
+    ("master-redis", r"\d+"),
+    is_postgresql=False,
+)
 PAIRS: Final = {pair.name: pair for pair in (PLAIN, PGSQL, REDIS)}

@@ -35,7 +35,9 @@ class Ours(Testbed):
 
     name: ClassVar[str] = OURS
     nodes: ClassVar[Mapping[str, tuple[str, ...]]] = {
-        NORTH: ("node1", "node2", "node3"), SOUTH: ("node4", "node5", "node6"), THIRD: ("node7",),
+        NORTH: ("node1", "node2", "node3"),
+        SOUTH: ("node4", "node5", "node6"),
+        THIRD: ("node7",),
     }
     daemon: ClassVar[str] = "synod.service"
 
@@ -56,8 +58,10 @@ class Ours(Testbed):
         self.synodctl(site, f"init --name {site}")
         for node in others:
             self.cluster.ok(node, "synodctl", "join", first, "--token", self.synodctl(site, "token"))
-        self.cluster.wait(lambda: len(self.cluster.status(first).get("voters", ())) == len(nodes),
-                          f"all nodes of {site} vote")
+        self.cluster.wait(
+            lambda: len(self.cluster.status(first).get("voters", ())) == len(nodes),
+            f"all nodes of {site} vote",
+        )
 
     def install(self) -> None:
         """Install the units at north, and at each site a site.env with two values of its own."""

@@ -165,8 +165,11 @@ class Testbed(ABC):
         holder = NORTH if self.is_granted(NORTH) else SOUTH
         self.wait_running(holder)
         other = self.site(OTHER[holder])
-        other.wait(lambda: not any(map(other.active, UNITS)), f"{self.name}: only {holder} runs units",
-                   poll=POLL_SEC)
+        other.wait(
+            lambda: not any(map(other.active, UNITS)),
+            f"{self.name}: only {holder} runs units",
+            poll=POLL_SEC,
+        )
         return holder
 
     def copies(self, since: float = 0.0) -> list[stamps.Copy]:

@@ -72,8 +72,10 @@ def intervals(events: Iterable[Event], losses: Sequence[Loss], until: int) -> li
     found = []
     for (unit, node), group in groupby(sorted(events, key=lambda event: (*place(event), event.usec)), place):
         ends = sorted(loss.usec for loss in losses if loss.node == node)
-        found += [Interval(unit=unit, node=node, begin=begin, end=end)
-                  for begin, end in _lives(list(group), ends, until)]
+        found += [
+            Interval(unit=unit, node=node, begin=begin, end=end)
+            for begin, end in _lives(list(group), ends, until)
+        ]
     return found
 
 
@@ -102,8 +104,15 @@ def _end(first: Event, event: Event, losses: Sequence[int]) -> int | None:
 
 def overlaps(found: Iterable[Interval]) -> list[Overlap]:
     """Return where copies of the same unit on different nodes existed at once."""
-    return [Overlap(unit=one.unit, nodes=(one.node, other.node), begin=max(one.begin, other.begin),
-                    end=min(one.end, other.end))
-            for one, other in combinations(sorted(found, key=lambda copy: (copy.begin, copy.node)), 2)
-            if one.unit == other.unit and one.node != other.node
-            and max(one.begin, other.begin) < min(one.end, other.end)]
+    return [
+        Overlap(
+            unit=one.unit,
+            nodes=(one.node, other.node),
+            begin=max(one.begin, other.begin),
+            end=min(one.end, other.end),
+        )
+        for one, other in combinations(sorted(found, key=lambda copy: (copy.begin, copy.node)), 2)
+        if one.unit == other.unit
+        and one.node != other.node
+        and max(one.begin, other.begin) < min(one.end, other.end)
+    ]

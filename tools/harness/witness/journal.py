@@ -15,8 +15,13 @@ from synod.host.unit_messages import ENDED, INACTIVE, STARTED, STARTING, STOPPED
 from synod.lab import machine
 from synod.lab.state import LabState
 
-_STEPS: Final = {STARTING: Step.STARTING, STARTED: Step.ACTIVE, STOPPED: Step.GONE, INACTIVE: Step.GONE,
-                 ENDED: Step.GONE}
+_STEPS: Final = {
+    STARTING: Step.STARTING,
+    STARTED: Step.ACTIVE,
+    STOPPED: Step.GONE,
+    INACTIVE: Step.GONE,
+    ENDED: Step.GONE,
+}
 _LAST_LINES: Final = 20
 
 
@@ -27,8 +32,15 @@ def directory(lab: LabState, node: str) -> Path:
 
 def reader(place: Path, since: int, *matches: str) -> tuple[str, ...]:
     """Return the program that prints, for programs, what was written from ``since`` (microseconds) on."""
-    return ("journalctl", f"--directory={place}", "--output=json", "--no-pager", "--quiet",
-            f"--since=@{since // 1_000_000}", *matches)
+    return (
+        "journalctl",
+        f"--directory={place}",
+        "--output=json",
+        "--no-pager",
+        "--quiet",
+        f"--since=@{since // 1_000_000}",
+        *matches,
+    )
 
 
 def command(place: Path, units: Sequence[str], since: int) -> tuple[str, ...]:
@@ -40,21 +52,43 @@ def command(place: Path, units: Sequence[str], since: int) -> tuple[str, ...]:
 
 def last_command(place: Path, units: Sequence[str]) -> tuple[str, ...]:
     """Return the program that prints, for people, the last lines of and on the units."""
-    return ("journalctl", f"--directory={place}", f"--lines={_LAST_LINES}", "--output=short-precise",
-            "--no-hostname", "--no-pager", "--quiet", *(f"--unit={unit}" for unit in units))
+    return (
+        "journalctl",
+        f"--directory={place}",
+        f"--lines={_LAST_LINES}",
+        "--output=short-precise",
+        "--no-hostname",
+        "--no-pager",
+        "--quiet",
+        *(f"--unit={unit}" for unit in units),
+    )
 
 
 def text_command(place: Path, since: int = 0) -> tuple[str, ...]:
     """Return the program that prints the whole journal as text, from ``since`` (microseconds) on."""
-    return ("journalctl", f"--directory={place}", "--output=short-precise", "--no-pager", "--quiet",
-            f"--since=@{since // 1_000_000}")
+    return (
+        "journalctl",
+        f"--directory={place}",
+        "--output=short-precise",
+        "--no-pager",
+        "--quiet",
+        f"--since=@{since // 1_000_000}",
+    )
 
 
 def events(node: str, text: str) -> list[Event]:
     """Read what ``command`` printed on behalf of a node."""
-    return [Event(usec=stamp(entry), node=node, boot=entry["_BOOT_ID"], unit=entry["UNIT"],
-                  step=_STEPS[entry["MESSAGE_ID"]])
-            for entry in entries(text) if not is_skipped(entry)]
+    return [
+        Event(
+            usec=stamp(entry),
+            node=node,
+            boot=entry["_BOOT_ID"],
+            unit=entry["UNIT"],
+            step=_STEPS[entry["MESSAGE_ID"]],
+        )
+        for entry in entries(text)
+        if not is_skipped(entry)
+    ]
 
 
 def entries(text: str) -> list[dict[str, str]]:

@@ -50,9 +50,11 @@ from synod.net.tokens import LIFETIME_USEC, LIFETIME_USEC_MAX, is_token_id
 Params = Mapping[str, Json]
 WAITER_VERBS: Final = ("place", "want", "release", "reload", "drain", "unmanaged")
 _LISTS: Final = {
-    "list-nodes": views.list_nodes, "list-tickets": views.list_tickets, "list-sites": views.list_sites,
+    "list-nodes": views.list_nodes,
+    "list-tickets": views.list_tickets,
+    "list-sites": views.list_sites,
     "list-dependencies": views.list_dependencies,
-}  # fmt: skip
+}
 
 
 class Agent(Protocol):
@@ -212,9 +214,13 @@ class Handlers:
                 # Refresh the hold too: an outdated update would show it as up, as if it had started again.
                 await self._agent.jobs.read_retrying(hold_of(unit))
                 return requests.HoldRequest(
-                    unit=unit, job=seen.job, is_masked=seen.load == "masked", has_failed=seen.has_failed,
-                    since=since, ended_binding=ended,
-                )  # fmt: skip
+                    unit=unit,
+                    job=seen.job,
+                    is_masked=seen.load == "masked",
+                    has_failed=seen.has_failed,
+                    since=since,
+                    ended_binding=ended,
+                )
             case "reload":
                 return requests.PassReload(unit=unit)
             case "drain":
@@ -306,9 +312,19 @@ class Handlers:
                     {"member": False, "version": __version__},
                 )
             case (
-                "status" | "list-nodes" | "list-units" | "list-tickets" | "list-tokens" | "show" | "why"
-                | "bounds" | "quorum" | "list-sites" | "list-dependencies" | "metrics"
-            ):  # fmt: skip
+                "status"
+                | "list-nodes"
+                | "list-units"
+                | "list-tickets"
+                | "list-tokens"
+                | "show"
+                | "why"
+                | "bounds"
+                | "quorum"
+                | "list-sites"
+                | "list-dependencies"
+                | "metrics"
+            ):
                 await self._view(client, self._agent.require_member(), method, params)
             case "state" | "daemon-reload" | "times":
                 client.answer(0, data=await self._serve_plan(self._agent.require_member(), method, params))
@@ -472,9 +488,11 @@ def _request(method: str, params: Params) -> requests.Request:  # noqa: C901 (a 
             return requests.FenceNode(node=_node(params), action=f"{action:.80}", is_forced=is_forced)
         case "set-attribute":
             return requests.AttributeRequest(
-                node=_node(params), name=_text(params, "name", "the attribute's key"),
-                value=_optional(params, "value") or "", is_runtime=params.get("runtime") is True,
-            )  # fmt: skip
+                node=_node(params),
+                name=_text(params, "name", "the attribute's key"),
+                value=_optional(params, "value") or "",
+                is_runtime=params.get("runtime") is True,
+            )
         case "set-role":
             return requests.RoleRequest(node=_node(params), role=_role(_text(params, "role")))
         case "pause" | "resume":

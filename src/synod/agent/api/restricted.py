@@ -19,12 +19,21 @@ from synod.agent.local.control_socket import AskMethod, Client, Json
 from synod.base.exits import ExitStatus
 from synod.host.public_methods import CHANGES, QUERIES
 
-API_METHODS: Final = frozenset({
-    *QUERIES, *CHANGES, "snapshot", "wait-change", "public-state",
-    *GROUP_METHODS,
-    "lock", "lock-holder",
-    "events", "inhibit", "acknowledge-fencing",
-})  # fmt: skip
+API_METHODS: Final = frozenset(
+    {
+        *QUERIES,
+        *CHANGES,
+        "snapshot",
+        "wait-change",
+        "public-state",
+        *GROUP_METHODS,
+        "lock",
+        "lock-holder",
+        "events",
+        "inhibit",
+        "acknowledge-fencing",
+    }
+)
 """No method here may return a secret, run code of the caller's choice, or declare a node to be off."""
 API_USER: Final = "synod-api"
 """The user of synod-bus.service. Others, such as the network-facing synod-groups, get only GROUP_METHODS."""

@@ -22,9 +22,18 @@ from synod.model.sites.registry import Settings
 Params = Mapping[str, Json]
 
 SITE_METHODS: Final = (
-    "site-init", "site-join", "site-leave", "site-remove", "push-send", "push-commit",
-    "ticket", "force-ticket", "create-ticket", "set-ticket", "delete-ticket",
-)  # fmt: skip
+    "site-init",
+    "site-join",
+    "site-leave",
+    "site-remove",
+    "push-send",
+    "push-commit",
+    "ticket",
+    "force-ticket",
+    "create-ticket",
+    "set-ticket",
+    "delete-ticket",
+)
 """``force-ticket`` is a method of its own, because only root may claim that another site runs nothing."""
 
 
@@ -89,20 +98,23 @@ def _settings(name: str, params: Params) -> Settings:
     if is_manual and (given.expiry_usec or given.acquire_after_usec):
         raise UsageError("a manual ticket never expires; omit --expiry and --acquire-after")
     settings = Settings(
-        acquire_after_usec=given.acquire_after_usec or 0, preferred=given.preferred or (),
-        is_manual=is_manual, conditions=given.conditions or (),
-    )  # fmt: skip
+        acquire_after_usec=given.acquire_after_usec or 0,
+        preferred=given.preferred or (),
+        is_manual=is_manual,
+        conditions=given.conditions or (),
+    )
     return settings if given.expiry_usec is None else replace(settings, expiry_usec=given.expiry_usec)
 
 
 def _change(name: str, params: Params) -> operations.ChangeTicket:
     conditions = _words(params, "conditions")
     return operations.ChangeTicket(
-        ticket=name, expiry_usec=_number(params, "expiry_usec"),
+        ticket=name,
+        expiry_usec=_number(params, "expiry_usec"),
         acquire_after_usec=_number(params, "acquire_after_usec"),
         preferred=_words(params, "preferred"),
         conditions=None if conditions is None else tuple(map(_condition, conditions)),
-    )  # fmt: skip
+    )
 
 
 def _condition(text: str) -> Condition:

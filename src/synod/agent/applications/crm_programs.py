@@ -131,10 +131,14 @@ def _assignment(program: str, options: dict[str, str], caller: Caller) -> SetRes
     if name.startswith(score_attribute("")) and value in ("INFINITY", "+INFINITY"):
         value = str(INFINITY)  # Where= compares only numbers
     return SetResourceAttribute(
-        node=caller.node, boot="", resource=caller.resource, name=name.removeprefix("#"), value=value,
+        node=caller.node,
+        boot="",
+        resource=caller.resource,
+        name=name.removeprefix("#"),
+        value=value,
         target="" if store == "crm_config" else options.get("node") or caller.node,
         is_runtime=store in _RUNTIME,
-    )  # fmt: skip
+    )
 
 
 def _read(command: SetResourceAttribute, state: ClusterState) -> str:

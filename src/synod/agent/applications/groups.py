@@ -117,7 +117,10 @@ def _current_view(node: Node) -> GroupView | None:
 def _encode(member: RunningMember, view: GroupView) -> str:
     rows = [member.node.state.nodes[daemon.node] for daemon in view.daemons]
     update = ViewUpdate(
-        node=member.membership.node, port=member.membership.port, view=view,
-        addresses=tuple(row.address for row in rows), ports=tuple(row.port for row in rows),
-    )  # fmt: skip
+        node=member.membership.node,
+        port=member.membership.port,
+        view=view,
+        addresses=tuple(row.address for row in rows),
+        ports=tuple(row.port for row in rows),
+    )
     return b64encode(UPDATES.encode(update)).decode()

@@ -115,7 +115,13 @@ def _request(values: dict[str, Any]) -> LockRequest:
 def _as_data(member: RunningMember, claim: Claim) -> Json:
     request = claim.request
     return {
-        "name": request.name, "node": claim.node, "shared": request.is_shared,
-        "advisory": request.is_advisory, "token": claim.token, "uid": request.uid, "pid": request.pid,
-        "value": request.value, "node_state": member.node.state.nodes[claim.node].state.value,
-    }  # fmt: skip
+        "name": request.name,
+        "node": claim.node,
+        "shared": request.is_shared,
+        "advisory": request.is_advisory,
+        "token": claim.token,
+        "uid": request.uid,
+        "pid": request.pid,
+        "value": request.value,
+        "node_state": member.node.state.nodes[claim.node].state.value,
+    }

@@ -81,10 +81,14 @@ class RecoveryService:
     def _addition(self, params: Mapping[str, Json]) -> AddInhibitor:
         view = self._member.node.view
         command = AddInhibitor(
-            node=view.me, boot=view.boot, id=_value(params, "id", str), uid=_value(params, "uid", int),
-            who=_value(params, "who", str), why=_value(params, "why", str),
+            node=view.me,
+            boot=view.boot,
+            id=_value(params, "id", str),
+            uid=_value(params, "uid", int),
+            who=_value(params, "who", str),
+            why=_value(params, "why", str),
             delay_usec=_value(params, "delay_usec", int),
-        )  # fmt: skip
+        )
         if refusal := view.state.applications.inhibitors.refusal(command, view.state.nodes):
             raise UsageError(refusal) if command.problem else RefusedError(refusal)
         return command

@@ -57,10 +57,19 @@ class Recorder:
 
     def _record_own(self, kind: EventKind, text: str) -> None:
         me, time = self._events.name, self._time_of_day()
-        self._records.append(Record(
-            time=time, entry=self._applied, place=time + len(self._records), observer=me,
-            precision=Precision.EXACT, clock=me, kind=kind.value, text=text, node=me,
-        ))  # fmt: skip
+        self._records.append(
+            Record(
+                time=time,
+                entry=self._applied,
+                place=time + len(self._records),
+                observer=me,
+                precision=Precision.EXACT,
+                clock=me,
+                kind=kind.value,
+                text=text,
+                node=me,
+            )
+        )
 
     def _record_entry(
         self, previous: int, state: ClusterState, command: Command, change: Change, events: Sequence[Event]
@@ -81,12 +90,21 @@ class Recorder:
         view = self._node.view
         precision = Precision.EXACT if view.is_leading else Precision.FOLLOWER
         return Record(
-            time=time, entry=self._applied, place=place, clock=view.me,
-            precision=precision if view.is_registered else Precision.REPLAY, kind=str(event.kind),
-            text=_cut(event.text), node=_cut(event.node), unit=_cut(event.unit), ticket=event.ticket,
-            source=event.source, reason=_cut(event.reason), cause=_cut(cause.text),
+            time=time,
+            entry=self._applied,
+            place=place,
+            clock=view.me,
+            precision=precision if view.is_registered else Precision.REPLAY,
+            kind=str(event.kind),
+            text=_cut(event.text),
+            node=_cut(event.node),
+            unit=_cut(event.unit),
+            ticket=event.ticket,
+            source=event.source,
+            reason=_cut(event.reason),
+            cause=_cut(cause.text),
             requester=cause.requester,
-        )  # fmt: skip
+        )
 
 
 def _cut(text: str) -> str:

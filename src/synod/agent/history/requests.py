@@ -69,9 +69,12 @@ def record(member: RunningMember, client: Client, method: str, params: Mapping[s
         words += map(str, value if isinstance(value, list | dict) else [value])
     subject = next((str(params[key]) for key in ("unit", "ticket", "node") if key in names), "")
     command = RecordRequest(
-        node=member.membership.node, user=str(params["user"]), verb=method, subject=subject,
+        node=member.membership.node,
+        user=str(params["user"]),
+        verb=method,
+        subject=subject,
         text=_short(" ".join(words)),
-    )  # fmt: skip
+    )
     member.run_until_stopped(_commit(member, client, command))
 
 

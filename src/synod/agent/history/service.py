@@ -115,10 +115,12 @@ class HistoryService:
         first = found.records[0] if len(found.records) == query.lines else None
         before: Json = [first.time, first.entry, first.place] if first else None
         return {
-            "events": list(map(_event, found.records)), "kept_since": found.kept_since, "warnings": warnings,
+            "events": list(map(_event, found.records)),
+            "kept_since": found.kept_since,
+            "warnings": warnings,
             "is_current": self._is_following() and not self._trouble,
             "before": before,
-        }  # fmt: skip
+        }
 
     def _is_following(self) -> bool:
         return self._node.log_core.quorate and self._node.view.is_registered

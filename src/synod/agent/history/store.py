@@ -155,11 +155,15 @@ class Store:
         with self._transaction(needs_space=True) as database:
             known = _spans(database)
             # A replayed entry may be so old that its records were deleted.
-            _merge(database, (
-                one for one in records
-                if one.precision != Precision.REPLAY
-                or not any(span.after < one.entry <= span.last for span in known)
-            ))  # fmt: skip
+            _merge(
+                database,
+                (
+                    one
+                    for one in records
+                    if one.precision != Precision.REPLAY
+                    or not any(span.after < one.entry <= span.last for span in known)
+                ),
+            )
             _add_spans(database, spans)
             self._prune(database, oldest)
 
@@ -214,9 +218,12 @@ class Store:
                 query = replace(query, since=records[0].time)
                 gaps = [gap for gap in gaps if query.since < gap[1]]
             return Found(
-                records=records, is_name_known=is_known, outages=_outages(database, query),
-                kept_since=kept_since, gaps=[gap for gap in gaps if gap[0] or not kept_since],
-            )  # fmt: skip
+                records=records,
+                is_name_known=is_known,
+                outages=_outages(database, query),
+                kept_since=kept_since,
+                gaps=[gap for gap in gaps if gap[0] or not kept_since],
+            )
 
     def _prune(self, database: sqlite3.Connection, oldest: int) -> None:
         if database.execute("SELECT oldest > ? FROM facts", (oldest,)).fetchone()[0]:

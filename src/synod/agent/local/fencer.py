@@ -50,10 +50,16 @@ class Fencer:
     """The agent's client of the fence daemon. It does not start the daemon on a node without devices."""
 
     def __init__(
-        self, me: NodeName, others: Callable[[], Mapping[NodeName, bool]], feed: Callable[[Event], None],
-        journal: Journal, root: Path = Path("/"), *,
-        recheck_sec: float = RECHECK_SEC, absence_sec: float = ABSENCE_SEC,
-    ) -> None:  # fmt: skip
+        self,
+        me: NodeName,
+        others: Callable[[], Mapping[NodeName, bool]],
+        feed: Callable[[Event], None],
+        journal: Journal,
+        root: Path = Path("/"),
+        *,
+        recheck_sec: float = RECHECK_SEC,
+        absence_sec: float = ABSENCE_SEC,
+    ) -> None:
         """Load the saved checks. ``others`` maps each other member to whether it is online and connected."""
         self._me = me
         self._others = others
@@ -268,15 +274,21 @@ class Fencer:
         # An order may come before the first poll, because the log has the report of the previous agent.
         seconds = _timeout(self._usable(target)) / USEC_PER_SEC or UNKNOWN_DEVICE_SEC
         params = {
-            "node": target, "action": action, "expires_at": expires_at,
+            "node": target,
+            "action": action,
+            "expires_at": expires_at,
             "passed": self._passed.get(target, []),
             "members": [self._me, *sorted({target, *self._members, *self._passed})],
-        }  # fmt: skip
+        }
         try:
             record = await ask(
-                self._socket, "Fence", params, timeout_sec=seconds + BEGIN_SEC, greeting_sec=BEGIN_SEC,
+                self._socket,
+                "Fence",
+                params,
+                timeout_sec=seconds + BEGIN_SEC,
+                greeting_sec=BEGIN_SEC,
                 withdrawn=withdrawn,
-            )  # fmt: skip
+            )
             outcome, text = record["outcome"], record["text"]
         except SynodError as error:
             outcome, text = Outcome.FAILED if error.is_definite else Outcome.UNKNOWN, str(error)

@@ -110,9 +110,12 @@ class Installer:
                     _logger.error("Cannot install the cluster's unit files, retrying: %s", error)
         differing = await asyncio.to_thread(unit_files.differing, self._paths, wanted)
         return ReportFiles(
-            node=view.me, revision=revision, differing=tuple(sorted(differing)[:FILES_MAX]), error=error,
+            node=view.me,
+            revision=revision,
+            differing=tuple(sorted(differing)[:FILES_MAX]),
+            error=error,
             is_refusing=self._is_refusing,
-        )  # fmt: skip
+        )
 
     def _install(self, files: Files) -> None:
         containers, names = self._paths.quadlets.parent, unit_files.differing(self._paths, files)

@@ -92,9 +92,14 @@ class Discovery:
     """Sends and answers this node's inquiries, and acts on the reports."""
 
     def __init__(
-        self, owner: Owner, identity: TlsIdentity, streams: Streams, link: LinkMonitor, address: str,
+        self,
+        owner: Owner,
+        identity: TlsIdentity,
+        streams: Streams,
+        link: LinkMonitor,
+        address: str,
         excluded: Callable[[LostError], None],
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``address`` is Address=, or "". ``excluded`` is called if the agent must enter degraded mode."""
         self._owner = owner
         self._streams = streams
@@ -127,10 +132,12 @@ class Discovery:
         self._streams.check_own_address(own.address, own.port, lambda: self._displaced(own.address))
 
     def _displaced(self, address: str) -> None:
-        self._excluded(CopyError(
-            f"this machine is a copy of '{self._owner.membership.node}', which runs at {address}; "
-            "delete the copied membership with: synodctl leave --force"
-        ))  # fmt: skip
+        self._excluded(
+            CopyError(
+                f"this machine is a copy of '{self._owner.membership.node}', which runs at {address}; "
+                "delete the copied membership with: synodctl leave --force"
+            )
+        )
 
     async def run(self) -> None:
         """Work until cancelled. A healthy cluster sends no inquiries."""
@@ -300,10 +307,13 @@ class Discovery:
         is_recorded = address in split_addresses(member.address)
         is_believed = is_recorded and member.role is not RequestedRole.SATELLITE
         if is_believed and report.generation > self._owner.membership.generation:
-            self._excluded(SupersededError(
-                f"the cluster was recovered without this node at {format_time(report.generation)}, and "
-                f"continues on '{party.node}'; run 'synodctl leave --force' here, then join with a new token"
-            ))  # fmt: skip
+            self._excluded(
+                SupersededError(
+                    f"the cluster was recovered without this node at {format_time(report.generation)}, and "
+                    f"continues on '{party.node}'; run 'synodctl leave --force' here, "
+                    "then join with a new token"
+                )
+            )
         return report if (party.node, party.fingerprint) == (member.name, member.fingerprint) else None
 
     def _heard(self, party: Party, report: Report) -> None:
@@ -328,11 +338,17 @@ class Discovery:
         node, own = self._owner.node, self._owner.membership
         log, backend = node.log_core, node.log_core.backend
         return Report(
-            generation=own.generation, is_quorate=log.quorate, process=self._streams.process,
-            address=own.address, address_serial=own.address_serial, new_address=self._new_address,
-            last_term=backend.last_term if isinstance(backend, Raft) else 0, last_index=log.last_index,
-            may_run_exclusive=node.may_run_exclusive, hints=tuple(self._first_hand.values()),
-        )  # fmt: skip
+            generation=own.generation,
+            is_quorate=log.quorate,
+            process=self._streams.process,
+            address=own.address,
+            address_serial=own.address_serial,
+            new_address=self._new_address,
+            last_term=backend.last_term if isinstance(backend, Raft) else 0,
+            last_index=log.last_index,
+            may_run_exclusive=node.may_run_exclusive,
+            hints=tuple(self._first_hand.values()),
+        )
 
     def _report_to(self, party: Party) -> Report:
         report, who = self.report, (party.node, party.fingerprint)

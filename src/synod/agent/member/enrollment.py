@@ -48,9 +48,13 @@ PENALTY_SEC: Final = 1.0
 The request keeps its place among the server's unauthenticated connections meanwhile, which limits the rate
 of requests without a valid token, and never locks out a valid token from the same address.
 """
-_ROLES: Final = {"": RequestedRole.AUTOMATIC, "automatic": RequestedRole.AUTOMATIC,
-                 "voter": RequestedRole.VOTER,
-                 "satellite": RequestedRole.SATELLITE, "witness": RequestedRole.WITNESS}  # fmt: skip
+_ROLES: Final = {
+    "": RequestedRole.AUTOMATIC,
+    "automatic": RequestedRole.AUTOMATIC,
+    "voter": RequestedRole.VOTER,
+    "satellite": RequestedRole.SATELLITE,
+    "witness": RequestedRole.WITNESS,
+}
 FOUNDER_NOTE: Final = (
     "Failover needs three nodes, of which one may be a witness (--role witness), or two nodes with fence "
     "devices for each other. Two nodes alone cannot distinguish a lost node from a broken link."
@@ -85,10 +89,15 @@ def found(
     key = create_keys(files, authority, node, address)
     who = cluster_of(authority.certificate_pem)
     return Membership(
-        cluster=cluster, cluster_id=who.id, node=node, address=address, port=port, is_founder=True,
+        cluster=cluster,
+        cluster_id=who.id,
+        node=node,
+        address=address,
+        port=port,
+        is_founder=True,
         members=(Member(name=node, address=address, port=port, fingerprint=key),),
         log=log,
-    )  # fmt: skip
+    )
 
 
 def create_keys(files: MembershipFiles, authority: Authority, node: NodeName, address: str) -> str:
@@ -116,9 +125,16 @@ class Joiner:
         """The key, the signing request and ``JoinParameters.unanswered``, by node name and token id."""
 
     async def join(
-        self, node: NodeName, host: str, port: int, token_text: str, role: str,
-        address: str, own_port: int, log: str,
-    ) -> Membership:  # fmt: skip
+        self,
+        node: NodeName,
+        host: str,
+        port: int,
+        token_text: str,
+        role: str,
+        address: str,
+        own_port: int,
+        log: str,
+    ) -> Membership:
         """Send a join request to a member, save the keys in its reply, and return the membership."""
         token, address = parse_token(token_text), _address_list(address)
         if (node, token.id) not in self._pending:
@@ -126,9 +142,16 @@ class Joiner:
             self._pending[node, token.id] = (key, create_request(node, key), [])
         key, request_pem, unanswered = self._pending[node, token.id]
         request = JoinRequest(
-            token_id=token.id, secret=token.secret, node=node, request_pem=request_pem, address=address,
-            port=own_port, role="" if role == "automatic" else role, log=log, level=SUPPORTED_LEVEL,
-        )  # fmt: skip
+            token_id=token.id,
+            secret=token.secret,
+            node=node,
+            request_pem=request_pem,
+            address=address,
+            port=own_port,
+            role="" if role == "automatic" else role,
+            log=log,
+            level=SUPPORTED_LEVEL,
+        )
         parameters = JoinParameters(token=token, request=request, key_pem=key, unanswered=unanswered)
         reply = await join(host, port, parameters)
         self._pending.clear()
@@ -158,7 +181,11 @@ def _keep(
     files.forget_log()
     remove_ring(files.keys)  # the ring of an earlier cluster could count as newer than this cluster's
     return Membership(
-        cluster=who.name, cluster_id=who.id, node=node, address=mine.address if mine else "", port=port,
+        cluster=who.name,
+        cluster_id=who.id,
+        node=node,
+        address=mine.address if mine else "",
+        port=port,
         is_founder=False,
         members=tuple(
             Member(
@@ -173,7 +200,7 @@ def _keep(
         log=log,
         moves=reply.log_moves,
         generation=reply.generation,
-    )  # fmt: skip
+    )
 
 
 class Admitter(Protocol):
@@ -266,11 +293,14 @@ class JoinAuthorizer:
             return None
         authority = self._authority()
         return JoinReply(
-            certificate_pem=certificate, authority_pem=authority.certificate_pem,
+            certificate_pem=certificate,
+            authority_pem=authority.certificate_pem,
             authority_key_pem=authority.key_pem if member.role.may_administer else None,
-            role=member.role.value, members=tuple(map(_wire, members)), log_moves=self._membership.moves,
+            role=member.role.value,
+            members=tuple(map(_wire, members)),
+            log_moves=self._membership.moves,
             generation=self._membership.generation,
-        )  # fmt: skip
+        )
 
 
 def _hashed(request: JoinRequest) -> JoinRequest:
@@ -291,10 +321,16 @@ def _checked(request: JoinRequest) -> Admit:
     if request.level < 1:
         raise UsageError(f"{request.level} is not a feature level")
     return Admit(
-        token=request.token_id, secret_hash=hash_secret(request.secret), node=request.node,
-        address=_address_list(request.address), port=request.port, fingerprint="",
-        role=_ROLES[request.role], level=request.level, at_usec=wall_clock_usec(),
-    )  # fmt: skip
+        token=request.token_id,
+        secret_hash=hash_secret(request.secret),
+        node=request.node,
+        address=_address_list(request.address),
+        port=request.port,
+        fingerprint="",
+        role=_ROLES[request.role],
+        level=request.level,
+        at_usec=wall_clock_usec(),
+    )
 
 
 def wall_clock_usec() -> int:
@@ -304,9 +340,12 @@ def wall_clock_usec() -> int:
 
 def _wire(member: Member) -> WireMember:
     return WireMember(
-        name=member.name, address=member.address, port=member.port, role=member.role.value,
+        name=member.name,
+        address=member.address,
+        port=member.port,
+        role=member.role.value,
         certificate_fingerprint=member.fingerprint,
-    )  # fmt: skip
+    )
 
 
 def note_of_join(membership: Membership) -> str:

@@ -147,9 +147,13 @@ class Executor:
         match effect:
             case effects.WriteGrant(unit=unit, instance=instance, epoch=epoch, source=source):
                 grant = Grant(
-                    unit=unit, instance=instance, epoch=epoch, incarnation=self._boot, source=source,
+                    unit=unit,
+                    instance=instance,
+                    epoch=epoch,
+                    incarnation=self._boot,
+                    source=source,
                     tenures=effect.tenures,
-                )  # fmt: skip
+                )
                 self._gate_files.write_grant(grant)
             case effects.RemoveGrant(unit=unit):
                 self._gate_files.remove_grant(unit)

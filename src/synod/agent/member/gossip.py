@@ -44,7 +44,6 @@ TICK_SEC_MIN: Final = 0.001
 """The shortest timer. An expired deadline is handled in a later iteration of the loop."""
 
 
-
 Heard = Callable[[NodeName], float | None]
 """Returns the loop time of the last activity on a peer's stream; None without a stream."""
 UNKNOWN: Final = "unknown"

@@ -76,9 +76,11 @@ class Inquiries:
     """The client and the server of the inquiry protocol."""
 
     def __init__(
-        self, identity: TlsIdentity, report: Callable[[Party], Report],
+        self,
+        identity: TlsIdentity,
+        report: Callable[[Party], Report],
         heard: Callable[[Party, Report], None],
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``report`` returns this node's report for a party. ``heard`` gets every report that arrives."""
         self._authority_pem = identity.authority_pem
         self._context = client_context(identity, ALPN_INQUIRY)

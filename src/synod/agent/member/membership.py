@@ -46,9 +46,13 @@ class Member:
     def of(cls, row: NodeRow) -> "Member":
         """Return the member that a row of the replicated state describes."""
         return cls(
-            name=row.name, address=row.address, port=row.port, fingerprint=row.fingerprint, role=row.role,
+            name=row.name,
+            address=row.address,
+            port=row.port,
+            fingerprint=row.fingerprint,
+            role=row.role,
             address_serial=row.address_serial,
-        )  # fmt: skip
+        )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -185,9 +185,12 @@ class RunningMember:
         return node
 
     def start(
-        self, streams: socket.socket, datagrams: socket.socket, address: str,
+        self,
+        streams: socket.socket,
+        datagrams: socket.socket,
+        address: str,
         excluded: Callable[[LostError], None],
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Serve the bound sockets, and start the background tasks.
 
         ``address`` and ``excluded`` are passed to Discovery.

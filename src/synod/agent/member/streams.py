@@ -71,9 +71,13 @@ class Streams:
     """Owns the stream pool, and translates between its frames and the engine's messages."""
 
     def __init__(
-        self, identity: TlsIdentity, members: tuple[Member, ...], join: JoinService | None,
-        feed: Callable[[Event], None], is_replaying: Callable[[], bool],
-    ) -> None:  # fmt: skip
+        self,
+        identity: TlsIdentity,
+        members: tuple[Member, ...],
+        join: JoinService | None,
+        feed: Callable[[Event], None],
+        is_replaying: Callable[[], bool],
+    ) -> None:
         self._feed = feed
         self._is_replaying = is_replaying
         self._members = {member.name: member for member in members}
@@ -162,9 +166,13 @@ class Streams:
             self.set_address(effect.peer, effect.address, effect.address_serial)
             return
         self._members[effect.peer] = Member(
-            name=effect.peer, address=effect.address, port=effect.port, fingerprint=effect.fingerprint,
-            role=effect.role, address_serial=effect.address_serial,
-        )  # fmt: skip
+            name=effect.peer,
+            address=effect.address,
+            port=effect.port,
+            fingerprint=effect.fingerprint,
+            role=effect.role,
+            address_serial=effect.address_serial,
+        )
         self._update(effect.peer)
 
     def set_address(self, peer: NodeName, address: str, serial: int) -> None:

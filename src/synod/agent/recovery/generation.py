@@ -39,14 +39,23 @@ async def complete_generation(files: MembershipFiles, reload: Callable[[], Await
         raise LostError(f"'{files.recovery}' is damaged ({error}); {advice}") from None
     (row,) = (row for row in state.nodes.values() if not row.is_former)
     membership = Membership(
-        cluster=state.cluster, cluster_id=state.cluster_id, node=row.name, address=row.address,
-        port=row.port, is_founder=False, members=(Member.of(row),), address_serial=row.address_serial,
+        cluster=state.cluster,
+        cluster_id=state.cluster_id,
+        node=row.name,
+        address=row.address,
+        port=row.port,
+        is_founder=False,
+        members=(Member.of(row),),
+        address_serial=row.address_serial,
         generation=state.applied,
-    )  # fmt: skip
+    )
     snapshot = Snapshot(
-        index=Index(state.applied), term=Term(1), configuration=Configuration.of(voters=(row.name,)),
-        requests=(), state=data,
-    )  # fmt: skip
+        index=Index(state.applied),
+        term=Term(1),
+        configuration=Configuration.of(voters=(row.name,)),
+        requests=(),
+        state=data,
+    )
     replace_log(files.log, membership.log_identity, snapshot)
     files.save(membership)
     await reload()

@@ -125,10 +125,11 @@ class Recovery:
         state = member.node.state if is_current else await self._saved_state(member)
         authority = load_authority(self._files.keys)
         backup = Backup(
-            created_usec=wall_clock_usec(), state=encode_state(replace(state, tokens={})),
+            created_usec=wall_clock_usec(),
+            state=encode_state(replace(state, tokens={})),
             authority_pem=load_identity(self._files.keys).authority_pem,
             authority_key_pem=authority.key_pem if authority is not None else None,
-        )  # fmt: skip
+        )
         return {"backup": b64encode(encode_backup(backup)).decode("ascii"), "current": is_current}
 
     async def _saved_state(self, member: RunningMember) -> ClusterState:
@@ -169,9 +170,12 @@ class Recovery:
                 warnings = lost_changes(own.node, reports)
                 return {"lines": [*_consequences(state, own.node, reports), *warnings, *steps]}
             founder = NodeRow(
-                name=own.node, address=own.address, port=own.port, address_serial=own.address_serial,
+                name=own.node,
+                address=own.address,
+                port=own.port,
+                address_serial=own.address_serial,
                 fingerprint=fingerprint(load_identity(self._files.keys).certificate_pem),
-            )  # fmt: skip
+            )
             begin_generation(state, founder, index, running=node.view.boot if node.may_run_exclusive else "")
             return self._begin(state, steps)
 

@@ -55,9 +55,12 @@ class PushReceiver:
         try:
             async with asyncio.timeout(RECEIVE_SEC), self._lock:
                 ended = await run(
-                    (*RECEIVE, publisher), stdin=b64encode(data).decode(), environment={"PATH": os.defpath},
-                    seconds=RECEIVE_SEC, kept=REPLY_BYTES_MAX,
-                )  # fmt: skip
+                    (*RECEIVE, publisher),
+                    stdin=b64encode(data).decode(),
+                    environment={"PATH": os.defpath},
+                    seconds=RECEIVE_SEC,
+                    kept=REPLY_BYTES_MAX,
+                )
         except OSError as error:  # including the timeout
             _logger.warning("Cannot complete a push of %s: %r", publisher, error)
         if not isinstance(ended, Ended):

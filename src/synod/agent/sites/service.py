@@ -52,9 +52,14 @@ class SiteService:
     """This node's connections to other sites. In a cluster that is no site, it has no task and no timer."""
 
     def __init__(
-        self, node: Node, identity: TlsIdentity, pool: StreamPool, greet: Callable[[], Greeting],
-        feed: Callable[[Event], None], ask: Callable[[requests.Request], Awaitable[tuple[int, str]]],
-    ) -> None:  # fmt: skip
+        self,
+        node: Node,
+        identity: TlsIdentity,
+        pool: StreamPool,
+        greet: Callable[[], Greeting],
+        feed: Callable[[Event], None],
+        ask: Callable[[requests.Request], Awaitable[tuple[int, str]]],
+    ) -> None:
         self._node, self._pool, self._greet, self._ask = node, pool, greet, ask
         self._authority = identity.authority_pem
         self._directory = Directory(identity)
@@ -108,9 +113,10 @@ class SiteService:
 
     def _addresses(self) -> tuple[str, ...]:
         rows = [
-            row for row in self._node.state.nodes.values()
+            row
+            for row in self._node.state.nodes.values()
             if row.role is not RequestedRole.SATELLITE and row.state is not NodeState.LEFT
-        ]  # fmt: skip
+        ]
         voters = self._node.log_core.voters
         rows.sort(key=lambda row: (row.name not in voters, row.name))
         return tuple(text for row in rows for text in _endpoints(row))[:ADDRESSES_MAX]
@@ -130,10 +136,15 @@ class SiteService:
         if not self._node.state.sites.name:
             raise NotConfiguredError(NO_SITE)
         token, now = new_token(fingerprint(self._authority)), wall_clock()
-        await self._require(requests.KeepToken(
-            token=SITE_TOKEN_PREFIX + token.id, secret_hash=hash_secret(token.secret),
-            role=RequestedRole.AUTOMATIC, at_usec=now, expires_usec=now + lifetime_usec,
-        ))  # fmt: skip
+        await self._require(
+            requests.KeepToken(
+                token=SITE_TOKEN_PREFIX + token.id,
+                secret_hash=hash_secret(token.secret),
+                role=RequestedRole.AUTOMATIC,
+                at_usec=now,
+                expires_usec=now + lifetime_usec,
+            )
+        )
         return SITE_TOKEN_PREFIX + token.text
 
     async def request_join(self, host: str, port: int, text: str, site: Site) -> requests.JoinSites | None:

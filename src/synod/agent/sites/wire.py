@@ -112,8 +112,9 @@ class Application:
 Message: TypeAlias = OpenLink | LinkReply | OpenCall | Greeting | Call | Result | Application
 MESSAGES: Final = Codec(
     {1: OpenLink, 2: LinkReply, 3: OpenCall, 4: Greeting, 5: Call, 6: Result, 7: Application},
-    max_bytes=MESSAGE_BYTES_MAX - 1, max_items=128,
-)  # fmt: skip
+    max_bytes=MESSAGE_BYTES_MAX - 1,
+    max_items=128,
+)
 
 
 def decode(kind: type[_MessageT], data: bytes) -> _MessageT:

@@ -25,8 +25,10 @@ SOCKETS_MAX: Final = 32
 """The open sockets of a user. Each may buffer a reply, or wait in the message bus for its receiver."""
 _CHUNK_BYTES: Final = 1 << 16
 _QUERY_PARAMETERS: Final = {
-    "show": ("unit",), "why": ("unit",), "history": ("name", "since", "until", "lines", "before"),
-}  # fmt: skip
+    "show": ("unit",),
+    "why": ("unit",),
+    "history": ("name", "since", "until", "lines", "before"),
+}
 
 
 class Control(Interface):

@@ -32,9 +32,15 @@ class Locks(Interface):
     ) -> int:
         """Queue a request, and return the descriptor on which its result arrives."""
         request = LockRequest(
-            id=0, name=name, is_shared=is_shared, is_advisory=is_advisory, may_wait=may_wait, uid=call.uid,
-            pid=call.pid, value=value,
-        )  # fmt: skip
+            id=0,
+            name=name,
+            is_shared=is_shared,
+            is_advisory=is_advisory,
+            may_wait=may_wait,
+            uid=call.uid,
+            pid=call.pid,
+            value=value,
+        )
         if request.problem:
             raise UsageError(request.problem)
         action = "org.synod1.lock-advisory" if is_advisory else "org.synod1.lock"

@@ -25,9 +25,16 @@ _PRESENT: Final = ("online", "drained", "suspect", "leaving")
 """The states of the nodes in the property Members."""
 _WITHOUT_AGENT: Final[Row] = {"State": "no-agent", "Quorate": False, "Leader": "", "Members": []}
 _WITHOUT_CLUSTER: Final[Row] = {
-    **_WITHOUT_AGENT, "State": "not-member", "ClusterName": "", "ClusterId": "", "NodeName": "",
-    "Voters": [], "Paused": False, "Settings": {}, "Alarms": [],
-}  # fmt: skip
+    **_WITHOUT_AGENT,
+    "State": "not-member",
+    "ClusterName": "",
+    "ClusterId": "",
+    "NodeName": "",
+    "Voters": [],
+    "Paused": False,
+    "Settings": {},
+    "Alarms": [],
+}
 
 
 class Manager(Interface):
@@ -35,10 +42,19 @@ class Manager(Interface):
 
     NAME = "org.synod1.Manager"
     PROPERTIES = {
-        "Version": "s", "State": "s", "ClusterName": "s", "ClusterId": "s", "NodeName": "s", "Quorate": "b",
-        "Leader": "s", "Members": "as", "Voters": "as", "Paused": "b", "Settings": "a{ss}",
+        "Version": "s",
+        "State": "s",
+        "ClusterName": "s",
+        "ClusterId": "s",
+        "NodeName": "s",
+        "Quorate": "b",
+        "Leader": "s",
+        "Members": "as",
+        "Voters": "as",
+        "Paused": "b",
+        "Settings": "a{ss}",
         "Alarms": "a(tssssb)",
-    }  # fmt: skip
+    }
     SIGNALS = {
         "UnitNew": "s id, o unit",
         "UnitRemoved": "s id, o unit",

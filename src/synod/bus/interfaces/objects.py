@@ -80,9 +80,15 @@ class Unit(Listed):
     NAME = "org.synod1.Unit"
     NOUN = "unit"
     PROPERTIES = {
-        "Id": "s", "DesiredState": "s", "ActiveState": "s", "Nodes": "as", "Instances": "a{ss}",
-        "Health": "s", "Failed": "b", "Reason": "s",
-    }  # fmt: skip
+        "Id": "s",
+        "DesiredState": "s",
+        "ActiveState": "s",
+        "Nodes": "as",
+        "Instances": "a{ss}",
+        "Health": "s",
+        "Failed": "b",
+        "Reason": "s",
+    }
     WITHOUT_AGENT = {"ActiveState": UNKNOWN, "Instances": {}, "Health": UNKNOWN, "Reason": ""}
 
     def describe(self, row: Row) -> Row:
@@ -132,9 +138,15 @@ class Node(Listed):
     NAME = "org.synod1.Node"
     NOUN = "node"
     PROPERTIES = {
-        "Id": "s", "State": "s", "Role": "s", "Links": "a(ss)", "Port": "q", "Parent": "s",
-        "Attributes": "a{ss}", "Version": "s",
-    }  # fmt: skip
+        "Id": "s",
+        "State": "s",
+        "Role": "s",
+        "Links": "a(ss)",
+        "Port": "q",
+        "Parent": "s",
+        "Attributes": "a{ss}",
+        "Version": "s",
+    }
     WITHOUT_AGENT = {"State": UNKNOWN}
 
     def describe(self, row: Row) -> Row:
@@ -171,9 +183,13 @@ class Ticket(Listed):
     def describe(self, row: Row) -> Row:
         """Return the properties for a row of ``list-tickets``."""
         return {
-            "Id": row["ticket"], "State": row["state"], "Timestamp": max(row["since"] or 0, 0),
-            "Units": row["units"], "Holder": row.get("holder") or "", "Tenure": row.get("tenure") or 0,
-        }  # fmt: skip
+            "Id": row["ticket"],
+            "State": row["state"],
+            "Timestamp": max(row["since"] or 0, 0),
+            "Units": row["units"],
+            "Holder": row.get("holder") or "",
+            "Tenure": row.get("tenure") or 0,
+        }
 
     @method("s site")
     async def move(self, call: Call, site: str) -> None:

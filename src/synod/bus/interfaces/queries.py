@@ -115,10 +115,15 @@ def _explanation(why: Any) -> list[Any]:
         answer = counterfactual(DryRun(b64decode(why["state"])), UnitName(why["unit"]))
         suggestion = as_sentence(answer, None, is_past=False)
     nodes = [
-        [name, row["score"], row["placed"], row["blocked"],
-         [[reason["points"], reason["text"]] for reason in row["reasons"]]]
+        [
+            name,
+            row["score"],
+            row["placed"],
+            row["blocked"],
+            [[reason["points"], reason["text"]] for reason in row["reasons"]],
+        ]
         for name, row in why["nodes"].items()
-    ]  # fmt: skip
+    ]
     return list(printable([condensed(why["text"]), suggestion, nodes]))
 
 

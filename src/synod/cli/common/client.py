@@ -94,7 +94,8 @@ def ask(
         except TimeoutError:
             text = f"no answer from the agent within {format_span(question.timeout_usec)}"
             raise TimedOutError(
-                f"{text}; see: systemctl status synod.service" if question.is_query
+                f"{text}; see: systemctl status synod.service"
+                if question.is_query
                 else f"{text}; '{question.method}' may still take effect; see: synodctl status"
             ) from None
     raise _broken_off(question)

@@ -58,9 +58,12 @@ class Session:
 
     def _ask(self, method: str, params: Mapping[str, object], timeout: Usec, *, is_query: bool) -> Answer:
         question = Question(
-            method=method, params=params, timeout_usec=self.timeout_usec or timeout, is_query=is_query,
+            method=method,
+            params=params,
+            timeout_usec=self.timeout_usec or timeout,
+            is_query=is_query,
             may_ask_password=self.may_ask_password and not is_query,
-        )  # fmt: skip
+        )
         waiting = self.output.waiting("the agent" if is_query else f"'{method}'")
         return ask(question, self.output.progress, waiting)
 
@@ -131,29 +134,69 @@ def _ignore(_: Session, __: bool) -> None:
 
 
 json_option = click.option(
-    "--json", type=click.Choice(JSON_MODES), default=None, expose_value=False, callback=_stores(_set_json),
-    help="Print data as JSON, on one line or indented; the mode is optional.")
+    "--json",
+    type=click.Choice(JSON_MODES),
+    default=None,
+    expose_value=False,
+    callback=_stores(_set_json),
+    help="Print data as JSON, on one line or indented; the mode is optional.",
+)
 no_legend_option = click.option(
-    "--no-legend", is_flag=True, expose_value=False, callback=_stores(_hide_legend),
-    help="Do not print column headers and totals.")
+    "--no-legend",
+    is_flag=True,
+    expose_value=False,
+    callback=_stores(_hide_legend),
+    help="Do not print column headers and totals.",
+)
 no_pager_option = click.option(
-    "--no-pager", is_flag=True, expose_value=False, callback=_stores(_ignore),
-    help="Accepted for compatibility: output is never paged.")
+    "--no-pager",
+    is_flag=True,
+    expose_value=False,
+    callback=_stores(_ignore),
+    help="Accepted for compatibility: output is never paged.",
+)
 quiet_option = click.option(
-    "-q", "--quiet", is_flag=True, expose_value=False, callback=_stores(_set_quiet),
-    help="Print errors and data only.")
+    "-q",
+    "--quiet",
+    is_flag=True,
+    expose_value=False,
+    callback=_stores(_set_quiet),
+    help="Print errors and data only.",
+)
 verbose_option = click.option(
-    "-v", "--verbose", is_flag=True, expose_value=False, callback=_stores(_set_verbose),
-    help="Print progress messages even if standard error is not a terminal.")
+    "-v",
+    "--verbose",
+    is_flag=True,
+    expose_value=False,
+    callback=_stores(_set_verbose),
+    help="Print progress messages even if standard error is not a terminal.",
+)
 timeout_option = click.option(
-    "--timeout", type=Span(), metavar="SPAN", default=None, expose_value=False,
-    callback=_stores(_set_timeout), help="Stop waiting for the result after this time, such as 30s.")
+    "--timeout",
+    type=Span(),
+    metavar="SPAN",
+    default=None,
+    expose_value=False,
+    callback=_stores(_set_timeout),
+    help="Stop waiting for the result after this time, such as 30s.",
+)
 host_option = click.option(
-    "-H", "--host", metavar="[USER@]HOST", multiple=True, is_eager=True, expose_value=False,
-    callback=_select_host, help="Run the command on another machine, through ssh.")
+    "-H",
+    "--host",
+    metavar="[USER@]HOST",
+    multiple=True,
+    is_eager=True,
+    expose_value=False,
+    callback=_select_host,
+    help="Run the command on another machine, through ssh.",
+)
 no_ask_password_option = click.option(
-    "--no-ask-password", is_flag=True, expose_value=False, callback=_stores(_forbid_password),
-    help="Do not ask for a password if polkit requires one.")
+    "--no-ask-password",
+    is_flag=True,
+    expose_value=False,
+    callback=_stores(_forbid_password),
+    help="Do not ask for a password if polkit requires one.",
+)
 
 
 def _all(*options: Callable[[Command], Command]) -> Callable[[Command], Command]:

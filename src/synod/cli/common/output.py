@@ -24,9 +24,22 @@ NOTHING: Final = "-"
 _COLOURS: Final = {
     **dict.fromkeys(("active", "online", "started", "ok"), "green"),
     **dict.fromkeys(("failed", "lost", "fenced", "error", "conflict", "critical"), "red"),
-    **dict.fromkeys(("suspect", "leaving", "unmanaged", "drained", "activating", "deactivating",
-                     "auto-restart", "warning", "unknown", "unreachable"), "yellow"),
-}  # fmt: skip
+    **dict.fromkeys(
+        (
+            "suspect",
+            "leaving",
+            "unmanaged",
+            "drained",
+            "activating",
+            "deactivating",
+            "auto-restart",
+            "warning",
+            "unknown",
+            "unreachable",
+        ),
+        "yellow",
+    ),
+}
 _SWITCHED_OFF: Final = ("0", "no", "n", "false", "f", "off")
 
 
@@ -80,8 +93,9 @@ class Output:
     def properties(self, value: Mapping[str, object]) -> None:
         """Print ``Key=value`` lines as systemctl show does; nested values as JSON."""
         for key, item in value.items():
-            is_nested = isinstance(item, dict) or (isinstance(item, list) and any(
-                isinstance(part, dict | list) for part in item))
+            is_nested = isinstance(item, dict) or (
+                isinstance(item, list) and any(isinstance(part, dict | list) for part in item)
+            )
             text = json.dumps(item) if is_nested else cell(item) if item not in (None, [], "") else ""
             _write(f"{clean(key)}={text}")
 

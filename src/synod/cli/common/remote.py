@@ -24,9 +24,20 @@ _HOST: Final = re.compile(r"(\w[\w.@$-]*@)?(?:(\w[\w.-]*)|\[([\w:][\w:.%-]*)\])(
 _READS_INPUT: Final = ("join", "site", "group", "lock", "lab")
 """For other verbs, ssh must not consume the input of the script that has called synodctl."""
 _CHANGES_NOTHING: Final = (
-    *QUERIES, "monitor", "get-attribute", "list-tokens", "plan", "cat", "cat-config", "verify",
-    "check-attribute", "inventory", "dot", "critical-chain", "plot",
-)  # fmt: skip
+    *QUERIES,
+    "monitor",
+    "get-attribute",
+    "list-tokens",
+    "plan",
+    "cat",
+    "cat-config",
+    "verify",
+    "check-attribute",
+    "inventory",
+    "dot",
+    "critical-chain",
+    "plot",
+)
 
 
 def ssh_command(host: str, words: Sequence[str], verb: str, *, is_terminal: bool) -> list[str]:

@@ -28,9 +28,13 @@ def open_request(
         connection = await BusConnection.open()
         try:
             (descriptor,) = await connection.call(
-                "org.synod1.Control", "OpenRequest", "ss", (method, json.dumps(params)),
-                is_interactive=is_interactive, timeout_sec=timeout_sec,
-            )  # fmt: skip
+                "org.synod1.Control",
+                "OpenRequest",
+                "ss",
+                (method, json.dumps(params)),
+                is_interactive=is_interactive,
+                timeout_sec=timeout_sec,
+            )
         finally:
             connection.close()
         return int(descriptor)

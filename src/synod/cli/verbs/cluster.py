@@ -25,11 +25,18 @@ TOKEN_LINE_BYTES_MAX = 256
 """Longer than any token, so that a wrong file is not read to its end."""
 
 _address_option = click.option(
-    "--address", type=Address(), metavar="ADDR", multiple=True,
-    help="IP address at which other nodes reach this node; repeat it for each link. Detected by default.")
+    "--address",
+    type=Address(),
+    metavar="ADDR",
+    multiple=True,
+    help="IP address at which other nodes reach this node; repeat it for each link. Detected by default.",
+)
 token_file_option = click.option(
-    "--token-file", type=click.File("rb"), metavar="FILE",
-    help="Read the token from FILE, or from standard input if FILE is -, to hide it from ps.")
+    "--token-file",
+    type=click.File("rb"),
+    metavar="FILE",
+    help="Read the token from FILE, or from standard input if FILE is -, to hide it from ps.",
+)
 Addresses = tuple[tuple[str, int | None], ...]
 
 
@@ -67,8 +74,11 @@ def init(session: Session, cluster: str, address: Addresses) -> None:
         session.output.data(data)
         return
     is_old = data.get("already") is True
-    session.output.note(f"This node is already a member of the cluster '{cluster}'." if is_old
-                        else f"Created the cluster '{cluster}' with this node as its first member.")
+    session.output.note(
+        f"This node is already a member of the cluster '{cluster}'."
+        if is_old
+        else f"Created the cluster '{cluster}' with this node as its first member."
+    )
     if data.get("note"):
         session.output.note(str(data["note"]))
     session.output.note("To add another node, run this command on it (the token is valid once, for 1 h):")
@@ -76,10 +86,19 @@ def init(session: Session, cluster: str, address: Addresses) -> None:
 
 
 @click.command()
-@click.option("--role", type=click.Choice(ROLES[1:]), default=None,
-              help="The role of the node that joins. By default that node chooses.")
-@click.option("--ttl", type=Span(), metavar="SPAN", default=None,
-              help="How long the token is valid. One hour by default.")
+@click.option(
+    "--role",
+    type=click.Choice(ROLES[1:]),
+    default=None,
+    help="The role of the node that joins. By default that node chooses.",
+)
+@click.option(
+    "--ttl",
+    type=Span(),
+    metavar="SPAN",
+    default=None,
+    help="How long the token is valid. One hour by default.",
+)
 @json_option
 @request_options
 @pass_session
@@ -97,26 +116,40 @@ def token(session: Session, role: str | None, ttl: int | None) -> None:
 @click.argument("member", type=Address(), metavar="ADDR")
 @click.option("--token", "join_token", metavar="TOKEN", help="Token from 'synodctl token'.")
 @token_file_option
-@click.option("--role", type=click.Choice(ROLES), default="automatic", show_default=True,
-              help="Whether this node votes; a witness votes and runs no units.")
+@click.option(
+    "--role",
+    type=click.Choice(ROLES),
+    default="automatic",
+    show_default=True,
+    help="Whether this node votes; a witness votes and runs no units.",
+)
 @_address_option
 @request_options
 @pass_session
-def join(session: Session, member: tuple[str, int | None], join_token: str | None,
-         token_file: BinaryIO | None, role: str, address: Addresses) -> None:
+def join(
+    session: Session,
+    member: tuple[str, int | None],
+    join_token: str | None,
+    token_file: BinaryIO | None,
+    role: str,
+    address: Addresses,
+) -> None:
     """Join the cluster that has a member at ADDR."""
     join_token = read_token(join_token, token_file, "token")
     host, port = member
     own_address, own_port = _address_list(address)
     if own_port is not None:
         raise UsageError("a node that joins listens on the default port; give --address without a port")
-    data = an_object(session.change(
-        "join",
-        {"address": host, "port": port, "token": join_token, "role": role, "own_address": own_address},
-    ).data)
+    data = an_object(
+        session.change(
+            "join",
+            {"address": host, "port": port, "token": join_token, "role": role, "own_address": own_address},
+        ).data
+    )
     is_old = data.get("already") is True
-    session.output.note(f"This node {'is already' if is_old else 'is now'} a member of the cluster "
-                        f"'{data.get('cluster')}'.")
+    session.output.note(
+        f"This node {'is already' if is_old else 'is now'} a member of the cluster '{data.get('cluster')}'."
+    )
     if data.get("note"):
         session.output.note(str(data["note"]))
 
@@ -132,8 +165,12 @@ def remove(session: Session, node: str) -> None:
 
 @click.command()
 @click.argument("node", type=Node())
-@click.option("--action", type=click.Choice(("off", "reboot")), default=None,
-              help="Leave the node off, or power it on again. By default, the device's Action= decides.")
+@click.option(
+    "--action",
+    type=click.Choice(("off", "reboot")),
+    default=None,
+    help="Leave the node off, or power it on again. By default, the device's Action= decides.",
+)
 @click.option("--force", is_flag=True, help="Continue even if the cluster would lose its quorum.")
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 @request_options
@@ -305,8 +342,24 @@ def list_nodes(session: Session) -> None:
         print_nodes(session.output, data)
 
 
-COMMANDS = (init, token, join, remove, fence, confirm_off, list_nodes, drain, undrain, set_role,
-            set_attribute, get_attribute, check_attribute, pause, resume, poweroff)
+COMMANDS = (
+    init,
+    token,
+    join,
+    remove,
+    fence,
+    confirm_off,
+    list_nodes,
+    drain,
+    undrain,
+    set_role,
+    set_attribute,
+    get_attribute,
+    check_attribute,
+    pause,
+    resume,
+    poweroff,
+)
 
 
 def print_nodes(output: Output, data: object, noun: str = "node") -> None:

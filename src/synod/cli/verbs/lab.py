@@ -29,19 +29,50 @@ def lab() -> None:
 
 @lab.command()
 @_name
-@click.option("--nodes", type=click.IntRange(1, state.NODES_MAX), default=3, show_default=True,
-              help="Number of nodes to create.")
-@click.option("--networks", type=click.IntRange(1, state.NETWORKS_MAX), default=1, show_default=True,
-              help="Number of networks that connect the nodes.")
-@click.option("--release", type=click.Choice(sources.RELEASES), default="bookworm",
-              show_default=True, help="Debian release of the nodes.")
+@click.option(
+    "--nodes",
+    type=click.IntRange(1, state.NODES_MAX),
+    default=3,
+    show_default=True,
+    help="Number of nodes to create.",
+)
+@click.option(
+    "--networks",
+    type=click.IntRange(1, state.NETWORKS_MAX),
+    default=1,
+    show_default=True,
+    help="Number of networks that connect the nodes.",
+)
+@click.option(
+    "--release",
+    type=click.Choice(sources.RELEASES),
+    default="bookworm",
+    show_default=True,
+    help="Debian release of the nodes.",
+)
 @click.option("--package", "packages", multiple=True, help="Debian package for the nodes; may be repeated.")
-@click.option("--deb", type=click.Path(path_type=Path), default=None,
-              help="Synod package to install; by default the newest ./build/synod_*.deb, if any.")
-@click.option("--on-reset", type=click.Choice(("stay", "boot")), default="stay",
-              show_default=True, help="Whether a node that resets itself stays down or boots again.")
-def up(name: str, nodes: int, release: str, packages: tuple[str, ...], deb: Path | None,
-       on_reset: str, networks: int) -> None:
+@click.option(
+    "--deb",
+    type=click.Path(path_type=Path),
+    default=None,
+    help="Synod package to install; by default the newest ./build/synod_*.deb, if any.",
+)
+@click.option(
+    "--on-reset",
+    type=click.Choice(("stay", "boot")),
+    default="stay",
+    show_default=True,
+    help="Whether a node that resets itself stays down or boots again.",
+)
+def up(
+    name: str,
+    nodes: int,
+    release: str,
+    packages: tuple[str, ...],
+    deb: Path | None,
+    on_reset: str,
+    networks: int,
+) -> None:
     """Create the nodes and boot them.
 
     The first lab of each release takes a minute, because its root file system is built. That is cached

@@ -83,8 +83,12 @@ def _fields(path: Path, found: inspect.Summary) -> tuple[tuple[str, object], ...
         ("Term", f"{hard.term}, vote for {hard.vote}" if hard.vote else f"{hard.term}, no vote"),
         ("Entries", f"{entries}, committed up to {hard.commit}"),
         ("Size", f"{found.bytes} bytes in {found.frames} writes"),
-        ("Incomplete", f"{found.torn_bytes} bytes of an interrupted last write (harmless)"
-         if found.torn_bytes else "no"),
+        (
+            "Incomplete",
+            f"{found.torn_bytes} bytes of an interrupted last write (harmless)"
+            if found.torn_bytes
+            else "no",
+        ),
         ("Snapshot", _snapshot(found)),
     )
 
@@ -92,8 +96,10 @@ def _fields(path: Path, found: inspect.Summary) -> tuple[tuple[str, object], ...
 def _snapshot(found: inspect.Summary) -> str:
     if found.snapshot is None or found.state is None:
         return "none (not needed)"
-    text = (f"up to entry {found.snapshot.index}, {len(found.snapshot.state)} bytes (nodes: "
-            f"{len(found.state.nodes)}, units: {len(found.state.rows)})")
+    text = (
+        f"up to entry {found.snapshot.index}, {len(found.snapshot.state)} bytes (nodes: "
+        f"{len(found.state.nodes)}, units: {len(found.state.rows)})"
+    )
     follows = "continues" if found.snapshot.index == found.base else "will be rewritten to begin"
     return f"{text}; the log {follows} after it"
 
@@ -101,12 +107,24 @@ def _snapshot(found: inspect.Summary) -> str:
 def _data(path: Path, found: inspect.Summary) -> dict[str, object]:
     snapshot, state, hard = found.snapshot, found.state, found.hard_state
     return {
-        "file": str(path), **asdict(found.identity), "term": hard.term, "vote": hard.vote,
-        "committed": hard.commit, "after": found.base, "entries": found.entries, "bytes": found.bytes,
+        "file": str(path),
+        **asdict(found.identity),
+        "term": hard.term,
+        "vote": hard.vote,
+        "committed": hard.commit,
+        "after": found.base,
+        "entries": found.entries,
+        "bytes": found.bytes,
         "torn_bytes": found.torn_bytes,
-        "snapshot": None if snapshot is None or state is None else {
-            "index": snapshot.index, "term": snapshot.term, "bytes": len(snapshot.state),
-            "voters": snapshot.configuration.voters, "learners": snapshot.configuration.learners,
-            "nodes": len(state.nodes), "units": len(state.rows),
+        "snapshot": None
+        if snapshot is None or state is None
+        else {
+            "index": snapshot.index,
+            "term": snapshot.term,
+            "bytes": len(snapshot.state),
+            "voters": snapshot.configuration.voters,
+            "learners": snapshot.configuration.learners,
+            "nodes": len(state.nodes),
+            "units": len(state.rows),
         },
-    }  # fmt: skip
+    }

@@ -22,9 +22,14 @@ def list_tokens(session: Session) -> None:
     if session.output.is_json:
         session.output.data(data)
         return
-    session.output.table(COLUMNS, [
-        (row.get("id"), row.get("role"), _time(row.get("expires")), row.get("node")) for row in objects(data)
-    ], "token")
+    session.output.table(
+        COLUMNS,
+        [
+            (row.get("id"), row.get("role"), _time(row.get("expires")), row.get("node"))
+            for row in objects(data)
+        ],
+        "token",
+    )
 
 
 @click.command("revoke-token")

@@ -131,8 +131,14 @@ def move(session: Session, unit: str, node: str | None, wait: bool) -> None:
 
 @click.command()
 @unit_argument
-@click.option("--from", "node", type=Node(), required=True, metavar="NODE",
-              help="The node whose annotation is adopted.")
+@click.option(
+    "--from",
+    "node",
+    type=Node(),
+    required=True,
+    metavar="NODE",
+    help="The node whose annotation is adopted.",
+)
 @request_options
 @pass_session
 def adopt(session: Session, unit: str, node: str) -> None:
@@ -227,10 +233,16 @@ def _local_rows() -> Rows:
 
     node = os.uname().nodename.partition(".")[0]
     return [
-        {"unit": unit, "desired": UNKNOWN, "instances": [{"node": node, "state": state, "role": ""}],
-         "placed_on": UNKNOWN, "reason": LOCAL_ONLY, "failed": state == "failed"}
+        {
+            "unit": unit,
+            "desired": UNKNOWN,
+            "instances": [{"node": node, "state": state, "role": ""}],
+            "placed_on": UNKNOWN,
+            "reason": LOCAL_ONLY,
+            "failed": state == "failed",
+        }
         for unit, state in active_states(Paths.from_environment()).items()
-    ]  # fmt: skip
+    ]
 
 
 def print_units(output: Output, data: object, noun: str = "unit") -> None:

@@ -26,10 +26,20 @@ from synod.planner.whatif.dry_run import DryRun
 
 @click.command()
 @unit_argument
-@click.option("--node", type=Node(), default=None, metavar="NODE",
-              help="Show which changes would let the unit run on NODE.")  # fmt: skip
-@click.option("--at", "when", default=None, metavar="TIME",
-              help="Explain the placement at a past time, or after a log entry.")  # fmt: skip
+@click.option(
+    "--node",
+    type=Node(),
+    default=None,
+    metavar="NODE",
+    help="Show which changes would let the unit run on NODE.",
+)
+@click.option(
+    "--at",
+    "when",
+    default=None,
+    metavar="TIME",
+    help="Explain the placement at a past time, or after a log entry.",
+)
 @request_options
 @data_options
 @pass_session

@@ -17,9 +17,10 @@ from synod.config.verify import graph
 from synod.config.verify.view import View, at_mention
 
 _NEEDS: Final = {
-    "Requires": "requires-without-after", "Requisite": "requires-without-after",
+    "Requires": "requires-without-after",
+    "Requisite": "requires-without-after",
     "BindsTo": "binds-to-without-after",
-}  # fmt: skip
+}
 
 
 def edges(view: View, unit: LoadedUnit, annotation: Annotation) -> Iterator[Finding]:

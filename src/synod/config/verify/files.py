@@ -18,13 +18,43 @@ _UNITS_FILE: Final = "run/systemd/generator/synod-units"
 """The last file that synod-generator writes."""
 
 _OURS: Final = (
-    "ColocateWith", "SeparateFrom", "Nodes", "AvoidNodes", "Where", "Prefer", "Instances", "Stickiness",
-    "Priority", "FailureLimit", "FailureExpireSec", "RogueCopy", "DependencyTimeoutSec", "RequiresAny",
-    "AfterAny", "Serialize", "Uses", "Spread", "PreferWith", "PreferApart", "Manage", "Failback",
-    "Ticket", "LossPolicy", "Influence", "OnUnitFailure", "OnStopFailure", "OnNodeShutdown", "MoveMode",
-    "OnQuorumLoss", "HealthCheck", "HealthCheckIntervalSec", "HealthCheckTimeoutSec", "HealthCheckThreshold",
-    "KillMountUsers", "FailureRetry",
-)  # fmt: skip
+    "ColocateWith",
+    "SeparateFrom",
+    "Nodes",
+    "AvoidNodes",
+    "Where",
+    "Prefer",
+    "Instances",
+    "Stickiness",
+    "Priority",
+    "FailureLimit",
+    "FailureExpireSec",
+    "RogueCopy",
+    "DependencyTimeoutSec",
+    "RequiresAny",
+    "AfterAny",
+    "Serialize",
+    "Uses",
+    "Spread",
+    "PreferWith",
+    "PreferApart",
+    "Manage",
+    "Failback",
+    "Ticket",
+    "LossPolicy",
+    "Influence",
+    "OnUnitFailure",
+    "OnStopFailure",
+    "OnNodeShutdown",
+    "MoveMode",
+    "OnQuorumLoss",
+    "HealthCheck",
+    "HealthCheckIntervalSec",
+    "HealthCheckTimeoutSec",
+    "HealthCheckThreshold",
+    "KillMountUsers",
+    "FailureRetry",
+)
 """The keys of [X-Synod] that systemd does not have in [Unit], [Service] or [Install]."""
 
 
@@ -100,9 +130,10 @@ def generated_units(index: UnitIndex) -> list[str]:
     """List the units for which another generator has written a file."""
     written = [name for name, path in index.fragments.items() if path is not None and is_generated(path)]
     written += [
-        stem for (directory, stem), files in index.dropin_files.items()
+        stem
+        for (directory, stem), files in index.dropin_files.items()
         if is_generated(directory) and is_unit_name(stem) and DROPIN not in files
-    ]  # fmt: skip
+    ]
     return list(dict.fromkeys(written))
 
 

@@ -23,11 +23,28 @@ from synod.model.spec import Reaction, UnitSpec
 COLOCATION_KEYS: Final = ("ColocateWith",)
 _COMPULSORY: Final = ("Requires", "BindsTo")
 _EXCLUSIVE_KEYS: Final = (
-    "Prefer", "Stickiness", "Priority", "ColocateWith", "SeparateFrom", "FailureLimit", "FailureExpireSec",
-    "StopWhenUnneeded", "Serialize", "Uses", "Spread", "PreferWith", "PreferApart",
-    "Manage", "Failback", "OnUnitFailure", "OnStopFailure", "OnNodeShutdown", "MoveMode",
-    "OnQuorumLoss", "FailureRetry",
-)  # fmt: skip
+    "Prefer",
+    "Stickiness",
+    "Priority",
+    "ColocateWith",
+    "SeparateFrom",
+    "FailureLimit",
+    "FailureExpireSec",
+    "StopWhenUnneeded",
+    "Serialize",
+    "Uses",
+    "Spread",
+    "PreferWith",
+    "PreferApart",
+    "Manage",
+    "Failback",
+    "OnUnitFailure",
+    "OnStopFailure",
+    "OnNodeShutdown",
+    "MoveMode",
+    "OnQuorumLoss",
+    "FailureRetry",
+)
 """Keys that apply only to exclusive units.
 
 They control where an instance is placed, or how the cluster reacts when it ends. A per-node unit runs

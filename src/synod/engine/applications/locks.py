@@ -37,9 +37,14 @@ class Locks:
     """Owns the records of the descriptors, and the view's ``enforced_locks``."""
 
     def __init__(
-        self, view: NodeView, proposals: Proposals, lease: Lease, forced_stops: ForcedStops,
-        departure: Departure, is_quorate: Callable[[], bool],
-    ) -> None:  # fmt: skip
+        self,
+        view: NodeView,
+        proposals: Proposals,
+        lease: Lease,
+        forced_stops: ForcedStops,
+        departure: Departure,
+        is_quorate: Callable[[], bool],
+    ) -> None:
         self._view = view
         self._proposals = proposals
         self._lease = lease

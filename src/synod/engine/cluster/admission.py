@@ -96,7 +96,13 @@ class Admission:
 
 def _command(request: Admit) -> Join:
     return Join(
-        token=request.token, secret_hash=request.secret_hash, node=request.node, address=request.address,
-        port=request.port, fingerprint=request.fingerprint, role=request.role, level=request.level,
+        token=request.token,
+        secret_hash=request.secret_hash,
+        node=request.node,
+        address=request.address,
+        port=request.port,
+        fingerprint=request.fingerprint,
+        role=request.role,
+        level=request.level,
         at_usec=request.at_usec,
-    )  # fmt: skip
+    )

@@ -68,9 +68,12 @@ class Authorization:
             return self._check_batch(peer, message) if isinstance(message, raft.ForwardBatch) else message
         if isinstance(message, messages.FenceOrder):
             done = messages.FenceDone(
-                order=message.order, target=message.target, boot=message.boot, is_confirmed=False,
+                order=message.order,
+                target=message.target,
+                boot=message.boot,
+                is_confirmed=False,
                 text=f"'{self._view.me}' has refused the request, because {reason}",
-            )  # fmt: skip
+            )
             self._view.outbox.send(peer, done)
         # A correct satellite sends StaleTerm to a deposed leader, which also hears that from the voters.
         if not isinstance(message, raft.StaleTerm):
@@ -84,12 +87,24 @@ class Authorization:
                 # A newer term would depose the leader.
                 right = Right.MEMBER if message.term <= self._log_core.term else Right.VOTER
             case (
-                raft.AppendEntries() | raft.InstallSnapshot() | raft.TimeoutNow() | raft.StaleTerm()
-                | raft.PreVoteRequest() | raft.PreVoteReply() | raft.VoteRequest() | raft.VoteReply()
-                | raft.ForwardRefused() | raft.ReadReply() | raft.ForwardBatch() | raft.LogStatus()
-                | raft.CommittedEntries() | raft.SnapshotChunk() | messages.MeshUpdate()
-                | messages.ParentStatus() | messages.RouteUpdates()
-            ):  # fmt: skip
+                raft.AppendEntries()
+                | raft.InstallSnapshot()
+                | raft.TimeoutNow()
+                | raft.StaleTerm()
+                | raft.PreVoteRequest()
+                | raft.PreVoteReply()
+                | raft.VoteRequest()
+                | raft.VoteReply()
+                | raft.ForwardRefused()
+                | raft.ReadReply()
+                | raft.ForwardBatch()
+                | raft.LogStatus()
+                | raft.CommittedEntries()
+                | raft.SnapshotChunk()
+                | messages.MeshUpdate()
+                | messages.ParentStatus()
+                | messages.RouteUpdates()
+            ):
                 right = Right.VOTER
             case messages.LeaseRequest():
                 right = Right.VOTER if message.children else Right.MEMBER
@@ -100,12 +115,23 @@ class Authorization:
                 is_believed = message.source == peer or self._peers.may_relay(peer)
                 right = Right.MEMBER if is_believed and message.source != self._view.me else Right.NOBODY
             case (
-                raft.Forward() | raft.ReadRequest() | messages.LeaseReply()
-                | messages.Announce() | messages.Ready() | messages.Barrier() | messages.BarrierDone()
-                | messages.RemoteJob() | messages.RemoteJobDone() | messages.PrefetchHint()
-                | messages.Reachability() | messages.FenceDone() | messages.StateChecksum()
-                | messages.ManualFenceDone() | messages.TicketLeaseRequest() | messages.TicketLeaseReply()
-            ):  # fmt: skip
+                raft.Forward()
+                | raft.ReadRequest()
+                | messages.LeaseReply()
+                | messages.Announce()
+                | messages.Ready()
+                | messages.Barrier()
+                | messages.BarrierDone()
+                | messages.RemoteJob()
+                | messages.RemoteJobDone()
+                | messages.PrefetchHint()
+                | messages.Reachability()
+                | messages.FenceDone()
+                | messages.StateChecksum()
+                | messages.ManualFenceDone()
+                | messages.TicketLeaseRequest()
+                | messages.TicketLeaseReply()
+            ):
                 right = Right.MEMBER
             case messages.FenceOrder():
                 right = Right.VOTER if self._may_fence_without_leading(peer, message) else Right.LEADER

@@ -580,9 +580,13 @@ class Departure:
         """
         view = self._view
         command = SetNode(
-            node=view.me, state=state, boot=view.boot, has_watchdog=False, origin=view.origin,
+            node=view.me,
+            state=state,
+            boot=view.boot,
+            has_watchdog=False,
+            origin=view.origin,
             is_shutdown=view.is_shutting_down and state is NodeState.LEAVING,
-        )  # fmt: skip
+        )
         return self._proposals.put(command, settled or (lambda _: None), timeout_usec=timeout_usec)
 
     def _reply_all(self, clients: Clients, status: ExitStatus = ExitStatus.SUCCESS, text: str = "") -> None:

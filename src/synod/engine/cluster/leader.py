@@ -86,9 +86,12 @@ class Expiry:
         is_idle = spec.stops_when_unneeded and row.is_wanted and has_been_up and row.kept is None
         if is_idle and not is_needed(self._view.state.rows, self._view.state.edges, row.unit):
             set_desired = SetDesired(
-                unit=row.unit, desired=Desired.STOPPED, node=self._view.me, revision=row.revision,
+                unit=row.unit,
+                desired=Desired.STOPPED,
+                node=self._view.me,
+                revision=row.revision,
                 only_if_unneeded=True,
-            )  # fmt: skip
+            )
             yield set_desired, UNNEEDED_USEC
 
 

@@ -89,8 +89,12 @@ class Peers:
         names = dict.fromkeys([*nodes, *self._links] if changed is None else changed)
         members = {
             name: Connect(
-                peer=name, address=node.address, port=node.port, fingerprint=node.fingerprint,
-                role=node.role, address_serial=node.address_serial,
+                peer=name,
+                address=node.address,
+                port=node.port,
+                fingerprint=node.fingerprint,
+                role=node.role,
+                address_serial=node.address_serial,
             )
             for name, node in [(name, nodes[name]) for name in names if name in nodes]
             if name != view.me and (node.state is not NodeState.LEFT or view.is_in_contact(name))

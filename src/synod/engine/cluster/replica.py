@@ -207,9 +207,10 @@ class Replica:
         nodes = self._view.state.nodes
         rows = [nodes[name] for name in sorted(self._view.state.mesh or nodes) if name in nodes]
         counted = [
-            row.name for row in rows
+            row.name
+            for row in rows
             if row.role is not RequestedRole.SATELLITE and row.state is not NodeState.LEFT
-        ]  # fmt: skip
+        ]
         for digest, count in Counter(digests[name] for name in counted if name in digests).items():
             group = [name for name in counted if digests.get(name) == digest]
             if 2 * count + (self._leader() in group) > len(counted):

@@ -67,9 +67,14 @@ def choose_voters(
     def rank(row: NodeRow, *, is_spare: bool = False) -> _Rank:
         is_new, is_absent = row.name not in current, row.state is not NodeState.ONLINE
         return _Rank(
-            is_absent and (is_new or row.name in overdue), is_new and is_absent, is_spare,
-            row.voting_role is RequestedRole.AUTOMATIC, is_new, is_absent, row.name != leader,
-        )  # fmt: skip
+            is_absent and (is_new or row.name in overdue),
+            is_new and is_absent,
+            is_spare,
+            row.voting_role is RequestedRole.AUTOMATIC,
+            is_new,
+            is_absent,
+            row.name != leader,
+        )
 
     members = [row for row in nodes.values() if row.state is not NodeState.LEFT]
     ranked = [(rank(row), row) for row in members if row.voting_role.may_administer]
@@ -201,9 +206,10 @@ class VoterChoice:
         chosen = choose_voters(nodes, (*view.state.mesh, *leader), {*self._overdue(), *lost}, view.me)
         if len(chosen) < VOTERS_AUTOMATIC_MAX:
             chosen = [
-                name for name, row in nodes.items()
+                name
+                for name, row in nodes.items()
                 if row.voting_role is not RequestedRole.SATELLITE and row.state is not NodeState.LEFT
-            ]  # fmt: skip
+            ]
         return sorted({*chosen, *leader} & nodes.keys())
 
     def next_change(
@@ -240,10 +246,12 @@ class VoterChoice:
         state = self._view.state
         self._chosen_at = {name: self._chosen_at.get(name, state.applied) for name in lags}
         return [
-            name for name, lag in lags.items()
+            name
+            for name, lag in lags.items()
             if lag <= min(CATCH_UP_ENTRIES, state.applied - self._chosen_at[name])
-            and state.nodes[name].state is NodeState.ONLINE and self._works(name)
-        ]  # fmt: skip
+            and state.nodes[name].state is NodeState.ONLINE
+            and self._works(name)
+        ]
 
     def _works(self, name: NodeName) -> bool:
         """Whether a node can acknowledge entries. A node whose disk has failed is lost, but connected."""

@@ -101,9 +101,13 @@ class Proposals:
         if isinstance(command, SetDesired):
             self._desired[command.unit] = (self._sequence, command.desired)
         proposal = self._pending[self._sequence] = _Pending(
-            command, encode_command(command), settled, Usec(self._now + timeout_usec),
-            Usec(self._now + RETRY_USEC), self._now,
-        )  # fmt: skip
+            command,
+            encode_command(command),
+            settled,
+            Usec(self._now + timeout_usec),
+            Usec(self._now + RETRY_USEC),
+            self._now,
+        )
         if not self._view.level_obstacle(command):
             self._send(self._sequence, proposal)
         return self._sequence

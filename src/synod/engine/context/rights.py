@@ -54,7 +54,9 @@ def required(command: Command, sender: NodeName) -> Right:  # noqa: C901 (a tabl
             right = Right.ADMINISTRATOR if command.proof is Proof.OPERATOR else Right.LEADER
             return right if command.by == sender else Right.NOBODY
         case (
-            commands.SetNode() | commands.SetAddress() | commands.SetDesired()
+            commands.SetNode()
+            | commands.SetAddress()
+            | commands.SetDesired()
             | commands.ReportSpecs()
             | ReportFiles()
             | ReportNames()
@@ -65,7 +67,7 @@ def required(command: Command, sender: NodeName) -> Right:  # noqa: C901 (a tabl
             | commands.StartLock()
             | commands.ConfirmPause()
             | commands.UnitExited()
-        ):  # fmt: skip
+        ):
             return Right.MEMBER if command.node == sender else Right.NOBODY
         case commands.ReportDevices():
             # The node that has a device is believed when it confirms that the target is off.
@@ -87,12 +89,22 @@ def required(command: Command, sender: NodeName) -> Right:  # noqa: C901 (a tabl
             | commands.RemoveNode()
             | commands.RestoreDesired()
             | commands.AdoptSpec()
-            | SetFiles() | Subscribe() | RecordPush() | SetSite() | AskRegistry()
+            | SetFiles()
+            | Subscribe()
+            | RecordPush()
+            | SetSite()
+            | AskRegistry()
             | commands.AcknowledgeAlarms()
             | commands.ResetFailed()
-            | commands.MoveUnit() | commands.SetTicket() | commands.Pause() | commands.PowerOff()
-            | commands.SetProperty() | commands.SetRole() | commands.PreferParent() | commands.CloseLog()
-        ):  # fmt: skip
+            | commands.MoveUnit()
+            | commands.SetTicket()
+            | commands.Pause()
+            | commands.PowerOff()
+            | commands.SetProperty()
+            | commands.SetRole()
+            | commands.PreferParent()
+            | commands.CloseLog()
+        ):
             return Right.ADMINISTRATOR
         case _:
             assert_never(command)

@@ -41,9 +41,17 @@ class NodeView:
     """One node's knowledge of itself and of the cluster."""
 
     def __init__(
-        self, *, me: NodeName, boot: str, agent: int, is_booting: bool, has_log: bool = True,
-        stops: tuple[UnitName, ...] = (), origin: Origin | None = None, level: int = SUPPORTED_LEVEL,
-    ) -> None:  # fmt: skip
+        self,
+        *,
+        me: NodeName,
+        boot: str,
+        agent: int,
+        is_booting: bool,
+        has_log: bool = True,
+        stops: tuple[UnitName, ...] = (),
+        origin: Origin | None = None,
+        level: int = SUPPORTED_LEVEL,
+    ) -> None:
         """``agent`` increases with every agent start; ``stops`` are an earlier agent's stop marks."""
         self.me: Final = me
         self.boot = boot
@@ -189,9 +197,11 @@ class NodeView:
     # The next two methods belong to deadman.py and agent_stop.py in tickets/
 
     def share_ticket_units(
-        self, deadlines: Mapping[UnitName, object], unleased: Mapping[UnitName, None],
+        self,
+        deadlines: Mapping[UnitName, object],
+        unleased: Mapping[UnitName, None],
         lapsed: Mapping[UnitName, None],
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Publish the units for which ticket leases arm the watchdog, prevent a start, or require a stop."""
         self.ticket_deadlines, self.unleased, self.lapsed = deadlines, unleased, lapsed
 

@@ -43,9 +43,14 @@ class Mirrors:
     """Maintains up files and mirror targets from the readiness of providers and the needs of local units."""
 
     def __init__(
-        self, view: NodeView, readiness: Readiness, publisher: Publisher, barriers: StopBarriers,
-        known: tuple[UnitName, ...], saved: SavedStates,
-    ) -> None:  # fmt: skip
+        self,
+        view: NodeView,
+        readiness: Readiness,
+        publisher: Publisher,
+        barriers: StopBarriers,
+        known: tuple[UnitName, ...],
+        saved: SavedStates,
+    ) -> None:
         self._view = view
         self._readiness = readiness
         self._publisher = publisher

@@ -86,8 +86,11 @@ def _node_delay(state: ClusterState, node: NodeName, action: str) -> str:
     row = state.nodes[node]
     match row.state:
         case NodeState.LOST:
-            texts = [alarm.text for _, alarm in state.alarms
-                    if alarm.node == node and alarm.kind is AlarmKind.FENCING_FAILED]  # fmt: skip
+            texts = [
+                alarm.text
+                for _, alarm in state.alarms
+                if alarm.node == node and alarm.kind is AlarmKind.FENCING_FAILED
+            ]
             trouble = f": {texts[-1]}" if texts else ""
             return f"which is lost; the unit {action} elsewhere once {node} is fenced{trouble}"
         case NodeState.UNMANAGED:
@@ -102,8 +105,11 @@ def _last_alarm(state: ClusterState, row: Row, node: NodeName) -> str:
     """Return a clause with the node's last alarm about the unit since it received the grant, or ""."""
     grant = row.grant_on(node)
     since = grant.epoch if grant is not None else state.applied
-    texts = [alarm.text for index, alarm in state.alarms
-            if (alarm.node, alarm.unit) == (node, row.unit) and index > since]  # fmt: skip
+    texts = [
+        alarm.text
+        for index, alarm in state.alarms
+        if (alarm.node, alarm.unit) == (node, row.unit) and index > since
+    ]
     return f"which reported: {texts[-1]}" if texts else ""
 
 
@@ -435,9 +441,13 @@ class StartCheck:
     def _missing_requisite(self, spec: UnitSpec) -> UnitName | None:
         """Return a Requisite= unit that is neither up nor wanted, or None."""
         return next(
-            (name for name in spec.requisite
-             if not self._readiness.is_up(name) and not self._view.row(name).is_wanted), None
-        )  # fmt: skip
+            (
+                name
+                for name in spec.requisite
+                if not self._readiness.is_up(name) and not self._view.row(name).is_wanted
+            ),
+            None,
+        )
 
     def _providers(self, unit: UnitName, path: tuple[UnitName, ...]) -> CheckResult | None:
         spec = self._view.spec(unit)

@@ -218,12 +218,8 @@ class Fencing:
         if name in self._proposed:
             return
         self._proposed[name] = None
-        self._view.outbox.report(
-            MessageId.NODE_FENCED, PRIORITY_NOTICE, f"'{name}' is fenced: {text}."
-        )
-        fenced = Fenced(
-            node=name, boot=row.boot, proof=proof, by=self._view.me, text=text, since=row.since
-        )
+        self._view.outbox.report(MessageId.NODE_FENCED, PRIORITY_NOTICE, f"'{name}' is fenced: {text}.")
+        fenced = Fenced(node=name, boot=row.boot, proof=proof, by=self._view.me, text=text, since=row.since)
         self._proposals.put(fenced, lambda _: self._proposed.pop(name, None))
 
     def forget(self, name: NodeName) -> None:
@@ -267,9 +263,13 @@ class Fencing:
         self, peer: NodeName, order: FenceOrder, *, is_confirmed: bool, text: str, is_unknown: bool = False
     ) -> None:
         done = FenceDone(
-            order=order.order, target=order.target, boot=order.boot, is_confirmed=is_confirmed, text=text,
+            order=order.order,
+            target=order.target,
+            boot=order.boot,
+            is_confirmed=is_confirmed,
+            text=text,
             is_unknown=is_unknown,
-        )  # fmt: skip
+        )
         if peer == self._view.me:
             self.receive_result(peer, done)
         else:

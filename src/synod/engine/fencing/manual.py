@@ -117,9 +117,13 @@ class ManualFencing:
             self._reply(client, ExitStatus.REFUSED, reason)
         else:
             message = ManualFence(
-                agent=view.agent, nonce=client, target=row.name, boot=row.boot, action=request.action,
+                agent=view.agent,
+                nonce=client,
+                target=row.name,
+                boot=row.boot,
+                action=request.action,
                 is_forced=request.is_forced,
-            )  # fmt: skip
+            )
             self._calls[client] = _Call(message, give_up_at=Usec(view.now + LEADER_USEC), until=view.now)
 
     def _pass_on(self, call: _Call) -> None:
@@ -228,10 +232,14 @@ class ManualFencing:
         if target not in voters:
             return True
         others = [
-            name for name in voters
-            if name != target and name not in self._operations and self._reaches(name)
-            and name in nodes and nodes[name].is_present
-        ]  # fmt: skip
+            name
+            for name in voters
+            if name != target
+            and name not in self._operations
+            and self._reaches(name)
+            and name in nodes
+            and nodes[name].is_present
+        ]
         if len(voters) == PAIR:
             has_device = any(target in nodes[name].fences for name in others)
             return has_device and self._log_core.partner is not None

@@ -341,9 +341,10 @@ class DesiredStateProposer:
         named = (*(share.unit for share in spec.shares), *spec.colocate_with)
         per_node = (name for name in named if name in spec.pulled_in and not view.is_exclusive(name))
         return [
-            name for name in per_node
+            name
+            for name in per_node
             if not self._readiness.serves(name, spec) or (name in spec.colocate_with and is_unplaced)
-        ]  # fmt: skip
+        ]
 
     def _propose(self, request: PendingRequest, units: list[UnitName], desired: Desired) -> None:
         request.advance(RequestInput.PROPOSE)

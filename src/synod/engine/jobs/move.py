@@ -101,9 +101,14 @@ class MoveReplies:
         spans = (spec.dependency_timeout_usec for spec in map(view.spec, expected) if spec is not None)
         timeout = Usec(max(spans, default=DEPENDENCY_TIMEOUT_DEFAULT))
         self._waits[client] = _Wait(
-            node=node, is_drain=is_drain, moved=dict.fromkeys(units), expected=expected, success=success,
-            timeout_usec=timeout, deadline=Usec(view.now + timeout),
-        )  # fmt: skip
+            node=node,
+            is_drain=is_drain,
+            moved=dict.fromkeys(units),
+            expected=expected,
+            success=success,
+            timeout_usec=timeout,
+            deadline=Usec(view.now + timeout),
+        )
         return self._waits[client]
 
     def _is_expected(self, unit: UnitName) -> bool:

@@ -261,9 +261,17 @@ class PendingCommand(PendingRequest):
     """
 
     def __init__(
-        self, client: int, unit: UnitName, received_at: Usec, deadline: Usec, grace_until: Usec,
-        *, desired: Desired, is_waiting: bool, user: str = "",
-    ) -> None:  # fmt: skip
+        self,
+        client: int,
+        unit: UnitName,
+        received_at: Usec,
+        deadline: Usec,
+        grace_until: Usec,
+        *,
+        desired: Desired,
+        is_waiting: bool,
+        user: str = "",
+    ) -> None:
         super().__init__(client, unit, received_at, deadline, grace_until)
         self.desired: Final = desired
         self.is_waiting: Final = is_waiting

@@ -141,10 +141,15 @@ class StartRequests:
                 is_stop = isinstance(request, StopUnits)
                 grace_until = self._stop_wait.grace_until(unit) if is_stop else self.grace.until(unit)
                 command = PendingCommand(
-                    client, unit, now, deadline, grace_until,
-                    desired=Desired.STOPPED if is_stop else Desired.STARTED, is_waiting=request.is_waiting,
+                    client,
+                    unit,
+                    now,
+                    deadline,
+                    grace_until,
+                    desired=Desired.STOPPED if is_stop else Desired.STARTED,
+                    is_waiting=request.is_waiting,
                     user=request.user,
-                )  # fmt: skip
+                )
                 self.waiters.enter(command)
                 self._proposer.begin(command)
             case _:

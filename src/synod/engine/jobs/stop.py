@@ -48,11 +48,18 @@ class StopRequests:
     """Handles stops of this node's units, from the hold's request to the reply."""
 
     def __init__(
-        self, view: NodeView, barriers: StopBarriers, causes: StopCauses,
-        exclusive: ExclusiveController, proposals: Proposals,
-        saved: SavedStates, restarts: Restarts, exit_reporter: ExitReporter, pending_starts: PendingStarts,
+        self,
+        view: NodeView,
+        barriers: StopBarriers,
+        causes: StopCauses,
+        exclusive: ExclusiveController,
+        proposals: Proposals,
+        saved: SavedStates,
+        restarts: Restarts,
+        exit_reporter: ExitReporter,
+        pending_starts: PendingStarts,
         restart_deps: RestartDependencies,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._view = view
         self._barriers = barriers
         self._causes = causes

@@ -78,9 +78,9 @@ class StopWait:
         if spec is None or spec.is_exclusive:
             return sorted(row.found)
         # A node may be lost before it has reported a start.
-        states = {
-            name: UNHEARD for name in row.reports if nodes[name].state is NodeState.LOST
-        } | dict(row.observed)
+        states = {name: UNHEARD for name in row.reports if nodes[name].state is NodeState.LOST} | dict(
+            row.observed
+        )
         alive = (name for name in sorted(states) if not row.has_ended_on(name))
         return [name for name in alive if states[name] != UNHEARD or not barred(spec, nodes[name])]
 

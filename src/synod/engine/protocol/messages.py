@@ -298,9 +298,17 @@ class RouteUpdates:
 
 
 Routable = (
-    Barrier | BarrierDone | RemoteJob | RemoteJobDone | FenceOrder | FenceDone | ManualFence
-    | ManualFenceDone | TicketLeaseRequest | TicketLeaseReply
-)  # fmt: skip
+    Barrier
+    | BarrierDone
+    | RemoteJob
+    | RemoteJobDone
+    | FenceOrder
+    | FenceDone
+    | ManualFence
+    | ManualFenceDone
+    | TicketLeaseRequest
+    | TicketLeaseReply
+)
 """The messages for a single node that parents pass on."""
 
 
@@ -317,9 +325,16 @@ class Routed:
 Relayable = Announce | Ready | Barrier | BarrierDone | RemoteJob | RemoteJobDone | RouteUpdates
 """The messages that may be relayed through another node."""
 Safety = (
-    LeaseRequest | LeaseReply | Reachability | FenceOrder | FenceDone | ManualFence | ManualFenceDone
-    | TicketLeaseRequest | TicketLeaseReply
-)  # fmt: skip
+    LeaseRequest
+    | LeaseReply
+    | Reachability
+    | FenceOrder
+    | FenceDone
+    | ManualFence
+    | ManualFenceDone
+    | TicketLeaseRequest
+    | TicketLeaseReply
+)
 """The messages that a takeover depends on."""
 PeerMessage = Relayable | Safety | PrefetchHint | StateChecksum | MeshUpdate | ParentStatus | Attach | Routed
 

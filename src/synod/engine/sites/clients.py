@@ -114,9 +114,10 @@ class SiteClients:
             if problem := site_problem(request.site):
                 raise UsageError(problem)
             registry = Registry(
-                id=f"{state.cluster_id}/{state.applied}", last_tenure=state.sites.last_tenure,
+                id=f"{state.cluster_id}/{state.applied}",
+                last_tenure=state.sites.last_tenure,
                 sites=(replace(request.site, state=SiteState.VOTING, joined=0),),
-            )  # fmt: skip
+            )
             return SetSite(name=request.site.name, registry=encode_registry(registry), at_usec=at_usec)
         grant = request.operation if isinstance(request, RegistryRequest) else None
         if isinstance(grant, ops.GrantTicket) and not grant.site and self._was_shared(grant.ticket):

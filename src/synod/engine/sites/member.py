@@ -77,10 +77,13 @@ class Member:
         self._links = links
         self._me = site.member
         self._raft = Raft(
-            name=site.member, entropy=HashEntropy(f"{site.member}/{table.owner}/{view.now}"),
-            timing=WIDE_AREA, durable=read_writes(table.writes).durable, tail_bytes=GROWTH_BYTES,
+            name=site.member,
+            entropy=HashEntropy(f"{site.member}/{table.owner}/{view.now}"),
+            timing=WIDE_AREA,
+            durable=read_writes(table.writes).durable,
+            tail_bytes=GROWTH_BYTES,
             initial=membership.Configuration(voters=() if site.joined else (site.member,)),
-        )  # fmt: skip
+        )
         self._raft.avoids_leading = site.is_arbitrator  # a site that leads saves a hop in each commit
         self.registry = table.registry
         self.quorate_since: Usec | None = None

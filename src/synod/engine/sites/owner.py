@@ -165,20 +165,27 @@ class SiteOwner:
         nodes = self._view.state.nodes.values()
         writes, (answers, forced) = run.member.take_writes(), run.decisions.take_results()
         reachable = tuple(
-            site.name for site in registry.sites
+            site.name
+            for site in registry.sites
             if links.report(site.name) is not None or (links.is_new and site.name in table.reachable)
-        )  # fmt: skip
+        )
         has_changed = registry.revision != table.registry.revision
         is_awaited = links.is_informed and not all(map(table.is_informed_for, nodes))
         if not (writes or answers or has_changed or is_awaited or reachable != table.reachable):
             return
         encoded, is_compacted = encode_writes(table.writes, writes)
         command = SaveMember(
-            owner=run.owner, sequence=table.sequence + 1, writes=encoded, is_compacted=is_compacted,
-            registry=encode_registry(registry) if has_changed else b"", reachable=reachable,
-            forced=tuple(map(encode_operation, forced)), answers=tuple(answers), is_informed=is_awaited,
+            owner=run.owner,
+            sequence=table.sequence + 1,
+            writes=encoded,
+            is_compacted=is_compacted,
+            registry=encode_registry(registry) if has_changed else b"",
+            reachable=reachable,
+            forced=tuple(map(encode_operation, forced)),
+            answers=tuple(answers),
+            is_informed=is_awaited,
             at_usec=self._proposals.boot_time_usec + self._view.now,
-        )  # fmt: skip
+        )
         before = {ticket.name: table.tenure(ticket.name) for ticket in registry.tickets}
         self._proposal = self._proposals.put(command, partial(self._saved, run.member, writes, before))
 

@@ -35,7 +35,10 @@ def encode_writes(earlier: tuple[bytes, ...], writes: list[Persist]) -> tuple[tu
         if write.snapshot is not None:
             stored.begin_after(write.snapshot)
     whole = Persist(
-        seq=0, hard_state=stored.hard_state, truncate_from=None, entries=tuple(stored.entries),
+        seq=0,
+        hard_state=stored.hard_state,
+        truncate_from=None,
+        entries=tuple(stored.entries),
         snapshot=stored.snapshot,
-    )  # fmt: skip
+    )
     return (_codec().encode(whole),), True

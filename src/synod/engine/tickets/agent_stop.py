@@ -72,7 +72,11 @@ class AgentStop:
             grant, is_down = row.grant_on(view.me), view.observed(row.unit).is_still
             if grant is not None and is_down and not (row.is_left_alone or view.may_be_starting(row.unit)):
                 release = Release(
-                    unit=row.unit, node=view.me, epoch=grant.epoch, ending=StopReason.STOPPED,
-                    reason="the agent was stopped", was_up=row.has_been_up,
-                )  # fmt: skip
+                    unit=row.unit,
+                    node=view.me,
+                    epoch=grant.epoch,
+                    ending=StopReason.STOPPED,
+                    reason="the agent was stopped",
+                    was_up=row.has_been_up,
+                )
                 self._proposals.put(release, lambda _: None)

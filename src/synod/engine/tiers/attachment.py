@@ -162,9 +162,14 @@ class Attachment:
     """Chooses this node's parent. Owns the view's ``parent``."""
 
     def __init__(
-        self, view: NodeView, log: RelayedLog, lease: Lease, topology: Topology, choice: Choice,
+        self,
+        view: NodeView,
+        log: RelayedLog,
+        lease: Lease,
+        topology: Topology,
+        choice: Choice,
         changed: Callable[[NodeName | None], None],
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``changed`` is called with the previous parent whenever ``view.parent`` has changed."""
         self._view = view
         self._log = log
@@ -192,9 +197,7 @@ class Attachment:
     @property
     def streams(self) -> tuple[NodeName, ...]:
         """The peers to which this node wants PARENT streams."""
-        return tuple(
-            name for name in [self._view.parent, *self._dialed, self._fallback] if name is not None
-        )
+        return tuple(name for name in [self._view.parent, *self._dialed, self._fallback] if name is not None)
 
     @property
     def deadline(self) -> Usec | None:

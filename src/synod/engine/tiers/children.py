@@ -240,11 +240,13 @@ class Children:
         first, self._sequence = self._sequence + 1, self._sequence + len(parts)
         return [
             RouteUpdates(
-                agent=self._agent, sequence=first + place, changes=tuple(part),
+                agent=self._agent,
+                sequence=first + place,
+                changes=tuple(part),
                 is_complete=is_complete and not place,
             )
             for place, part in enumerate(parts)
-        ]  # fmt: skip
+        ]
 
     def _send_status(self) -> None:
         health, now = self._health, self._view.now

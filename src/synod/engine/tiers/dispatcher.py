@@ -41,9 +41,13 @@ class Tiers:
     """This node as a child, as a parent, or in a cluster with a single tier."""
 
     def __init__(
-        self, view: NodeView, components: Components, log: LogAdapter,
-        members: Mapping[NodeName, RequestedRole], receive_exports: ReceiveExports,
-    ) -> None:  # fmt: skip
+        self,
+        view: NodeView,
+        components: Components,
+        log: LogAdapter,
+        members: Mapping[NodeName, RequestedRole],
+        receive_exports: ReceiveExports,
+    ) -> None:
         self._view = view
         self._components = components
         self._log = log
@@ -97,10 +101,11 @@ class Tiers:
         self.leases.reconcile()
         self.stalls.reconcile()
         streams = SetStreams(
-            mesh=topology.mesh_peers, parents=self.attachment.streams,
+            mesh=topology.mesh_peers,
+            parents=self.attachment.streams,
             candidates=topology.mesh.nodes if view.is_child and topology.is_known else (),
             is_idle=self._components.lease.is_suspended,
-        )  # fmt: skip
+        )
         if streams != self._streams:
             self._streams = streams
             view.outbox.put(streams)

@@ -429,10 +429,17 @@ class ExclusiveController:
         was_up = run.attempt.was_up or has_worked
         was_skipped = seen.was_skipped and not (was_up or run.attempt.was_canceled)
         return Release(
-            unit=unit, node=self._view.me, epoch=run.epoch, ending=stop_reason, reason=reason,
-            was_up=was_up, was_skipped=was_skipped, has_worked=has_worked,
-            is_unclean=run.attempt.is_unclean(stop_reason, seen), is_failed_oneshot=seen.is_failed_oneshot,
-        )  # fmt: skip
+            unit=unit,
+            node=self._view.me,
+            epoch=run.epoch,
+            ending=stop_reason,
+            reason=reason,
+            was_up=was_up,
+            was_skipped=was_skipped,
+            has_worked=has_worked,
+            is_unclean=run.attempt.is_unclean(stop_reason, seen),
+            is_failed_oneshot=seen.is_failed_oneshot,
+        )
 
     def _propose_release(self, run: ExclusiveRun, release: Release) -> None:
         unit, is_departing = release.unit, self._view.is_leaving or self._view.is_shutting_down

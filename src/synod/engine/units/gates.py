@@ -52,9 +52,11 @@ class Gates:
         tenures = tuple(self._view.state.tickets[name].tenure for name in self._view.shared_tickets_of(unit))
         if self._open.get(unit) != grant.epoch or self._values.get(unit, ("", ())) != (source, tenures):
             self._open[unit], self._values[unit] = grant.epoch, (source, tenures)
-            self._view.outbox.put(WriteGrant(
-                unit=unit, instance=grant.instance, epoch=grant.epoch, source=source, tenures=tenures
-            ))  # fmt: skip
+            self._view.outbox.put(
+                WriteGrant(
+                    unit=unit, instance=grant.instance, epoch=grant.epoch, source=source, tenures=tenures
+                )
+            )
 
     def close(self, unit: UnitName) -> None:
         """Close a gate, and mark its unit as stale, so that its state is read again.

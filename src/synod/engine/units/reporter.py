@@ -95,9 +95,11 @@ class Reporter:
     def set_devices(self, loaded: DevicesLoaded) -> None:
         """Record the nodes for which this node has a fence device. Those of a satellite are not used."""
         self._devices = ReportDevices(
-            node=self._view.me, targets=loaded.targets, auxiliary=loaded.auxiliary,
+            node=self._view.me,
+            targets=loaded.targets,
+            auxiliary=loaded.auxiliary,
             timeout_usec=loaded.timeout_usec,
-        )  # fmt: skip
+        )
 
     def set_hardware_watchdog(self, timeout: Usec) -> None:
         """Record the timeout of this machine's hardware watchdog, or 0 if none is in use."""
@@ -202,10 +204,11 @@ class Reporter:
         }
         index = view.state.specs
         changed = [
-            unit for unit, spec in view.specs.items()
+            unit
+            for unit, spec in view.specs.items()
             if not index.is_same(known.get(unit, ""), spec)
             or view.row(unit).errors.get(view.me) != view.errors.get(unit)
-        ]  # fmt: skip
+        ]
         # An annotation with a key that some member does not know waits for that member's upgrade.
         changed = [unit for unit in changed if not view.level_obstacle(view.specs[unit])]
         gone = [unit for unit in known if unit not in view.specs]
@@ -243,10 +246,14 @@ class Reporter:
             for unit in units
             if unit not in same
         )
-        return _limit_size(ReportSpecs(
-            node=view.me, reports=reports, adopted=to_bitmap(view.state.rows, same),
-            checksum=checksum(digests[unit] for unit in view.state.rows if unit in same),
-        ))  # fmt: skip
+        return _limit_size(
+            ReportSpecs(
+                node=view.me,
+                reports=reports,
+                adopted=to_bitmap(view.state.rows, same),
+                checksum=checksum(digests[unit] for unit in view.state.rows if unit in same),
+            )
+        )
 
     def _adopted_digest(self, unit: UnitName) -> str:
         """Return the digest of a unit's annotation if ``ReportSpecs.adopted`` can report it; else ""."""

@@ -29,6 +29,7 @@ def reset_local_units(view: NodeView, units: Iterable[UnitName]) -> None:
 def failed_stops(state: ClusterState, units: Collection[UnitName]) -> str:
     """Describe the failed stops of ``units``, or of all units if none is given; "" if there are none."""
     return " ".join(
-        alarm.text for _, alarm in state.alarms
+        alarm.text
+        for _, alarm in state.alarms
         if alarm.kind is AlarmKind.STOP_FAILED and (not units or alarm.unit in units)
-    )  # fmt: skip
+    )

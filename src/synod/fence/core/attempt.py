@@ -87,10 +87,14 @@ class Attempt:
             return None
         self._move(Phase.ENDED)
         return Result(
-            node=self._node, goal=self.goal, outcome=Outcome.CONFIRMED, level=self.level.number,
-            reason=", and ".join(map(self._proof, answers)), devices=tuple(one.name for one in answers),
+            node=self._node,
+            goal=self.goal,
+            outcome=Outcome.CONFIRMED,
+            level=self.level.number,
+            reason=", and ".join(map(self._proof, answers)),
+            devices=tuple(one.name for one in answers),
             realtime_usec=max(answer.realtime_usec for answer in answers.values()),
-        )  # fmt: skip
+        )
 
     def repeat(self, now: Usec, newest: int) -> None:
         """After a success, obtain the proof again for the requests that arrived too late for it."""
@@ -112,10 +116,15 @@ class Attempt:
         action = self.goal.value if phase is Phase.SWITCHING else "status"
         checks_port = not self._is_checked and phase is not Phase.VERIFYING
         self.calls = [
-            Call(device=device, action=action, deadline=self._deadline, limit_usec=self.level.timeout_usec,
-                 checks_port=checks_port)
+            Call(
+                device=device,
+                action=action,
+                deadline=self._deadline,
+                limit_usec=self.level.timeout_usec,
+                checks_port=checks_port,
+            )
             for device in self.level.devices
-        ]  # fmt: skip
+        ]
 
     def _problem(self, device: Device, answer: Answer) -> str:
         if answer.problem:

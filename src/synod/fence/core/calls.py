@@ -71,9 +71,12 @@ class CallQueue:
             self._count += 1
             self._running[call] = self._count
             run = Run(
-                run=self._count, device=device, action=call.action, checks_port=call.checks_port,
+                run=self._count,
+                device=device,
+                action=call.action,
+                checks_port=call.checks_port,
                 deadline=Usec(now + call.limit_usec) if is_query else call.deadline,
                 limit_usec=call.limit_usec,
-            )  # fmt: skip
+            )
             effects.append(run)
         return effects

@@ -54,9 +54,12 @@ class Scheduler:
                     self._targets[event.node].withdraw(event.number)
             case Queried():
                 self._queries[event.number] = Call(
-                    device=event.device, action=event.action, deadline=Usec(now + QUERY_WAIT_USEC),
-                    limit_usec=event.device.timeout_usec, checks_port=event.checks_port,
-                )  # fmt: skip
+                    device=event.device,
+                    action=event.action,
+                    deadline=Usec(now + QUERY_WAIT_USEC),
+                    limit_usec=event.device.timeout_usec,
+                    checks_port=event.checks_port,
+                )
             case Answered():
                 self._queue.answered(event.run, event.answer)
             case Tick():

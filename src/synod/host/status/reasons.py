@@ -32,10 +32,11 @@ def abridged(text: str) -> str:
 def condensed(reason: str) -> str:
     """Turn "A waits for B: B is starting" into "A waits for B, which is starting"."""
     return _REPEATED_UNIT.sub(
-        lambda found: f"{found[1]}{found[2]}: {found[3] or ''}it " if found[2] or found[3]
-        else f"{found[1]}, which ",
+        lambda found: (
+            f"{found[1]}{found[2]}: {found[3] or ''}it " if found[2] or found[3] else f"{found[1]}, which "
+        ),
         reason,
-    )  # fmt: skip
+    )
 
 
 def without_subject(unit: str, reason: str) -> str:

@@ -57,9 +57,13 @@ class SleepInhibitor:
     async def _inhibit(self) -> int:
         async with self._bus.passing() as bus:  # the lock is the descriptor, and needs no connection
             reply = await bus.call(
-                destination=NAME, path=PATH, interface=MANAGER, member="Inhibit", signature="ssss",
+                destination=NAME,
+                path=PATH,
+                interface=MANAGER,
+                member="Inhibit",
+                signature="ssss",
                 body=("sleep", "Synod", REASON, "block"),
-            )  # fmt: skip
+            )
         descriptor: int = reply.unix_fds[reply.body[0]]
         os.set_inheritable(descriptor, False)  # the agent re-executes itself
         return descriptor

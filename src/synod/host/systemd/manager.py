@@ -338,9 +338,13 @@ class Manager:
         return True
 
     async def _call(
-        self, member: str, signature: str, *body: Any, timeout_usec: Usec | None = None,
+        self,
+        member: str,
+        signature: str,
+        *body: Any,
+        timeout_usec: Usec | None = None,
         bus: Bus | None = None,
-    ) -> Reply:  # fmt: skip
+    ) -> Reply:
         return await (bus or self._bus).call(
             destination=NAME,
             path=PATH,

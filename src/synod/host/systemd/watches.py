@@ -103,8 +103,9 @@ class Watches:
         watch = self._watches.get(unit)
         return watch.last if watch else None
 
-    def changed(self, path: str, active: str = "", *, is_restarting: bool = False,
-                has_job: bool = False) -> None:  # fmt: skip
+    def changed(
+        self, path: str, active: str = "", *, is_restarting: bool = False, has_job: bool = False
+    ) -> None:
         """Note that the object at this path changed, with the ActiveState that the signal shows, if any."""
         for unit in self._units_by_path.get(path, ()):
             self._watches[unit].has_job = has_job

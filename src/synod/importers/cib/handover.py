@@ -122,10 +122,13 @@ def files(file: Path, loaded: Loaded, translation: Translation) -> dict[str, str
     texts = {str(Paths(root=Path()).handover): json.dumps(asdict(handover), indent=2) + "\n"}
     for entry in handover.entries:
         others = "".join(f" name!={node}" for node in handover.nodes if node not in entry.nodes)
-        texts[dropin_of(entry.unit)] = file_text([
-            "# 'synodctl handover finish' removes this file.",
-            "[X-Synod]", f"Where={ATTRIBUTE}={handover.id}{others}",
-        ])  # fmt: skip
+        texts[dropin_of(entry.unit)] = file_text(
+            [
+                "# 'synodctl handover finish' removes this file.",
+                "[X-Synod]",
+                f"Where={ATTRIBUTE}={handover.id}{others}",
+            ]
+        )
     return texts
 
 
@@ -135,11 +138,14 @@ def _entries(loaded: Loaded, translation: Translation) -> list[Entry]:
     needs = {unit: translation.reach(unit, "Requires", "RequiresAny", "BindsTo") for unit in origins}
     return [
         Entry(
-            unit=unit, resource=origin.id, is_role=unit in roles, nodes=nodes[unit],
+            unit=unit,
+            resource=origin.id,
+            is_role=unit in roles,
+            nodes=nodes[unit],
             dependents=[one for one in origins if one != unit and nodes[one] and unit in needs[one]],
         )
         for unit, origin in origins.items()
-    ]  # fmt: skip
+    ]
 
 
 def read(path: Path) -> Handover:

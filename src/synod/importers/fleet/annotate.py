@@ -21,9 +21,11 @@ from synod.model.attributes import BUILT_IN, is_attribute_name, is_attribute_val
 
 SECTION: Final = "X-Fleet"
 OLD_NAMES: Final = {
-    "X-ConditionMachineID": "MachineID", "X-ConditionMachineOf": "MachineOf",
-    "X-ConditionMachineMetadata": "MachineMetadata", "X-Conflicts": "Conflicts",
-}  # fmt: skip
+    "X-ConditionMachineID": "MachineID",
+    "X-ConditionMachineOf": "MachineOf",
+    "X-ConditionMachineMetadata": "MachineMetadata",
+    "X-Conflicts": "Conflicts",
+}
 """The option names of fleet releases before 0.8 -> their current names."""
 _MOVED: Final = ("After", "Before", "Requires", "Requisite", "BindsTo", "Wants", "PartOf")
 """The dependencies that apply across nodes when they are moved to [X-Synod]."""
@@ -162,11 +164,14 @@ class _Translator:
         """Whether a conflict can be copied as it is, so that it also applies to instances named later."""
         other, own = _expanded(option.value, _concrete(unit.name)), template_of(unit.name)
         return (
-            option.name == "Conflicts" and is_unit_name(other) and self._is_ours(other, unit.name)
-            and other == _concrete(other) and template_of(other) != own
+            option.name == "Conflicts"
+            and is_unit_name(other)
+            and self._is_ours(other, unit.name)
+            and other == _concrete(other)
+            and template_of(other) != own
             and {unit.name, other, template_of(other)}.isdisjoint(self.everywhere)
             and (own in self.units or not unit.is_link)
-        )  # fmt: skip
+        )
 
     def _keep_apart(self, unit: UnitFile, name: str, keys: Keys) -> None:
         """Expand the patterns of Conflicts= and Replaces= to a list of units in SeparateFrom=."""

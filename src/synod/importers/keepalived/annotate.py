@@ -124,10 +124,16 @@ class _Group:
             gains = [abs(weight) for weight, is_reversed in weights if (weight > 0) != is_reversed]
             return router.priority + sum(gains)
 
-        moves = self.first.preempts if "" in self.routers else any(
-            other.preempts and 0 <= best(self.routers[node]) - best(other) < abs(check.weight)
-            for node, check in checks.items() for name, other in self.routers.items() if name != node
-        )  # fmt: skip
+        moves = (
+            self.first.preempts
+            if "" in self.routers
+            else any(
+                other.preempts and 0 <= best(self.routers[node]) - best(other) < abs(check.weight)
+                for node, check in checks.items()
+                for name, other in self.routers.items()
+                if name != node
+            )
+        )
         for check in checks.values():
             what = f"{check.at.words[0]} weight {check.weight}"
             if moves:
@@ -144,10 +150,12 @@ class _Group:
             if _timing(one) != _timing(first):
                 what = f"{one.at.words[0]}: gets the interval, timeout and fall of {next(iter(checks))}"
                 self.result.changed.append(one.at.remark(what))
-        command = self._select({
-            node: ("sh", "-c", f"! {shlex.join(one.command)}") if one.is_reversed else one.command
-            for node, one in checks.items()
-        })  # fmt: skip
+        command = self._select(
+            {
+                node: ("sh", "-c", f"! {shlex.join(one.command)}") if one.is_reversed else one.command
+                for node, one in checks.items()
+            }
+        )
         try:
             health = parse_command(shlex.join(command).replace("%", "%%"))
         except ValueError as error:
@@ -161,11 +169,22 @@ class _Group:
                 what = f"{name.partition('-')[2]}: {self.name} does not move back after a recovery"
                 self.result.changed.append(first.at.remark(what, f"run 'synodctl move {self.target}'"))
         unit = f"{self.name}-{_plain(name)}.service"
-        self._file(unit, [
-            *self._head(f"Check {_plain(name)} of"), *_SERVICE, *start, "TimeoutStopSec=1", "",
-            *self._follow(unit), f"HealthCheck={health}", *_timing(first),
-            "FailureLimit=1", f"FailureExpireSec={retry_sec}", "FailureRetry=yes",
-        ])  # fmt: skip
+        self._file(
+            unit,
+            [
+                *self._head(f"Check {_plain(name)} of"),
+                *_SERVICE,
+                *start,
+                "TimeoutStopSec=1",
+                "",
+                *self._follow(unit),
+                f"HealthCheck={health}",
+                *_timing(first),
+                "FailureLimit=1",
+                f"FailureExpireSec={retry_sec}",
+                "FailureRetry=yes",
+            ],
+        )
         return unit
 
     def _address(self, address: str) -> str:

@@ -91,9 +91,12 @@ class Cache:
             assert entry.req is not None
             requests.take(entry.req)
         self._snapshot = Snapshot(
-            index=event.index, term=term, configuration=Configuration(), requests=requests.heard(),
+            index=event.index,
+            term=term,
+            configuration=Configuration(),
+            requests=requests.heard(),
             state=event.state,
-        )  # fmt: skip
+        )
         self._log.forget(event.index, self._tail_bytes)
         self.disk.shorten(self._snapshot)
         return self._snapshot

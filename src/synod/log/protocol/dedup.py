@@ -30,12 +30,15 @@ class EffectiveRequests:
         # (client, boot) -> (highest seq, bitmap in which bit i means that highest seq - i took effect). The
         # least recently used client comes first.
         self._seen: dict[tuple[NodeName, str], tuple[int, int]] = {
-            (one.client, one.boot): (one.last, int.from_bytes(one.window, "big")) for one in heard}
+            (one.client, one.boot): (one.last, int.from_bytes(one.window, "big")) for one in heard
+        }
 
     def heard(self) -> tuple[Heard, ...]:
         """Return the whole table, for a snapshot."""
-        return tuple(Heard(client=client, boot=boot, last=last, window=bits.to_bytes(_WINDOW_BYTES, "big"))
-                     for (client, boot), (last, bits) in self._seen.items())
+        return tuple(
+            Heard(client=client, boot=boot, last=last, window=bits.to_bytes(_WINDOW_BYTES, "big"))
+            for (client, boot), (last, bits) in self._seen.items()
+        )
 
     def take(self, req: ReqId) -> bool:
         """Record the request, and return whether it is new.

@@ -22,13 +22,22 @@ class Delivery:
     def deliver(self, entry: Entry) -> Committed | ViewChange | None:
         """Return the effect of the next committed entry, or None if it has none."""
         if entry.req is not None:
-            return Committed(index=entry.index, term=entry.term, req=entry.req, payload=entry.payload,
-                             duplicate=not self._requests.take(entry.req))
+            return Committed(
+                index=entry.index,
+                term=entry.term,
+                req=entry.req,
+                payload=entry.payload,
+                duplicate=not self._requests.take(entry.req),
+            )
         if entry.configuration is None or entry.configuration == self._view:
             return None
         before, after = self._view.members, entry.configuration.members
         self._view = entry.configuration
-        return ViewChange(index=entry.index, term=entry.term,
-                          voters=entry.configuration.voters, learners=entry.configuration.learners,
-                          added=tuple(name for name in after if name not in before),
-                          removed=tuple(name for name in before if name not in after))
+        return ViewChange(
+            index=entry.index,
+            term=entry.term,
+            voters=entry.configuration.voters,
+            learners=entry.configuration.learners,
+            added=tuple(name for name in after if name not in before),
+            removed=tuple(name for name in before if name not in after),
+        )

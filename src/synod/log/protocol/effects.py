@@ -221,6 +221,22 @@ class ChildStalled:
     peer: NodeName
 
 
-Effect = (Persist | Send | Ask | CancelRequests | Committed | Install | ViewChange | RoleChanged | QuorumLost
-          | QuorumRegained | ReadReady | ReadFailed | ProposalRejected | ChangeRejected | TransferRejected
-          | StorageFailed | ChildStalled)
+Effect = (
+    Persist
+    | Send
+    | Ask
+    | CancelRequests
+    | Committed
+    | Install
+    | ViewChange
+    | RoleChanged
+    | QuorumLost
+    | QuorumRegained
+    | ReadReady
+    | ReadFailed
+    | ProposalRejected
+    | ChangeRejected
+    | TransferRejected
+    | StorageFailed
+    | ChildStalled
+)

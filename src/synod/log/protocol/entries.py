@@ -99,8 +99,9 @@ class Log:
     Invariants: indices are consecutive, terms never decrease, base_index <= stable <= last_index.
     """
 
-    def __init__(self, entries: Iterable[Entry] = (), *, base_index: Index = _NO_INDEX,
-                 base_term: Term = _NO_TERM) -> None:
+    def __init__(
+        self, entries: Iterable[Entry] = (), *, base_index: Index = _NO_INDEX, base_term: Term = _NO_TERM
+    ) -> None:
         self.base_index = base_index
         self.base_term = base_term
         self._entries = list(entries)
@@ -135,7 +136,7 @@ class Log:
 
     def between(self, first: Index, last: Index) -> Sequence[Entry]:
         """Return the existing entries from ``first`` to ``last``, inclusive."""
-        return self._entries[max(0, first - self.base_index - 1):max(0, last - self.base_index)]
+        return self._entries[max(0, first - self.base_index - 1) : max(0, last - self.base_index)]
 
     def batch(self, first: Index) -> tuple[Entry, ...]:
         """Return entries from ``first`` within the batch limits, but at least one entry if it exists."""
@@ -172,7 +173,7 @@ class Log:
     def truncate(self, index: Index) -> None:
         """Remove the entries at ``index`` and later. They immediately cease to count as durable."""
         assert self.base_index < index <= self.last_index
-        del self._entries[index - self.base_index - 1:]
+        del self._entries[index - self.base_index - 1 :]
         last = Index(index - 1)
         if self._handed > last:  # a removed entry has been written, or is being written
             self._cut = index if self._cut is None else min(self._cut, index)

@@ -189,6 +189,24 @@ class Several:
     events: tuple["Event", ...]
 
 
-Event = (Tick | Several | Receive | PeerLost | PeerDoubted | PeerOff | Persisted | SnapshotPersisted
-         | PersistFailed | Answered | Propose | Compact | ChangeMembership | TransferLeadership
-         | ReadIndexRequest | MajorityReconnected | SetParent | Learn | SetTier)
+Event = (
+    Tick
+    | Several
+    | Receive
+    | PeerLost
+    | PeerDoubted
+    | PeerOff
+    | Persisted
+    | SnapshotPersisted
+    | PersistFailed
+    | Answered
+    | Propose
+    | Compact
+    | ChangeMembership
+    | TransferLeadership
+    | ReadIndexRequest
+    | MajorityReconnected
+    | SetParent
+    | Learn
+    | SetTier
+)

@@ -64,7 +64,7 @@ class Configuration:
                 return f"'{node}' is not a voter"
             case Operation.REMOVE if node not in self.members:
                 return f"'{node}' is not a member"
-            case (Operation.DEMOTE | Operation.REMOVE) if self.voters == (node,):
+            case Operation.DEMOTE | Operation.REMOVE if self.voters == (node,):
                 return f"'{node}' is the last voter"
         return None
 

@@ -237,8 +237,19 @@ RelayMessage = ForwardBatch | Follow | LogStatus | CommittedEntries | SnapshotCh
 Reply = AppendAccepted | AppendRefused | SnapshotReceived | VoteReply | PreVoteReply | StaleTerm
 """Replies that carry the sender's term. A newer term makes the receiver step down."""
 
-Message = (PreVoteRequest | VoteRequest | AppendEntries | InstallSnapshot | Reply | TimeoutNow | Forward
-           | ForwardRefused | ReadRequest | ReadReply | RelayMessage)
+Message = (
+    PreVoteRequest
+    | VoteRequest
+    | AppendEntries
+    | InstallSnapshot
+    | Reply
+    | TimeoutNow
+    | Forward
+    | ForwardRefused
+    | ReadRequest
+    | ReadReply
+    | RelayMessage
+)
 
 
 def is_sensible(message: Message) -> bool:  # noqa: C901 (a table, one case per kind)
@@ -257,11 +268,16 @@ def is_sensible(message: Message) -> bool:  # noqa: C901 (a table, one case per 
         case VoteReply():
             return _are_counts(message.term, message.quiet)
         case AppendRefused():
-            return (_are_counts(message.term, message.round, message.prev_index, message.hint_term)
-                    and 0 <= message.hint_index <= message.prev_index)
+            return (
+                _are_counts(message.term, message.round, message.prev_index, message.hint_term)
+                and 0 <= message.hint_index <= message.prev_index
+            )
         case Forward():
-            return (_are_counts(message.term) and message.req.is_valid
-                    and len(message.payload) <= PAYLOAD_BYTES_MAX)
+            return (
+                _are_counts(message.term)
+                and message.req.is_valid
+                and len(message.payload) <= PAYLOAD_BYTES_MAX
+            )
         case ReadReply():
             return message.index is None or _are_counts(message.index)
         case ForwardBatch():
@@ -271,8 +287,11 @@ def is_sensible(message: Message) -> bool:  # noqa: C901 (a table, one case per 
         case LogStatus() | RelayAck():
             return True
         case CommittedEntries(entries=entries):
-            return (bool(entries) and _are_counts(message.term, message.commit, entries[0].index - 1)
-                    and _are_consecutive(entries, entries[0].index - 1, 0, message.term))
+            return (
+                bool(entries)
+                and _are_counts(message.term, message.commit, entries[0].index - 1)
+                and _are_consecutive(entries, entries[0].index - 1, 0, message.term)
+            )
         case SnapshotChunk():
             return _are_counts(message.term, message.commit)
         case _:
@@ -300,9 +319,11 @@ def _are_consecutive(entries: tuple[Entry, ...], index: int, term: int, term_max
 
 
 def _is_sensible_piece(message: InstallSnapshot) -> bool:
-    return (_are_counts(message.term, message.index, message.offset)
-            and 0 < message.last_term <= message.term
-            and message.offset + len(message.data) <= message.size <= SNAPSHOT_BYTES_MAX)
+    return (
+        _are_counts(message.term, message.index, message.offset)
+        and 0 < message.last_term <= message.term
+        and message.offset + len(message.data) <= message.size <= SNAPSHOT_BYTES_MAX
+    )
 
 
 def _is_sensible_entry(entry: Entry) -> bool:

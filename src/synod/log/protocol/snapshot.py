@@ -71,8 +71,15 @@ _HEADS: Final = Codec({1: _Head})
 def encode_snapshot(snapshot: Snapshot) -> bytes:
     """Return the bytes of a snapshot, at most SNAPSHOT_BYTES_MAX."""
     members = snapshot.configuration
-    head = _HEADS.encode(_Head(index=snapshot.index, term=snapshot.term, voters=members.voters,
-                               learners=members.learners, requests=snapshot.requests))
+    head = _HEADS.encode(
+        _Head(
+            index=snapshot.index,
+            term=snapshot.term,
+            voters=members.voters,
+            learners=members.learners,
+            requests=snapshot.requests,
+        )
+    )
     data = b"".join((_LENGTH.pack(len(head)), head, snapshot.state))
     assert len(data) <= SNAPSHOT_BYTES_MAX
     return data
@@ -83,10 +90,15 @@ def decode_snapshot(data: bytes) -> Snapshot:
     if len(data) < _LENGTH.size:
         raise MalformedError("it is too short for a snapshot")
     end = _LENGTH.size + _LENGTH.unpack_from(data)[0]
-    head = _HEADS.decode(data[_LENGTH.size:end])
+    head = _HEADS.decode(data[_LENGTH.size : end])
     assert isinstance(head, _Head)
     configuration = Configuration(voters=head.voters, learners=head.learners)
     if not (0 < head.index < COUNT_MAX and 0 < head.term < COUNT_MAX and configuration.is_valid):
         raise MalformedError(f"its header is invalid (entry {head.index}, term {head.term})")
-    return Snapshot(index=head.index, term=head.term, configuration=configuration, requests=head.requests,
-                    state=data[end:])
+    return Snapshot(
+        index=head.index,
+        term=head.term,
+        configuration=configuration,
+        requests=head.requests,
+        state=data[end:],
+    )

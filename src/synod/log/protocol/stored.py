@@ -45,12 +45,13 @@ class Stored:
             base, last = self.base[0], self.last[0]
             if not base < cut <= last + 1:
                 raise ValueError(f"truncation at {cut} is outside entries {base + 1} to {last}")
-            del self.entries[cut - base - 1:]
+            del self.entries[cut - base - 1 :]
         for entry in persist.entries:
             index, term = self.last
             if entry.index != index + 1 or entry.term < term:
-                raise ValueError(f"entry {entry.index} of term {entry.term} follows entry {index} "
-                                 f"of term {term}")
+                raise ValueError(
+                    f"entry {entry.index} of term {entry.term} follows entry {index} of term {term}"
+                )
             self.entries.append(entry)
 
     def begin_after(self, snapshot: Snapshot) -> None:

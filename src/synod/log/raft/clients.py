@@ -152,8 +152,11 @@ class Clients:
 
     def read_for(self, peer: NodeName, message: ReadRequest, leading: Leadership | None) -> None:
         """Begin a peer's read barrier if this node leads in the message's term, or refuse it."""
-        if (leading is None or message.term != self._state.term
-                or not leading.read(peer, message.nonce, message.token)):
+        if (
+            leading is None
+            or message.term != self._state.term
+            or not leading.read(peer, message.nonce, message.token)
+        ):
             self._state.send(peer, ReadReply(nonce=message.nonce, token=message.token, index=None))
 
     def read_answered(self, message: ReadReply) -> None:

@@ -35,8 +35,15 @@ class Compaction:
                 self._requests.take(entry.req)
         term = state.log.term_at(event.index)
         assert term is not None
-        self._write(Snapshot(index=event.index, term=term, configuration=state.views.at(event.index),
-                             requests=self._requests.heard(), state=event.state))
+        self._write(
+            Snapshot(
+                index=event.index,
+                term=term,
+                configuration=state.views.at(event.index),
+                requests=self._requests.heard(),
+                state=event.state,
+            )
+        )
 
     def take(self, snapshot: Snapshot) -> None:
         """Write a leader's snapshot, which is ahead of this node's commit index."""

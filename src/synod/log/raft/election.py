@@ -35,8 +35,11 @@ class Election:
         state = self._state
         if state.posture is Role.LEADER:
             return True
-        return (state.leader is not None and self._heard is not None
-                and state.now - self._heard < state.timing.election_min)
+        return (
+            state.leader is not None
+            and self._heard is not None
+            and state.now - self._heard < state.timing.election_min
+        )
 
     @property
     def is_won(self) -> bool:
@@ -111,8 +114,14 @@ class Election:
         self._votes.clear()
         for peer in state.electors:
             if peer != state.name:
-                state.send(peer, PreVoteRequest(term=Term(state.term + 1), last_index=state.log.last_index,
-                                                last_term=state.log.last_term))
+                state.send(
+                    peer,
+                    PreVoteRequest(
+                        term=Term(state.term + 1),
+                        last_index=state.log.last_index,
+                        last_term=state.log.last_term,
+                    ),
+                )
 
     def campaign(self, *, transfer: bool = False) -> None:
         """Begin a new term, vote for this node, and request the votes of the others."""
@@ -124,8 +133,15 @@ class Election:
         self.arm()
         for peer in state.electors:
             if peer != state.name:
-                state.send(peer, VoteRequest(term=state.term, last_index=state.log.last_index,
-                                             last_term=state.log.last_term, transfer=transfer))
+                state.send(
+                    peer,
+                    VoteRequest(
+                        term=state.term,
+                        last_index=state.log.last_index,
+                        last_term=state.log.last_term,
+                        transfer=transfer,
+                    ),
+                )
 
     def go_on_alone(self, absent: NodeName) -> None:
         """Begin a term whose first entry makes the partner a learner; see protocol/two_node.py."""
@@ -157,8 +173,11 @@ class Election:
     def answer_pre_vote(self, peer: NodeName, request: PreVoteRequest) -> None:
         """Reply whether this node would vote for ``peer``. The reply is not binding."""
         state = self._state
-        granted = (request.term > state.term and not self.has_live_leader
-                   and state.may_elect(request.last_term, request.last_index))
+        granted = (
+            request.term > state.term
+            and not self.has_live_leader
+            and state.may_elect(request.last_term, request.last_index)
+        )
         state.send(peer, PreVoteReply(term=request.term if granted else state.term, granted=granted))
 
     def answer_vote(self, peer: NodeName, request: VoteRequest) -> None:
@@ -168,11 +187,15 @@ class Election:
             return  # do not even adopt the newer term: the sender may have been removed
         if request.term > state.term:
             state.become_follower(request.term, None)
-        granted = (request.term == state.term and state.vote in (None, peer)
-                   and state.may_elect(request.last_term, request.last_index))
+        granted = (
+            request.term == state.term
+            and state.vote in (None, peer)
+            and state.may_elect(request.last_term, request.last_index)
+        )
         if granted:
             state.vote = peer
             state.become_follower(state.term, state.leader)
             self.arm()
-        state.send(peer, VoteReply(term=state.term, granted=granted,
-                                   quiet=Usec(state.now - state.confirmed_at)))
+        state.send(
+            peer, VoteReply(term=state.term, granted=granted, quiet=Usec(state.now - state.confirmed_at))
+        )

@@ -111,8 +111,12 @@ class Follower:
     def persisted(self) -> None:
         """Acknowledge the entries that have become durable."""
         state = self._state
-        if (state.posture is Role.FOLLOWER and state.leader is not None and state.term == self._term
-                and self._acknowledgeable > self._acknowledged):
+        if (
+            state.posture is Role.FOLLOWER
+            and state.leader is not None
+            and state.term == self._term
+            and self._acknowledgeable > self._acknowledged
+        ):
             self._acknowledge(state.leader)
 
     @property
@@ -164,5 +168,13 @@ class Follower:
         state = self._state
         state.confirmed_at = state.now
         limit = state.log.agreement_limit(message.prev_index, message.prev_term)
-        state.send(peer, AppendRefused(term=state.term, round=self._round, prev_index=message.prev_index,
-                                       hint_index=limit, hint_term=state.log.term_at(limit) or Term(0)))
+        state.send(
+            peer,
+            AppendRefused(
+                term=state.term,
+                round=self._round,
+                prev_index=message.prev_index,
+                hint_index=limit,
+                hint_term=state.log.term_at(limit) or Term(0),
+            ),
+        )

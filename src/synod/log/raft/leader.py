@@ -32,8 +32,9 @@ class Leadership:
         self._transfer: tuple[NodeName, Usec] | None = None  # (target, deadline)
         self._is_transfer_sent = False
         self._departure: int | None = None  # first round that announces this node's committed demotion
-        self._open_bytes = sum(len(entry.payload) for entry in state.log.between(Index(state.commit + 1),
-                                                                                 state.log.last_index))
+        self._open_bytes = sum(
+            len(entry.payload) for entry in state.log.between(Index(state.commit + 1), state.log.last_index)
+        )
         state.leader = state.name
         state.contact = state.now
         self._first_index = Index(state.log.last_index + 1)
@@ -152,8 +153,10 @@ class Leadership:
         state = self._state
         if self._transfer is not None:
             return f"leadership is being transferred to '{self._transfer[0]}'; try again"
-        if (state.log.last_index - state.commit >= UNCOMMITTED_ENTRIES_MAX
-                or self._open_bytes + size > UNCOMMITTED_BYTES_MAX):
+        if (
+            state.log.last_index - state.commit >= UNCOMMITTED_ENTRIES_MAX
+            or self._open_bytes + size > UNCOMMITTED_BYTES_MAX
+        ):
             return "too many proposals are waiting for a majority; try again later"
         return None
 
@@ -162,11 +165,19 @@ class Leadership:
         self._open_bytes += len(payload)
         self._append(payload=payload, req=req)
 
-    def _append(self, *, payload: bytes = b"", req: ReqId | None = None,
-                configuration: Configuration | None = None) -> None:
+    def _append(
+        self, *, payload: bytes = b"", req: ReqId | None = None, configuration: Configuration | None = None
+    ) -> None:
         state = self._state
-        state.append(Entry(index=Index(state.log.last_index + 1), term=state.term, payload=payload, req=req,
-                           configuration=configuration))
+        state.append(
+            Entry(
+                index=Index(state.log.last_index + 1),
+                term=state.term,
+                payload=payload,
+                req=req,
+                configuration=configuration,
+            )
+        )
 
     # Members
 
@@ -220,8 +231,15 @@ class Leadership:
         """Begin a read barrier. Return False if too many are pending."""
         if self._barriers.is_full:
             return False
-        self._barriers.add(Barrier(asker=asker, nonce=nonce, token=token, round=self.replication.round + 1,
-                                   index=max(self._state.commit, self._first_index)))
+        self._barriers.add(
+            Barrier(
+                asker=asker,
+                nonce=nonce,
+                token=token,
+                round=self.replication.round + 1,
+                index=max(self._state.commit, self._first_index),
+            )
+        )
         self.heartbeat()
         return True
 

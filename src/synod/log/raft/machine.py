@@ -92,9 +92,16 @@ class Raft:
 
     vacancy: Final = Usec(0)  # the voters themselves detect a lost leader
 
-    def __init__(self, *, name: NodeName, entropy: Entropy, timing: Timing | None = None,
-                 durable: Durable | None = None, initial: Configuration | None = None,
-                 tail_bytes: int = TAIL_BYTES) -> None:
+    def __init__(
+        self,
+        *,
+        name: NodeName,
+        entropy: Entropy,
+        timing: Timing | None = None,
+        durable: Durable | None = None,
+        initial: Configuration | None = None,
+        tail_bytes: int = TAIL_BYTES,
+    ) -> None:
         """Start the node ``name``, or restart it from ``durable``.
 
         ``initial`` is the configuration before the first entry. The founder passes itself as the only voter,
@@ -102,8 +109,13 @@ class Raft:
         member. ``tail_bytes`` of entries stay in memory although a snapshot covers them.
         """
         durable = durable if durable is not None else Durable()
-        self._state = State(name=name, timing=timing if timing is not None else Timing(), entropy=entropy,
-                            durable=durable, initial=initial if initial is not None else Configuration())
+        self._state = State(
+            name=name,
+            timing=timing if timing is not None else Timing(),
+            entropy=entropy,
+            durable=durable,
+            initial=initial if initial is not None else Configuration(),
+        )
         self._known_commit = durable.hard_state.commit
         self._archive = Compaction(self._state, tail_bytes)
         self._election = Election(self._state)
@@ -222,7 +234,7 @@ class Raft:
         state = self._state
         if state.snapshot is not None and index < state.log.base_index:
             return state.snapshot
-        return state.log.batch(Index(index + 1))[:state.commit - index]
+        return state.log.batch(Index(index + 1))[: state.commit - index]
 
     @property
     def deadline(self) -> Usec | None:
@@ -428,8 +440,14 @@ class Raft:
                 self._following.receive(peer, message)
             case InstallSnapshot():
                 self._following.receive_piece(peer, message)
-            case (AppendAccepted() | AppendRefused() | SnapshotReceived() | VoteReply() | PreVoteReply()
-                  | StaleTerm()):
+            case (
+                AppendAccepted()
+                | AppendRefused()
+                | SnapshotReceived()
+                | VoteReply()
+                | PreVoteReply()
+                | StaleTerm()
+            ):
                 self._receive_reply(peer, message)
             case PreVoteRequest():
                 self._election.answer_pre_vote(peer, message)
@@ -461,6 +479,11 @@ class Raft:
 
     def _take_over(self, peer: NodeName, message: TimeoutNow) -> None:
         state = self._state
-        if (message.term == state.term and state.leader == peer and state.may_campaign
-                and state.posture is Role.FOLLOWER and not state.lacks_committed_entries):
+        if (
+            message.term == state.term
+            and state.leader == peer
+            and state.may_campaign
+            and state.posture is Role.FOLLOWER
+            and not state.lacks_committed_entries
+        ):
             self._election.campaign(transfer=True)

@@ -137,9 +137,19 @@ class Replication:
         assert prev_term is not None
         entries = self._entries_for(progress)
         age = state.now - state.contact if state.contact is not None else 0
-        state.send(peer, AppendEntries(term=state.term, round=self.round, prev_index=prev_index,
-                                       prev_term=prev_term, commit=state.commit, quorum_age=Usec(age),
-                                       entries=entries), can_wait=can_wait)
+        state.send(
+            peer,
+            AppendEntries(
+                term=state.term,
+                round=self.round,
+                prev_index=prev_index,
+                prev_term=prev_term,
+                commit=state.commit,
+                quorum_age=Usec(age),
+                entries=entries,
+            ),
+            can_wait=can_wait,
+        )
         progress.commit_sent = state.commit
         if progress.is_probing:
             progress.is_waiting = True

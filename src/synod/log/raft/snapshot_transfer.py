@@ -50,8 +50,14 @@ class Outgoing:
         return self.next() or [self._piece(self._arrived)]
 
     def _piece(self, offset: int) -> InstallSnapshot:
-        return InstallSnapshot(term=self._term, index=self.index, last_term=self._last_term, offset=offset,
-                               size=len(self.data), data=self.data[offset:offset + CHUNK_BYTES])
+        return InstallSnapshot(
+            term=self._term,
+            index=self.index,
+            last_term=self._last_term,
+            offset=offset,
+            size=len(self.data),
+            data=self.data[offset : offset + CHUNK_BYTES],
+        )
 
 
 class Incoming:

@@ -26,8 +26,14 @@ class SoftState:
         has_lost_leader = leader is not None and (term, leader) != (state.term, state.leader)
         if present != self._told:
             self._told = present
-            state.effects.append(RoleChanged(role=state.role, term=state.term, leader=state.leader,
-                                             confirmed_at=self._election.confirmed_at))
+            state.effects.append(
+                RoleChanged(
+                    role=state.role,
+                    term=state.term,
+                    leader=state.leader,
+                    confirmed_at=self._election.confirmed_at,
+                )
+            )
         return has_lost_leader
 
     def settle_quorum(self) -> None:

@@ -30,8 +30,9 @@ _WITHHELD_MAX: Final = 1024
 class State:
     """The mutable state of a log. All parts read it, and change it through a method if there is one."""
 
-    def __init__(self, *, name: NodeName, timing: Timing, entropy: Entropy, durable: Durable,
-                 initial: Configuration) -> None:
+    def __init__(
+        self, *, name: NodeName, timing: Timing, entropy: Entropy, durable: Durable, initial: Configuration
+    ) -> None:
         """Start from ``durable``. ``initial`` is the configuration before the first entry."""
         hard_state, snapshot = durable.hard_state, durable.snapshot
         self.name = name
@@ -259,17 +260,28 @@ class State:
         committed.
         """
         is_vote_unsaved = self._is_vote_unsaved
-        if not (is_vote_unsaved or self.log.has_unsaved or self._unsaved_snapshot is not None
-                or self._is_end_of_pair_unsaved):
+        if not (
+            is_vote_unsaved
+            or self.log.has_unsaved
+            or self._unsaved_snapshot is not None
+            or self._is_end_of_pair_unsaved
+        ):
             return
         self._seq += 1
         if is_vote_unsaved:
             self._barrier = self._seq
         hard_state = HardState(term=self.term, vote=self.vote, commit=self.commit, horizon=self.horizon)
         cut, entries = self.log.take_unsaved(self._seq)
-        self.effects.insert(0, Persist(seq=self._seq, truncate_from=cut, entries=entries,
-                                       hard_state=hard_state if hard_state != self._written else None,
-                                       snapshot=self._unsaved_snapshot))
+        self.effects.insert(
+            0,
+            Persist(
+                seq=self._seq,
+                truncate_from=cut,
+                entries=entries,
+                hard_state=hard_state if hard_state != self._written else None,
+                snapshot=self._unsaved_snapshot,
+            ),
+        )
         self._written, self._unsaved_snapshot = hard_state, None
 
     def persisted(self, seq: int) -> None:

@@ -276,8 +276,14 @@ class Driver:
     def status(self) -> Status:
         """This member's current view of the log."""
         core = self._core
-        return Status(role=core.role, epoch=core.term, leader=core.leader, is_quorate=core.quorate,
-                      committed=core.commit_index, last=core.last_index)
+        return Status(
+            role=core.role,
+            epoch=core.term,
+            leader=core.leader,
+            is_quorate=core.quorate,
+            committed=core.commit_index,
+            last=core.last_index,
+        )
 
     def _check_storage(self) -> None:
         if self._has_failed:

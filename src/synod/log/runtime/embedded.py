@@ -67,8 +67,9 @@ class RaftExecutor:
     ) -> None:
         """Open the log. Raise StorageError if it is missing, damaged, or belongs to another node."""
         owner = Identity(cluster=cluster, node=identity.node)
-        self._writer = LogWriter(directory, owner, persisted=self._persisted, saved=self._saved,
-                                 failed=self._failed)
+        self._writer = LogWriter(
+            directory, owner, persisted=self._persisted, saved=self._saved, failed=self._failed
+        )
         self.durable: Final = self._writer.durable
         self.pool: Final = StreamPool(
             identity, self, self._is_allowed, replace(settings or StreamSettings(), is_doubting=True)
@@ -179,15 +180,18 @@ class RaftExecutor:
         _logger.warning("Refused a connection from %s: %s", address, reason)
 
 
-def open_log(
-    executor: RaftExecutor, founders: tuple[NodeName, ...], timing: Timing | None = None
-) -> Driver:
+def open_log(executor: RaftExecutor, founders: tuple[NodeName, ...], timing: Timing | None = None) -> Driver:
     """Return this member's log, which the caller must start.
 
     ``founders`` are the initial voters, and must be the same at every start. They are empty on a node that
     is added later.
     """
     name = executor.pool.node
-    core = Raft(name=name, entropy=SystemEntropy(), timing=timing, durable=executor.durable,
-                initial=Configuration.of(voters=founders))
+    core = Raft(
+        name=name,
+        entropy=SystemEntropy(),
+        timing=timing,
+        durable=executor.durable,
+        initial=Configuration.of(voters=founders),
+    )
     return Driver(core, executor, name=name, boot=secrets.token_hex(8))

@@ -33,7 +33,10 @@ class HttpConnection:
     """A connection that can be reused once a response has been read completely."""
 
     def __init__(
-        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, fields: Mapping[str, str],
+        self,
+        reader: asyncio.StreamReader,
+        writer: asyncio.StreamWriter,
+        fields: Mapping[str, str],
         bytes_max: int,
     ) -> None:
         self._reader = reader
@@ -46,9 +49,15 @@ class HttpConnection:
 
     @classmethod
     async def open(
-        cls, connection: socket.socket, host: str, port: int, tls: ssl.SSLContext | None, *,
-        fields: Mapping[str, str], bytes_max: int,
-    ) -> Self:  # fmt: skip
+        cls,
+        connection: socket.socket,
+        host: str,
+        port: int,
+        tls: ssl.SSLContext | None,
+        *,
+        fields: Mapping[str, str],
+        bytes_max: int,
+    ) -> Self:
         """Use a connected socket, after a TLS handshake if ``tls`` is given. Raise OSError on failure.
 
         The caller must limit the time. ``fields`` are headers for every request. ``bytes_max`` limits a

@@ -49,7 +49,7 @@ def write_all(descriptor: int, data: bytes, directory: Path) -> None:
     """Write all of ``data``, continuing after short writes. A full disk uses the directory's reserve."""
     view = memoryview(data)
     while view:
-        view = view[reserve.write_with(directory, partial(os.write, descriptor, view)):]
+        view = view[reserve.write_with(directory, partial(os.write, descriptor, view)) :]
 
 
 def sync_directory(path: Path) -> None:

@@ -103,8 +103,9 @@ def encode_head(magic: bytes, version: int, identity: Identity, facts: Sequence[
     return head + _CRC.pack(zlib.crc32(head))
 
 
-def decode_head(magic: bytes, newest: int, data: bytes,
-                what: str) -> tuple[int, Identity, tuple[object, ...], int]:
+def decode_head(
+    magic: bytes, newest: int, data: bytes, what: str
+) -> tuple[int, Identity, tuple[object, ...], int]:
     """Return a header's format, owner, remaining fields and length. Raise FormatError if it is invalid."""
     if len(data) < _HEADER.size or not data.startswith(magic):
         raise FormatError(f"it is not {what}")
@@ -116,7 +117,7 @@ def decode_head(magic: bytes, newest: int, data: bytes,
     # format must therefore keep the positions of the header's length and CRC.
     if not 1 <= version <= newest:
         raise UnknownFormatError(f"it has format {version}, but this program reads formats up to {newest}")
-    match _unpack(data[_HEADER.size:end]):
+    match _unpack(data[_HEADER.size : end]):
         case (str(cluster), str(node), *facts) if is_node_name(node):
             return version, Identity(cluster=cluster, node=NodeName(node)), tuple(facts), end + _CRC.size
     raise FormatError("its header has no valid cluster and node name")
@@ -125,11 +126,13 @@ def decode_head(magic: bytes, newest: int, data: bytes,
 def encode_writes(persist: Persist) -> bytes:
     """Encode a write, except for its snapshot, as part of a frame body."""
     hard = persist.hard_state
-    packed: bytes = msgpack.packb([
-        None if hard is None else [hard.term, hard.vote, hard.commit, hard.horizon],
-        persist.truncate_from,
-        [_entry_out(entry) for entry in persist.entries],
-    ])
+    packed: bytes = msgpack.packb(
+        [
+            None if hard is None else [hard.term, hard.vote, hard.commit, hard.horizon],
+            persist.truncate_from,
+            [_entry_out(entry) for entry in persist.entries],
+        ]
+    )
     return packed
 
 
@@ -179,9 +182,9 @@ def damage_in(tail: bytes, offset: int, number: int) -> str | None:
     if len(tail) < _FRAME.size:
         return None
     marker, length, crc, kind, found = _FRAME.unpack_from(tail)
-    body = tail[_FRAME.size:]
+    body = tail[_FRAME.size :]
     # If the frame's bytes in its first sector are all zero, that sector may not have been written.
-    is_begun = any(tail[:_SECTOR_BYTES - offset % _SECTOR_BYTES])
+    is_begun = any(tail[: _SECTOR_BYTES - offset % _SECTOR_BYTES])
     if crc == _checksum(number, _KIND_WRITES, body):
         return "the header of the last frame is corrupt" if is_begun else None
     if is_begun and _is_whole_but_for_a_bit(tail, number):
@@ -196,7 +199,7 @@ def damage_in(tail: bytes, offset: int, number: int) -> str | None:
 
 def _is_whole_but_for_a_bit(tail: bytes, number: int) -> bool:
     """Whether flipping a single header bit makes ``tail`` begin with a valid frame."""
-    head, body = int.from_bytes(tail[:_FRAME.size], "big"), tail[_FRAME.size:]
+    head, body = int.from_bytes(tail[: _FRAME.size], "big"), tail[_FRAME.size :]
     for bit in range(8 * _FRAME.size):
         turned = (head ^ 1 << bit).to_bytes(_FRAME.size, "big")
         marker, length, crc, kind, found = _FRAME.unpack(turned)
@@ -221,10 +224,10 @@ def _find_frame(data: bytes, number: int) -> int | None:
     """Return the offset of a valid frame with at least this number, or None."""
     offset = data.find(_MARKER)
     while offset >= 0:
-        length = body_length(data[offset:offset + _FRAME.size])
+        length = body_length(data[offset : offset + _FRAME.size])
         if length is not None:
             _, _, crc, kind, found = _FRAME.unpack_from(data, offset)
-            body = data[offset + _FRAME.size:offset + _FRAME.size + length]
+            body = data[offset + _FRAME.size : offset + _FRAME.size + length]
             if found >= number and len(body) == length and crc == _checksum(found, kind, body):
                 return offset
         offset = data.find(_MARKER, offset + 1)
@@ -246,17 +249,24 @@ def _unpack(data: bytes) -> object:
 
 def _entry_out(entry: Entry) -> list[object]:
     req, configuration = entry.req, entry.configuration
-    return [entry.index, entry.term, entry.payload,
-            None if req is None else [req.client, req.boot, req.seq],
-            None if configuration is None else [list(configuration.voters), list(configuration.learners)]]
+    return [
+        entry.index,
+        entry.term,
+        entry.payload,
+        None if req is None else [req.client, req.boot, req.seq],
+        None if configuration is None else [list(configuration.voters), list(configuration.learners)],
+    ]
 
 
 def _persist_in(item: object) -> Persist:
     match item:
         case (hard, (int() | None) as cut, tuple(entries)) if cut is None or _is_count(cut):
-            return Persist(seq=0, hard_state=_hard_in(hard),
-                           truncate_from=Index(cut) if cut is not None else None,
-                           entries=tuple(_entry_in(entry) for entry in entries))
+            return Persist(
+                seq=0,
+                hard_state=_hard_in(hard),
+                truncate_from=Index(cut) if cut is not None else None,
+                entries=tuple(_entry_in(entry) for entry in entries),
+            )
     raise FormatError("a write is malformed")
 
 
@@ -266,16 +276,25 @@ def _hard_in(item: object) -> HardState | None:
             return None
         case (int(term), vote, int(commit), int(horizon)) if _is_count(term, commit, horizon):
             if vote is None or isinstance(vote, str):
-                return HardState(term=Term(term), vote=NodeName(vote) if vote is not None else None,
-                                 commit=Index(commit), horizon=Index(horizon))
+                return HardState(
+                    term=Term(term),
+                    vote=NodeName(vote) if vote is not None else None,
+                    commit=Index(commit),
+                    horizon=Index(horizon),
+                )
     raise FormatError("a hard state is malformed")
 
 
 def _entry_in(item: object) -> Entry:
     match item:
         case (int(index), int(term), bytes(payload), req, configuration) if _is_count(index, term):
-            return Entry(index=Index(index), term=Term(term), payload=payload, req=_req_in(req),
-                         configuration=_configuration_in(configuration))
+            return Entry(
+                index=Index(index),
+                term=Term(term),
+                payload=payload,
+                req=_req_in(req),
+                configuration=_configuration_in(configuration),
+            )
     raise FormatError("an entry is malformed")
 
 

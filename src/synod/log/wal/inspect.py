@@ -74,11 +74,18 @@ def check(path: Path) -> Summary:
         replay = read_log(path, stream)
     stored = replay.stored
     snapshot = snapshots.followed(path, replay.identity, stored.base)
-    return Summary(identity=replay.identity, hard_state=stored.hard_state, frames=replay.frames,
-                   base=stored.base[0], entries=len(stored.entries),
-                   last=stored.entries[-1] if stored.entries else None,
-                   bytes=replay.end, torn_bytes=replay.torn_bytes,
-                   snapshot=snapshot, state=_state(path, snapshot) if snapshot is not None else None)
+    return Summary(
+        identity=replay.identity,
+        hard_state=stored.hard_state,
+        frames=replay.frames,
+        base=stored.base[0],
+        entries=len(stored.entries),
+        last=stored.entries[-1] if stored.entries else None,
+        bytes=replay.end,
+        torn_bytes=replay.torn_bytes,
+        snapshot=snapshot,
+        state=_state(path, snapshot) if snapshot is not None else None,
+    )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -159,8 +166,10 @@ def dump(path: Path) -> Iterator[Fact]:
     with _opened(path) as stream:
         replay, frames = begin(path, stream)
         owner, base = replay.identity, replay.stored.base[0]
-        yield Fact(f"log of node '{owner.node}' of cluster '{owner.cluster}' after entry {base}",
-                   {"node": owner.node, "cluster": owner.cluster, "after": base})
+        yield Fact(
+            f"log of node '{owner.node}' of cluster '{owner.cluster}' after entry {base}",
+            {"node": owner.node, "cluster": owner.cluster, "after": base},
+        )
         offset, times = replay.end, moments(path)
         for frame in frames:
             yield Fact(f"frame {frame.number} at {offset}", {"frame": frame.number, "offset": offset})
@@ -168,31 +177,39 @@ def dump(path: Path) -> Iterator[Fact]:
                 yield from _describe(write, times)
             offset = replay.end
         if replay.torn_bytes:
-            yield Fact(f"{replay.torn_bytes} bytes of an incomplete write at {replay.end}",
-                       {"torn_bytes": replay.torn_bytes, "offset": replay.end})
+            yield Fact(
+                f"{replay.torn_bytes} bytes of an incomplete write at {replay.end}",
+                {"torn_bytes": replay.torn_bytes, "offset": replay.end},
+            )
 
 
 def _describe(write: Persist, times: Mapping[int, float]) -> Iterator[Fact]:
     if write.hard_state is not None:
         hard = write.hard_state
-        yield Fact(f"  term {hard.term}, vote {hard.vote or '-'}, committed {hard.commit}, "
-                   f"committed elsewhere {hard.horizon}",
-                   {"term": hard.term, "vote": hard.vote, "committed": hard.commit, "horizon": hard.horizon})
+        yield Fact(
+            f"  term {hard.term}, vote {hard.vote or '-'}, committed {hard.commit}, "
+            f"committed elsewhere {hard.horizon}",
+            {"term": hard.term, "vote": hard.vote, "committed": hard.commit, "horizon": hard.horizon},
+        )
     if write.truncate_from is not None:
         yield Fact(f"  truncated from {write.truncate_from}", {"cut_from": write.truncate_from})
     for entry in write.entries:
         text, data = _content(entry)
         moment = times.get(entry.index, 0)
         when = f" at {show(moment)}" if moment else ""
-        yield Fact(f"  entry {entry.index} of term {entry.term}{when}: {text}",
-                   {"entry": entry.index, "term": entry.term, "time": round(moment * USEC_PER_SEC), **data})
+        yield Fact(
+            f"  entry {entry.index} of term {entry.term}{when}: {text}",
+            {"entry": entry.index, "term": entry.term, "time": round(moment * USEC_PER_SEC), **data},
+        )
 
 
 def _content(entry: Entry) -> tuple[str, Mapping[str, object]]:
     members, req = entry.configuration, entry.req
     if members is not None:
-        return (f"voters {' '.join(members.voters) or '-'}, learners {' '.join(members.learners) or '-'}",
-                {"voters": members.voters, "learners": members.learners})
+        return (
+            f"voters {' '.join(members.voters) or '-'}, learners {' '.join(members.learners) or '-'}",
+            {"voters": members.voters, "learners": members.learners},
+        )
     text, data = f"{len(entry.payload)} bytes", dict[str, object](bytes=len(entry.payload))
     if req is not None:
         text += f" from {req.client} ({req.boot}, {req.seq})"

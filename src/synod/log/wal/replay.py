@@ -69,8 +69,10 @@ def unusable(path: Path, error: ValueError) -> LostError:
 def require_owner(path: Path, owner: Identity, identity: Identity) -> None:
     """Raise LostError if the file belongs to another node or cluster."""
     if owner != identity:
-        raise LostError(f"'{path}' belongs to node '{owner.node}' of cluster '{owner.cluster}', "
-                        f"not to '{identity.node}' of '{identity.cluster}'; {REJOIN_HINT}")
+        raise LostError(
+            f"'{path}' belongs to node '{owner.node}' of cluster '{owner.cluster}', "
+            f"not to '{identity.node}' of '{identity.cluster}'; {REJOIN_HINT}"
+        )
 
 
 def read_log(path: Path, stream: BinaryIO) -> Replay:
@@ -122,7 +124,7 @@ def _is_torn(replay: Replay, stream: BinaryIO) -> bool:
     stream.seek(replay.end)
     rest = stream.read()
     head, length = rest[:FRAME_HEADER_BYTES], body_length(rest[:FRAME_HEADER_BYTES])
-    if length is not None and decode_frame(head, rest[len(head):len(head) + length]) is not None:
+    if length is not None and decode_frame(head, rest[len(head) : len(head) + length]) is not None:
         return False
     damage = damage_in(rest, replay.end, replay.frames + 1)
     if damage is not None:

@@ -79,14 +79,16 @@ def followed(log: Path, identity: Identity, base: tuple[Index, Term]) -> Snapsho
     owner, snapshot = found
     require_owner(path, owner, identity)
     if snapshot.index <= base[0] and (snapshot.index, snapshot.term) != base:
-        raise LostError(f"'{log}' begins after entry {base[0]}, but '{path}' ends with entry "
-                        f"{snapshot.index}: one of the files is an old copy; {REJOIN_HINT}")
+        raise LostError(
+            f"'{log}' begins after entry {base[0]}, but '{path}' ends with entry "
+            f"{snapshot.index}: one of the files is an old copy; {REJOIN_HINT}"
+        )
     return snapshot
 
 
 def _decode(data: bytes) -> tuple[Identity, Snapshot]:
     _, identity, _, end = decode_head(_MAGIC, FORMAT, data, "a Synod snapshot")
-    body = data[end + _BODY.size:]
+    body = data[end + _BODY.size :]
     if len(data) < end + _BODY.size or _BODY.unpack_from(data, end) != (len(body), zlib.crc32(body)):
         raise FormatError("it is damaged")
     return identity, decode_snapshot(body)

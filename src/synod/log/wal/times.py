@@ -80,8 +80,9 @@ def entry_at(log: Path, moment: float, end: Index) -> Index:
 
 def moment_of(log: Path, entry: int) -> float | None:
     """Return when an entry was written, in seconds since 1970, or None if that is unknown."""
-    return next((line.moment for line in reversed(_read(times_of(log))) if line.first <= entry <= line.last),
-                None)  # fmt: skip
+    return next(
+        (line.moment for line in reversed(_read(times_of(log))) if line.first <= entry <= line.last), None
+    )
 
 
 def moments(log: Path) -> dict[int, float]:

@@ -112,8 +112,9 @@ class Wal:
     def __enter__(self) -> "Wal":
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, value: BaseException | None,
-                 traceback: TracebackType | None) -> None:
+    def __exit__(
+        self, kind: type[BaseException] | None, value: BaseException | None, traceback: TracebackType | None
+    ) -> None:
         self.close()
 
     @property
@@ -179,8 +180,9 @@ class Wal:
         stored = self._stored
         stored.begin_after(snapshot)
         writes = [Persist(seq=0, hard_state=stored.hard_state, truncate_from=None, entries=())]
-        writes += [Persist(seq=0, hard_state=None, truncate_from=None, entries=(entry,))
-                   for entry in stored.entries]
+        writes += [
+            Persist(seq=0, hard_state=None, truncate_from=None, entries=(entry,)) for entry in stored.entries
+        ]
         groups = _groups([encode_writes(write) for write in writes])
         frames = [encode_frame(number, group) for number, group in enumerate(groups, 1)]
         beside, old = files.beside(self._path), self._descriptor

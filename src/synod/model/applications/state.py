@@ -60,13 +60,15 @@ class Applications:
 
     def encode(self) -> bytes:
         """Encode the state for a snapshot."""
-        return _IMAGES.encode(_Image(
-            claims=self.locks.claims,
-            view=self.groups.view,
-            inhibitors=tuple(self.inhibitors.by_id.values()),
-            delays=self.inhibitors.delays,
-            resources=tuple(self.resources.values()),
-        ))
+        return _IMAGES.encode(
+            _Image(
+                claims=self.locks.claims,
+                view=self.groups.view,
+                inhibitors=tuple(self.inhibitors.by_id.values()),
+                delays=self.inhibitors.delays,
+                resources=tuple(self.resources.values()),
+            )
+        )
 
 
 def decode_applications(data: bytes) -> Applications:

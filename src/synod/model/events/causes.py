@@ -216,7 +216,9 @@ def _request_cause(command: commands.SetDesired) -> Cause:
 def _recorded_event(state: ClusterState, command: commands.RecordRequest) -> Event:
     subject, text = command.subject, f"{command.text:.300}"
     return Event(
-        kind=REQUEST_FAILED if command.failure else REQUEST, reason=f"{command.verb:.40}",
+        kind=REQUEST_FAILED if command.failure else REQUEST,
+        reason=f"{command.verb:.40}",
         text=f"{text}: {command.failure:.300}" if command.failure else text,
-        unit=subject if subject in state.rows else "", node=subject if subject in state.nodes else "",
-    )  # fmt: skip
+        unit=subject if subject in state.rows else "",
+        node=subject if subject in state.nodes else "",
+    )

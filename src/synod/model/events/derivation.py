@@ -164,11 +164,12 @@ def _sources(state: ClusterState, command: Command) -> dict[tuple[UnitName, int]
     """Return the last node of each instance that a command grants, or of the instance that it relieves."""
     orders = command.grants if isinstance(command, Plan | SetDesired) else ()
     return {
-        (one.unit, one.instance):
-            state.rows[one.unit].homes.get(one.instance if one.relieves is None else one.relieves)
+        (one.unit, one.instance): state.rows[one.unit].homes.get(
+            one.instance if one.relieves is None else one.relieves
+        )
         for one in orders
         if one.unit in state.rows and not one.in_place
-    }  # fmt: skip
+    }
 
 
 def _move_events(

@@ -131,9 +131,10 @@ class SiteTable:
         self.sequence, self.reachable = command.sequence, command.reachable
         self.writes = command.writes if command.is_compacted else self.writes + command.writes
         self.forced = {
-            one.name: forced[one.name] for one in self.registry.tickets
+            one.name: forced[one.name]
+            for one in self.registry.tickets
             if one.settings.is_manual and one.name in forced and forced[one.name].supersedes(one.tenure)
-        }  # fmt: skip
+        }
         if self.member != member:
             self.leave()
         return ""
@@ -145,17 +146,23 @@ class SiteTable:
         self.last_tenure = max(self.last_tenure, self.registry.last_tenure, *numbers)
         # A lower number means that the ticket was deleted and created again.
         commands = [
-            MirrorTicket(ticket=name, is_deleted=True, at_usec=at_usec) for name, known in tickets.items()
+            MirrorTicket(ticket=name, is_deleted=True, at_usec=at_usec)
+            for name, known in tickets.items()
             if known.is_shared and (name not in tenures or tenures[name].number < known.tenure)
-        ]  # fmt: skip
+        ]
         for ticket in self.registry.tickets:
             tenure, settings = tenures[ticket.name], ticket.settings
-            commands.append(MirrorTicket(
-                ticket=ticket.name, holder=tenure.holder, tenure=tenure.number, at_usec=at_usec,
-                expiry_usec=0 if settings.is_manual else tenure.expiry_usec or settings.expiry_usec,
-                is_granted=(tenure.site, tenure.stage) == (self.name, Stage.HELD),
-                is_standby=tickets.get(ticket.name, Ticket()).is_standby,
-            ))  # fmt: skip
+            commands.append(
+                MirrorTicket(
+                    ticket=ticket.name,
+                    holder=tenure.holder,
+                    tenure=tenure.number,
+                    at_usec=at_usec,
+                    expiry_usec=0 if settings.is_manual else tenure.expiry_usec or settings.expiry_usec,
+                    is_granted=(tenure.site, tenure.stage) == (self.name, Stage.HELD),
+                    is_standby=tickets.get(ticket.name, Ticket()).is_standby,
+                )
+            )
         changes = [apply_shared_ticket(tickets, rows, {}, command, index) for command in commands]
         if not self.name:
             tickets.update({one.ticket: replace(tickets[one.ticket], was_shared=True) for one in commands})
@@ -173,10 +180,16 @@ def decode_site_table(values: Any) -> SiteTable:
     """Decode the result of ``SiteTable.encode()``. Raises ValueError or TypeError."""
     name, registry, forced, reachable, (last_tenure, informed, owner, sequence), writes = values
     return SiteTable(
-        name=name, registry=decode_registry(registry) if name else Registry(), forced=_decode_forced(forced),
-        reachable=reachable, last_tenure=last_tenure, owner=owner, sequence=sequence, writes=writes,
+        name=name,
+        registry=decode_registry(registry) if name else Registry(),
+        forced=_decode_forced(forced),
+        reachable=reachable,
+        last_tenure=last_tenure,
+        owner=owner,
+        sequence=sequence,
+        writes=writes,
         informed=informed,
-    )  # fmt: skip
+    )
 
 
 def _decode_forced(items: tuple[bytes, ...]) -> dict[str, Tenure]:

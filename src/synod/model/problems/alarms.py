@@ -44,9 +44,10 @@ def apply_alarm_command(alarms: Alarms, command: AlarmCommand, index: int) -> Al
             return _add(alarms, command, index)
         case ClearAlarm():
             return [
-                (at, alarm) for at, alarm in alarms
+                (at, alarm)
+                for at, alarm in alarms
                 if (at, alarm.node) != (command.index, command.node) or alarm.kind not in LOCAL_KINDS
-            ]  # fmt: skip
+            ]
         case AcknowledgeAlarms():
             named = frozenset(command.indexes)
             return [

@@ -47,10 +47,13 @@ def reset_failed(
     for row in found:
         row.fail_counts = {}
         # Each online node resets the unit in its PID 1 when it applies this entry.
-        row.observed.update({
-            node: "inactive" for node, state in row.observed.items()
-            if state == "failed" and nodes[node].state is NodeState.ONLINE
-        })  # fmt: skip
+        row.observed.update(
+            {
+                node: "inactive"
+                for node, state in row.observed.items()
+                if state == "failed" and nodes[node].state is NodeState.ONLINE
+            }
+        )
         _end_failure(rows, row, index)
     return tuple(row.unit for row in found)
 
@@ -67,6 +70,8 @@ def _end_failure(rows: Mapping[UnitName, Row], row: Row, index: int) -> None:
         row.has_been_up = row.has_been_up and bool(row.grants)
     else:
         row.failure = replace(
-            row.failure, ending=StopReason.STOPPED, reason="its failure was reset",
+            row.failure,
+            ending=StopReason.STOPPED,
+            reason="its failure was reset",
             ends_with_pause=may_start or row.failure.ends_with_pause,
-        )  # fmt: skip
+        )

@@ -108,9 +108,10 @@ def _role_changes(state: ClusterState, backup: ClusterState) -> list[SetRole]:
     changes = [
         SetRole(node=row.name, role=old.voting_role)
         for row, old in pairs
-        if row.state is not NodeState.LEFT and old.role is row.role
+        if row.state is not NodeState.LEFT
+        and old.role is row.role
         and old.voting_role is not row.voting_role
-    ]  # fmt: skip
+    ]
     return sorted(changes, key=lambda change: change.role is RequestedRole.SATELLITE)
 
 

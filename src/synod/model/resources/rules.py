@@ -37,9 +37,12 @@ class ResourceRules:
     """Reads and changes one resource in a ClusterState."""
 
     def __init__(
-        self, name: str, table: dict[str, Resource], rows: Mapping[UnitName, Row],
+        self,
+        name: str,
+        table: dict[str, Resource],
+        rows: Mapping[UnitName, Row],
         nodes: Mapping[NodeName, NodeRow],
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._name = name
         self._table = table
         self._nodes = nodes
@@ -99,17 +102,22 @@ class ResourceRules:
         awaited = tuple(one.node for one in others if 0 < self._next_for(one)[0] <= own.sent)
         number, notification = self._next_for(own)
         return replace(
-            view, serial=own.report.serial, refusal=own.refusal, awaited=awaited, number=number,
+            view,
+            serial=own.report.serial,
+            refusal=own.refusal,
+            awaited=awaited,
+            number=number,
             notification=notification,
-        )  # fmt: skip
+        )
 
     def _present(self, node: str) -> list[Instance]:
         # The unit's state covers a runner that has ended while its node had no agent.
         return [
-            one for one in self.resource.instances
+            one
+            for one in self.resource.instances
             if one.node == node
             or (_takes_part(self._nodes[one.node]) and not self._row.has_ended_on(one.node))
-        ]  # fmt: skip
+        ]
 
     def _clone_max(self) -> int:
         spec = self._row.spec

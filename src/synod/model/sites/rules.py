@@ -69,10 +69,12 @@ def apply_members(
 ) -> Registry:
     """Apply a change of Raft's configuration, which completes a join or a removal."""
     sites = tuple(
-        replace(site, state=SiteState.VOTING) if site.state is SiteState.JOINING and site.member in voters
+        replace(site, state=SiteState.VOTING)
+        if site.state is SiteState.JOINING and site.member in voters
         else site
-        for site in registry.sites if site.member not in removed
-    )  # fmt: skip
+        for site in registry.sites
+        if site.member not in removed
+    )
     return replace(registry, sites=sites, index=index, revision=index)
 
 
@@ -215,9 +217,11 @@ def _assign(registry: Registry, ticket: SharedTicket, operation: ops.TenureOpera
 
 
 def _end(
-    registry: Registry, ticket: SharedTicket, sender: str,
+    registry: Registry,
+    ticket: SharedTicket,
+    sender: str,
     operation: ops.ReleaseTicket | ops.ExpireTicket | ops.ForceTenure,
-) -> Registry | str:  # fmt: skip
+) -> Registry | str:
     tenure, outdated = ticket.tenure, f"the ticket '{ticket.name}' has changed in the meantime"
     if isinstance(operation, ops.ForceTenure):
         forced = operation.tenure

@@ -36,9 +36,13 @@ async def dial(
         async with asyncio.timeout(seconds):
             connection = await connect_repeatedly(host, port, settings.user_timeout_usec, redial)
             await asyncio.get_running_loop().create_connection(
-                lambda: outbound, sock=connection, ssl=context, server_hostname=SERVER_NAME,
-                ssl_handshake_timeout=seconds, ssl_shutdown_timeout=1.0,
-            )  # fmt: skip
+                lambda: outbound,
+                sock=connection,
+                ssl=context,
+                server_hostname=SERVER_NAME,
+                ssl_handshake_timeout=seconds,
+                ssl_shutdown_timeout=1.0,
+            )
     except TimeoutError:
         return f"no answer from {host} port {port}"
     except OSError as error:
@@ -66,9 +70,13 @@ class Dialer:
     """Keeps connecting to a peer on one link, or knocking, while that link has no connection."""
 
     def __init__(
-        self, attempt: Callable[[bool], Awaitable[str]], is_connected: Callable[[], bool],
-        settings: StreamSettings, *, knocks: bool,
-    ) -> None:  # fmt: skip
+        self,
+        attempt: Callable[[bool], Awaitable[str]],
+        is_connected: Callable[[], bool],
+        settings: StreamSettings,
+        *,
+        knocks: bool,
+    ) -> None:
         """Start the task. ``attempt`` gets ``is_fast``, and returns the result of dial()."""
         self.problem = NOT_TRIED
         self.is_unreachable = False

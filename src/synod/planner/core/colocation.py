@@ -123,9 +123,16 @@ def add_dependent_scores(primary: Item, colocation: Colocation) -> None:
 
 
 def blend(
-    source: Item, target: Item, table: Table, colocation: Colocation, factor: float, *,
-    careful: bool = False, positive: bool = False, upwards: bool = False,
-) -> Table:  # fmt: skip
+    source: Item,
+    target: Item,
+    table: Table,
+    colocation: Colocation,
+    factor: float,
+    *,
+    careful: bool = False,
+    positive: bool = False,
+    upwards: bool = False,
+) -> Table:
     """Return ``table`` with the scores of ``source`` and of its dependents added, scaled by ``factor``.
 
     - ``careful``: add nothing if that would leave no node.
@@ -137,8 +144,9 @@ def blend(
     source.is_summing = True
     if source.kind is Kind.GROUP:
         first = source.children[0]
-        bent = blend(first, target, table, colocation, factor, careful=careful, positive=positive,
-                       upwards=upwards)  # fmt: skip
+        bent = blend(
+            first, target, table, colocation, factor, careful=careful, positive=positive, upwards=upwards
+        )
         source.is_summing = False
         return bent
     work = _bend(table, source, target, colocation, factor, positive=positive)
@@ -176,9 +184,11 @@ def _bend(
     draft, view = source.draft, _view(source, colocation)
     if factor < 0 or colocation.attribute or draft.has_remote:
         return _bend_uncached(table, source, target, colocation, factor, positive=positive)
-    return draft.tables.make(("bend", factor, positive), (table, view), lambda: _sum(
-        draft, table, view, factor, positive=positive
-    ))  # fmt: skip
+    return draft.tables.make(
+        ("bend", factor, positive),
+        (table, view),
+        lambda: _sum(draft, table, view, factor, positive=positive),
+    )
 
 
 def _sum(draft: Draft, table: Table, view: Table, factor: float, *, positive: bool) -> Table:
@@ -324,10 +334,10 @@ def attract_to_one(dependent: Item, primary: Item, colocation: Colocation) -> in
 
 def matches(colocation: Colocation, dependent: Item, primary: Item) -> bool:
     """Return whether the next roles of both resources match the roles of the colocation."""
-    return (
-        colocation.dependent_role in (Role.UNKNOWN, _with_role(dependent).next_role)
-        and colocation.primary_role in (Role.UNKNOWN, _with_role(primary).next_role)
-    )  # fmt: skip
+    return colocation.dependent_role in (
+        Role.UNKNOWN,
+        _with_role(dependent).next_role,
+    ) and colocation.primary_role in (Role.UNKNOWN, _with_role(primary).next_role)
 
 
 def _bend_table(dependent: Item, primary: Item, colocation: Colocation) -> None:
@@ -337,9 +347,11 @@ def _bend_table(dependent: Item, primary: Item, colocation: Colocation) -> None:
     if colocation.attribute or draft.has_remote:
         work: Table = _attract_uncached(dependent, primary, colocation)
     else:
-        work = draft.tables.make(("attract", primary.assigned, colocation.score), (table,), lambda: (
-            _attract_uncached(dependent, primary, colocation)
-        ))  # fmt: skip
+        work = draft.tables.make(
+            ("attract", primary.assigned, colocation.score),
+            (table,),
+            lambda: _attract_uncached(dependent, primary, colocation),
+        )
     if colocation.is_mandatory or draft.has_choice(work):
         dependent.table = work
 

@@ -41,8 +41,15 @@ UP: Final = ("start", "promote", "migrate_from")
 DONE: Final = {"start": "running", "stop": "stopped", "promote": "promoted", "demote": "demoted"}
 """Action of a collective -> the pseudo-action that marks its completion by all members."""
 UNDONE: Final = {done: task for task, done in DONE.items()}
-OPPOSITE: Final = {"start": "stop", "stop": "start", "promote": "demote", "demote": "promote",
-                   "running": "stopped", "stopped": "running", "promoted": "demoted",
-                   "demoted": "promoted"}  # fmt: skip
+OPPOSITE: Final = {
+    "start": "stop",
+    "stop": "start",
+    "promote": "demote",
+    "demote": "promote",
+    "running": "stopped",
+    "stopped": "running",
+    "promoted": "demoted",
+    "demoted": "promoted",
+}
 TOLD: Final = "_told"
 """The suffix of the pseudo-action that marks that all instances of a clone have been notified."""

@@ -204,9 +204,15 @@ def _forbid(first: Action, then: Action, _: tuple[bool, bool]) -> None:
 
 
 _ACTIONS: Final = {
-    PULLS: _pull, BLOCKS: _block_then, RESTARTS: _couple, PUSHES: _push, DEMOTES: _demote,
-    MIGRATES: _migrate, REPLACES: _replace, ONE_WAY: _forbid,
-}  # fmt: skip
+    PULLS: _pull,
+    BLOCKS: _block_then,
+    RESTARTS: _couple,
+    PUSHES: _push,
+    DEMOTES: _demote,
+    MIGRATES: _migrate,
+    REPLACES: _replace,
+    ONE_WAY: _forbid,
+}
 
 
 def _tell(draft: Draft, action: Action) -> None:

@@ -85,7 +85,7 @@ class Search:
             all(amount <= room.get(kind, 0) for kind, amount in block.wants.items())
             and not any(other.enemies & set(block.ids) for other in self.on[node])
             and not any(self.draft.crowds.is_full(leaf, node) for leaf in block.leaves)
-        )  # fmt: skip
+        )
 
     def _in_the_way(self, block: Block, node: str) -> Iterator[Block]:
         """Yield the blocks whose move could make room: those on the node, and members of a full spread."""

@@ -21,9 +21,21 @@ class Action:
     """A possible action on a resource or a node."""
 
     __slots__ = (
-        "after", "before", "can_run", "is_formal", "is_needed", "is_queued", "is_remnant", "item",
-        "migrates", "minimum", "needs", "node", "reason", "task",
-    )  # fmt: skip
+        "after",
+        "before",
+        "can_run",
+        "is_formal",
+        "is_needed",
+        "is_queued",
+        "is_remnant",
+        "item",
+        "migrates",
+        "minimum",
+        "needs",
+        "node",
+        "reason",
+        "task",
+    )
 
     def __init__(self, item: "Item | None", task: str, node: str, *, is_needed: bool) -> None:
         """Create an action that can run."""
@@ -178,11 +190,40 @@ class Item:
     """A resource in a plan. Subclasses implement primitives, groups, clones and bundles."""
 
     __slots__ = (
-        "active", "acts", "assigned", "children", "counts", "discovery", "draft", "facts", "followed",
-        "follows", "id", "is_assigned", "is_assigning", "is_blocked", "is_exclusive", "is_failed",
-        "is_managed", "is_ranked", "is_restarting", "is_summing", "kind", "likes", "must_stop", "next_role",
-        "parent", "priority", "promotion", "role", "source", "stays_where", "table", "target", "tickets",
-    )  # fmt: skip
+        "active",
+        "acts",
+        "assigned",
+        "children",
+        "counts",
+        "discovery",
+        "draft",
+        "facts",
+        "followed",
+        "follows",
+        "id",
+        "is_assigned",
+        "is_assigning",
+        "is_blocked",
+        "is_exclusive",
+        "is_failed",
+        "is_managed",
+        "is_ranked",
+        "is_restarting",
+        "is_summing",
+        "kind",
+        "likes",
+        "must_stop",
+        "next_role",
+        "parent",
+        "priority",
+        "promotion",
+        "role",
+        "source",
+        "stays_where",
+        "table",
+        "target",
+        "tickets",
+    )
 
     def __init__(self, draft: Draft, facts: Resource, parent: "Item | None") -> None:
         """Initialize the item from its facts, and register it with the draft."""
@@ -339,9 +380,11 @@ class Item:
         for child in self.children:
             child.like(node, score)
         table = self.table
-        self.table = self.draft.tables.make(("like", node, score), (table,), lambda: {
-            **table, node: add(table.get(node, self.draft.nodes[node].score), score)
-        })  # fmt: skip
+        self.table = self.draft.tables.make(
+            ("like", node, score),
+            (table,),
+            lambda: {**table, node: add(table.get(node, self.draft.nodes[node].score), score)},
+        )
 
     def tables(self) -> list[Table]:
         """Return the tables of this resource and its descendants, for restore()."""

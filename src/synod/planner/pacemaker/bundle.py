@@ -56,8 +56,11 @@ class Bundle(Item):
         link = items[replica.connection.id]
         host = items[replica.container.id].assigned
         if host and nodes[host].is_remote:
-            colocate(Colocation(dependent=link, primary=items[nodes[host].connection], score=INFINITY,
-                                is_explicit=False))  # fmt: skip
+            colocate(
+                Colocation(
+                    dependent=link, primary=items[nodes[host].connection], score=INFINITY, is_explicit=False
+                )
+            )
         link.assign(prefer, stops=stops)
         child, inside = items[replica.child.id], self.inside
         failures, limit = replica.child.failures.get(replica.node, 0), replica.child.threshold
@@ -104,8 +107,12 @@ class Bundle(Item):
         inside = self.inside
         if inside is None:
             return
-        for task, done in (("start", "running"), ("stop", "stopped"), ("promote", "promoted"),
-                           ("demote", "demoted")):  # fmt: skip
+        for task, done in (
+            ("start", "running"),
+            ("stop", "stopped"),
+            ("promote", "promoted"),
+            ("demote", "demoted"),
+        ):
             if task in ("start", "stop") or inside.facts.is_promotable:
                 order(self, task, inside, task, SEQUENCE)
                 order(inside, done, self, done, SEQUENCE)

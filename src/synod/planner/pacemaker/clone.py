@@ -160,9 +160,14 @@ def order_roles(item: Item) -> None:
     """Order demotions before stops and starts, and starts before promotions."""
     order = item.draft.order
     for first, then in (
-        ("stopped", "start"), ("stopped", "promote"), ("demoted", "stop"), ("demoted", "start"),
-        ("demoted", "promote"), ("running", "promote"), ("demote", "demoted"),
-    ):  # fmt: skip
+        ("stopped", "start"),
+        ("stopped", "promote"),
+        ("demoted", "stop"),
+        ("demoted", "start"),
+        ("demoted", "promote"),
+        ("running", "promote"),
+        ("demote", "demoted"),
+    ):
         order(item, first, item, then, SEQUENCE)
     if item.kind is Kind.CLONE:
         order(item, "running", item, "promote", BLOCKS)

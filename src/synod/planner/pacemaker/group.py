@@ -50,8 +50,15 @@ class Group(Item):
             member.relate()
             if last is not None and self.facts.is_colocated:
                 influence = member.facts.is_critical
-                colocate(Colocation(dependent=member, primary=last, score=INFINITY, is_explicit=False,
-                                    has_influence=influence))  # fmt: skip
+                colocate(
+                    Colocation(
+                        dependent=member,
+                        primary=last,
+                        score=INFINITY,
+                        is_explicit=False,
+                        has_influence=influence,
+                    )
+                )
             self._relate_member(member, last)
             if member.active:
                 if (

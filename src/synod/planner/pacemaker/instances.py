@@ -184,9 +184,13 @@ def matches(instance: Item, node: str, role: Role, attribute: str | None, *, now
 
 
 def partner(
-    item: Item, instances: Sequence[Item], *, now: bool = False, role: Role = Role.UNKNOWN,
+    item: Item,
+    instances: Sequence[Item],
+    *,
+    now: bool = False,
+    role: Role = Role.UNKNOWN,
     attribute: str | None = None,
-) -> Item | None:  # fmt: skip
+) -> Item | None:
     """Return the instance on an item's node, or on its best node if the item has no node."""
     node = item.place(now=now)
     draft = item.draft
@@ -230,9 +234,15 @@ def sum_up(action: Action, instances: Sequence[Item], node: str) -> tuple[bool, 
 
 
 def pass_on(
-    item: Item, first: Action, then: Action, node: str, seen: tuple[bool, bool], rule: int,
-    instances: Sequence[Item], others: Sequence[Item],
-) -> None:  # fmt: skip
+    item: Item,
+    first: Action,
+    then: Action,
+    node: str,
+    seen: tuple[bool, bool],
+    rule: int,
+    instances: Sequence[Item],
+    others: Sequence[Item],
+) -> None:
     """Apply a rule to the instances' actions behind a pseudo-action, in pairs if they are interleaved."""
     if others and _are_paired(first, then):
         _pass_on_in_pairs(first, then, node, rule, instances, others)

@@ -58,12 +58,16 @@ def conclude(draft: Draft) -> Plan:
         for leaf in top.leaves()
     )
     planned_actions = tuple(
-        PlannedAction(task=action.task.partition("-")[0], resource=action.item.id if action.item else "",
-             node=action.node, reason=action.reason or _cause(action))
+        PlannedAction(
+            task=action.task.partition("-")[0],
+            resource=action.item.id if action.item else "",
+            node=action.node,
+            reason=action.reason or _cause(action),
+        )
         for action in actions
         if not (action.is_formal and action.item is None)
         and not (action.item is not None and (action.item.children or action.is_formal))
-    )  # fmt: skip
+    )
     return Plan(places=places, actions=planned_actions, fenced=tuple(fenced))
 
 

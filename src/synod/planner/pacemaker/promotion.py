@@ -102,8 +102,9 @@ def _rank(clone: Item) -> None:
     for colocation in followers(clone):
         if colocation.primary_role is Role.PROMOTED and has_influence(colocation):
             factor = single(colocation.score / INFINITY)
-            clone.table = blend(colocation.dependent, clone, clone.table, colocation, factor, careful=True,
-                                positive=True)  # fmt: skip
+            clone.table = blend(
+                colocation.dependent, clone, clone.table, colocation, factor, careful=True, positive=True
+            )
     if Role.PROMOTED in clone.tickets:
         clone.ban()
     for instance in clone.children:

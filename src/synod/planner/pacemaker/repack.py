@@ -6,7 +6,6 @@ all exists. Resources that must run together move together. Clones, bundles and 
 with them do not move.
 """
 
-
 from synod.model.attributes import INFINITY
 from synod.planner.core.facts import Kind, Location, Role
 from synod.planner.core.search import Block, Search
@@ -81,9 +80,14 @@ def _enter(block: Block, item: Item, fresh: Item, enemies: set[str]) -> None:
         block.leaves.append(leaf.id)
         for kind, amount in leaf.facts.utilization.items():
             block.wants[kind] = block.wants.get(kind, 0) + amount
-        may = {node: score for node, score in untouched.table.items()
-               if untouched.may(node) and node in item.draft.usable}  # fmt: skip
-        block.scores = may if is_first else {
-            node: score + may[node] for node, score in block.scores.items() if node in may
-        }  # fmt: skip
+        may = {
+            node: score
+            for node, score in untouched.table.items()
+            if untouched.may(node) and node in item.draft.usable
+        }
+        block.scores = (
+            may
+            if is_first
+            else {node: score + may[node] for node, score in block.scores.items() if node in may}
+        )
         is_first = False

@@ -17,8 +17,11 @@ from synod.planner.pacemaker.clone import Clone
 from synod.planner.pacemaker.group import Group
 
 _KINDS: Final[Mapping[Kind, Callable[[Draft, Resource, Item | None], Item]]] = {
-    Kind.PRIMITIVE: Primitive, Kind.GROUP: Group, Kind.CLONE: Clone, Kind.BUNDLE: Bundle,
-}  # fmt: skip
+    Kind.PRIMITIVE: Primitive,
+    Kind.GROUP: Group,
+    Kind.CLONE: Clone,
+    Kind.BUNDLE: Bundle,
+}
 
 
 def begin(cluster: Cluster) -> Draft:
@@ -60,10 +63,17 @@ def _relate(draft: Draft) -> None:
     items, cluster = draft.items, draft.cluster
     for pair in cluster.pairs:
         one, other = items[pair.dependent], items[pair.primary]
-        colocate(Colocation(
-            dependent=one, primary=other, score=pair.score, dependent_role=pair.dependent_role,
-            primary_role=pair.primary_role, attribute=pair.attribute, has_influence=pair.has_influence,
-        ))  # fmt: skip
+        colocate(
+            Colocation(
+                dependent=one,
+                primary=other,
+                score=pair.score,
+                dependent_role=pair.dependent_role,
+                primary_role=pair.primary_role,
+                attribute=pair.attribute,
+                has_influence=pair.has_influence,
+            )
+        )
         if pair.score <= -INFINITY:
             _keep_apart(draft, one, pair.dependent_role, other, pair.primary_role)
             _keep_apart(draft, other, pair.primary_role, one, pair.dependent_role)

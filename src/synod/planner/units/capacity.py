@@ -29,9 +29,10 @@ def sized(state: ClusterState) -> list[Row]:
 def waiting(rows: list[Row]) -> list[Row]:
     """List the units that should run but have too few instances, and so may be waiting for capacity."""
     return [
-        row for row in rows
+        row
+        for row in rows
         if row.is_due and row.spec is not None and len(row.counted) < (row.spec.instances or 0)
-    ]  # fmt: skip
+    ]
 
 
 def describe(nodes: list[NodeRow], rows: list[Row], strategy: Strategy) -> list[Node]:

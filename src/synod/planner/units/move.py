@@ -121,11 +121,17 @@ class _Trial:
         self._reachable = reachable
         self._rows = [
             replace(
-                row, desired=Desired.STARTED, grants={}, pin=None, awaited=None, failure=None, lacks={},
+                row,
+                desired=Desired.STARTED,
+                grants={},
+                pin=None,
+                awaited=None,
+                failure=None,
+                lacks={},
                 fail_counts={name: count for name, count in row.fail_counts.items() if name != node},
             )
             for row in coming
-        ]  # fmt: skip
+        ]
         rows = state.rows | {row.unit: row for row in self._rows}
         self._state = replace(state, rows=rows)
         placed = {name: tuple(grant.node for grant in row.grants.values()) for name, row in rows.items()}
@@ -149,7 +155,9 @@ class _Trial:
     def best(self, nodes: list[NodeName]) -> NodeName | None:
         """Choose a node by the sum of the units' scores. A node on which no unit has to make room wins."""
         free = [node for node in nodes if not any(refusals(self._state, self.placer, self._rows, node))]
-        return self.placer.choose({
-            node: max(sum(self.placer.score(row, node).preferences for row in self._rows), 1 - INFINITY)
-            for node in free or nodes
-        })  # fmt: skip
+        return self.placer.choose(
+            {
+                node: max(sum(self.placer.score(row, node).preferences for row in self._rows), 1 - INFINITY)
+                for node in free or nodes
+            }
+        )

@@ -58,11 +58,15 @@ class Placer:
         self._nodes = sorted(name for name, node in state.nodes.items() if node.state is not NodeState.LEFT)
         self.sized = sized(state)
         strategy = Strategy[value_of(state.properties, STRATEGY).upper()]
-        self._draft = Draft(Cluster(
-            nodes=describe([state.nodes[name] for name in self._nodes], self.sized, strategy), resources=(),
-            tunables=replace(NATIVE, strategy=strategy), spreads=crowds(self.sized),
-            load=Counter(chain.from_iterable(placed.values())),
-        ))  # fmt: skip
+        self._draft = Draft(
+            Cluster(
+                nodes=describe([state.nodes[name] for name in self._nodes], self.sized, strategy),
+                resources=(),
+                tunables=replace(NATIVE, strategy=strategy),
+                spreads=crowds(self.sized),
+                load=Counter(chain.from_iterable(placed.values())),
+            )
+        )
         self._score_tables = ScoreTables(state, self._nodes, self._draft.tables)
         for row in self.sized:
             for node in placed.get(row.unit, ()):
@@ -203,10 +207,13 @@ class Placer:
         """
         table = {name: self.score(row, name) for name in self._nodes}
         is_open = any(score.is_open for score in table.values())
-        item = self._item(row, {
-            name: number(score) if is_open or not score.can_be_cleared else score.preferences
-            for name, score in table.items()
-        })  # fmt: skip
+        item = self._item(
+            row,
+            {
+                name: number(score) if is_open or not score.can_be_cleared else score.preferences
+                for name, score in table.items()
+            },
+        )
         voices = self._add_followers(item, row, self.placed)
         for colocation in item.followed:
             add_dependent_scores(item, colocation)

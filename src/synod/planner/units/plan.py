@@ -102,7 +102,10 @@ def as_command(state: ClusterState, decisions: Sequence[Decision]) -> Plan | Non
     """Return decisions as a log entry, or None if they change nothing."""
     grants = tuple(
         NewGrant(
-            unit=one.unit, instance=one.instance, node=one.node, in_place=isinstance(one, InPlace),
+            unit=one.unit,
+            instance=one.instance,
+            node=one.node,
+            in_place=isinstance(one, InPlace),
             relieves=one.relieves if isinstance(one, Placement) else None,
         )
         for one in decisions
@@ -278,9 +281,9 @@ class _Draft:
         if node is None:
             return  # the instance stays until another node is eligible
         number = next(number for number in count(spec.instances or 0) if number not in taken)
-        self.decisions.append(Placement(
-            unit=row.unit, instance=number, node=node, table=table, relieves=grant.instance
-        ))  # fmt: skip
+        self.decisions.append(
+            Placement(unit=row.unit, instance=number, node=node, table=table, relieves=grant.instance)
+        )
 
     def _stays(self, row: Row, grant: Grant) -> bool:
         """Whether a grant must not be revoked: the unit is frozen, or is left alone and was not moved."""

@@ -77,12 +77,14 @@ class ScoreTables:
         if home is None and not partners:
             return None
         return [
-            node for node in self._nodes
-            if home in (None, node) and all(
+            node
+            for node in self._nodes
+            if home in (None, node)
+            and all(
                 is_at(self._state, name, node, placed) or is_done_for(self._state, name, row.unit, node)
                 for name in partners
             )
-        ]  # fmt: skip
+        ]
 
     def _special(self, row: Row, placed: Placed, along: tuple[UnitName, ...]) -> Iterable[NodeName]:
         """List the nodes whose score may differ from the base table of the annotation."""
@@ -94,9 +96,11 @@ class ScoreTables:
         special = dict.fromkeys((*row.fail_counts, *row.homes.values(), row.awaited, *taken, *self.kept))
         special |= dict.fromkeys([*row.errors, *declining(row, self._state.tickets)])
         if self._affinities.concern(row):
-            special |= dict.fromkeys(name for name in self._nodes if any(
-                self._affinities.reasons(row, name, _suppose(row, name, placed, along))
-            ))  # fmt: skip
+            special |= dict.fromkeys(
+                name
+                for name in self._nodes
+                if any(self._affinities.reasons(row, name, _suppose(row, name, placed, along)))
+            )
         return [name for name in self._nodes if name in special or name not in same]
 
 

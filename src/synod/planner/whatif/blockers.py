@@ -186,10 +186,11 @@ def _room(state: ClusterState, row: Row, spec: UnitSpec, node: NodeName) -> Iter
         is_use = isinstance(lacking, Use)
         key, field = ("Uses", "uses") if is_use else ("Spread", "spread")
         conflicts = [
-            _away(state, other, node) for other in others
+            _away(state, other, node)
+            for other in others
             if other.grant_on(node) is not None
             and any(one.attribute == lacking.attribute for one in getattr(other.spec, field))
-        ]  # fmt: skip
+        ]
         yield (_without(row.unit, key, field, lacking), *conflicts)
 
 

@@ -35,9 +35,14 @@ class Operation(StrEnum):
 
 
 def command_for(
-    state: ClusterState, operation: Operation, subject: str, target: NodeName | None, *,
-    here: NodeName, reachable: Container[NodeName],
-) -> Command:  # fmt: skip
+    state: ClusterState,
+    operation: Operation,
+    subject: str,
+    target: NodeName | None,
+    *,
+    here: NodeName,
+    reachable: Container[NodeName],
+) -> Command:
     """Return the command that the agent on ``here`` would propose. ``target`` is the node of a move.
 
     Raises:
@@ -110,9 +115,10 @@ class _Prediction:
         rows, edges = self._state.rows, self._state.edges
         serving = {unit: self._serving(unit) for unit in self._specs}
         queue = [
-            unit for unit, nodes in serving.items()
+            unit
+            for unit, nodes in serving.items()
             if nodes != self._before[unit] or self._is_requested(rows[unit], Desired.STOPPED)
-        ]  # fmt: skip
+        ]
         for provider in queue:
             parts = edges.stopped_with.get(provider, {})
             for unit in (*parts, *edges.needed_by.get(provider, ())):

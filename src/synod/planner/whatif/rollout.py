@@ -80,8 +80,11 @@ def _reports(
 ) -> Iterator[ReportSpecs]:
     """Yield the reports of the nodes that have a unit; for a new unit, of all nodes that may run units."""
     row = state.rows.get(unit)
-    able = [name for name, node in state.nodes.items()
-            if node.state is not NodeState.LEFT and node.role is not RequestedRole.WITNESS]  # fmt: skip
+    able = [
+        name
+        for name, node in state.nodes.items()
+        if node.state is not NodeState.LEFT and node.role is not RequestedRole.WITNESS
+    ]
     nodes = dict.fromkeys((*row.reports, here)) if row is not None and row.reports else dict.fromkeys(able)
     found = row.found if row is not None else {}
     for name in nodes:

@@ -143,9 +143,15 @@ def set_ticket(state: ClusterState, ticket: str, verb: TicketVerb) -> Suggestion
 def _get_shared_ticket(ticket: str, holder: str, site: str) -> Suggestion:
     def commands(state: ClusterState) -> list[Command]:
         known = state.tickets[ticket]
-        return [MirrorTicket(
-            ticket=ticket, holder=site, tenure=known.tenure + 1, is_granted=True, is_standby=known.is_standby
-        )]  # fmt: skip
+        return [
+            MirrorTicket(
+                ticket=ticket,
+                holder=site,
+                tenure=known.tenure + 1,
+                is_granted=True,
+                is_standby=known.is_standby,
+            )
+        ]
 
     where = "being released" if holder == site else f"at the site '{holder}'" if holder else "not granted"
     return Suggestion(

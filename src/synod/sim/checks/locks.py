@@ -40,12 +40,18 @@ class LockChecker(Checker):
         """Require that what the programs have seen so far is linearizable."""
         holdings = [
             Holding(
-                client=f"{user.name}/{client.lock.request.id}", name=client.lock.request.name,
-                token=client.lock.token, asked_at=client.asked_at, granted_at=client.granted_at,
-                ended_at=client.ended_at or self._clock.now, is_shared=client.lock.request.is_shared,
+                client=f"{user.name}/{client.lock.request.id}",
+                name=client.lock.request.name,
+                token=client.lock.token,
+                asked_at=client.asked_at,
+                granted_at=client.granted_at,
+                ended_at=client.ended_at or self._clock.now,
+                is_shared=client.lock.request.is_shared,
                 is_advisory=client.lock.request.is_advisory,
             )
-            for user in self._users for client in user.locks.all if client.granted_at is not None
-        ]  # fmt: skip
+            for user in self._users
+            for client in user.locks.all
+            if client.granted_at is not None
+        ]
         if (refusal := check_holdings(holdings)) is not None:
             raise ViolationError(f"lock history: {refusal}")

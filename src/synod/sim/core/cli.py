@@ -42,8 +42,12 @@ class FuzzRun(schedules.FuzzRun, Protocol):
 FuzzRunT = TypeVar("FuzzRunT", bound=FuzzRun)
 
 
-def run(module: str, arguments: list[str], make: Callable[[int, Sequence[int] | None], FuzzRunT],
-        play: Callable[[FuzzRunT], object]) -> int:  # fmt: skip
+def run(
+    module: str,
+    arguments: list[str],
+    make: Callable[[int, Sequence[int] | None], FuzzRunT],
+    play: Callable[[FuzzRunT], object],
+) -> int:
     """Play the fuzz run of a seed, or only some of its faults.
 
     Return 0 if all invariants held, 1 if not, 2 for a usage error, 3 if the result is undecided. A complete

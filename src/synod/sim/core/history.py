@@ -63,9 +63,13 @@ class Recorder:
         """Record the result of a call."""
         begun = self._operations[number]
         self._operations[number] = Operation(
-            client=begun.client, key=begun.key, call=begun.call, begun=begun.begun, ended=self._next(),
+            client=begun.client,
+            key=begun.key,
+            call=begun.call,
+            begun=begun.begun,
+            ended=self._next(),
             answer=answer,
-        )  # fmt: skip
+        )
 
     def fail(self, number: int) -> None:
         """Remove a call that has definitely failed."""
@@ -101,15 +105,24 @@ def read(lines: Iterable[str]) -> Iterator[Operation]:
 
 def _operation(item: object) -> Operation:
     match item:
-        case {"client": str(client), "key": str(key), "call": [str(name), *arguments], "begun": int(begun),
-              **rest}:  # fmt: skip
+        case {
+            "client": str(client),
+            "key": str(key),
+            "call": [str(name), *arguments],
+            "begun": int(begun),
+            **rest,
+        }:
             ended, answer = rest.get("ended"), rest.get("answer")
-            if (all(isinstance(value, Value) for value in arguments) and isinstance(answer, Value)
-                    and isinstance(ended, int | None)):  # fmt: skip
+            if (
+                all(isinstance(value, Value) for value in arguments)
+                and isinstance(answer, Value)
+                and isinstance(ended, int | None)
+            ):
                 if ended is not None and ended < begun:
                     raise ValueError("it ended before it began")
-                return Operation(client=client, key=key, call=(name, *arguments), begun=begun, ended=ended,
-                                 answer=answer)  # fmt: skip
+                return Operation(
+                    client=client, key=key, call=(name, *arguments), begun=begun, ended=ended, answer=answer
+                )
     raise ValueError("a field is missing or has the wrong type")
 
 

@@ -57,12 +57,20 @@ class Refusal:
         shown = " or ".join("-" if state is None else str(state) for state in self.before[:_STATES_SHOWN])
         if len(self.before) > _STATES_SHOWN:
             shown += f" or one of {len(self.before) - _STATES_SHOWN} more"
-        return "\n".join([f"no order explains these answers; '{self.key}' was {shown} before",
-                          *(f"  {operation}" for operation in self.operations)])  # fmt: skip
+        return "\n".join(
+            [
+                f"no order explains these answers; '{self.key}' was {shown} before",
+                *(f"  {operation}" for operation in self.operations),
+            ]
+        )
 
 
-def check(operations: Iterable[Operation], specify: Specification[State], initial: State,
-          likely: Iterable[Operation] = ()) -> Refusal | None:  # fmt: skip
+def check(
+    operations: Iterable[Operation],
+    specify: Specification[State],
+    initial: State,
+    likely: Iterable[Operation] = (),
+) -> Refusal | None:
     """Return a counterexample for the first key that is not linearizable, or None if all keys are.
 
     ``likely`` is an order to try first, of all operations that probably took effect. Raises UndecidedError
@@ -86,8 +94,9 @@ def _by_key(operations: Iterable[Operation]) -> dict[str, list[Operation]]:
     return keys
 
 
-def is_explained(history: Sequence[Operation], order: Sequence[Operation], specify: Specification[State],
-                 state: State) -> bool:  # fmt: skip
+def is_explained(
+    history: Sequence[Operation], order: Sequence[Operation], specify: Specification[State], state: State
+) -> bool:
     """Whether ``order`` contains all completed operations, explains their results and respects time."""
     answered = Counter(operation for operation in history if operation.ended is not None)
     if not answered <= Counter(order) <= Counter(history):
@@ -113,8 +122,11 @@ class _Moment:
 def _moments(history: Sequence[Operation]) -> list[_Moment]:
     """Sort calls and answers by time; at the same time calls come first, which makes them concurrent."""
     moments = [(operation.begun, False, number) for number, operation in enumerate(history)]
-    moments += [(operation.ended, True, number) for number, operation in enumerate(history)
-                if operation.ended is not None]  # fmt: skip
+    moments += [
+        (operation.ended, True, number)
+        for number, operation in enumerate(history)
+        if operation.ended is not None
+    ]
     return [_Moment(number, history[number], is_end) for _, is_end, number in sorted(moments)]
 
 
@@ -225,6 +237,10 @@ def _explain(key: str, moments: list[_Moment], specify: Specification[State], in
     window = moments[begin:]
     answers = {moment.number: moment.operation for moment in window if moment.is_end}
     needed = shrink(list(answers), lambda kept: search.copy().follow(window, kept) is not None)
-    return Refusal(key=key, before=tuple(dict.fromkeys(state for state, _ in search.configurations)),
-                   operations=tuple(sorted((answers[number] for number in needed),
-                                           key=lambda operation: operation.begun)))  # fmt: skip
+    return Refusal(
+        key=key,
+        before=tuple(dict.fromkeys(state for state, _ in search.configurations)),
+        operations=tuple(
+            sorted((answers[number] for number in needed), key=lambda operation: operation.begun)
+        ),
+    )

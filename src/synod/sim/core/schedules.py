@@ -75,9 +75,12 @@ def _format_numbers(numbers: Sequence[int]) -> str:
     return ",".join(str(run[0]) if len(run) == 1 else f"{run[0]}-{run[-1]}" for run in runs) or "-"
 
 
-def endure(make: Callable[[int, Sequence[int] | None], FuzzRunT], play: Callable[[FuzzRunT], Played],
-           seed: int,
-           tries: int = TRIES_MAX) -> Played:  # fmt: skip
+def endure(
+    make: Callable[[int, Sequence[int] | None], FuzzRunT],
+    play: Callable[[FuzzRunT], Played],
+    seed: int,
+    tries: int = TRIES_MAX,
+) -> Played:
     """Play the fuzz run of a seed; if it fails, fail with the fewest faults that violate the same invariant.
 
     ``make`` gets the seed and the numbers of the faults to inject. The name of an invariant is the text

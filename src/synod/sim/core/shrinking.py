@@ -10,8 +10,9 @@ TRIES_MAX: Final = 400
 Item = TypeVar("Item")
 
 
-def shrink(items: Sequence[Item], fails: Callable[[Sequence[Item]], bool],
-           tries: int = TRIES_MAX) -> list[Item]:  # fmt: skip
+def shrink(
+    items: Sequence[Item], fails: Callable[[Sequence[Item]], bool], tries: int = TRIES_MAX
+) -> list[Item]:
     """Remove as many items as possible, keeping their order, as long as the rest still fails.
 
     ``items`` as a whole must fail. With enough tries, no single item of the result can be removed.

@@ -143,8 +143,10 @@ class SafetyChecker:
             before = entries[position - 1].term if position else Term(0)
             known, known_before = self._entries.setdefault((entry.index, entry.term), (entry, before))
             if entry != known or before != known_before:
-                raise ViolationError(f"log matching: {suspect.name} holds {entry} after term {before}, "
-                                f"another held {known} after term {known_before}")
+                raise ViolationError(
+                    f"log matching: {suspect.name} holds {entry} after term {before}, "
+                    f"another held {known} after term {known_before}"
+                )
         if suspect.raft.role is Role.LEADER and same < len(memory.log):
             raise ViolationError(f"leader append-only: {suspect.name} removed entries from {same + 1}")
         memory.log = entries
@@ -154,20 +156,26 @@ class SafetyChecker:
         """Return a node's whole log, with the compacted prefix restored from the committed entries."""
         log = suspect.raft._state.log
         if log.base_index > suspect.disk.base[0]:
-            raise ViolationError(f"forgotten before durable: {suspect.name} up to {log.base_index}, "
-                                 f"on disk a snapshot up to {suspect.disk.base[0]}")
-        gone = self.committed[:log.base_index]
+            raise ViolationError(
+                f"forgotten before durable: {suspect.name} up to {log.base_index}, "
+                f"on disk a snapshot up to {suspect.disk.base[0]}"
+            )
+        gone = self.committed[: log.base_index]
         if len(gone) < log.base_index or (gone and gone[-1].term != log.base_term):
-            raise ViolationError(f"state machine safety: the log of {suspect.name} begins after "
-                                 f"{log.base_index} of term {log.base_term}, which was not committed")
+            raise ViolationError(
+                f"state machine safety: the log of {suspect.name} begins after "
+                f"{log.base_index} of term {log.base_term}, which was not committed"
+            )
         return [*gone, *log.between(Index(1), log.last_index)]
 
     def _see_members(self, suspect: CheckedNode, entries: list[Entry]) -> None:
         """Compare the members in effect with the last entry that names them."""
         said = next((entry.configuration for entry in reversed(entries) if entry.configuration), None)
         if said is not None and said.members != suspect.raft.voters + suspect.raft.learners:
-            raise ViolationError(f"members: {suspect.name} has voters {suspect.raft.voters} and learners "
-                                 f"{suspect.raft.learners}, its log has {said}")
+            raise ViolationError(
+                f"members: {suspect.name} has voters {suspect.raft.voters} and learners "
+                f"{suspect.raft.learners}, its log has {said}"
+            )
 
     def compare(self, name: NodeName, index: Index, digest: bytes) -> None:
         """Check that all nodes have the same state digest after the entries up to ``index``."""
@@ -185,17 +193,23 @@ class SafetyChecker:
                 self.committed.append(entry)
                 self._committed_in.append(suspect.raft.term)
             elif self.committed[position] != entry:
-                raise ViolationError(f"state machine safety: {suspect.name} committed {entry}, "
-                                f"another {self.committed[position]}")
+                raise ViolationError(
+                    f"state machine safety: {suspect.name} committed {entry}, "
+                    f"another {self.committed[position]}"
+                )
         memory.commit = commit
 
     def _see_durable(self, suspect: CheckedNode, entry: Entry) -> None:
         voters = suspect.raft.voters
-        holders = [name for name in voters if name in self._suspects
-                   and self._suspects[name].disk.holds(entry.index, entry.term)]
+        holders = [
+            name
+            for name in voters
+            if name in self._suspects and self._suspects[name].disk.holds(entry.index, entry.term)
+        ]
         if len(holders) * 2 <= len(voters):
-            raise ViolationError(f"durability: {suspect.name} committed {entry} of {voters}, "
-                                 f"on disk at {holders}")
+            raise ViolationError(
+                f"durability: {suspect.name} committed {entry} of {voters}, on disk at {holders}"
+            )
 
     def _see_effect(self, suspect: CheckedNode, memory: _Memory, effect: Effect) -> None:
         match effect:
@@ -213,8 +227,9 @@ class SafetyChecker:
                 if suspect.raft.role is Role.LEADER:
                     self._see_confirmation(suspect.raft.term, asked_at)
                 if index < floor or suspect.raft.commit_index < index:
-                    raise ViolationError(f"linearizable read: {suspect.name} got {index}, "
-                                         f"{floor} was committed")
+                    raise ViolationError(
+                        f"linearizable read: {suspect.name} got {index}, {floor} was committed"
+                    )
             case ProposalRejected(req=req, definite=definite):
                 if not definite:
                     self._open.add(req)
@@ -231,23 +246,32 @@ class SafetyChecker:
         for term, asked_at in self._confirmations.items():
             late = [other for other, since in self._quiet.items() if other > term and since < asked_at]
             if late:
-                raise ViolationError(f"quiet: term {term} was confirmed for {asked_at}, "
-                                     f"term {late[0]} counts from {self._quiet[late[0]]}")
+                raise ViolationError(
+                    f"quiet: term {term} was confirmed for {asked_at}, "
+                    f"term {late[0]} counts from {self._quiet[late[0]]}"
+                )
 
     def _see_leader(self, suspect: CheckedNode, memory: _Memory, term: Term) -> None:
         if self._leaders.setdefault(term, suspect.name) != suspect.name:
-            raise ViolationError(f"election safety: {self._leaders[term]} and {suspect.name} "
-                                 f"lead in term {term}")
+            raise ViolationError(
+                f"election safety: {self._leaders[term]} and {suspect.name} lead in term {term}"
+            )
         voters = suspect.raft.voters
-        elected_by = [name for name in voters if name in (suspect.name, memory.absent.get(term))
-                      or self._votes.get((name, term)) == suspect.name]
+        elected_by = [
+            name
+            for name in voters
+            if name in (suspect.name, memory.absent.get(term))
+            or self._votes.get((name, term)) == suspect.name
+        ]
         if len(elected_by) * 2 <= len(voters):
-            raise ViolationError(f"election by a majority: {suspect.name} leads in term {term} by the votes "
-                                 f"of {elected_by}")
+            raise ViolationError(
+                f"election by a majority: {suspect.name} leads in term {term} by the votes of {elected_by}"
+            )
         for entry, committed_in in zip(self.committed, self._committed_in, strict=True):
-            if committed_in < term and memory.log[entry.index - 1:entry.index] != [entry]:
-                raise ViolationError(f"leader completeness: {suspect.name} leads term {term} "
-                                     f"without {entry}")
+            if committed_in < term and memory.log[entry.index - 1 : entry.index] != [entry]:
+                raise ViolationError(
+                    f"leader completeness: {suspect.name} leads term {term} without {entry}"
+                )
 
     def _see_message(self, suspect: CheckedNode, memory: _Memory, peer: NodeName, message: object) -> None:
         match message:
@@ -256,29 +280,37 @@ class SafetyChecker:
             case VoteRequest(term=term, transfer=transfer):
                 self._see_vote(suspect, term, suspect.name)
                 voters = memory.electors.get(term, suspect.raft.voters)  # the term began in this step
-                willing = [name for name in voters
-                           if name in (suspect.name, memory.absent.get(term))
-                           or (name, term) in memory.pre_votes]
+                willing = [
+                    name
+                    for name in voters
+                    if name in (suspect.name, memory.absent.get(term)) or (name, term) in memory.pre_votes
+                ]
                 if not transfer and len(willing) * 2 <= len(voters):
-                    raise ViolationError(f"pre-vote: {suspect.name} began term {term}, "
-                                         f"with pre-votes only from {willing}")
+                    raise ViolationError(
+                        f"pre-vote: {suspect.name} began term {term}, with pre-votes only from {willing}"
+                    )
             case AppendAccepted(match=match, term=term):
                 if match > suspect.disk.last_index:
-                    raise ViolationError(f"acknowledged before durable: {suspect.name} up to {match}, "
-                                         f"on disk {suspect.disk.last_index}")
+                    raise ViolationError(
+                        f"acknowledged before durable: {suspect.name} up to {match}, "
+                        f"on disk {suspect.disk.last_index}"
+                    )
                 if term > suspect.disk.hard_state.term:
                     raise ViolationError(f"answered in term {term} before it was durable: {suspect.name}")
 
     def _see_vote(self, suspect: CheckedNode, term: Term, candidate: NodeName) -> None:
         if self._votes.setdefault((suspect.name, term), candidate) != candidate:
-            raise ViolationError(f"one vote per term: {suspect.name} in term {term} for "
-                            f"{self._votes[suspect.name, term]} and {candidate}")
+            raise ViolationError(
+                f"one vote per term: {suspect.name} in term {term} for "
+                f"{self._votes[suspect.name, term]} and {candidate}"
+            )
         hard = suspect.disk.hard_state
         if hard.term < term or (hard.term == term and hard.vote != candidate):
             raise ViolationError(f"voted before durable: {suspect.name} in term {term}, on disk {hard}")
 
-    def _see_stream(self, suspect: CheckedNode, memory: _Memory,
-                    effect: Committed | ViewChange | Install) -> None:
+    def _see_stream(
+        self, suspect: CheckedNode, memory: _Memory, effect: Committed | ViewChange | Install
+    ) -> None:
         if effect.index <= memory.emitted:
             raise ViolationError(f"order: {suspect.name} emitted {effect.index} after {memory.emitted}")
         memory.emitted = effect.index
@@ -287,12 +319,14 @@ class SafetyChecker:
                 raise ViolationError(f"installed before durable: {suspect.name}, up to {effect.index}")
             return
         if self._stream.setdefault(effect.index, effect) != effect:
-            raise ViolationError(f"one order: {suspect.name} emitted {effect}, "
-                                 f"another {self._stream[effect.index]}")
+            raise ViolationError(
+                f"one order: {suspect.name} emitted {effect}, another {self._stream[effect.index]}"
+            )
         if isinstance(effect, ViewChange) or effect.duplicate:
             return
         if self._effective.setdefault(effect.req, effect.index) != effect.index:
-            raise ViolationError(f"exactly once: {effect.req} at {self._effective[effect.req]} "
-                                 f"and {effect.index}")
+            raise ViolationError(
+                f"exactly once: {effect.req} at {self._effective[effect.req]} and {effect.index}"
+            )
         if effect.req in self._never:
             raise ViolationError(f"definite: {effect.req} was committed after a definite rejection")

@@ -39,8 +39,9 @@ class Registers(Replica):
         super().apply(effect)
         if isinstance(effect, Install):
             self.values, answers = json.loads(effect.state[:-DIGEST_BYTES])
-            self.answers = {ReqId(client=client, boot=boot, seq=seq): answer
-                            for client, boot, seq, answer in answers}
+            self.answers = {
+                ReqId(client=client, boot=boot, seq=seq): answer for client, boot, seq, answer in answers
+            }
         elif not effect.duplicate:
             key, *call = json.loads(effect.payload)
             self.values[key], self.answers[effect.req] = specify(self.values.get(key), tuple(call))

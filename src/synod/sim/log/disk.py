@@ -79,7 +79,7 @@ class Disk:
         if self.is_damaged:
             raise ViolationError(f"damage: '{self._path}' lost durable bytes, and that was not detected")
         self._replay, self._synced = replay, replay.end
-        del self._bytes[replay.end:]
+        del self._bytes[replay.end :]
         replay.stored.snapshot = decode_snapshot(self._snapshot) if self._snapshot else None
         return replay.stored.durable
 
@@ -88,8 +88,9 @@ class Disk:
         stored = self._stored
         stored.begin_after(snapshot)
         self._snapshot = encode_snapshot(snapshot)
-        whole = Persist(seq=0, hard_state=stored.hard_state, truncate_from=None,
-                        entries=tuple(stored.entries))
+        whole = Persist(
+            seq=0, hard_state=stored.hard_state, truncate_from=None, entries=tuple(stored.entries)
+        )
         self._bytes = bytearray(encode_header(self._identity, stored.base))
         self._bytes += _encode(Frame(number=1, writes=(whole,)))
         self._synced, self._replay.frames = len(self._bytes), 1
@@ -111,7 +112,7 @@ class Disk:
             case 0:
                 self._bytes += frame
             case 1:
-                self._bytes += frame[:rng.below(len(frame) + 1)]
+                self._bytes += frame[: rng.below(len(frame) + 1)]
             case 2:
                 self._tear(frame, rng)
 
@@ -119,7 +120,7 @@ class Disk:
         begin = 0
         while begin < len(frame):
             size = _SECTOR_BYTES - len(self._bytes) % _SECTOR_BYTES
-            sector = frame[begin:begin + size]
+            sector = frame[begin : begin + size]
             self._bytes += sector if rng.chance(0.5) else bytes(len(sector))
             begin += size
 
@@ -134,4 +135,3 @@ class Disk:
 
 def _encode(frame: Frame) -> bytes:
     return encode_frame(frame.number, [encode_writes(write) for write in frame.writes])
-

@@ -51,8 +51,10 @@ class FuzzRun:
         """Return a short summary of the run."""
         world = self.world
         known = sum(operation.ended is not None for operation in world.recorder.operations)
-        return (f"{world.now / USEC_PER_SEC:.3f} s, {len(world.checker.committed)} entries, "
-                f"{known} of {len(world.recorder.operations)} operations answered")
+        return (
+            f"{world.now / USEC_PER_SEC:.3f} s, {len(world.checker.committed)} entries, "
+            f"{known} of {len(world.recorder.operations)} operations answered"
+        )
 
 
 def make_fuzz_run(seed: int, kept: Sequence[int] | None = None) -> FuzzRun:
@@ -63,8 +65,16 @@ def make_fuzz_run(seed: int, kept: Sequence[int] | None = None) -> FuzzRun:
     world = SeededWorld(names[:voters], names[voters:], seed)
     set_fault_rates(world, rng.below(1000))
     nodes, pause_usec = list(world.hosts), rng.pick(_PAUSES_USEC)
-    faults = [Fault(after_usec=rng.below(pause_usec), name=rng.pick(WEIGHTED_NAMES), node=rng.pick(nodes),
-                  other=rng.pick(nodes), amount=rng.below(1000)) for _ in range(FAULTS)]
+    faults = [
+        Fault(
+            after_usec=rng.below(pause_usec),
+            name=rng.pick(WEIGHTED_NAMES),
+            node=rng.pick(nodes),
+            other=rng.pick(nodes),
+            amount=rng.below(1000),
+        )
+        for _ in range(FAULTS)
+    ]
     return FuzzRun(world, faults, kept)
 
 
@@ -127,7 +137,8 @@ def _agree(world: SeededWorld) -> None:
     for name in leader.raft.voters + leader.raft.learners:
         member = world.hosts[name]
         assert member.raft.commit_index == leader.raft.commit_index == committed, (
-            f"liveness: {name} has {member.raft.commit_index} of {committed}")
+            f"liveness: {name} has {member.raft.commit_index} of {committed}"
+        )
         assert member.raft.quorate, f"liveness: {name} is connected to the leader but not quorate"
         for key in KEYS:
             world.read(member, key)

@@ -78,8 +78,14 @@ class Host:
         self.boot += 1
         self.is_up = True
         self.replica = self.make_replica()
-        self.raft = Raft(name=self.name, entropy=entropy, timing=timing, initial=self.initial,
-                         durable=durable, tail_bytes=self.tail_bytes)
+        self.raft = Raft(
+            name=self.name,
+            entropy=entropy,
+            timing=timing,
+            initial=self.initial,
+            durable=durable,
+            tail_bytes=self.tail_bytes,
+        )
 
     def crash(self) -> None:
         """Stop the node, and lose all writes that are not durable."""

@@ -34,8 +34,12 @@ def can_spare(world: SeededWorld, host: Host) -> bool:
     lost = [other.name for other in world.hosts.values() if other.disk.is_damaged or other is host]
     healthy = [name for name in members.voters if name not in lost]
     is_known = all(world.hosts[name].disk.hard_state.commit >= _altered_at(world) for name in healthy)
-    return (is_known and len(members.voters) > PAIR and 2 * len(healthy) > len(members.voters)
-            and all(entry.configuration in (None, members) for entry in _entries_after(world, index)))
+    return (
+        is_known
+        and len(members.voters) > PAIR
+        and 2 * len(healthy) > len(members.voters)
+        and all(entry.configuration in (None, members) for entry in _entries_after(world, index))
+    )
 
 
 def go_on(world: SeededWorld) -> None:

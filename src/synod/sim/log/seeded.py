@@ -183,6 +183,7 @@ class SeededWorld(World):
         def digest() -> None:
             news, place.news = place.news, []
             self.step(host, Several(events=tuple(news)))
+
         if not self.turn_usec:
             self.step(host, event)
             return
@@ -195,9 +196,13 @@ class SeededWorld(World):
 
     def leaders(self) -> list[Host]:
         """List the running nodes that consider themselves leader and are not frozen."""
-        return [host for host in self.hosts.values()
-                if host.is_up and host.raft.leader == host.name
-                and self.places[host.name].frozen_until <= self.now]
+        return [
+            host
+            for host in self.hosts.values()
+            if host.is_up
+            and host.raft.leader == host.name
+            and self.places[host.name].frozen_until <= self.now
+        ]
 
     def start(self, host: Host) -> None:
         """Power a node on. With a damaged disk it remains down."""
@@ -216,7 +221,7 @@ class SeededWorld(World):
         if host.is_up:
             place = self.places[host.name]
             if not place.is_broken:
-                host.disk.crash(list(host.writing)[:place.syncing], self.rng)
+                host.disk.crash(list(host.writing)[: place.syncing], self.rng)
             host.crash()
 
     def reset(self, one: Host, other: Host) -> None:
@@ -244,6 +249,7 @@ class SeededWorld(World):
 
         def read() -> None:
             self._gather(target, Receive(peer=source.name, message=message))
+
         for _ in range(copies):
             self.after(self.rng.between(USEC_PER_MSEC // 2, self.delay_usec), arrive)
 
@@ -270,6 +276,7 @@ class SeededWorld(World):
                 if host.writing:
                     self._sync(host, place)
                 self.feed(host, Persisted(seq=seq))
+
         self.after(delay, done)
 
     def _save_later(self, host: Host, boot: int) -> None:
@@ -283,20 +290,23 @@ class SeededWorld(World):
 
             def saved() -> None:
                 self.installed += any(isinstance(effect, Install) for effect in self.step(host, event))
+
             self.when_awake(host, boot, saved)
 
     def _compact_later(self, host: Host) -> None:
         """Schedule a compaction of a node's log, with a snapshot of its current state."""
         event, boot = Compact(index=host.replica.index, state=host.replica.state), host.boot
-        self.after(self.rng.below(self.disk_usec), lambda: self.when_awake(
-            host, boot, lambda: (self.step(host, event), None)[1]))
+        self.after(
+            self.rng.below(self.disk_usec),
+            lambda: self.when_awake(host, boot, lambda: (self.step(host, event), None)[1]),
+        )
 
     def break_disk(self, host: Host) -> None:
         """Fail the write in progress, and leave an unknown part of it on the disk."""
         place = self.places[host.name]
         if place.syncing and not place.is_broken:
             place.is_broken = True
-            host.disk.crash(list(host.writing)[:place.syncing], self.rng)
+            host.disk.crash(list(host.writing)[: place.syncing], self.rng)
             self.feed(host, PersistFailed(seq=host.writing[place.syncing - 1].seq))
             host.writing.clear()
 
@@ -327,8 +337,10 @@ class SeededWorld(World):
             case ProposalRejected(req=req, definite=definite):
                 if clients.rejected(req, definite=definite, tries=_TRIES):
                     boot, delay = host.boot, self.rng.pick((1, 20 * USEC_PER_MSEC, TIMING.election_max))
-                    self.after(self.rng.below(delay),
-                               lambda: self.when_awake(host, boot, lambda: self._propose_again(host, req)))
+                    self.after(
+                        self.rng.below(delay),
+                        lambda: self.when_awake(host, boot, lambda: self._propose_again(host, req)),
+                    )
 
     def _propose_again(self, host: Host, req: ReqId) -> None:
         payload = self.places[host.name].clients.again(req)

@@ -22,8 +22,13 @@ from synod.sim.log.host import Host
 class World:
     """All hosts and the checker."""
 
-    def __init__(self, founders: Sequence[str], joiners: Sequence[str] = (), seed: object = 0,
-                 timing: Timing | None = None) -> None:
+    def __init__(
+        self,
+        founders: Sequence[str],
+        joiners: Sequence[str] = (),
+        seed: object = 0,
+        timing: Timing | None = None,
+    ) -> None:
         self.now = Usec(1_000_000)
         self.seed = seed
         self.timing = timing if timing is not None else Timing()

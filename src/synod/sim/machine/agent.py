@@ -121,9 +121,7 @@ class Machine(Protocol):
 class Agent:
     """A running synodd."""
 
-    def __init__(
-        self, machine: Machine, node: Node, clock: Timekeeper, rng: Rng, network: Network
-    ) -> None:
+    def __init__(self, machine: Machine, node: Node, clock: Timekeeper, rng: Rng, network: Network) -> None:
         self.machine = machine
         self.node = node
         self.is_alive = True
@@ -151,9 +149,13 @@ class Agent:
             lambda: self.step(events.Tick()),
         )
         self._gossip_service = GossipService(
-            machine.name, clock, rng.fork("gossip", node.view.boot, node.view.agent), network, self.step,
+            machine.name,
+            clock,
+            rng.fork("gossip", node.view.boot, node.view.agent),
+            network,
+            self.step,
             self._later,
-        )  # fmt: skip
+        )
         self._backlog: list[Callable[[], None]] | None = None
         """The actions that are deferred while the agent is frozen; None if it is not frozen."""
         self.thawed_at = -1
@@ -309,9 +311,12 @@ class Agent:
             case "release":
                 seen = self.machine.services.show(subject)
                 request = HoldRequest(
-                    unit=subject, job=seen.job, is_masked=seen.load == "masked", has_failed=seen.has_failed,
+                    unit=subject,
+                    job=seen.job,
+                    is_masked=seen.load == "masked",
+                    has_failed=seen.has_failed,
                     since=Usec(waiter.begun),
-                )  # fmt: skip
+                )
             case "reload":
                 request = PassReload(unit=subject)
             case _:

@@ -52,15 +52,22 @@ class LockClients:
         return tuple(client.lock for client in self.open.values())
 
     def ask(
-        self, request: LockRequest, *, hold_usec: int | None = None, reaction_usec: int | None = 0,
+        self,
+        request: LockRequest,
+        *,
+        hold_usec: int | None = None,
+        reaction_usec: int | None = 0,
         is_killable: bool = True,
-    ) -> LockClient:  # fmt: skip
+    ) -> LockClient:
         """Start a program. The request gets a new id."""
         lock = LocalLock(request=replace(request, id=len(self.all) + 1))
         client = LockClient(
-            lock=lock, hold_usec=hold_usec, reaction_usec=reaction_usec, is_killable=is_killable,
+            lock=lock,
+            hold_usec=hold_usec,
+            reaction_usec=reaction_usec,
+            is_killable=is_killable,
             asked_at=self._clock.now,
-        )  # fmt: skip
+        )
         self.open[lock.request.id] = client
         self.all.append(client)
         self._feed(LockOpened(lock=lock))

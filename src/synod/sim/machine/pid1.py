@@ -23,8 +23,9 @@ _UP: Final = ("active", "activating")
 class ServiceManager:
     """One boot of PID 1."""
 
-    def __init__(self, clock: Timekeeper, files: UnitFiles, behaviours: dict[UnitName, Behaviour],
-                 around: Environment) -> None:
+    def __init__(
+        self, clock: Timekeeper, files: UnitFiles, behaviours: dict[UnitName, Behaviour], around: Environment
+    ) -> None:
         self._clock = clock
         self._files = files
         self._behaviours = behaviours

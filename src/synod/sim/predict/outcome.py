@@ -119,16 +119,25 @@ def predict(model: ClusterModel, kind: FailureKind, nodes: tuple[NodeName, ...])
             result, reason = _change(old, new), ""
         else:
             continue
-        units.append(UnitOutcome(
-            unit=unit, result=result, before=old, after=new, reason=reason,
-            down_usec=_downtime(old, transitions),
-            settled_usec=transitions[-1].usec - failed_at if transitions else 0,
-        ))  # fmt: skip
+        units.append(
+            UnitOutcome(
+                unit=unit,
+                result=result,
+                before=old,
+                after=new,
+                reason=reason,
+                down_usec=_downtime(old, transitions),
+                settled_usec=transitions[-1].usec - failed_at if transitions else 0,
+            )
+        )
     return Outcome(
-        kind=kind, nodes=nodes, quorate=quorate, units=tuple(units),
+        kind=kind,
+        nodes=nodes,
+        quorate=quorate,
+        units=tuple(units),
         fenced=tuple(one.name for one in machines if not one.is_on),
         reset=tuple(one.name for one in machines if one.boots > 1),
-    )  # fmt: skip
+    )
 
 
 def _change(old: tuple[NodeName, ...], new: tuple[NodeName, ...]) -> Result:

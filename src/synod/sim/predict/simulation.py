@@ -130,10 +130,12 @@ class Simulation:
     def _make_node(self, **arguments: Any) -> Node:
         machine = self.world[arguments["name"]]
         arguments["log_core"] = Raft(
-            name=machine.name, timing=self._model.timing, durable=machine.disk.stored.durable,
+            name=machine.name,
+            timing=self._model.timing,
+            durable=machine.disk.stored.durable,
             entropy=_ElectionEntropy(machine, is_leader=machine.name == self._model.leader),
             initial=Configuration(),
-        )  # fmt: skip
+        )
         return Node(**arguments)
 
     def _configure(self, machine: Machine) -> None:
@@ -163,9 +165,12 @@ class Simulation:
             row.boot, row.hardware = machine.boot, machine.hardware
         learners = [name for name in state.mesh or self.world.network.roles if name not in voters]
         snapshot = Snapshot(
-            index=Index(state.applied), term=_SNAPSHOT_TERM, requests=(), state=encode_state(state),
+            index=Index(state.applied),
+            term=_SNAPSHOT_TERM,
+            requests=(),
+            state=encode_state(state),
             configuration=Configuration.of(voters=voters, learners=learners),
-        )  # fmt: skip
+        )
         return Durable(hard_state=HardState(term=snapshot.term, commit=snapshot.index), snapshot=snapshot)
 
     @property
@@ -173,10 +178,11 @@ class Simulation:
         """The time after a failure by which every lease has expired and every fence device has acted."""
         model = self._model
         return model.timing.election_max + max(
-            LeaseTiming().of(row).takeover + hardware_wait(row)
+            LeaseTiming().of(row).takeover
+            + hardware_wait(row)
             + (FENCING_DELAY_USEC + model.fence_usec if row.fences else 0)
             for row in model.state.nodes.values()
-        )  # fmt: skip
+        )
 
     @property
     def leader(self) -> Node | None:
@@ -218,9 +224,13 @@ def _modelled_part(original: ClusterState) -> ClusterState:
         for name, one in original.tickets.items()
     }
     applications = Applications(inhibitors=original.applications.inhibitors)
-    state = decode_state(encode_state(
-        replace(original, files=FileStore(), sites=SiteTable(), tickets=tickets, applications=applications)
-    ))  # fmt: skip
+    state = decode_state(
+        encode_state(
+            replace(
+                original, files=FileStore(), sites=SiteTable(), tickets=tickets, applications=applications
+            )
+        )
+    )
     for row in state.nodes.values() if original.sites.name else ():
         row.attributes.setdefault(SITE, original.sites.name)
     return state

@@ -144,8 +144,10 @@ class Scenario:
         since = {machine.name: rows[machine.name].since for machine in others}
         running = [
             (machine, unit, machine.services.runs(unit))
-            for machine in others for unit in world.specs if machine.services.is_active(unit)
-        ]  # fmt: skip
+            for machine in others
+            for unit in world.specs
+            if machine.services.is_active(unit)
+        ]
         first()
         self._wait(lambda: all(rows[one.name].state is not NodeState.ONLINE for one in machines), "the loss")
         self._wait(self._are_exclusive_up, "all exclusive units run again")

@@ -23,13 +23,38 @@ from synod.sim.sites.world import ARBITRATOR, SiteWorld, require
 from synod.sim.world import World
 
 _WEIGHTS: Final = {
-    "lose site": 4, "lose arbitrator": 2, "isolate site": 6, "cut sites": 3, "cut one way": 2,
-    "degrade links": 2, "freeze site": 4, "restart agents": 2, "pause": 3, "resume": 2,
-    "move ticket": 4, "revoke": 2, "grant": 4, "standby": 2, "activate": 3,
-    "leader": 4, "holder": 2, "cutoff": 3, "freeze": 3, "kill": 3, "all kill": 2, "all crashloop": 1,
-    "agent": 2, "all agent": 1, "reboot": 2, "poweroff": 1, "move": 1, "restartd": 1, "reexec": 1,
-    "device": 1, "fault rates": 1,
-}  # fmt: skip
+    "lose site": 4,
+    "lose arbitrator": 2,
+    "isolate site": 6,
+    "cut sites": 3,
+    "cut one way": 2,
+    "degrade links": 2,
+    "freeze site": 4,
+    "restart agents": 2,
+    "pause": 3,
+    "resume": 2,
+    "move ticket": 4,
+    "revoke": 2,
+    "grant": 4,
+    "standby": 2,
+    "activate": 3,
+    "leader": 4,
+    "holder": 2,
+    "cutoff": 3,
+    "freeze": 3,
+    "kill": 3,
+    "all kill": 2,
+    "all crashloop": 1,
+    "agent": 2,
+    "all agent": 1,
+    "reboot": 2,
+    "poweroff": 1,
+    "move": 1,
+    "restartd": 1,
+    "reexec": 1,
+    "device": 1,
+    "fault rates": 1,
+}
 _OPENINGS: Final = ("move ticket", "move ticket", "isolate site", "isolate site", "lose site", "freeze site")
 _WEIGHTED_NAMES: Final = tuple(name for name, weight in _WEIGHTS.items() for _ in range(weight))
 
@@ -62,18 +87,25 @@ def _draw_specs(rng: Rng, tickets: list[str]) -> list[UnitSpec]:
     needed = (db,) if rng.chance(0.5) else ()
     return [
         UnitSpec(
-            unit=db, tickets=(tickets[0],), instances=rng.pick((1, 1, None)),
+            unit=db,
+            tickets=(tickets[0],),
+            instances=rng.pick((1, 1, None)),
             fences_without_ticket=rng.chance(0.15),
         ),
         UnitSpec(
-            unit=UnitName("web.service"), tickets=(tickets[0 if needed else -1],), requires=needed,
-            after=needed, instances=rng.pick((1, None)),
+            unit=UnitName("web.service"),
+            tickets=(tickets[0 if needed else -1],),
+            requires=needed,
+            after=needed,
+            instances=rng.pick((1, None)),
         ),
         UnitSpec(
-            unit=UnitName("replica.service"), absent_tickets=(tickets[0],), instances=rng.pick((1, None)),
+            unit=UnitName("replica.service"),
+            absent_tickets=(tickets[0],),
+            instances=rng.pick((1, None)),
             before=(db,) if rng.chance(0.5) else (),
         ),
-    ]  # fmt: skip
+    ]
 
 
 def _draw_machines(rng: Rng, cluster: World) -> None:
@@ -111,24 +143,30 @@ def make_fuzz_run(seed: int, kept: Sequence[int] | None = None, *, make_node: Ma
     layout = {"north": rng.pick(("a", "a", "ab", "abc", "abc")), "south": rng.pick(("d", "d", "d", "def"))}
     layout |= {"east": "g", ARBITRATOR: "z"} if rng.chance(0.1) else {ARBITRATOR: "z"}
     tickets = {
-        name: Settings(is_manual=True) if rng.chance(0.1) else Settings(
+        name: Settings(is_manual=True)
+        if rng.chance(0.1)
+        else Settings(
             expiry_usec=rng.pick((10, 10, 10, 15)) * USEC_PER_SEC,
             acquire_after_usec=rng.pick((0, 0, 0, 2)) * USEC_PER_SEC,
         )
         for name in ["gold", "silver"][: rng.pick((1, 1, 2))]
-    }  # fmt: skip
+    }
     specs = _draw_specs(rng.fork("units"), list(tickets))
     world = SiteWorld(seed, layout, specs, make_node=make_node)
     for name, cluster in world.sites.items():
         _draw_machines(rng.fork("site", name), cluster)
     faults = [
         SiteFault(
-            after_usec=msec * rng.between(700, 1300), name=name, ticket=rng.pick(list(tickets)),
-            target=rng.pick([Target.HOLDER, Target.HOLDER, *Target]), unit=rng.pick(specs).unit,
+            after_usec=msec * rng.between(700, 1300),
+            name=name,
+            ticket=rng.pick(list(tickets)),
+            target=rng.pick([Target.HOLDER, Target.HOLDER, *Target]),
+            unit=rng.pick(specs).unit,
             amount=rng.below(1000),
         )
-        for _ in range(rng.between(3, 5)) for msec, name in _draw_outage(rng)
-    ]  # fmt: skip
+        for _ in range(rng.between(3, 5))
+        for msec, name in _draw_outage(rng)
+    ]
     return FuzzRun(world, tickets, faults, kept)
 
 

@@ -36,9 +36,13 @@ class SiteWorld:
     """Simulated sites, the links between them, and the checkers that span them."""
 
     def __init__(
-        self, seed: object = 0, layout: Mapping[str, str] = LAYOUT, specs: Iterable[UnitSpec] = (), *,
+        self,
+        seed: object = 0,
+        layout: Mapping[str, str] = LAYOUT,
+        specs: Iterable[UnitSpec] = (),
+        *,
         make_node: MakeNode = Node,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.seed = seed
         self.clock = Clock()
         self.sites: dict[str, World] = {}
@@ -49,9 +53,13 @@ class SiteWorld:
         ppm = rng.pick((-DRIFT_PPM_MAX, DRIFT_PPM_MAX))
         for name, nodes in layout.items():
             world = self.sites[name] = World(
-                f"{seed}-{name}", nodes, () if name == ARBITRATOR else specs, make_node=make_node,
-                clock=self.clock, checkers=(self.tickets, self.votes),
-            )  # fmt: skip
+                f"{seed}-{name}",
+                nodes,
+                () if name == ARBITRATOR else specs,
+                make_node=make_node,
+                clock=self.clock,
+                checkers=(self.tickets, self.votes),
+            )
             ppm = -ppm  # the worst case is a slow holder and a fast successor
             for machine in world.machines.values():
                 machine.drift(self.clock, ppm if rng.chance(0.8) else -ppm, rng.below(OFFSET_USEC_MAX))

@@ -122,12 +122,15 @@ def test_a_stream_that_came_back_does_not_begin_the_outage(recording: Recording,
 
 
 @pytest.mark.parametrize("verb", ["plot", "critical-chain"])
-@pytest.mark.parametrize(("words", "status", "text"), [
-    ("--since=noonish", 2, "'noonish' is not a time"),
-    ("--since=now --until=yesterday", 2, "is before --since"),
-    ("db --node=node9", 5, "'node9' is not a node of this cluster"),
-    ("db --until=now", 5, "the history has no start of 'db.service' in that period"),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("words", "status", "text"),
+    [
+        ("--since=noonish", 2, "'noonish' is not a time"),
+        ("--since=now --until=yesterday", 2, "is before --since"),
+        ("db --node=node9", 5, "'node9' is not a node of this cluster"),
+        ("db --until=now", 5, "the history has no start of 'db.service' in that period"),
+    ],
+)
 def test_bad_input(
     recording: Recording, synodctl: Synodctl, verb: str, words: str, status: int, text: str
 ) -> None:

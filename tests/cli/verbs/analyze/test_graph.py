@@ -15,10 +15,14 @@ from tests.scenarios.helpers import SEC, cluster, node_of, on, spec, systemctl
 def replies() -> list[bytes]:
     """The reply of a with a quorum, and without one."""
     world = cluster(
-        on(r"my\x2ddisk", "a", before="db"), on("db", "a", requires=r"my\x2ddisk"),
-        on("web", "b", binds_to="db", after="db", wants="cache"), on("cache", "c", wants="db"),
-        spec("ping", wants="pong"), spec("pong", wants="ping gone"), spec("part", part_of="web"),
-    )  # fmt: skip
+        on(r"my\x2ddisk", "a", before="db"),
+        on("db", "a", requires=r"my\x2ddisk"),
+        on("web", "b", binds_to="db", after="db", wants="cache"),
+        on("cache", "c", wants="db"),
+        spec("ping", wants="pong"),
+        spec("pong", wants="ping gone"),
+        spec("part", part_of="web"),
+    )
     world.run(3 * SEC)
     systemctl(world, "a", "start", "web")
     world.run(SEC)
@@ -35,7 +39,9 @@ def _answer(agent: ScriptedAgent, replies: list[bytes]) -> None:
 
 
 def test_all_trees_with_a_cycle_and_a_missing_unit(synodctl: Synodctl) -> None:
-    assert synodctl("list-dependencies").out == r"""
+    assert (
+        synodctl("list-dependencies").out
+        == r"""
 web.service                         active on b
 ├─cache.service          Wants      active on c
 │ └─db.service           Wants      active on a
@@ -47,15 +53,19 @@ ping.service                        inactive
   ├─gone.service         Wants      not-found
   └─ping.service ...     Wants      inactive
 """.lstrip()
+    )
 
 
 def test_reverse(synodctl: Synodctl) -> None:
-    assert synodctl("list-dependencies", "--reverse", "db").out == """
+    assert (
+        synodctl("list-dependencies", "--reverse", "db").out
+        == """
 db.service              active on a
 ├─cache.service Wants   active on c
 │ └─web.service Wants   active on b
 └─web.service   BindsTo active on b
 """.lstrip()
+    )
 
 
 @pytest.mark.parametrize("verb", ["list-dependencies", "dot"])

@@ -14,16 +14,19 @@ from tests.cli.verbs.files.test_plan import about_to_move, answer, write
 SERVICE = "[Service]\nExecStart=/bin/true\n"
 
 
-@pytest.mark.parametrize(("name", "text", "status", "reason"), [
-    ("b.service", f"{SERVICE}[X-Synod]\nInstances=many\n", 6, "b.service:4: "),
-    ("b.service", f"{SERVICE}KillMode=process\n[X-Synod]\n", 6, "[kill-mode]"),
-    ("b.service", "[Service]\nExecStrat=/bin/true\n", 6, "b.service:2: Unknown key"),
-    ("b.service", "", 6, "would mask the unit"),
-    ("b.timer", "[Timer\n", 6, "b.timer:1: "),
-    ("notes.txt", SERVICE, 2, "is not the name of a unit file"),
-    ("other/a.service", "[Unit]\n", 2, "two different files"),
-    pytest.param("b.service", "#\n" * 300_000, 2, "512 KiB", id="large"),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("name", "text", "status", "reason"),
+    [
+        ("b.service", f"{SERVICE}[X-Synod]\nInstances=many\n", 6, "b.service:4: "),
+        ("b.service", f"{SERVICE}KillMode=process\n[X-Synod]\n", 6, "[kill-mode]"),
+        ("b.service", "[Service]\nExecStrat=/bin/true\n", 6, "b.service:2: Unknown key"),
+        ("b.service", "", 6, "would mask the unit"),
+        ("b.timer", "[Timer\n", 6, "b.timer:1: "),
+        ("notes.txt", SERVICE, 2, "is not the name of a unit file"),
+        ("other/a.service", "[Unit]\n", 2, "two different files"),
+        pytest.param("b.service", "#\n" * 300_000, 2, "512 KiB", id="large"),
+    ],
+)
 def test_one_bad_file_keeps_all_from_the_agent(
     agent: ScriptedAgent, synodctl: Synodctl, root: Path, name: str, text: str, status: int, reason: str
 ) -> None:

@@ -13,8 +13,15 @@ FILES = {"etc/a/unit": "[X-Synod]\n", "etc/b/device": "password=hunter2\n"}
 
 
 def call(target: Path | None, output: Output | None = None) -> None:
-    deliver(output or Output(), target, files=FILES, commands=["synodctl start a"],
-            report=["f:1: dropped: x"], data={}, private=["etc/b/device"])  # fmt: skip
+    deliver(
+        output or Output(),
+        target,
+        files=FILES,
+        commands=["synodctl start a"],
+        report=["f:1: dropped: x"],
+        data={},
+        private=["etc/b/device"],
+    )
 
 
 def test_commands_and_report_have_their_own_streams(
@@ -36,10 +43,14 @@ def test_a_private_file_is_not_printed(mode: str, capsys: pytest.CaptureFixture[
     assert "hunter2" not in printed
 
 
-@pytest.mark.parametrize(("obstacle", "text", "reason"), [
-    ("etc/b", "", "Not a directory"), ("etc/b/device", "mine", "exists and differs"),
-    ("etc/b/device", FILES["etc/b/device"], "other users have access"),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("obstacle", "text", "reason"),
+    [
+        ("etc/b", "", "Not a directory"),
+        ("etc/b/device", "mine", "exists and differs"),
+        ("etc/b/device", FILES["etc/b/device"], "other users have access"),
+    ],
+)
 def test_a_failure_leaves_no_file_and_prints_no_command(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], obstacle: str, text: str, reason: str
 ) -> None:

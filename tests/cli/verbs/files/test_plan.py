@@ -31,13 +31,15 @@ NODE, DB = NodeName("node1"), UnitName("db.service")
 def answer(*, is_drained: bool = False) -> bytes:
     """Describe a cluster of one node, which db.service avoids, though somebody has started it."""
     state, spec = ClusterState(), UnitSpec(unit=DB, avoid_nodes=(NODE,))
-    for index, command in enumerate((
-        InitCluster(cluster="c", cluster_id="i", node=NODE, address="a", port=1, fingerprint="f"),
-        SetNode(node=NODE, state=NodeState.ONLINE, boot="1"),
-        ReportSpecs(node=NODE, reports=(SpecReport(unit=DB, spec=spec),)),
-        SetDesired(unit=DB, desired=Desired.STARTED, node=NODE),
-        DrainNode(node=NODE, is_drained=is_drained),
-    )[: 5 if is_drained else 4]):  # fmt: skip
+    for index, command in enumerate(
+        (
+            InitCluster(cluster="c", cluster_id="i", node=NODE, address="a", port=1, fingerprint="f"),
+            SetNode(node=NODE, state=NodeState.ONLINE, boot="1"),
+            ReportSpecs(node=NODE, reports=(SpecReport(unit=DB, spec=spec),)),
+            SetDesired(unit=DB, desired=Desired.STARTED, node=NODE),
+            DrainNode(node=NODE, is_drained=is_drained),
+        )[: 5 if is_drained else 4]
+    ):
         assert not state.apply(command, index + 1).refusal
     image = b64encode(encode_state(state)).decode()
     return final(data={"node": NODE, "image": image, "active": []})
@@ -53,9 +55,13 @@ def about_to_move(files: dict[str, bytes] | None = None) -> bytes:
     state.files.contents.update(files or {})
     spec = UnitSpec(unit=DB)
     state.rows[DB] = Row(
-        unit=DB, spec=spec, reports=NodeMap(dict.fromkeys(state.nodes, state.specs.add(spec))), pin=other,
-        desired=Desired.STARTED, grants={0: Grant(instance=0, node=NODE, epoch=Epoch(1))},
-    )  # fmt: skip
+        unit=DB,
+        spec=spec,
+        reports=NodeMap(dict.fromkeys(state.nodes, state.specs.add(spec))),
+        pin=other,
+        desired=Desired.STARTED,
+        grants={0: Grant(instance=0, node=NODE, epoch=Epoch(1))},
+    )
     return final(data={"node": NODE, "image": b64encode(encode_state(state)).decode(), "active": []})
 
 
@@ -82,19 +88,35 @@ def test_a_unit_that_gets_a_place(waiting: ScriptedAgent, synodctl: Synodctl, ro
         "[Service] ExecStart=: in effect from the next start at the latest",
     ]
     assert waiting.heard == [{"method": "state", "params": {"units": ["db.service"]}}]
-    assert json.loads(synodctl("plan", file, "--json=short").out)["units"] == [{
-        "unit": "db.service", "action": "start", "before": [], "after": ["node1"],
-        "reason": "it should be running, and may run on node1", "changed": ["[Service] ExecStart="],
-        "down": None}]  # fmt: skip
+    assert json.loads(synodctl("plan", file, "--json=short").out)["units"] == [
+        {
+            "unit": "db.service",
+            "action": "start",
+            "before": [],
+            "after": ["node1"],
+            "reason": "it should be running, and may run on node1",
+            "changed": ["[Service] ExecStart="],
+            "down": None,
+        }
+    ]
 
 
-@pytest.mark.parametrize(("times", "words", "data"), [
-    ({"stop": {"usec": 1_200_001, "is_measured": True}, "start": {"usec": 1, "is_measured": True}},
-     "about 1s 210ms", {"usec": 1_200_002, "measured": True}),
-    ({"stop": {"usec": 90_000_000, "is_measured": False}, "start": {"usec": 0, "is_measured": True}},
-     "at most 1min 30s", {"usec": 90_000_000, "measured": False}),
-    ({"stop": {"usec": 1, "is_measured": True}, "start": None}, "unknown", None),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("times", "words", "data"),
+    [
+        (
+            {"stop": {"usec": 1_200_001, "is_measured": True}, "start": {"usec": 1, "is_measured": True}},
+            "about 1s 210ms",
+            {"usec": 1_200_002, "measured": True},
+        ),
+        (
+            {"stop": {"usec": 90_000_000, "is_measured": False}, "start": {"usec": 0, "is_measured": True}},
+            "at most 1min 30s",
+            {"usec": 90_000_000, "measured": False},
+        ),
+        ({"stop": {"usec": 1, "is_measured": True}, "start": None}, "unknown", None),
+    ],
+)
 def test_for_how_long_a_unit_is_down(
     agent: ScriptedAgent, synodctl: Synodctl, times: object, words: str, data: object
 ) -> None:
@@ -113,8 +135,10 @@ def test_a_unit_that_is_left_alone(waiting: ScriptedAgent, synodctl: Synodctl, r
     ran = synodctl("plan", dropin, other, "--no-legend")
     assert ran.status == 0
     assert [line.split()[:2] for line in ran.out.splitlines()] == [
-        ["db.service", "nothing"], ["plain.service", "nothing"],
-        ["Plan:", planned(synodctl, dropin, other)]]  # fmt: skip
+        ["db.service", "nothing"],
+        ["plain.service", "nothing"],
+        ["Plan:", planned(synodctl, dropin, other)],
+    ]
     assert "it is waiting to be placed" in ran.out
     assert "it is not annotated" in ran.out
 
@@ -132,8 +156,10 @@ def planned(synodctl: Synodctl, *files: str) -> str:
 
 
 def test_what_was_planned_is_installed_once(agent: ScriptedAgent, synodctl: Synodctl, root: Path) -> None:
-    files = [write(root, "db.service", "[Service]\nExecStart=/bin/true\n"),
-             write(root, "db.service.d/cluster.conf", "[X-Synod]\nPriority=1\n")]  # fmt: skip
+    files = [
+        write(root, "db.service", "[Service]\nExecStart=/bin/true\n"),
+        write(root, "db.service.d/cluster.conf", "[X-Synod]\nPriority=1\n"),
+    ]
     agent.answers(answer())
     plan_id = planned(synodctl, *files)
     agent.answers(answer(), final(), answer())
@@ -141,7 +167,9 @@ def test_what_was_planned_is_installed_once(agent: ScriptedAgent, synodctl: Syno
     units = root / "etc/systemd/system"
     assert (ran.status, ran.err) == (0, "")
     assert ran.out.splitlines() == [
-        f"Installed {units}/db.service.", f"Installed {units}/db.service.d/cluster.conf."]  # fmt: skip
+        f"Installed {units}/db.service.",
+        f"Installed {units}/db.service.d/cluster.conf.",
+    ]
     assert agent.heard[-1] == {"method": "daemon-reload", "params": {}}
     installed = [path for path in units.rglob("*") if path.is_file()]
     assert sorted(path.read_text() for path in installed) == sorted(Path(file).read_text() for file in files)
@@ -149,7 +177,10 @@ def test_what_was_planned_is_installed_once(agent: ScriptedAgent, synodctl: Syno
     asked = len(agent.heard)
     assert "already installed" in synodctl("apply", "--plan-id", "of-another-day", *files).out
     assert json.loads(synodctl("apply", *files, "--json=short").out) == {
-        "changed": False, "files": [], "differing": {}}  # fmt: skip
+        "changed": False,
+        "files": [],
+        "differing": {},
+    }
     assert agent.heard[asked:] == [{"method": "state", "params": {"units": ["db.service"]}}] * 2
 
 

@@ -115,9 +115,17 @@ def test_json(root: Path, synodctl: Synodctl) -> None:
     file = write(root / "etc/systemd/system/db.service", f"{SERVICE}[X-Synod]\nInstances=0\n")
     ran = synodctl("verify", "--json=pretty")
     assert ran.status == 1
-    assert json.loads(ran.out) == [{
-        "code": "bad-value", "severity": "error", "file": str(file), "line": 6, "unit": "db.service",
-        "message": "Instances=0: write a number from 1 to 1024, or all", "hint": ""}]  # fmt: skip
+    assert json.loads(ran.out) == [
+        {
+            "code": "bad-value",
+            "severity": "error",
+            "file": str(file),
+            "line": 6,
+            "unit": "db.service",
+            "message": "Instances=0: write a number from 1 to 1024, or all",
+            "hint": "",
+        }
+    ]
 
 
 def test_the_whole_machine_can_be_checked(synodctl: Synodctl, root: Path) -> None:

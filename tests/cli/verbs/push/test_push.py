@@ -37,9 +37,11 @@ class Pair:
     def grant(self, holder: OneNodeSite) -> None:
         self.tenure += 1
         for site in self.north, self.south:
-            site.commit(MirrorTicket(
-                ticket="main", holder=holder.name, tenure=self.tenure, is_granted=site is holder
-            ))  # fmt: skip
+            site.commit(
+                MirrorTicket(
+                    ticket="main", holder=holder.name, tenure=self.tenure, is_granted=site is holder
+                )
+            )
 
     def run(self, site: OneNodeSite, *words: str) -> Ran:
         site.enter()
@@ -120,10 +122,13 @@ def test_own_values_stay_at_their_site_in_both_directions(pair: Pair) -> None:
     pair.south.apply(south)
     pair.push(pair.north, "--force")
     ran = pair.run(pair.north, "diff")
-    assert (ran.status, ran.out.splitlines()) == (0, [
-        f"keep {OWN}: [Service] WorkingDirectory as '/s' (here: '/n')",
-        "keep site.env: ADDRESS as '10.1.0.1' (here: '10.0.0.1')",
-    ])  # fmt: skip
+    assert (ran.status, ran.out.splitlines()) == (
+        0,
+        [
+            f"keep {OWN}: [Service] WorkingDirectory as '/s' (here: '/n')",
+            "keep site.env: ADDRESS as '10.1.0.1' (here: '10.0.0.1')",
+        ],
+    )
     pair.grant(pair.south)
     pair.south.apply({"db.service": NEW_DB, "old.service": None})
     assert pair.run(pair.south, "diff").status == 10
@@ -134,18 +139,25 @@ def test_own_values_stay_at_their_site_in_both_directions(pair: Pair) -> None:
     assert b"10.1.0.1" not in b"".join(pair.south.sent)
 
 
-@pytest.mark.parametrize(("north", "south", "reason"), [
-    ({"b.service": f"{PLAIN}KillMode=process\n{TICKET}"}, {}, " /etc/systemd/system/b.service:3: "),
-    ({"b.service": f"[Service]\nNice=1\n{TICKET}"}, {}, "systemd cannot load it"),
-    ({}, {OWN: "[Service]\nKillMode=process\n"}, "[kill-mode]"),
-    ({}, {OWN: "[X-Synod]\nTicket=\n"}, "could run at two sites"),
-    ({"db.service": f"{DB}Nodes=north1\n"}, {}, "names no node of south"),
-    ({"site.env": "A=1\n", "db.service": DB.replace("true", "true ${A}")}, {}, "use $A"),
-    ({}, {"db.service": PLAIN}, "would change 'db.service'"),
-    ({"b.service.d/a.conf": TICKET}, {"b.service": PLAIN}, "would change 'b.service'"),
-    ({"a-b.service": DB, "a-.service.d/a.conf": "[Unit]\n"}, {"a-c.service": PLAIN}, "change 'a-c.service'"),
-    ({"a@.service": DB}, {"a@.service": PLAIN}, "would change 'a@.service'"),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("north", "south", "reason"),
+    [
+        ({"b.service": f"{PLAIN}KillMode=process\n{TICKET}"}, {}, " /etc/systemd/system/b.service:3: "),
+        ({"b.service": f"[Service]\nNice=1\n{TICKET}"}, {}, "systemd cannot load it"),
+        ({}, {OWN: "[Service]\nKillMode=process\n"}, "[kill-mode]"),
+        ({}, {OWN: "[X-Synod]\nTicket=\n"}, "could run at two sites"),
+        ({"db.service": f"{DB}Nodes=north1\n"}, {}, "names no node of south"),
+        ({"site.env": "A=1\n", "db.service": DB.replace("true", "true ${A}")}, {}, "use $A"),
+        ({}, {"db.service": PLAIN}, "would change 'db.service'"),
+        ({"b.service.d/a.conf": TICKET}, {"b.service": PLAIN}, "would change 'b.service'"),
+        (
+            {"a-b.service": DB, "a-.service.d/a.conf": "[Unit]\n"},
+            {"a-c.service": PLAIN},
+            "change 'a-c.service'",
+        ),
+        ({"a@.service": DB}, {"a@.service": PLAIN}, "would change 'a@.service'"),
+    ],
+)
 def test_a_bad_push_installs_nothing_even_by_force(
     pair: Pair, north: dict[str, str], south: dict[str, str], reason: str
 ) -> None:

@@ -72,8 +72,13 @@ def test_a_pair_with_fence_devices(synodctl: Synodctl, tmp_path: Path) -> None:
 
 def test_start_times_add_up_also_for_an_address(synodctl: Synodctl, tmp_path: Path) -> None:
     address = "synod-address@192.0.2.1-24.service"
-    write(tmp_path, {"db.service.d/a.conf": f"[X-Synod]\nBindsTo={address}\nAfter={address}\n",
-                     f"{address}.d/a.conf": "[X-Synod]\nPrefer=node1:10\n"})
+    write(
+        tmp_path,
+        {
+            "db.service.d/a.conf": f"[X-Synod]\nBindsTo={address}\nAfter={address}\n",
+            f"{address}.d/a.conf": "[X-Synod]\nPrefer=node1:10\n",
+        },
+    )
     report = simulate(synodctl, f"--kill node1 --start-time db=4s --start-time 2s {tmp_path}")
     times = [one["settled_usec"] / SEC for one in report["failures"][0]["units"]]
     assert times == pytest.approx([5.5 + 2 + 4, 5.5 + 2], abs=0.7)
@@ -92,25 +97,38 @@ def test_a_larger_side_without_the_voters_stops(synodctl: Synodctl, tmp_path: Pa
     assert (failure["quorate"], failure["units"][0]["after"]) == (["a", "b", "c"], ["a"])
 
 
-@pytest.mark.parametrize(("words", "files", "status", "text"), [
-    ("", {}, 2, "give exactly one of"),
-    ("--kill node1 --each-failure", {}, 2, "give exactly one of"),
-    ("--kill node9", {}, 5, "'node9' is not a node of this cluster; choose from node1, node2, node3"),
-    ("--partition node1,", {}, 2, "'' is not a node name"),
-    ("--partition a,b --nodes a,b", {}, 2, "name only those of one side"),
-    ("--kill a --nodes a --witness a", {}, 2, "all nodes are witnesses"),
-    ("--kill node1 --start-time soon", {}, 2, "soon"),
-    ("--kill node1 --fence-time 1h", {}, 2, "'1h' is longer than 10min"),
-    ("--kill node1 --stop-time web=1s", {}, 5, "'web.service' is not an annotated unit"),
-    ("--kill node1 --attribute rack", {}, 2, "is not NODE:KEY=VALUE"),
-    ("--kill node1 --attribute x:rack=1", {}, 2, "'x' is not one of the nodes"),
-    ("--kill node1 --attribute node1:name=1", {}, 2, "name"),
-    ("--kill node1", {"db.service": "[Unit]\n"}, 6, "DIR: no unit has an [X-Synod] section"),
-    ("--kill node1", {"db.service.d/a.conf": "[X-Synod]\nInstances=x\n"}, 6, "DIR/db.service.d/a.conf:2: "),
-    ("--kill node1", {"a.container": "[X-Synod]\nAfter=db.service\nBefore=db.service\n"}, 6, "DIR/a.cont"),
-    ("--kill node1", {"synod.conf": "[Cluster]\nLeaseSec=x\n"}, 6, "DIR/synod.conf:2: "),
-    ("--kill node1", {"a.fence": "[Device]\n"}, 6, "DIR/a.fence: [Device] Agent= is missing"),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("words", "files", "status", "text"),
+    [
+        ("", {}, 2, "give exactly one of"),
+        ("--kill node1 --each-failure", {}, 2, "give exactly one of"),
+        ("--kill node9", {}, 5, "'node9' is not a node of this cluster; choose from node1, node2, node3"),
+        ("--partition node1,", {}, 2, "'' is not a node name"),
+        ("--partition a,b --nodes a,b", {}, 2, "name only those of one side"),
+        ("--kill a --nodes a --witness a", {}, 2, "all nodes are witnesses"),
+        ("--kill node1 --start-time soon", {}, 2, "soon"),
+        ("--kill node1 --fence-time 1h", {}, 2, "'1h' is longer than 10min"),
+        ("--kill node1 --stop-time web=1s", {}, 5, "'web.service' is not an annotated unit"),
+        ("--kill node1 --attribute rack", {}, 2, "is not NODE:KEY=VALUE"),
+        ("--kill node1 --attribute x:rack=1", {}, 2, "'x' is not one of the nodes"),
+        ("--kill node1 --attribute node1:name=1", {}, 2, "name"),
+        ("--kill node1", {"db.service": "[Unit]\n"}, 6, "DIR: no unit has an [X-Synod] section"),
+        (
+            "--kill node1",
+            {"db.service.d/a.conf": "[X-Synod]\nInstances=x\n"},
+            6,
+            "DIR/db.service.d/a.conf:2: ",
+        ),
+        (
+            "--kill node1",
+            {"a.container": "[X-Synod]\nAfter=db.service\nBefore=db.service\n"},
+            6,
+            "DIR/a.cont",
+        ),
+        ("--kill node1", {"synod.conf": "[Cluster]\nLeaseSec=x\n"}, 6, "DIR/synod.conf:2: "),
+        ("--kill node1", {"a.fence": "[Device]\n"}, 6, "DIR/a.fence: [Device] Agent= is missing"),
+    ],
+)
 def test_bad_input(
     synodctl: Synodctl, tmp_path: Path, words: str, files: dict[str, str], status: int, text: str
 ) -> None:
@@ -141,14 +159,17 @@ def test_the_running_cluster(synodctl: Synodctl, agent: ScriptedAgent, state_rep
     assert "d is lost, and is simulated as switched off." in report["assumptions"]
 
 
-@pytest.mark.parametrize(("words", "status", "text"), [
-    ("--kill d", {}, "'d' is already lost"),
-    ("--kill a --nodes a", {}, "need a directory"),
-    ("--kill a no-such-directory", {}, "does not exist"),
-    ("--kill a", {"log": "etcd"}, "no model of etcd"),
-    ("--kill a", {"leader": ""}, "try again"),
-    ("--kill a", {"is_current": False}, "has not caught up"),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("words", "status", "text"),
+    [
+        ("--kill d", {}, "'d' is already lost"),
+        ("--kill a --nodes a", {}, "need a directory"),
+        ("--kill a no-such-directory", {}, "does not exist"),
+        ("--kill a", {"log": "etcd"}, "no model of etcd"),
+        ("--kill a", {"leader": ""}, "try again"),
+        ("--kill a", {"is_current": False}, "has not caught up"),
+    ],
+)
 def test_refusals_for_the_running_cluster(
     synodctl: Synodctl, agent: ScriptedAgent, state_reply: bytes, words: str, status: Any, text: str
 ) -> None:

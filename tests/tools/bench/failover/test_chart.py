@@ -11,8 +11,12 @@ def dots(figures: Figures) -> list[tuple[str, float]]:
     """Return the system of each dot, and its distance from the left edge as a share of the width."""
     figure = chart.dots(figures)
     figure.draw_without_rendering()
-    return [(row.get_label(), axes.transData.transform(point)[0] / figure.bbox.width)
-            for axes in figure.axes for row in axes.collections for point in row.get_offsets()]
+    return [
+        (row.get_label(), axes.transData.transform(point)[0] / figure.bbox.width)
+        for axes in figure.axes
+        for row in axes.collections
+        for point in row.get_offsets()
+    ]
 
 
 def test_a_dot_for_each_run_and_the_longer_the_further_right():

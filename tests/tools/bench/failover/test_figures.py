@@ -42,12 +42,28 @@ def test_the_last_line_is_one_object_with_all_ratios(figures):
     assert "\n" not in said
     assert json.loads(said) == {
         "bench": "failover",
-        "ratios": {"fenced": 5.0, "unfenced": None, "crash": None, "move": None, "fenced_fast": None,
-                   "unfenced_fast": None, "promotion": None, "crash_vs_systemd": 2.0},
+        "ratios": {
+            "fenced": 5.0,
+            "unfenced": None,
+            "crash": None,
+            "move": None,
+            "fenced_fast": None,
+            "unfenced_fast": None,
+            "promotion": None,
+            "crash_vs_systemd": 2.0,
+        },
         "figures": {
-            "fenced_synod_median_s": 2.0, "fenced_synod_max_s": 6.0, "fenced_pacemaker_median_s": 10.0,
-            "fenced_pacemaker_max_s": 12.0, "crash_synod_median_s": 0.5, "crash_synod_max_s": 0.5,
-            "crash_systemd_median_s": 0.25, "crash_systemd_max_s": 0.25, "synod_overlaps": 0}}
+            "fenced_synod_median_s": 2.0,
+            "fenced_synod_max_s": 6.0,
+            "fenced_pacemaker_median_s": 10.0,
+            "fenced_pacemaker_max_s": 12.0,
+            "crash_synod_median_s": 0.5,
+            "crash_synod_max_s": 0.5,
+            "crash_systemd_median_s": 0.25,
+            "crash_systemd_max_s": 0.25,
+            "synod_overlaps": 0,
+        },
+    }
 
 
 def test_the_short_lease_has_ratios_of_its_own(figures):
@@ -58,8 +74,9 @@ def test_the_short_lease_has_ratios_of_its_own(figures):
 
 def test_the_table_has_a_line_for_what_was_measured(figures):
     head, _, *lines = figures.table()
-    assert [line[head.index("system"):].split() for line in lines] == [
+    assert [line[head.index("system") :].split() for line in lines] == [
         ["synod", "3", "2.000", "6.000", "3.3,", "max", "3.6"],
         ["pacemaker", "3", "10.000", "12.000", "5.0", "x"],
         ["synod", "1", "0.500", "0.500"],
-        ["systemd", "1", "0.250", "0.250"]]
+        ["systemd", "1", "0.250", "0.250"],
+    ]

@@ -12,8 +12,9 @@ from harness.witness.copies import Step
 from synod.base.errors import SynodError
 
 
-@pytest.mark.parametrize(("elapsed", "phase", "delay"), [(0.0, 1.0, 1.0), (2.0, 5.0, 3.0), (9.5, 1.0, 1.5),
-                                                         (25.0, 5.0, 0.0)])
+@pytest.mark.parametrize(
+    ("elapsed", "phase", "delay"), [(0.0, 1.0, 1.0), (2.0, 5.0, 3.0), (9.5, 1.0, 1.5), (25.0, 5.0, 0.0)]
+)
 def test_the_next_phase_is_taken(elapsed, phase, delay):
     assert next_phase([5.0, 1.0], elapsed, 10.0) == (phase, pytest.approx(delay))
 
@@ -24,7 +25,8 @@ def test_it_is_waited_for_less_than_a_cycle(phases, elapsed):
     assert phase in phases
     assert 0 <= delay <= 10.0
     assert ((elapsed + delay - phase) % 10.0) == pytest.approx(0, abs=1e-6) or (
-        (elapsed + delay - phase) % 10.0 == pytest.approx(10.0, abs=1e-6))
+        (elapsed + delay - phase) % 10.0 == pytest.approx(10.0, abs=1e-6)
+    )
 
 
 def test_the_latest_start_counts_once_it_is_over():

@@ -25,16 +25,30 @@ def test_a_ratio_is_our_median_by_theirs():
 def test_the_last_line_has_every_ratio():
     said = json.loads(compared().result({"etcd_absent": "no network"}))
     assert said["bench"] == "log"
-    assert said["ratios"] == {"throughput_1": None, "throughput_8": None, "throughput_64": 2.0,
-                              "p99_1": None, "p99_8": None, "p99_64": None, "gap": None}
-    assert said["figures"] == {"throughput_64_synod": 300.0, "throughput_64_etcd": 150.0, "gap_synod": 0.5,
-                               "etcd_absent": "no network"}
+    assert said["ratios"] == {
+        "throughput_1": None,
+        "throughput_8": None,
+        "throughput_64": 2.0,
+        "p99_1": None,
+        "p99_8": None,
+        "p99_64": None,
+        "gap": None,
+    }
+    assert said["figures"] == {
+        "throughput_64_synod": 300.0,
+        "throughput_64_etcd": 150.0,
+        "gap_synod": 0.5,
+        "etcd_absent": "no network",
+    }
 
 
 def test_the_table_has_a_line_for_each_system():
     head, _, *lines = compared().table()
-    assert [line[head.index("system"):].split()[:3] for line in lines] == [
-        ["synod", "3", "300"], ["etcd", "3", "150"], ["synod", "1", "0.5"]]
+    assert [line[head.index("system") :].split()[:3] for line in lines] == [
+        ["synod", "3", "300"],
+        ["etcd", "3", "150"],
+        ["synod", "1", "0.5"],
+    ]
 
 
 def test_the_chart_has_a_dot_for_each_run():

@@ -53,8 +53,11 @@ def test_the_last_line_has_every_ratio():
 
 def test_the_table_has_a_line_for_each_system():
     head, _, *lines = compared().table()
-    assert [line[head.index("system"):].split()[:3] for line in lines] == [
-        ["systemd", "3", "150.0"], ["synod", "3", "300.0"], ["synod", "1", "500.0"]]  # fmt: skip
+    assert [line[head.index("system") :].split()[:3] for line in lines] == [
+        ["systemd", "3", "150.0"],
+        ["synod", "3", "300.0"],
+        ["synod", "1", "500.0"],
+    ]
 
 
 def test_a_gate_that_does_nothing_is_compared_as_well_and_has_no_goal():

@@ -23,7 +23,10 @@ def test_ratios_compare_medians_at_the_full_size() -> None:
     figures.add(DETECTION, OURS, 4)
     figures.add(DETECTION, SERF, 10)
     assert json.loads(figures.result())["ratios"] == {
-        "leader_cpu": 7, "satellite_cpu": 6, "satellite_packets": 30, "satellite_growth": None,
+        "leader_cpu": 7,
+        "satellite_cpu": 6,
+        "satellite_packets": 30,
+        "satellite_growth": None,
         "detection": 2.5,
     }
 

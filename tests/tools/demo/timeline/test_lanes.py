@@ -20,8 +20,15 @@ def states(found: list[Segment]) -> list[tuple[Step, int, int]]:
 
 
 def test_a_unit_that_starts_and_stops_is_drawn_until_it_has_stopped() -> None:
-    found = lanes.segments([moment(10, Step.STARTING), moment(20, Step.STARTED), moment(50, Step.STOPPING),
-                            moment(60, Step.STOPPED)], end=100)
+    found = lanes.segments(
+        [
+            moment(10, Step.STARTING),
+            moment(20, Step.STARTED),
+            moment(50, Step.STOPPING),
+            moment(60, Step.STOPPED),
+        ],
+        end=100,
+    )
 
     assert states(found) == [(Step.STARTING, 10, 20), (Step.STARTED, 20, 50), (Step.STOPPING, 50, 60)]
 
@@ -31,19 +38,28 @@ def test_what_lasts_is_drawn_to_the_end() -> None:
 
 
 def test_a_job_that_did_not_touch_the_unit_is_not_drawn() -> None:
-    found = lanes.segments([moment(10, Step.STARTED), moment(20, Step.SKIPPED),
-                            moment(30, Step.REFUSED)], end=40)
+    found = lanes.segments(
+        [moment(10, Step.STARTED), moment(20, Step.SKIPPED), moment(30, Step.REFUSED)], end=40
+    )
 
     assert states(found) == [(Step.STARTED, 10, 40)]
 
 
 def test_nodes_and_units_do_not_mix() -> None:
-    found = lanes.segments([moment(10, Step.STARTED), moment(20, Step.STARTED, node="node2"),
-                            moment(30, Step.STOPPED, node="node2"),
-                            moment(40, Step.STOPPED, unit="web.service")], end=50)
+    found = lanes.segments(
+        [
+            moment(10, Step.STARTED),
+            moment(20, Step.STARTED, node="node2"),
+            moment(30, Step.STOPPED, node="node2"),
+            moment(40, Step.STOPPED, unit="web.service"),
+        ],
+        end=50,
+    )
 
     assert [(segment.node, segment.unit, segment.begin, segment.end) for segment in found] == [
-        ("node1", "db.service", 10, 50), ("node2", "db.service", 20, 30)]
+        ("node1", "db.service", 10, 50),
+        ("node2", "db.service", 20, 30),
+    ]
 
 
 def test_the_order_in_which_moments_are_read_does_not_matter() -> None:
@@ -53,8 +69,9 @@ def test_the_order_in_which_moments_are_read_does_not_matter() -> None:
 
 
 def test_clip_cuts_at_the_window_and_drops_what_lies_outside() -> None:
-    found = lanes.segments([moment(0, Step.STARTING), moment(10, Step.STARTED),
-                            moment(90, Step.STOPPING)], end=100)
+    found = lanes.segments(
+        [moment(0, Step.STARTING), moment(10, Step.STARTED), moment(90, Step.STOPPING)], end=100
+    )
 
     assert states(lanes.clip(found, 20, 50)) == [(Step.STARTED, 20, 50)]
 
@@ -66,7 +83,10 @@ def test_a_loss_of_power_ends_what_runs_on_the_node_and_nothing_else() -> None:
     )
 
     assert [(segment.node, segment.begin, segment.end) for segment in found] == [
-        ("node1", 10, 50), ("node2", 20, 100), ("node1", 70, 100)]
+        ("node1", 10, 50),
+        ("node2", 20, 100),
+        ("node1", 70, 100),
+    ]
 
 
 def test_a_node_is_off_until_its_power_is_back() -> None:
@@ -80,7 +100,10 @@ def test_a_node_is_off_until_its_power_is_back() -> None:
     ]
 
     assert [(span.node, span.begin, span.end) for span in lanes.outages(marks, end=100)] == [
-        ("node1", 10, 60), ("node2", 30, 100), ("node1", 90, 100)]
+        ("node1", 10, 60),
+        ("node2", 30, 100),
+        ("node1", 90, 100),
+    ]
 
 
 @given(st.lists(st.tuples(st.integers(0, 100), st.integers(1, 40))))
@@ -97,11 +120,16 @@ def test_boxes_of_one_row_never_overlap(pairs: list[tuple[int, int]]) -> None:
 
 @given(st.lists(st.tuples(st.integers(0, 100), st.integers(1, 40), st.booleans())))
 def test_no_stem_crosses_the_words_of_another(rows: list[tuple[int, int, bool]]) -> None:
-    boxes = [Box(left=left, right=left + wide, stem=left if is_tick else None)
-             for left, wide, is_tick in sorted(rows)]
+    boxes = [
+        Box(left=left, right=left + wide, stem=left if is_tick else None)
+        for left, wide, is_tick in sorted(rows)
+    ]
     chosen = lanes.rows(boxes)
 
     for box, row in zip(boxes, chosen, strict=True):
-        stems = [other.stem for other, above in zip(boxes, chosen, strict=True)
-                 if above < row and other.stem is not None]
+        stems = [
+            other.stem
+            for other, above in zip(boxes, chosen, strict=True)
+            if above < row and other.stem is not None
+        ]
         assert not [stem for stem in stems if box.left < stem < box.right]

@@ -19,11 +19,13 @@ def moment(usec: int, node: str, unit: str, step: Step) -> Moment:
 
 
 def recording() -> Recording:
-    moments = [moment(1 * SECOND, "node1", "db.service", Step.STARTING),
-               moment(2 * SECOND, "node1", "db.service", Step.STARTED),
-               moment(2 * SECOND + 40_000, "node2", "web.service", Step.STARTING),
-               moment(3 * SECOND, "node2", "web.service", Step.STARTED),
-               moment(4 * SECOND, "node2", "web.service", Step.FAILED)]
+    moments = [
+        moment(1 * SECOND, "node1", "db.service", Step.STARTING),
+        moment(2 * SECOND, "node1", "db.service", Step.STARTED),
+        moment(2 * SECOND + 40_000, "node2", "web.service", Step.STARTING),
+        moment(3 * SECOND, "node2", "web.service", Step.STARTED),
+        moment(4 * SECOND, "node2", "web.service", Step.FAILED),
+    ]
     start = Command(node="node3", text="systemctl start web", begin=SECOND, end=3 * SECOND, status=0)
     first = Scenario(
         number=1,
@@ -34,10 +36,13 @@ def recording() -> Recording:
         commands=[start],
         gaps=[Gap(first=moments[1], then=moments[2], text="db before web")],
     )
-    late = [Command(node=OUTSIDE, text=f"curl {'x' * 90}", begin=usec, end=usec + 1000, status=22)
-            for usec in (4 * SECOND, 4 * SECOND + 500_000)]
-    second = Scenario(number=2, title="Failure", begin=4 * SECOND, end=5 * SECOND, broken=["web runs"],
-                 commands=late)
+    late = [
+        Command(node=OUTSIDE, text=f"curl {'x' * 90}", begin=usec, end=usec + 1000, status=22)
+        for usec in (4 * SECOND, 4 * SECOND + 500_000)
+    ]
+    second = Scenario(
+        number=2, title="Failure", begin=4 * SECOND, end=5 * SECOND, broken=["web runs"], commands=late
+    )
     return Recording(
         nodes=("node1", "node2", "node3"),
         subtitle="A subtitle",
@@ -54,26 +59,47 @@ def fetch(usec: int, *, is_answered: bool) -> Request:
 
 def loss() -> Recording:
     """node2 loses its power at 10 s, comes back at 12 s; web answers again from node3."""
-    moments = [moment(9 * SECOND, "node2", "vip.service", Step.STARTED),
-               moment(9 * SECOND, "node2", "web.service", Step.STARTED),
-               moment(10 * SECOND + 700_000, "node3", "vip.service", Step.STARTING),
-               moment(10 * SECOND + 750_000, "node3", "vip.service", Step.STARTED),
-               moment(10 * SECOND + 770_000, "node3", "web.service", Step.STARTING),
-               moment(10 * SECOND + 820_000, "node3", "web.service", Step.STARTED),
-               moment(13 * SECOND, "node2", "web.service", Step.SKIPPED)]
-    marks = [Mark(usec=10 * SECOND, node="node2", change=Change.POWER_LOST),
-             Mark(usec=10 * SECOND + 600_000, node="node2", change=Change.LOST, reason="silent"),
-             Mark(usec=10 * SECOND + 650_000, node="node2", change=Change.FENCED, reason="a device"),
-             Mark(usec=12 * SECOND, node="node2", change=Change.POWER_BACK),
-             Mark(usec=13 * SECOND + 50_000, node="node2", change=Change.ONLINE)]
-    why = Command(node="node3", text="synodctl why web.service", begin=11 * SECOND + 100_000,
-                  end=11 * SECOND + 150_000, status=0)
-    curl = Command(node=OUTSIDE, text="curl http://10.77.0.10:8080/", begin=11 * SECOND,
-                   end=11 * SECOND + 40_000, status=0)
-    gaps = [Gap(first=marks[2], then=moments[2], text="proof"),
-            Gap(first=moments[3], then=moments[4], text="order")]
-    kept = ["node2 is proved to be off before anything starts elsewhere, by 50.0 ms", "db was not touched",
-            "a promise so long that it does not fit into one of two columns " * 2, "short", "short again"]
+    moments = [
+        moment(9 * SECOND, "node2", "vip.service", Step.STARTED),
+        moment(9 * SECOND, "node2", "web.service", Step.STARTED),
+        moment(10 * SECOND + 700_000, "node3", "vip.service", Step.STARTING),
+        moment(10 * SECOND + 750_000, "node3", "vip.service", Step.STARTED),
+        moment(10 * SECOND + 770_000, "node3", "web.service", Step.STARTING),
+        moment(10 * SECOND + 820_000, "node3", "web.service", Step.STARTED),
+        moment(13 * SECOND, "node2", "web.service", Step.SKIPPED),
+    ]
+    marks = [
+        Mark(usec=10 * SECOND, node="node2", change=Change.POWER_LOST),
+        Mark(usec=10 * SECOND + 600_000, node="node2", change=Change.LOST, reason="silent"),
+        Mark(usec=10 * SECOND + 650_000, node="node2", change=Change.FENCED, reason="a device"),
+        Mark(usec=12 * SECOND, node="node2", change=Change.POWER_BACK),
+        Mark(usec=13 * SECOND + 50_000, node="node2", change=Change.ONLINE),
+    ]
+    why = Command(
+        node="node3",
+        text="synodctl why web.service",
+        begin=11 * SECOND + 100_000,
+        end=11 * SECOND + 150_000,
+        status=0,
+    )
+    curl = Command(
+        node=OUTSIDE,
+        text="curl http://10.77.0.10:8080/",
+        begin=11 * SECOND,
+        end=11 * SECOND + 40_000,
+        status=0,
+    )
+    gaps = [
+        Gap(first=marks[2], then=moments[2], text="proof"),
+        Gap(first=moments[3], then=moments[4], text="order"),
+    ]
+    kept = [
+        "node2 is proved to be off before anything starts elsewhere, by 50.0 ms",
+        "db was not touched",
+        "a promise so long that it does not fit into one of two columns " * 2,
+        "short",
+        "short again",
+    ]
     scenarios = [
         Scenario(
             number=1,
@@ -115,8 +141,10 @@ def boxes(page: ElementTree.Element) -> Iterator[tuple[str, float, float, float,
     """Words with left, right, top and bottom of where they are, by the generous measure of the drawing."""
     for text in page.iter(f"{SPACE}text"):
         words, kinds = text.text or "", (text.get("class") or "").split()
-        size = next((size for kind, size in (("title", 20.0), ("heading", 14.0), ("alarm", 13.0))
-                     if kind in kinds), 11.0)
+        size = next(
+            (size for kind, size in (("title", 20.0), ("heading", 14.0), ("alarm", 13.0)) if kind in kinds),
+            11.0,
+        )
         wide, x, y = svg.width(words, size), float(text.get("x", 0)), float(text.get("y", 0))
         if "right" in kinds:
             x -= wide
@@ -158,8 +186,15 @@ def test_a_power_loss_is_seen_in_the_lane_of_its_node() -> None:
     page = drawn(loss())
     found = texts(page)
 
-    assert {"power lost", "declared lost", "fenced: confirmed off", "powered on", "online again",
-            "web skipped here", "no response for 0.90 s"} <= set(found)
+    assert {
+        "power lost",
+        "declared lost",
+        "fenced: confirmed off",
+        "powered on",
+        "online again",
+        "web skipped here",
+        "no response for 0.90 s",
+    } <= set(found)
     # The legend, the overview and both scenarios.
     assert classes(page, "rect").count("off") == 4
     assert classes(page, "rect").count("silence") == 3

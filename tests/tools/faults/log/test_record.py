@@ -11,8 +11,17 @@ from faults.log.record import Run, longest_gap, result, table
 from faults.log.recorder import drawn
 from synod.sim.core.history import Operation
 
-RUN = Run(number=1, engine="embedded", kind="power-leader", text="power loss of the leader", node="node1",
-          leader="node1", operations=400, unknown=2, still_sec=0.3)
+RUN = Run(
+    number=1,
+    engine="embedded",
+    kind="power-leader",
+    text="power loss of the leader",
+    node="node1",
+    leader="node1",
+    operations=400,
+    unknown=2,
+    still_sec=0.3,
+)
 WRITTEN = Operation(client="a", key="x", call=("write", 1), begun=1, ended=2)
 READ = Operation(client="b", key="x", call=("read",), begun=3, ended=4, answer=1)
 
@@ -56,7 +65,7 @@ def test_longest_gap_is_from_one_answer_to_the_next() -> None:
 
 def test_every_kind_comes_once_before_one_comes_again() -> None:
     names = [kind.name for kind, _ in drawn(7, 2 * len(KINDS))]
-    assert len(set(names[:len(KINDS)])) == len(set(names[len(KINDS):])) == len(KINDS) == 17
+    assert len(set(names[: len(KINDS)])) == len(set(names[len(KINDS) :])) == len(KINDS) == 17
     assert names == [kind.name for kind, _ in drawn(7, 2 * len(KINDS))]
 
 
@@ -66,5 +75,10 @@ def test_table_and_last_line_count_what_went_wrong() -> None:
     assert ours.split()[-7:] == ["embedded", "2", "1", "800", "4", "0.400", "0.500"]
     assert theirs.split()[-5:] == ["etcd", "1", "0", "400", "2"]
     assert json.loads(result(runs))["figures"] == {
-        "runs": 3, "bad_runs": 1, "operations": 1200, "unknown": 6,
-        "still_embedded_median_s": 0.4, "still_embedded_max_s": 0.5}
+        "runs": 3,
+        "bad_runs": 1,
+        "operations": 1200,
+        "unknown": 6,
+        "still_embedded_median_s": 0.4,
+        "still_embedded_max_s": 0.5,
+    }

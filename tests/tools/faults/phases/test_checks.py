@@ -39,8 +39,15 @@ GOOD = Outcome(
         Answer(node=DEPENDENT, status=0, took_sec=4.0),
         Answer(node=OTHER, status=0, took_sec=4.5),
     ),
-    meanwhile=ALL, after=ALL, restarted=(), stopped=(), revived=ALL, left=(), injected_at=0.0, steps=(),
-)  # fmt: skip
+    meanwhile=ALL,
+    after=ALL,
+    restarted=(),
+    stopped=(),
+    revived=ALL,
+    left=(),
+    injected_at=0.0,
+    steps=(),
+)
 
 
 def steps(text: str) -> list[Step]:
@@ -52,8 +59,10 @@ def steps(text: str) -> list[Step]:
 def test_who_is_lost() -> None:
     lost = {name: fault.loses for name, fault in BY_NAME.items()}
     assert {name for name, node in lost.items() if node == PROVIDER} == {
-        "power-provider", "alone-provider", "power-provider-leads",
-    }  # fmt: skip
+        "power-provider",
+        "alone-provider",
+        "power-provider-leads",
+    }
     assert lost["alone-dependent"] == lost["power-dependent"] == DEPENDENT
     assert lost["cut-both"] == lost["cut-there"] == lost["kill-all"] == ""
 
@@ -160,7 +169,8 @@ def test_the_table_and_the_last_line() -> None:
     head, _, row = record.table(cells)
     assert row.split()[-3:] == ["4.5", "good", "WRONG"]
     assert json.loads(record.result(cells)) == {
-        "bench": "faults-phases", "figures": {"cells": 3, "wrong": 1, "slowest_answer_s": 4.5},
-    }  # fmt: skip
+        "bench": "faults-phases",
+        "figures": {"cells": 3, "wrong": 1, "slowest_answer_s": 4.5},
+    }
     assert json.loads(cells[0].line())["answers"] == [[DEPENDENT, 0, 4.0], [OTHER, 0, 4.5]]
     assert head.split()[-len(PHASES) :] == [phase.name for phase in PHASES]

@@ -54,10 +54,17 @@ def test_the_end_of_what_never_began_is_nothing():
 
 
 def test_units_and_nodes_are_told_apart():
-    events = [event(10, Step.ACTIVE), event(20, Step.ACTIVE, node="b"),
-              event(30, Step.ACTIVE, unit="app.service"), event(40, Step.GONE)]
+    events = [
+        event(10, Step.ACTIVE),
+        event(20, Step.ACTIVE, node="b"),
+        event(30, Step.ACTIVE, unit="app.service"),
+        event(40, Step.GONE),
+    ]
     assert [(copy.unit, copy.node, copy.end) for copy in intervals(events, (), END)] == [
-        ("app.service", "a", END), ("db.service", "a", 40), ("db.service", "b", END)]
+        ("app.service", "a", END),
+        ("db.service", "a", 40),
+        ("db.service", "b", END),
+    ]
 
 
 def test_an_overlap_is_found_and_told():
@@ -70,13 +77,25 @@ def test_an_overlap_is_found_and_told():
 def test_a_move_is_no_overlap():
     events = [event(10, Step.ACTIVE), event(50, Step.GONE), event(50, Step.STARTING, node="b")]
     assert overlaps(intervals(events, (), END)) == []
-    assert overlaps(intervals([event(10, Step.ACTIVE), event(50, Step.ACTIVE, node="b")],
-                              [Loss(usec=50, node="a")], END)) == []
+    assert (
+        overlaps(
+            intervals(
+                [event(10, Step.ACTIVE), event(50, Step.ACTIVE, node="b")], [Loss(usec=50, node="a")], END
+            )
+        )
+        == []
+    )
 
 
 def test_different_units_may_run_at_once():
-    assert overlaps(intervals([event(10, Step.ACTIVE), event(10, Step.ACTIVE, node="b", unit="app.service")],
-                              (), END)) == []
+    assert (
+        overlaps(
+            intervals(
+                [event(10, Step.ACTIVE), event(10, Step.ACTIVE, node="b", unit="app.service")], (), END
+            )
+        )
+        == []
+    )
 
 
 @st.composite
@@ -91,11 +110,16 @@ def test_overlaps_agree_with_looking_at_every_moment(copies):
     assert bool(overlaps(copies)) == any(len(nodes) > 1 for nodes in holders)
 
 
-@given(st.lists(st.tuples(st.integers(0, 50), st.sampled_from(Step), st.sampled_from("12")), max_size=8),
-       st.lists(st.integers(0, 50), max_size=3))
+@given(
+    st.lists(st.tuples(st.integers(0, 50), st.sampled_from(Step), st.sampled_from("12")), max_size=8),
+    st.lists(st.integers(0, 50), max_size=3),
+)
 def test_the_copies_on_one_node_follow_each_other(steps, losses):
     steps.sort(key=lambda step: (step[2], step[0]))
-    found = intervals([event(usec, step, boot=boot) for usec, step, boot in steps],
-                      [Loss(usec=usec, node="a") for usec in losses], END)
+    found = intervals(
+        [event(usec, step, boot=boot) for usec, step, boot in steps],
+        [Loss(usec=usec, node="a") for usec in losses],
+        END,
+    )
     assert all(copy.begin <= copy.end for copy in found)
     assert all(one.end <= other.begin for one, other in pairwise(found))

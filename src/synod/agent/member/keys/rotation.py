@@ -123,9 +123,12 @@ class KeyRotation:
                 members = (name for name, row in state.nodes.items() if row.state is not NodeState.LEFT)
                 missed = sorted(name for name in members if name not in self._confirmed)
                 return replace(
-                    ring, keys=ring.keys[:1], stage=Stage.RETIRED, missed_count=len(missed),
+                    ring,
+                    keys=ring.keys[:1],
+                    stage=Stage.RETIRED,
+                    missed_count=len(missed),
                     missed=tuple(missed[:MISSED_MAX]),
-                )  # fmt: skip
+                )
             case _:
                 return None
 

@@ -33,9 +33,12 @@ class LinkProber:
     """Sends and answers this node's probes."""
 
     def __init__(
-        self, streams: Streams, endpoint: DatagramEndpoint, is_alive: Callable[[NodeName], bool],
+        self,
+        streams: Streams,
+        endpoint: DatagramEndpoint,
+        is_alive: Callable[[NodeName], bool],
         publish: Callable[[str, str], None],
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``is_alive`` returns whether other nodes reach a peer. ``publish`` gets a fact and its value."""
         self._streams, self._pool = streams, streams.pool
         self._endpoint = endpoint

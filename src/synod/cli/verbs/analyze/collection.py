@@ -102,9 +102,10 @@ class _Reader:
         # Another request may have started a provider. Do not ask every node of an Instances=all unit.
         named.update(*(islice(graph.instances.get(unit, ()), READERS_MAX) for unit in units))
         nodes = [
-            name for name, row in self._nodes.items()
+            name
+            for name, row in self._nodes.items()
             if row.get("state") not in _ABSENT and (name in named or not row.get("child"))
-        ]  # fmt: skip
+        ]
         # A period is given on the node's own clock, so read an empty period first to learn the offset.
         probes = self._from_each(nodes, lambda node: read_journal(session, node, 1, 1, ()))
         times = [one.time - (probes[one.clock].offset_usec if one.clock in probes else 0) for one in events]

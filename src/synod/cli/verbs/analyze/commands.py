@@ -34,11 +34,19 @@ def list_dependencies(session: Session, unit: str | None, reverse: bool) -> None
     graph = _graph(session)
     lines = tree(graph, unit, is_reverse=reverse)
     if session.output.is_json:
-        session.output.data([
-            {"unit": one.unit, "depth": len(one.path), "keys": one.keys, "repeated": one.is_repeated,
-             "state": graph.state(one.unit), "nodes": graph.instances.get(one.unit, {})}
-            for one in lines
-        ])  # fmt: skip
+        session.output.data(
+            [
+                {
+                    "unit": one.unit,
+                    "depth": len(one.path),
+                    "keys": one.keys,
+                    "repeated": one.is_repeated,
+                    "state": graph.state(one.unit),
+                    "nodes": graph.instances.get(one.unit, {}),
+                }
+                for one in lines
+            ]
+        )
         return
     names = [f"{_indent(one.path)}{one.unit}{' ...' if one.is_repeated else ''}" for one in lines]
     keys = [",".join(one.keys) for one in lines]

@@ -14,9 +14,15 @@ REQUIREMENTS: Final = ("Requires", "Requisite", "BindsTo", "RequiresAny", "Wants
 ORDERINGS: Final = ("After", "AfterAny")
 _INVERSES: Final = {"Before": "After", "PartOf": "ConsistsOf"}
 _COLOURS: Final = {
-    "Conflicts": "red", "BindsTo": "gold", "Requires": "black", "RequiresAny": "black",
-    "Requisite": "darkblue", "Wants": "grey66", "After": "green", "AfterAny": "green",
-}  # fmt: skip
+    "Conflicts": "red",
+    "BindsTo": "gold",
+    "Requires": "black",
+    "RequiresAny": "black",
+    "Requisite": "darkblue",
+    "Wants": "grey66",
+    "After": "green",
+    "AfterAny": "green",
+}
 """Those of ``systemd-analyze dot``. An edge with several keys has the first colour that applies."""
 _FILLS: Final = {"active": "#d3f0dd", "failed": "#fbd5d1", "inactive": "white", "not-found": "white"}
 
@@ -42,8 +48,10 @@ class Graph:
         backward: Edges = {}
         edges = {
             (other, row["unit"], _INVERSES[key]) if key in _INVERSES else (row["unit"], other, key)
-            for row in rows for key, others in row["dependencies"].items() for other in others
-        }  # fmt: skip
+            for row in rows
+            for key, others in row["dependencies"].items()
+            for other in others
+        }
         for unit, other, key in sorted(edges):
             forward.setdefault(unit, {}).setdefault(other, []).append(key)
             backward.setdefault(other, {}).setdefault(unit, []).append(key)
@@ -146,9 +154,11 @@ def to_dot(graph: Graph, patterns: Sequence[str], keys: Collection[str]) -> list
             raise NoSuchObjectError(f"no unit matches '{pattern:.80}'; see: synodctl list-units")
         chosen.update(matches)
     edges = [
-        (unit, other, own) for unit in units for other, own in graph.neighbours(unit, keys).items()
+        (unit, other, own)
+        for unit in units
+        for other, own in graph.neighbours(unit, keys).items()
         if unit in chosen or other in chosen
-    ]  # fmt: skip
+    ]
     by_node: dict[str, list[str]] = {}
     for unit in sorted(chosen.union(*(edge[:2] for edge in edges))):
         nodes = list(graph.instances.get(unit, {}))

@@ -35,11 +35,14 @@ class State(StrEnum):
 
 DOWN: Final = (State.INACTIVE, State.FAILED)
 _STATES: Final = {
-    unit_messages.STARTING: State.STARTING, unit_messages.STARTED: State.ACTIVE,
-    unit_messages.STOPPING: State.STOPPING, unit_messages.STOPPED: State.INACTIVE,
-    unit_messages.INACTIVE: State.INACTIVE, unit_messages.FAILED: State.FAILED,
+    unit_messages.STARTING: State.STARTING,
+    unit_messages.STARTED: State.ACTIVE,
+    unit_messages.STOPPING: State.STOPPING,
+    unit_messages.STOPPED: State.INACTIVE,
+    unit_messages.INACTIVE: State.INACTIVE,
+    unit_messages.FAILED: State.FAILED,
     unit_messages.ENDED: State.FAILED,
-}  # fmt: skip
+}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -95,9 +95,15 @@ def build_timeline(incident: Incident, journals: Mapping[str, NodeJournal], grap
         phases.append(Phase(name=name, begin=reached, end=min(max(time, reached), end)))
         reached = phases[-1].end
     return Timeline(
-        cause=incident.start.cause, begin=begin, end=end, phases=phases, chain=chain,
-        spans=list(sources.spans(begin, end)), clocks=sources.clocks, warnings=sources.warnings,
-    )  # fmt: skip
+        cause=incident.start.cause,
+        begin=begin,
+        end=end,
+        phases=phases,
+        chain=chain,
+        spans=list(sources.spans(begin, end)),
+        clocks=sources.clocks,
+        warnings=sources.warnings,
+    )
 
 
 class _Sources:
@@ -162,10 +168,15 @@ class _Sources:
 
     def silence(self, lost: PastEvent) -> Silence | None:
         """Return when any node last heard a lost node, and the first loss of a stream after that."""
-        found = list(filter(None, (
-            silence_of(lost.node, journal.entries, self.clocks[node].offset_usec, self.time(lost))
-            for node, journal in self._journals.items()
-        )))  # fmt: skip
+        found = list(
+            filter(
+                None,
+                (
+                    silence_of(lost.node, journal.entries, self.clocks[node].offset_usec, self.time(lost))
+                    for node, journal in self._journals.items()
+                ),
+            )
+        )
         if not found:
             self.warnings.append(f"No journal says when {lost.node} fell silent; the outage began earlier.")
             return None
@@ -174,9 +185,12 @@ class _Sources:
 
     def _start(self, active: Span) -> Start:
         return Start(
-            unit=active.unit, node=active.node, queued=self._begin_of(active, State.WAITING, State.STARTING),
-            begin=self._begin_of(active, State.STARTING), end=active.begin,
-        )  # fmt: skip
+            unit=active.unit,
+            node=active.node,
+            queued=self._begin_of(active, State.WAITING, State.STARTING),
+            begin=self._begin_of(active, State.STARTING),
+            end=active.begin,
+        )
 
     def chain(self, graph: Graph, begin: int | None) -> list[Start]:
         """Follow the orderings to the provider that came up last before each start, and after ``begin``."""
@@ -190,9 +204,11 @@ class _Sources:
             del unvisited[start.unit]
             earliest = start.queued - READINESS_USEC if begin is None else begin
             providers = [
-                one for unit in graph.neighbours(start.unit, ORDERINGS) for one in unvisited.get(unit, ())
+                one
+                for unit in graph.neighbours(start.unit, ORDERINGS)
+                for one in unvisited.get(unit, ())
                 if earliest <= one.begin <= start.begin + self._error(one.node) + self._error(start.node)
-            ]  # fmt: skip
+            ]
             active = max(providers, key=lambda one: one.begin, default=None)
         return chain
 

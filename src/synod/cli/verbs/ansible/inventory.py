@@ -72,9 +72,10 @@ def _name_groups(subjects: dict[str, list[str]]) -> tuple[dict[str, object], lis
         {name: {"hosts": subjects[found[0]]} for name, found in by_name.items() if len(found) == 1},
         [
             f"The group {name} is omitted, because it could mean {' or '.join(found)}; rename one of them."
-            for name, found in by_name.items() if len(found) > 1
+            for name, found in by_name.items()
+            if len(found) > 1
         ],
-    )  # fmt: skip
+    )
 
 
 def _describe(node: Data, units: dict[str, set[str]]) -> dict[str, object]:

@@ -36,8 +36,14 @@ _PR_SET_PDEATHSIG: Final = 1
 @click.option("-s/-x", "--shared/--exclusive", help="Share the lock with other shared holders, or not.")
 @click.option("-n", "--nonblock", is_flag=True, help="Fail if the lock is not free.")
 @click.option("-w", "--wait", metavar="SPAN", help="Fail if the lock is not granted within this time.")
-@click.option("-E", "--conflict-exit-code", type=click.IntRange(0, 255), default=1, metavar="NUMBER",
-              help="The exit status for -n and -w, instead of 1.")
+@click.option(
+    "-E",
+    "--conflict-exit-code",
+    type=click.IntRange(0, 255),
+    default=1,
+    metavar="NUMBER",
+    help="The exit status for -n and -w, instead of 1.",
+)
 @click.option("-o", "--close", is_flag=True, help="Do not pass the lock's descriptor to the command.")
 @click.option("-F", "--no-fork", is_flag=True, help="Replace synodctl with the command.")
 @click.option("--advisory", is_flag=True, help="Never kill the command; rely on $SYNOD_LOCK_TOKEN.")
@@ -46,9 +52,18 @@ _PR_SET_PDEATHSIG: Final = 1
 @request_options
 @pass_session
 def lock(
-    session: Session, *, name: str, command: tuple[str, ...], shared: bool, nonblock: bool, wait: str | None,
-    conflict_exit_code: int, close: bool, no_fork: bool, advisory: bool,
-) -> int:  # fmt: skip
+    session: Session,
+    *,
+    name: str,
+    command: tuple[str, ...],
+    shared: bool,
+    nonblock: bool,
+    wait: str | None,
+    conflict_exit_code: int,
+    close: bool,
+    no_fork: bool,
+    advisory: bool,
+) -> int:
     """Run a command while holding a lock of the whole cluster.
 
     Options come before NAME. COMMAND may follow "--", or be "-c" and a line for the shell.
@@ -167,15 +182,24 @@ def list_locks(session: Session) -> None:
     if session.output.is_json:
         session.output.data(data)
         return
-    session.output.table(COLUMNS, [
-        (
-            row.get("name"), "held" if row.get("token") else "waiting",
-            "shared" if row.get("shared") else "exclusive",
-            "advisory" if row.get("advisory") else "enforced",
-            row.get("node"), row.get("uid"), row.get("pid"), row.get("token") or None, row.get("value"),
-        )
-        for row in objects(data)
-    ], "request")
+    session.output.table(
+        COLUMNS,
+        [
+            (
+                row.get("name"),
+                "held" if row.get("token") else "waiting",
+                "shared" if row.get("shared") else "exclusive",
+                "advisory" if row.get("advisory") else "enforced",
+                row.get("node"),
+                row.get("uid"),
+                row.get("pid"),
+                row.get("token") or None,
+                row.get("value"),
+            )
+            for row in objects(data)
+        ],
+        "request",
+    )
     states = {row.get("node"): row.get("node_state") for row in objects(data) if row.get("token")}
     for node, state in states.items():
         if state in ("lost", "unmanaged"):

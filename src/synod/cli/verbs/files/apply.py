@@ -186,10 +186,12 @@ def _differing(found: Proposal) -> Mapping[str, Sequence[str]]:
     """Return, for each unit, the other nodes whose annotation differs from that in the files."""
     state = found.state
     nodes = {
-        one.unit: [name for name, text in sorted(state.rows[one.unit].reports.items())
-                   if name != found.here and state.nodes[name].is_worker
-                   and not state.specs.is_same(text, one.spec)]
+        one.unit: [
+            name
+            for name, text in sorted(state.rows[one.unit].reports.items())
+            if name != found.here and state.nodes[name].is_worker and not state.specs.is_same(text, one.spec)
+        ]
         for one in found.edits
         if one.spec is not None and one.unit in state.rows
-    }  # fmt: skip
+    }
     return {unit: names for unit, names in nodes.items() if names}

@@ -182,8 +182,10 @@ def revert(session: Session, units: tuple[str, ...], *, full: bool) -> None:
     require_administrator(found)
     index, store, names = scan(paths.root), found.state.files, list[str]()
     # With the pending names, a repeated command reports on the nodes that have not removed them yet.
-    known = [*store.contents, *(name for node in found.state.nodes if node in store.nodes
-                                for name in store.on(node).pending)]  # fmt: skip
+    known = [
+        *store.contents,
+        *(name for node in found.state.nodes if node in store.nodes for name in store.on(node).pending),
+    ]
     for unit in units:
         own, stems = path_of(paths, unit), index.find(unit).names
         local = [f"{stem}.d/{one.name}" for stem in stems for one in own.parent.glob(f"{stem}.d/*.conf")]

@@ -20,9 +20,15 @@ def remark(file: Path | str, line: int, word: str, what: str, hint: str) -> str:
 
 
 def deliver(
-    output: Output, target: Path | None, *, files: Mapping[str, str], commands: Sequence[str],
-    report: Sequence[str], data: Mapping[str, object], private: Collection[str] = (),
-) -> None:  # fmt: skip
+    output: Output,
+    target: Path | None,
+    *,
+    files: Mapping[str, str],
+    commands: Sequence[str],
+    report: Sequence[str],
+    data: Mapping[str, object],
+    private: Collection[str] = (),
+) -> None:
     """Write the files below ``target``, or print them if it is None; then print the commands and the report.
 
     ``files`` maps relative paths to texts. The paths in ``private`` get the mode 0600, and their texts are

@@ -17,8 +17,13 @@ from synod.importers.result import Result
 if TYPE_CHECKING:  # --plan and the translation each import only the modules that they need
     from synod.importers.cib.answer import Answer
 
-_target_option = click.option("--to", "target", metavar="DIR", type=click.Path(path_type=Path),
-                              help="Write the files below this directory.")  # fmt: skip
+_target_option = click.option(
+    "--to",
+    "target",
+    metavar="DIR",
+    type=click.Path(path_type=Path),
+    help="Write the files below this directory.",
+)
 
 
 @click.group("import")
@@ -121,5 +126,12 @@ def _deliver_result(session: Session, found: Result, target: Path | None) -> Non
     data = {word: list(map(asdict, ones)) for word, ones in remarks.items()}
     told = [(word, one) for word, ones in remarks.items() for one in ones]
     lines = [remark(one.file, one.line, word, one.what, one.hint) for word, one in told]
-    deliver(session.output, target, files=found.files, commands=found.commands, report=lines, data=data,
-            private=found.private)  # fmt: skip
+    deliver(
+        session.output,
+        target,
+        files=found.files,
+        commands=found.commands,
+        report=lines,
+        data=data,
+        private=found.private,
+    )

@@ -105,8 +105,10 @@ def query_times(session: Session, units: Sequence[UnitName]) -> Mapping[UnitName
     """Query the stop and start durations of those of the units that this node has."""
     answer = an_object(session.query("times", {"units": units})) if units else {}
     known = {UnitName(unit): an_object(one) for unit, one in answer.items()}
-    return {unit: Times(stop=_span(one.get("stop")), start=_span(one.get("start")))
-            for unit, one in known.items()}  # fmt: skip
+    return {
+        unit: Times(stop=_span(one.get("stop")), start=_span(one.get("start")))
+        for unit, one in known.items()
+    }
 
 
 def _span(data: object) -> Span | None:
@@ -134,8 +136,10 @@ def _print(
     """Print the outcome for each unit, including edited units that are not annotated."""
     known = {one.unit: one for one in outcomes}
     alone = [one.unit for one in found if one.unit not in known]
-    left = [Outcome(unit=unit, action=Action.NOTHING, before=(), after=(), reason=_plain_reason(unit))
-            for unit in alone]  # fmt: skip
+    left = [
+        Outcome(unit=unit, action=Action.NOTHING, before=(), after=(), reason=_plain_reason(unit))
+        for unit in alone
+    ]
     keys = {one.unit: list(one.keys) for one in found}
     rows: list[dict[str, Any]] = [
         asdict(one) | {"changed": keys.get(one.unit, []), "down": _data(downs.get(one.unit))}
@@ -144,9 +148,17 @@ def _print(
     if session.output.is_json:
         session.output.data({"plan_id": plan_id, "units": rows})
         return
-    cells = [(row["unit"], row["action"], list(row["before"]), list(row["after"]),
-              _words(downs[row["unit"]]) if row["unit"] in downs else "",
-              _reason(row["reason"], row["changed"])) for row in rows]  # fmt: skip
+    cells = [
+        (
+            row["unit"],
+            row["action"],
+            list(row["before"]),
+            list(row["after"]),
+            _words(downs[row["unit"]]) if row["unit"] in downs else "",
+            _reason(row["reason"], row["changed"]),
+        )
+        for row in rows
+    ]
     session.output.table(COLUMNS, cells, "unit")
     if plan_id is not None:
         session.output.line(f"Plan: {plan_id}")

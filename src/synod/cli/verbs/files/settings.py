@@ -21,11 +21,17 @@ def cat_config(session: Session) -> None:
     for warning in loaded.warnings:
         session.output.note(warning)
     if session.output.is_json:
-        session.output.data([
-            {"section": row.section, "key": row.key, "value": _text(loaded, row),
-             "origin": loaded.origins.get(row.field, "")}
-            for row in SETTINGS
-        ])
+        session.output.data(
+            [
+                {
+                    "section": row.section,
+                    "key": row.key,
+                    "value": _text(loaded, row),
+                    "origin": loaded.origins.get(row.field, ""),
+                }
+                for row in SETTINGS
+            ]
+        )
         return
     section = ""
     for row in SETTINGS:

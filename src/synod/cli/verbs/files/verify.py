@@ -50,9 +50,13 @@ def verify(session: Session, files: tuple[Path, ...]) -> int:
         needs_watchdog = not is_hidden and _needs_watchdog(installed, registry.plan(node).info)
         stop_usec = _stop_usec(paths) if needs_watchdog else None
         findings += find(
-            root, units or None, virtualization=machine, needs_watchdog=needs_watchdog, stop_usec=stop_usec,
+            root,
+            units or None,
+            virtualization=machine,
+            needs_watchdog=needs_watchdog,
+            stop_usec=stop_usec,
             extra_check=MetadataCheck(paths),
-        )  # fmt: skip
+        )
     if files:
         registry = _judged(read_devices(path for path in files if path.suffix in SUFFIXES), node)
     findings += registry.findings()

@@ -18,8 +18,13 @@ from synod.host.paths import Paths
 from synod.importers.cib.handover import ATTRIBUTE, Entry, Handover, dropin_of, read
 from synod.ocf import adoption
 
-_daemon_option = click.option("--daemon", "daemons", metavar="RESOURCE=PID", multiple=True,
-                              help="Name a daemon of a resource; PID may be 'none'.")  # fmt: skip
+_daemon_option = click.option(
+    "--daemon",
+    "daemons",
+    metavar="RESOURCE=PID",
+    multiple=True,
+    help="Name a daemon of a resource; PID may be 'none'.",
+)
 
 
 @click.group()
@@ -113,8 +118,10 @@ def _active(status: Mapping[str, object]) -> set[tuple[object, object]]:
     """Return the unit and the node of each active instance."""
     return {
         (row["unit"], one["node"])
-        for row in objects(status["units"]) for one in objects(row["instances"]) if one["state"] == "active"
-    }  # fmt: skip
+        for row in objects(status["units"])
+        for one in objects(row["instances"])
+        if one["state"] == "active"
+    }
 
 
 def _read(paths: Paths) -> Handover:

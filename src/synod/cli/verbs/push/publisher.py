@@ -86,10 +86,12 @@ def collect(found: Proposal, site: str, tickets: Sequence[str]) -> tuple[Push, M
         values = tree.site_values(one.name for one in units)
     _require_publishable(found, files)
     record = RecordPush(
-        publisher=state.sites.name, serial=state.applied, revision=state.files.revision,
+        publisher=state.sites.name,
+        serial=state.applied,
+        revision=state.files.revision,
         tickets=tuple(pushed),
         changes=tuple(FileChange(name=name, content=content) for name, content in sorted(files.items())),
-    )  # fmt: skip
+    )
     return Push(receiver=site, record=record, units=tuple(units), variables=variables), values
 
 

@@ -71,9 +71,13 @@ def review(push: Push, found: Proposal) -> Review:
     started = _to_start(push, found, annotations, warnings)
     lines += _plan(found, annotations if edited else {}, started) if edited or started else []
     return Review(
-        changes=changes, annotations=annotations, started=started, lines=lines, warnings=warnings,
+        changes=changes,
+        annotations=annotations,
+        started=started,
+        lines=lines,
+        warnings=warnings,
         site_values=site_values,
-    )  # fmt: skip
+    )
 
 
 def _is_sample(unit: str) -> bool:

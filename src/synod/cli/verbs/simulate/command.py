@@ -63,31 +63,78 @@ def _attribute(text: str) -> tuple[NodeName, str, str]:
 
 @click.command()
 @click.argument("directory", required=False, type=click.Path(exists=True, file_okay=False, path_type=Path))
-@click.option("--kill", metavar="NODES", multiple=True, callback=_nodes, shell_complete=_complete_nodes,
-              help="Let these nodes lose power. Separate names by commas.")
-@click.option("--partition", metavar="NODES", multiple=True, callback=_nodes, shell_complete=_complete_nodes,
-              help="Cut these nodes off from all others.")
+@click.option(
+    "--kill",
+    metavar="NODES",
+    multiple=True,
+    callback=_nodes,
+    shell_complete=_complete_nodes,
+    help="Let these nodes lose power. Separate names by commas.",
+)
+@click.option(
+    "--partition",
+    metavar="NODES",
+    multiple=True,
+    callback=_nodes,
+    shell_complete=_complete_nodes,
+    help="Cut these nodes off from all others.",
+)
 @click.option("--each-failure", is_flag=True, help="Try both for each node; list single points of failure.")
-@click.option("--start-time", metavar="[UNIT=]SPAN", multiple=True, callback=_times,
-              help="The time in which a unit, or every unit, starts.")
-@click.option("--stop-time", metavar="[UNIT=]SPAN", multiple=True, callback=_times,
-              help="The time in which a unit, or every unit, stops.")
-@click.option("--fence-time", metavar="SPAN", default=format_span(Usec(FENCE_USEC)), callback=_span,
-              help="The time in which a fence device switches a node off.")
-@click.option("--nodes", metavar="NODES", multiple=True, callback=_nodes,
-              help="With DIRECTORY: the nodes of the cluster.")
-@click.option("--witness", metavar="NODES", multiple=True, callback=_nodes,
-              help="With DIRECTORY: the nodes that only vote.")
-@click.option("--attribute", metavar="NODE:KEY=VALUE", multiple=True,
-              help="With DIRECTORY: an attribute of a node.")
+@click.option(
+    "--start-time",
+    metavar="[UNIT=]SPAN",
+    multiple=True,
+    callback=_times,
+    help="The time in which a unit, or every unit, starts.",
+)
+@click.option(
+    "--stop-time",
+    metavar="[UNIT=]SPAN",
+    multiple=True,
+    callback=_times,
+    help="The time in which a unit, or every unit, stops.",
+)
+@click.option(
+    "--fence-time",
+    metavar="SPAN",
+    default=format_span(Usec(FENCE_USEC)),
+    callback=_span,
+    help="The time in which a fence device switches a node off.",
+)
+@click.option(
+    "--nodes",
+    metavar="NODES",
+    multiple=True,
+    callback=_nodes,
+    help="With DIRECTORY: the nodes of the cluster.",
+)
+@click.option(
+    "--witness",
+    metavar="NODES",
+    multiple=True,
+    callback=_nodes,
+    help="With DIRECTORY: the nodes that only vote.",
+)
+@click.option(
+    "--attribute", metavar="NODE:KEY=VALUE", multiple=True, help="With DIRECTORY: an attribute of a node."
+)
 @request_options
 @data_options
 @pass_session
 def simulate(
-    session: Session, *, directory: Path | None, kill: Nodes, partition: Nodes, each_failure: bool,
-    start_time: Times, stop_time: Times, fence_time: int, nodes: Nodes, witness: Nodes,
+    session: Session,
+    *,
+    directory: Path | None,
+    kill: Nodes,
+    partition: Nodes,
+    each_failure: bool,
+    start_time: Times,
+    stop_time: Times,
+    fence_time: int,
+    nodes: Nodes,
+    witness: Nodes,
     attribute: Sequence[str],
-) -> None:  # fmt: skip
+) -> None:
     """Predict what stops and what moves if nodes fail, for the cluster or for a directory."""
     if sum(map(bool, (kill, partition, each_failure))) != 1:
         raise UsageError("give exactly one of --kill NODES, --partition NODES and --each-failure")
@@ -99,9 +146,11 @@ def simulate(
         model, assumptions = read_cluster(session)
     failures = _failures(model, kill, partition)
     model = replace(
-        model, start_usec={**model.start_usec, **_by_unit(model, start_time)},
-        stop_usec={**model.stop_usec, **_by_unit(model, stop_time)}, fence_usec=fence_time,
-    )  # fmt: skip
+        model,
+        start_usec={**model.start_usec, **_by_unit(model, start_time)},
+        stop_usec={**model.stop_usec, **_by_unit(model, stop_time)},
+        fence_usec=fence_time,
+    )
     with session.output.waiting("the simulation"):
         settled, inactive = settle(model)
         outcomes = []
@@ -112,10 +161,16 @@ def simulate(
     pending = [unit for unit, hosts in model.placement.items() if placement.get(unit) != hosts]
     if pending and directory is None:
         assumptions.append(f"Before the failure, the cluster starts, stops or moves {', '.join(pending)}.")
-    print_report(session.output, Report(
-        model=settled, inactive=inactive, outcomes=outcomes, has_each_failure=each_failure,
-        assumptions=[*_assumptions(settled), *assumptions],
-    ))  # fmt: skip
+    print_report(
+        session.output,
+        Report(
+            model=settled,
+            inactive=inactive,
+            outcomes=outcomes,
+            has_each_failure=each_failure,
+            assumptions=[*_assumptions(settled), *assumptions],
+        ),
+    )
 
 
 def _failures(model: ClusterModel, kill: Nodes, partition: Nodes) -> list[tuple[FailureKind, Nodes]]:

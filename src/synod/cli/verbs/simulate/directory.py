@@ -41,9 +41,11 @@ TEMPLATE_DIRECTORIES: Final = (Path(synod.__file__).parents[2] / "units", Path("
 
 
 def read_directory(
-    directory: Path, nodes: Sequence[NodeName], witnesses: Sequence[NodeName],
+    directory: Path,
+    nodes: Sequence[NodeName],
+    witnesses: Sequence[NodeName],
     attributes: Sequence[tuple[NodeName, str, str]],
-) -> tuple[ClusterModel, list[str]]:  # fmt: skip
+) -> tuple[ClusterModel, list[str]]:
     """Return a cluster whose nodes all have these files, and sentences about what was assumed.
 
     Without ``nodes``, the cluster has the nodes that the files name. ``attributes`` are (node, key, value).
@@ -60,22 +62,29 @@ def read_directory(
     fenced = [name for name in names if any(device.covers(name) for device in devices)]
     rows = {
         name: NodeRow(
-            name=name, address=name, port=settings.port, fingerprint=name, state=NodeState.ONLINE,
-            role=RequestedRole.WITNESS if name in witnesses else RequestedRole.AUTOMATIC, has_watchdog=True,
-            lease_usec=settings.lease_usec, fences=tuple(other for other in fenced if other != name),
+            name=name,
+            address=name,
+            port=settings.port,
+            fingerprint=name,
+            state=NodeState.ONLINE,
+            role=RequestedRole.WITNESS if name in witnesses else RequestedRole.AUTOMATIC,
+            has_watchdog=True,
+            lease_usec=settings.lease_usec,
+            fences=tuple(other for other in fenced if other != name),
             attributes=dict(_promotion_attributes(specs)),
         )
         for name in names
-    }  # fmt: skip
+    }
     for name, key, value in attributes:
         if name not in rows:
             raise UsageError(f"--attribute: '{name}' is not one of the nodes {', '.join(names)}")
         if problem := rows[name].set_attribute(key, value):
             raise UsageError(f"--attribute: {problem}")
     oneshots = frozenset(
-        unit.name for unit in units
+        unit.name
+        for unit in units
         if unit.value("Service", "Type") == "oneshot" and not unit.is_true("Service", "RemainAfterExit")
-    )  # fmt: skip
+    )
     model = replace(new_cluster(rows.values(), specs), timing=settings.timing(), oneshots=oneshots)
     assumptions = {
         "The tickets that units need are granted.": bool(model.state.tickets),

@@ -49,13 +49,18 @@ def print_report(output: Output, report: Report) -> None:
     model = report.model
     if output.is_json:
         points = [asdict(one) for one in report.single_points]
-        output.data({
-            "nodes": model.online, "voters": model.voters, "leader": model.leader,
-            "placement": model.placement, "inactive": report.inactive,
-            "failures": [asdict(one) for one in report.outcomes],
-            "single_points_of_failure": points if report.has_each_failure else None,
-            "assumptions": report.assumptions,
-        })  # fmt: skip
+        output.data(
+            {
+                "nodes": model.online,
+                "voters": model.voters,
+                "leader": model.leader,
+                "placement": model.placement,
+                "inactive": report.inactive,
+                "failures": [asdict(one) for one in report.outcomes],
+                "single_points_of_failure": points if report.has_each_failure else None,
+                "assumptions": report.assumptions,
+            }
+        )
         return
     active = sum(map(bool, model.placement.values()))
     output.line(f"Nodes: {', '.join(_describe_node(model, name) for name in model.online)}")
@@ -78,9 +83,11 @@ def print_report(output: Output, report: Report) -> None:
 def _describe_node(model: ClusterModel, name: NodeName) -> str:
     row = model.state.nodes[name]
     facts = {
-        "leader": name == model.leader, "witness": not row.is_worker, "no vote": name not in model.voters,
+        "leader": name == model.leader,
+        "witness": not row.is_worker,
+        "no vote": name not in model.voters,
         "drained": row.is_drained,
-    }  # fmt: skip
+    }
     words = ", ".join(word for word, applies in facts.items() if applies)
     return f"{name} ({words})" if words else name
 
@@ -93,10 +100,17 @@ def _print_outcome(output: Output, outcome: Outcome) -> None:
     facts += [] if outcome.units else ["no unit is affected"]
     output.line(f"{title} of {', '.join(outcome.nodes)}: {'; '.join(facts)}.")
     rows = [
-        (one.unit, one.result.value, list(one.before), list(one.after), _seconds(one.down_usec),
-         _seconds(one.settled_usec), one.reason)
+        (
+            one.unit,
+            one.result.value,
+            list(one.before),
+            list(one.after),
+            _seconds(one.down_usec),
+            _seconds(one.settled_usec),
+            one.reason,
+        )
         for one in outcome.units
-    ]  # fmt: skip
+    ]
     if rows:
         output.table(("UNIT", "RESULT", "FROM", "TO", "DOWN", "AFTER", "REASON"), rows, "")
 

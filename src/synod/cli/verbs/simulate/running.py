@@ -38,12 +38,14 @@ def read_cluster(session: Session) -> tuple[ClusterModel, list[str]]:
         raise NotQuorateError("the cluster's leader or voters have just changed; try again")
     times = query_times(session, [unit for unit, row in state.rows.items() if row.spec is not None]).items()
     model = ClusterModel(
-        state=state, voters=tuple(voters), leader=NodeName(leader),
+        state=state,
+        voters=tuple(voters),
+        leader=NodeName(leader),
         timing=load_settings(Paths.from_environment().root).settings.timing(),
         oneshots=frozenset(unit for unit, row in state.rows.items() if row.is_done),
         start_usec={unit: one.start.usec for unit, one in times if one.start and one.start.is_measured},
         stop_usec={unit: one.stop.usec for unit, one in times if one.stop and one.stop.is_measured},
-    )  # fmt: skip
+    )
     return model, list(_assumptions(state))
 
 

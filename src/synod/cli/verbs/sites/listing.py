@@ -25,8 +25,15 @@ def list_sites(session: Session) -> None:
 
 def print_sites(output: Output, rows: Rows, noun: str) -> None:
     """Print the rows of ``list-sites``, with a total unless ``noun`` is empty."""
-    output.table(("SITE", "ROLE", "STATE", "CONTACT", "TICKETS"), [
-        (*map(row.get, ("site", "role", "state")),
-         "local" if row.get("local") else _CONTACT.get(row.get("reachable"), UNKNOWN), row.get("tickets"))
-        for row in rows
-    ], noun)
+    output.table(
+        ("SITE", "ROLE", "STATE", "CONTACT", "TICKETS"),
+        [
+            (
+                *map(row.get, ("site", "role", "state")),
+                "local" if row.get("local") else _CONTACT.get(row.get("reachable"), UNKNOWN),
+                row.get("tickets"),
+            )
+            for row in rows
+        ],
+        noun,
+    )

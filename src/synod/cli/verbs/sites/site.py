@@ -11,8 +11,9 @@ from synod.cli.verbs.cluster import read_token, token_file_option
 from synod.cli.verbs.push.commands import PUSH_COMMANDS
 from synod.cli.verbs.unit import an_object
 
-_name = click.option("--name", type=Site(), metavar="SITE",
-                     help="Name of this site. By default, the name of the cluster.")
+_name = click.option(
+    "--name", type=Site(), metavar="SITE", help="Name of this site. By default, the name of the cluster."
+)
 
 
 @click.group(commands=PUSH_COMMANDS)
@@ -52,13 +53,25 @@ def token(session: Session, ttl: int | None) -> None:
 @click.option("--arbitrator", is_flag=True, help="This cluster only votes, and never holds a ticket.")
 @request_options
 @pass_session
-def join(session: Session, member: tuple[str, int | None], text: str | None, token_file: BinaryIO | None,
-         name: str | None, arbitrator: bool) -> None:
+def join(
+    session: Session,
+    member: tuple[str, int | None],
+    text: str | None,
+    token_file: BinaryIO | None,
+    name: str | None,
+    arbitrator: bool,
+) -> None:
     """Make this cluster a site, through the node at ADDR that has printed the token."""
-    session.change("site-join", {
-        "address": member[0], "port": member[1], "token": read_token(text, token_file, "site token"),
-        "site": name, "arbitrator": arbitrator,
-    })
+    session.change(
+        "site-join",
+        {
+            "address": member[0],
+            "port": member[1],
+            "token": read_token(text, token_file, "site token"),
+            "site": name,
+            "arbitrator": arbitrator,
+        },
+    )
     role = "an arbitrator" if arbitrator else "a site"
     session.output.note(f"This cluster is {role}. To see all sites, run: synodctl list-sites")
 

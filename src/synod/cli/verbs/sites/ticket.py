@@ -14,20 +14,42 @@ from synod.log.wal.times import show
 
 _name = click.argument("name", type=Ticket(), metavar="TICKET")
 _site = click.argument("site", type=Site(), required=False)
-_force = click.option("--force", is_flag=True,
-                      help="Confirm that no other site runs the units of this ticket.")
+_force = click.option(
+    "--force", is_flag=True, help="Confirm that no other site runs the units of this ticket."
+)
 
 
 def _settings(command: Command) -> Command:
     for option in (
-        click.option("--condition", "conditions", multiple=True, metavar="CONDITION",
-                     help="A site needs an online node that meets this condition, such as replica=current."),
-        click.option("--prefer", "preferred", multiple=True, type=Site(), metavar="SITE",
-                     help="This site gets the ticket first; repeat it for the next choice."),
-        click.option("--acquire-after", "acquire_after_usec", type=Span(may_be_zero=True), metavar="SPAN",
-                     help="An additional wait before another site acquires the expired ticket."),
-        click.option("--expiry", "expiry_usec", type=Span(), metavar="SPAN",
-                     help="How long the ticket is valid without a renewal. One minute by default."),
+        click.option(
+            "--condition",
+            "conditions",
+            multiple=True,
+            metavar="CONDITION",
+            help="A site needs an online node that meets this condition, such as replica=current.",
+        ),
+        click.option(
+            "--prefer",
+            "preferred",
+            multiple=True,
+            type=Site(),
+            metavar="SITE",
+            help="This site gets the ticket first; repeat it for the next choice.",
+        ),
+        click.option(
+            "--acquire-after",
+            "acquire_after_usec",
+            type=Span(may_be_zero=True),
+            metavar="SPAN",
+            help="An additional wait before another site acquires the expired ticket.",
+        ),
+        click.option(
+            "--expiry",
+            "expiry_usec",
+            type=Span(),
+            metavar="SPAN",
+            help="How long the ticket is valid without a renewal. One minute by default.",
+        ),
     ):
         command = option(command)
     return command
@@ -136,10 +158,14 @@ def _print_tickets(output: Output, rows: Rows) -> None:
     """Print the columns of shared tickets only if some ticket has a value for them."""
     cells = [_shared_cells(row) if "manual" in row else {} for row in rows]
     more = [title for title in _shared_cells({}) if any(one.get(title) for one in cells)]
-    output.table(("TICKET", "STATE", *more, "SINCE", "UNITS"), [
-        (row.get("ticket"), _state(row), *map(one.get, more), _since(row), row.get("units"))
-        for row, one in zip(rows, cells, strict=True)
-    ], "ticket")
+    output.table(
+        ("TICKET", "STATE", *more, "SINCE", "UNITS"),
+        [
+            (row.get("ticket"), _state(row), *map(one.get, more), _since(row), row.get("units"))
+            for row, one in zip(rows, cells, strict=True)
+        ],
+        "ticket",
+    )
 
 
 def _may_have_expired(row: Mapping[str, object]) -> bool:

@@ -27,19 +27,31 @@ RETRY_SEC: Final = 0.5
 _CURSOR_LENGTH_MAX: Final = 256
 KIND_WIDTH: Final = max(map(len, EventKind))
 FAULTS: Final = (
-    EventKind.NODE_LOST, EventKind.NODE_FENCED, EventKind.UNIT_FAILED, EventKind.ALARM_RAISED,
-    EventKind.QUORUM_LOST, EventKind.GAP,
-)  # fmt: skip
+    EventKind.NODE_LOST,
+    EventKind.NODE_FENCED,
+    EventKind.UNIT_FAILED,
+    EventKind.ALARM_RAISED,
+    EventKind.QUORUM_LOST,
+    EventKind.GAP,
+)
 
 Batch = tuple[list[Event], str, str]
 """Events, the cursor after them, and the name of this node, which only hooks need."""
 
 
 @click.command()
-@click.option("--after-cursor", metavar="CURSOR", default="",
-              help="Begin after this event; 'oldest' begins with the oldest event that is kept.")
-@click.option("--cursor-file", metavar="FILE", type=click.Path(dir_okay=False, path_type=Path),
-              help="Continue after the cursor in this file, and keep the file up to date.")
+@click.option(
+    "--after-cursor",
+    metavar="CURSOR",
+    default="",
+    help="Begin after this event; 'oldest' begins with the oldest event that is kept.",
+)
+@click.option(
+    "--cursor-file",
+    metavar="FILE",
+    type=click.Path(dir_okay=False, path_type=Path),
+    help="Continue after the cursor in this file, and keep the file up to date.",
+)
 @click.option("--run-hooks", is_flag=True, help="Start synod-event@.service, as synod-hooks.service does.")
 @request_options
 @data_options

@@ -101,20 +101,27 @@ def _print_unit(output: Output, data: Data, states: Data) -> None:
     unit, is_known = str(data.get("unit")), data.get("health") != UNKNOWN
     alarms = [problems.alarm_problem(alarm) for alarm in objects(data.get("alarms", []))]
     _print_problems(output, alarms, has_alarms=_has_new_alarms(data))
-    output.fields((
-        ("Unit", unit),
-        ("Health", data.get("health")),
-        ("Desired", data.get("desired") if is_known else UNKNOWN),
-        ("Placed", data.get("placed_on") if is_known else UNKNOWN),
-        ("Reason", without_subject(unit, str(data.get("reason")))),
-    ))
+    output.fields(
+        (
+            ("Unit", unit),
+            ("Health", data.get("health")),
+            ("Desired", data.get("desired") if is_known else UNKNOWN),
+            ("Placed", data.get("placed_on") if is_known else UNKNOWN),
+            ("Reason", without_subject(unit, str(data.get("reason")))),
+        )
+    )
     counts = an_object(data.get("failures", {}))
     output.line("")
-    output.table(("NODE", "STATE", "FAILURES"), [
-        (node, states.get(node, "inactive"), counts.get(node)) if is_known
-        else (node, states.get(node, UNKNOWN), UNKNOWN)
-        for node in sorted({*states, *an_object(data.get("reports", {}))})
-    ], "")
+    output.table(
+        ("NODE", "STATE", "FAILURES"),
+        [
+            (node, states.get(node, "inactive"), counts.get(node))
+            if is_known
+            else (node, states.get(node, UNKNOWN), UNKNOWN)
+            for node in sorted({*states, *an_object(data.get("reports", {}))})
+        ],
+        "",
+    )
 
 
 def _has_new_alarms(data: Data) -> bool:
@@ -144,19 +151,26 @@ def _print_summary(output: Output, data: Data, health: str, *, is_brief: bool) -
         ("Node", data.get("node")),
         ("Leader", data.get("leader") if data.get("quorate") is True else UNKNOWN),
     )
-    output.fields(brief if is_brief else (
-        *brief,
-        ("Quorate", data.get("quorate")),
-        ("Voters", data.get("voters")),
-        *_tier_fields(data),
-        *([("Watchdog", _watchdog(data))] if "watchdog" in data else []),
-        *([("Hardware", _hardware_watchdogs(data))] if "hardware_watchdog" in data else []),
-        *an_object(data.get("properties", {})).items(),
-        ("Log", f"{data.get('log')}, term {data.get('term')}, applied up to {data.get('applied_index')}"),
-        ("Version", data.get("version")),
-        *([("Refused", ", ".join(refused))] if refused else []),
-        *_certificate_field(data.get("certificate_expires")),
-    ))
+    output.fields(
+        brief
+        if is_brief
+        else (
+            *brief,
+            ("Quorate", data.get("quorate")),
+            ("Voters", data.get("voters")),
+            *_tier_fields(data),
+            *([("Watchdog", _watchdog(data))] if "watchdog" in data else []),
+            *([("Hardware", _hardware_watchdogs(data))] if "hardware_watchdog" in data else []),
+            *an_object(data.get("properties", {})).items(),
+            (
+                "Log",
+                f"{data.get('log')}, term {data.get('term')}, applied up to {data.get('applied_index')}",
+            ),
+            ("Version", data.get("version")),
+            *([("Refused", ", ".join(refused))] if refused else []),
+            *_certificate_field(data.get("certificate_expires")),
+        )
+    )
 
 
 def _tier_fields(data: Data) -> list[tuple[str, object]]:
@@ -167,8 +181,9 @@ def _tier_fields(data: Data) -> list[tuple[str, object]]:
     counts = Counter(children.values())
     loads = ", ".join(
         f"{counts[row.get('name')]} on {row.get('name')}{' (avoided)' if row.get('avoided') else ''}"
-        for row in nodes if not row.get("child")
-    )  # fmt: skip
+        for row in nodes
+        if not row.get("child")
+    )
     if data.get("node") not in children:
         return [("Children", loads)]
     lease = str(data.get("lease")).replace("-", " ")
@@ -205,11 +220,19 @@ def _print_some_inhibitors(output: Output, inhibitors: Rows) -> None:
     if not inhibitors:
         return
     output.line("")
-    output.table(("INHIBITOR", "NODE", "UID", "MAX-DELAY", "DELAYING", "WHY"), [
-        (*map(row.get, ("who", "node", "uid")), span(row.get("delay_usec")), row.get("delaying"),
-         row.get("why"))
-        for row in sorted(inhibitors, key=lambda row: not row.get("delaying"))[:NODES_MAX]
-    ], "")
+    output.table(
+        ("INHIBITOR", "NODE", "UID", "MAX-DELAY", "DELAYING", "WHY"),
+        [
+            (
+                *map(row.get, ("who", "node", "uid")),
+                span(row.get("delay_usec")),
+                row.get("delaying"),
+                row.get("why"),
+            )
+            for row in sorted(inhibitors, key=lambda row: not row.get("delaying"))[:NODES_MAX]
+        ],
+        "",
+    )
     if len(inhibitors) > NODES_MAX:
         output.line(f"... and {len(inhibitors) - NODES_MAX} more; see: synodctl status --json")
 

@@ -81,13 +81,19 @@ def _clone(
     inventory: Inventory, one: Configured, inside: Element, count: int, per_host: int, promoted: int
 ) -> Configured | None:
     """Wrap the bundled resource in a clone with one instance for each container."""
-    words = {"ordered": "true", "clone-max": str(count), "clone-node-max": str(per_host),
-             "globally-unique": "true" if per_host > 1 else "false"}  # fmt: skip
+    words = {
+        "ordered": "true",
+        "clone-max": str(count),
+        "clone-node-max": str(per_host),
+        "globally-unique": "true" if per_host > 1 else "false",
+    }
     if promoted:
         words |= {"promotable": "true", "promoted-max": str(promoted)}
-    meta = Element("meta_attributes", {}, [
-        Element("nvpair", {"name": name, "value": value}) for name, value in words.items()
-    ])  # fmt: skip
+    meta = Element(
+        "meta_attributes",
+        {},
+        [Element("nvpair", {"name": name, "value": value}) for name, value in words.items()],
+    )
     name = f"{one.element.id}-{'master' if promoted else 'clone'}"
     clone = inventory.build(Element("clone", {"id": name}, [meta, inside], inside.line), one)
     if clone is not None:

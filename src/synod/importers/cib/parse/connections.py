@@ -17,13 +17,17 @@ def connection(
     words = {"internal_rsc": "true", "container": launcher, **meta}
     params = {"addr": address, "port": port}
     children = [
-        Element(tag, {"id": f"{name}-{tag}"}, [
-            Element("nvpair", {"name": key, "value": value})
-            for key, value in pairs.items()
-            if value is not None
-        ])
+        Element(
+            tag,
+            {"id": f"{name}-{tag}"},
+            [
+                Element("nvpair", {"name": key, "value": value})
+                for key, value in pairs.items()
+                if value is not None
+            ],
+        )
         for tag, pairs in (("meta_attributes", words), ("instance_attributes", params))
-    ]  # fmt: skip
+    ]
     monitor = {"name": "monitor", "interval": "30s", "timeout": "30s", "id": f"{name}-monitor-30s"}
     operations = [Element("op", monitor)]
     if not name.startswith("#"):

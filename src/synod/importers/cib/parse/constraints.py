@@ -81,9 +81,14 @@ class Constraints:
                 self._like(element, top.facts.id, match=match)
 
     def _like(
-        self, element: Element, name: str, role: str | None = None, score: str | None = None, *,
+        self,
+        element: Element,
+        name: str,
+        role: str | None = None,
+        score: str | None = None,
+        *,
         match: re.Match[str] | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Add the locations that a constraint defines for a single resource."""
         one = self.names.inventory.all[name]
         discovery = _DISCOVERY.get((element.get("resource-discovery") or "").casefold(), Discovery.ALWAYS)
@@ -114,8 +119,13 @@ class Constraints:
 
     def _scope(self, one: Configured, node: str, match: re.Match[str] | None = None) -> Scope:
         inventory = self.names.inventory
-        return Scope(now=inventory.options.now, node=inventory.members.nodes[node].attributes,
-                     params=inventory.parameters(one, node), meta=one.meta, match=match)  # fmt: skip
+        return Scope(
+            now=inventory.options.now,
+            node=inventory.members.nodes[node].attributes,
+            params=inventory.parameters(one, node),
+            meta=one.meta,
+            match=match,
+        )
 
     def _rule(self, rule: Element, one: Configured, node: str, match: re.Match[str] | None) -> int | None:
         """Return the score that a rule gives a node, or None if the rule does not apply."""
@@ -146,21 +156,38 @@ class Constraints:
             for side in ("rsc", "with-rsc"):
                 self.names.resources(element.get(side), element.line)
             return
-        yield from self._pair(one_name, other, score, influence, element.get("rsc-role"),
-                              element.get("with-rsc-role"), element.get("node-attribute") or "")  # fmt: skip
+        yield from self._pair(
+            one_name,
+            other,
+            score,
+            influence,
+            element.get("rsc-role"),
+            element.get("with-rsc-role"),
+            element.get("node-attribute") or "",
+        )
 
     def _pair(
-        self, dependent: str, primary: str, score: int, influence: str | None, role: str | None,
-        primary_role: str | None, attribute: str = "",
-    ) -> Iterator[Pair]:  # fmt: skip
+        self,
+        dependent: str,
+        primary: str,
+        score: int,
+        influence: str | None,
+        role: str | None,
+        primary_role: str | None,
+        attribute: str = "",
+    ) -> Iterator[Pair]:
         roles = [_pair_role(text) for text in (role, primary_role)]
         if score and None not in roles:
             is_critical = self.names.inventory.all[dependent].facts.is_critical
             yield Pair(
-                dependent=dependent, primary=primary, score=score, attribute=attribute.replace("#uname", ""),
-                dependent_role=roles[0] or Role.UNKNOWN, primary_role=roles[1] or Role.UNKNOWN,
+                dependent=dependent,
+                primary=primary,
+                score=score,
+                attribute=attribute.replace("#uname", ""),
+                dependent_role=roles[0] or Role.UNKNOWN,
+                primary_role=roles[1] or Role.UNKNOWN,
                 has_influence=is_true(influence) if influence is not None else is_critical,
-            )  # fmt: skip
+            )
 
     def _inside(self, one: Set, score: int, influence: str | None) -> Iterator[Pair]:
         """Yield the colocations within a sequential set.
@@ -191,8 +218,14 @@ class Constraints:
         primaries = then.members[-1:] if then.is_sequential else then.members
         for dependent in dependents:
             for primary in primaries:
-                yield from self._pair(dependent, primary, score, influence, first.attributes.get("role"),
-                                      then.attributes.get("role"))  # fmt: skip
+                yield from self._pair(
+                    dependent,
+                    primary,
+                    score,
+                    influence,
+                    first.attributes.get("role"),
+                    then.attributes.get("role"),
+                )
 
     # Tickets
 

@@ -40,8 +40,12 @@ class Members:
         if name in self.nodes:
             return self.nodes[name]
         node = Node(name=name, score=score, is_remote=is_remote)
-        node.attributes = {"#kind": "remote" if is_remote else "cluster", "#uname": name,
-                           "#id": identity or name, "#is_dc": "false"}  # fmt: skip
+        node.attributes = {
+            "#kind": "remote" if is_remote else "cluster",
+            "#uname": name,
+            "#id": identity or name,
+            "#is_dc": "false",
+        }
         self.nodes[name] = self._ids[identity or name] = node
         return node
 
@@ -157,8 +161,10 @@ def _since(text: str | None, default: int) -> int:
 
 
 def _by_number(name: str) -> list[tuple[int, int, str]]:
-    return [(0, read_integer(part), part) if part.isdigit() else (1, 0, part)
-            for part in re.findall(r"\d+|\D", name.casefold())]  # fmt: skip
+    return [
+        (0, read_integer(part), part) if part.isdigit() else (1, 0, part)
+        for part in re.findall(r"\d+|\D", name.casefold())
+    ]
 
 
 def states(cib: Element) -> Iterator[Element]:

@@ -72,8 +72,13 @@ class Names:
             members = [self.resources(ref.id, one.line) for ref in one.all("resource_ref")]
             if not all(members):
                 return []
-            found.append(Set(id=one.id, members=tuple(name for names in members for name in names),
-                             attributes=one.attributes))  # fmt: skip
+            found.append(
+                Set(
+                    id=one.id,
+                    members=tuple(name for names in members for name in names),
+                    attributes=one.attributes,
+                )
+            )
         return found
 
     def as_sets(self, element: Element, *sides: tuple[str, str, str]) -> list[Set]:

@@ -15,19 +15,26 @@ from synod.planner.core.facts import NoQuorum, Strategy, Tunables
 from synod.planner.core.scores import add, read_score
 
 OLD_NAMES: Final = {
-    "stonith-enabled": "fencing-enabled", "stonith-action": "fencing-action",
-    "stonith-timeout": "fencing-timeout", "stop-orphan-resources": "stop-removed-resources",
+    "stonith-enabled": "fencing-enabled",
+    "stonith-action": "fencing-action",
+    "stonith-timeout": "fencing-timeout",
+    "stop-orphan-resources": "stop-removed-resources",
     "stop-orphan-actions": "cancel-removed-actions",
-}  # fmt: skip
+}
 
 _NO_QUORUM: Final = {
-    "ignore": NoQuorum.IGNORE, "freeze": NoQuorum.FREEZE, "demote": NoQuorum.DEMOTE,
-    "fence": NoQuorum.FENCE, "suicide": NoQuorum.FENCE,
-}  # fmt: skip
+    "ignore": NoQuorum.IGNORE,
+    "freeze": NoQuorum.FREEZE,
+    "demote": NoQuorum.DEMOTE,
+    "fence": NoQuorum.FENCE,
+    "suicide": NoQuorum.FENCE,
+}
 
 _STRATEGIES: Final = {
-    "utilization": Strategy.UTILIZATION, "minimal": Strategy.MINIMAL, "balanced": Strategy.BALANCED,
-}  # fmt: skip
+    "utilization": Strategy.UTILIZATION,
+    "minimal": Strategy.MINIMAL,
+    "balanced": Strategy.BALANCED,
+}
 
 
 @dataclass(slots=True, kw_only=True)

@@ -83,14 +83,26 @@ def _read_simple(element: Element, names: Names, kind: str, *, is_symmetric: boo
         elif require_all is not None and not is_true(require_all):
             minimum = 1
     if minimum > 0:
-        yield Gate(name=f"enough:{element.id}", minimum=minimum, firsts=(first,), first_action=first_action,
-                   thens=(then,), then_action=then_action, rules=rules)  # fmt: skip
+        yield Gate(
+            name=f"enough:{element.id}",
+            minimum=minimum,
+            firsts=(first,),
+            first_action=first_action,
+            thens=(then,),
+            then_action=then_action,
+            rules=rules,
+        )
     else:
         yield Order(first=first, first_action=first_action, then=then, then_action=then_action, rules=rules)
     if is_symmetric and first_action in OPPOSITE and then_action in OPPOSITE:
         back = _rules(kind, OPPOSITE[first_action], is_symmetric=True, is_inverse=True)
-        yield Order(first=then, first_action=OPPOSITE[then_action], then=first,
-                    then_action=OPPOSITE[first_action], rules=back)  # fmt: skip
+        yield Order(
+            first=then,
+            first_action=OPPOSITE[then_action],
+            then=first,
+            then_action=OPPOSITE[first_action],
+            rules=back,
+        )
 
 
 def _inside(one: Set, parent_kind: str, element: Element) -> Iterator[Order]:
@@ -128,8 +140,15 @@ def _between(
     rules = _rules(kind, actions[0], is_symmetric=is_symmetric, is_inverse=is_inverse)
     require_all = is_true(first.attributes.get("require-all"), default=True)
     if not require_all and actions[0] not in ("stop", "demote"):
-        yield Gate(name=f"one-of:{first.id}", minimum=1, firsts=first.members, first_action=actions[0],
-                   thens=then.members, then_action=actions[1], rules=rules)  # fmt: skip
+        yield Gate(
+            name=f"one-of:{first.id}",
+            minimum=1,
+            firsts=first.members,
+            first_action=actions[0],
+            thens=then.members,
+            then_action=actions[1],
+            rules=rules,
+        )
         return
     ends = (0, -1) if is_inverse else (-1, 0)
     firsts = (first.members[ends[0]],) if first.is_chained else first.members

@@ -18,18 +18,27 @@ from synod.planner.core.facts import Kind, Multiple, Needs, NoQuorum, Resource, 
 from synod.planner.core.scores import read_integer, read_score
 
 ROLES: Final = {
-    "stopped": Role.STOPPED, "started": Role.STARTED, "slave": Role.UNPROMOTED,
-    "unpromoted": Role.UNPROMOTED, "master": Role.PROMOTED, "promoted": Role.PROMOTED,
-}  # fmt: skip
+    "stopped": Role.STOPPED,
+    "started": Role.STARTED,
+    "slave": Role.UNPROMOTED,
+    "unpromoted": Role.UNPROMOTED,
+    "master": Role.PROMOTED,
+    "promoted": Role.PROMOTED,
+}
 
 KINDS: Final = {
-    "primitive": Kind.PRIMITIVE, "group": Kind.GROUP, "clone": Kind.CLONE, "master": Kind.CLONE,
+    "primitive": Kind.PRIMITIVE,
+    "group": Kind.GROUP,
+    "clone": Kind.CLONE,
+    "master": Kind.CLONE,
     "bundle": Kind.BUNDLE,
-}  # fmt: skip
+}
 
 _MULTIPLE: Final = {
-    "stop_only": Multiple.STOP, "block": Multiple.BLOCK, "stop_unexpected": Multiple.UNEXPECTED,
-}  # fmt: skip
+    "stop_only": Multiple.STOP,
+    "block": Multiple.BLOCK,
+    "stop_unexpected": Multiple.UNEXPECTED,
+}
 
 _ANONYMOUS: Final = ("lsb", "systemd", "service")
 """Resource classes whose clone instances cannot be told apart."""
@@ -54,7 +63,7 @@ class Configured:
         "pending",
         "reconnect_msec",
         "timeout_msec",
-    )  # fmt: skip
+    )
 
     def __init__(self, element: Element, facts: Resource, parent: "Configured | None") -> None:
         """Associate a resource with its XML element."""
@@ -144,8 +153,10 @@ class Inventory:
                 words = {pair.get("name"): pair.get("value") for block in blocks for pair in block.children}
                 name = words.get("remote-node")
                 if name and name not in (one.id for one in self._elements):
-                    extra = {"allow-migrate": words.get("remote-allow-migrate"),
-                             "is-managed": words.get("is-managed")}  # fmt: skip
+                    extra = {
+                        "allow-migrate": words.get("remote-allow-migrate"),
+                        "is-managed": words.get("is-managed"),
+                    }
                     address, port = words.get("remote-addr"), words.get("remote-port")
                     self._elements.append(connection(name, primitive.id, extra, address, port))
                     self._add_node(name)
@@ -202,8 +213,11 @@ class Inventory:
         if ours is not None or theirs is not None:
             own = list(ours.children) if ours is not None else []
             known = {_operation_key(one) for one in own}
-            more = [one for one in (theirs.children if theirs is not None else ())
-                    if _operation_key(one) not in known]  # fmt: skip
+            more = [
+                one
+                for one in (theirs.children if theirs is not None else ())
+                if _operation_key(one) not in known
+            ]
             children.append(Element("operations", {}, [*own, *more]))
         return Element(element.tag, {**template.attributes, "id": element.id}, children, element.line)
 

@@ -90,8 +90,14 @@ def _compare_attribute(condition: Element, scope: Scope) -> bool:
     if have is None or want is None:
         return operation == "ne" and have != want
     order = _compare(have, want, _kind(condition, operation, have + want))
-    return {"eq": order == 0, "ne": order != 0, "lt": order < 0, "lte": order <= 0, "gt": order > 0,
-            "gte": order >= 0}.get(operation, False)  # fmt: skip
+    return {
+        "eq": order == 0,
+        "ne": order != 0,
+        "lt": order < 0,
+        "lte": order <= 0,
+        "gt": order > 0,
+        "gte": order >= 0,
+    }.get(operation, False)
 
 
 def _kind(condition: Element, operation: str, values: str) -> str:
@@ -141,10 +147,17 @@ def _is_time(condition: Element, now: datetime) -> bool:
 def _fits(spec: Element, now: datetime) -> bool:
     week_year, week, weekday = now.isocalendar()
     values = {
-        "years": now.year, "months": now.month, "monthdays": now.day, "hours": now.hour,
-        "minutes": now.minute, "seconds": now.second, "yeardays": now.timetuple().tm_yday,
-        "weekyears": week_year, "weeks": week, "weekdays": weekday,
-    }  # fmt: skip
+        "years": now.year,
+        "months": now.month,
+        "monthdays": now.day,
+        "hours": now.hour,
+        "minutes": now.minute,
+        "seconds": now.second,
+        "yeardays": now.timetuple().tm_yday,
+        "weekyears": week_year,
+        "weeks": week,
+        "weekdays": weekday,
+    }
     for name, value in values.items():
         wanted = spec.get(name)
         if wanted:
@@ -156,14 +169,21 @@ def _fits(spec: Element, now: datetime) -> bool:
 
 def _add(start: datetime, duration: Element) -> datetime:
     """Add a duration, months first. A day beyond the end of the month becomes its last day."""
-    amount = {name: read_integer(duration.get(name)) for name in
-              ("years", "months", "weeks", "days", "hours", "minutes", "seconds")}  # fmt: skip
+    amount = {
+        name: read_integer(duration.get(name))
+        for name in ("years", "months", "weeks", "days", "hours", "minutes", "seconds")
+    }
     months = start.year * 12 + start.month - 1 + amount["years"] * 12 + amount["months"]
     first = start.replace(year=months // 12, month=months % 12 + 1, day=1)
     following = (first.replace(day=28) + timedelta(days=4)).replace(day=1)
     moved = first.replace(day=min(start.day, (following - timedelta(days=1)).day))
-    return moved + timedelta(weeks=amount["weeks"], days=amount["days"], hours=amount["hours"],
-                             minutes=amount["minutes"], seconds=amount["seconds"])  # fmt: skip
+    return moved + timedelta(
+        weeks=amount["weeks"],
+        days=amount["days"],
+        hours=amount["hours"],
+        minutes=amount["minutes"],
+        seconds=amount["seconds"],
+    )
 
 
 def read_block(

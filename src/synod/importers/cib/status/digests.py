@@ -59,9 +59,10 @@ def is_same_but_for_secrets(inventory: Inventory, one: Configured, entry: Entry,
     version = [read_integer(part) for part in (entry.element.get("crm_feature_set") or "0").split(".")]
     if version < [3, 16]:
         shown = {
-            name: value for name, value in shown.items()
+            name: value
+            for name, value in shown.items()
             if name != "CRM_meta_timeout" and not (one.facts.is_device and _is_fence_parameter(name))
-        }  # fmt: skip
+        }
     return digest(shown) == secure
 
 
@@ -90,8 +91,11 @@ def _parameters(
         scope = Scope(now=options.now, node=row.attributes if row is not None else {})
         read_block(operation, "instance_attributes", scope, own)
     found = own | found
-    found = {name: value for name, value in found.items()
-             if not name.startswith("CRM_meta_") and name not in ("id", "pcmk_external_ip")}  # fmt: skip
+    found = {
+        name: value
+        for name, value in found.items()
+        if not name.startswith("CRM_meta_") and name not in ("id", "pcmk_external_ip")
+    }
     if entry.interval:
         timeout = operation_meta(one, options, entry.task, entry.interval).get("timeout")
         found["CRM_meta_timeout"] = str(read_msec(timeout) or 20_000)

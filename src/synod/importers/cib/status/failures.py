@@ -75,8 +75,11 @@ class Failures:
                 continue
             interval = read_msec(operation.get("interval"))
             entries = self._histories.entries(node.name, name) if entry is None else (entry,)
-            if any(self._is_failure(name, other) for other in entries
-                   if (other.task, other.interval) == (operation.get("name"), interval)):  # fmt: skip
+            if any(
+                self._is_failure(name, other)
+                for other in entries
+                if (other.task, other.interval) == (operation.get("name"), interval)
+            ):
                 return True
         return False
 

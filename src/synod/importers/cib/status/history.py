@@ -31,16 +31,34 @@ NOT_CONNECTED: Final = 9
 NO_SECRETS: Final = 11
 
 TELLING: Final = (
-    "monitor", "start", "stop", "promote", "demote", "migrate_to", "migrate_from", "asyncmon",
-)  # fmt: skip
+    "monitor",
+    "start",
+    "stop",
+    "promote",
+    "demote",
+    "migrate_to",
+    "migrate_from",
+    "asyncmon",
+)
 """The operations whose result reveals the state of a resource."""
 
 
 class Entry:
     """The last execution of an operation, with its result."""
 
-    __slots__ = ("call", "changed", "element", "expected", "id", "interval", "key", "node", "rc", "status",
-                 "task")  # fmt: skip
+    __slots__ = (
+        "call",
+        "changed",
+        "element",
+        "expected",
+        "id",
+        "interval",
+        "key",
+        "node",
+        "rc",
+        "status",
+        "task",
+    )
 
     def __init__(self, element: Element) -> None:
         """Parse an lrm_rsc_op element. Missing attributes get values that mean unknown."""
@@ -140,10 +158,12 @@ class Histories:
     def has_changed_since(self, node: str, resource: str, entry: Entry) -> bool:
         """Return whether a resource was started, stopped or migrated on a node after an operation."""
         return any(
-            other is not entry and other.element is not entry.element
-            and other.task in ("start", "stop", "migrate_to", "migrate_from") and compare(other, entry) > 0
+            other is not entry
+            and other.element is not entry.element
+            and other.task in ("start", "stop", "migrate_to", "migrate_from")
+            and compare(other, entry) > 0
             for other in self.entries(node, resource)
-        )  # fmt: skip
+        )
 
     def is_stopped_since(self, node: str, resource: str, entry: Entry) -> bool:
         """Return whether a monitor found the resource stopped after an operation."""

@@ -27,10 +27,16 @@ class Handling(IntEnum):
 
 
 _WORDS: Final = {
-    "ignore": Handling.IGNORE, "nothing": Handling.IGNORE, "block": Handling.BLOCK, "fence": Handling.FENCE,
-    "standby": Handling.STANDBY, "migrate": Handling.BAN, "stop": Handling.STOP, "restart": Handling.RESTART,
+    "ignore": Handling.IGNORE,
+    "nothing": Handling.IGNORE,
+    "block": Handling.BLOCK,
+    "fence": Handling.FENCE,
+    "standby": Handling.STANDBY,
+    "migrate": Handling.BAN,
+    "stop": Handling.STOP,
+    "restart": Handling.RESTART,
     "demote": Handling.DEMOTE,
-}  # fmt: skip
+}
 
 
 def find_operation(one: Configured, task: str, interval: int) -> Element | None:

@@ -33,15 +33,25 @@ _FAILURES_MAX: Final = 1000
 _EXPIRE_SEC_MAX: Final = 7 * 86400
 """The longest time that FailureExpireSec= accepts."""
 _KEPT: Final = (
-    "shutdown-lock", "shutdown-lock-limit", "maintenance-mode", "symmetric-cluster", "stonith-action",
-    "fencing-action", "stop-all-resources",
-)  # fmt: skip
+    "shutdown-lock",
+    "shutdown-lock-limit",
+    "maintenance-mode",
+    "symmetric-cluster",
+    "stonith-action",
+    "fencing-action",
+    "stop-all-resources",
+)
 """Cluster options that are translated to keys in files, or to a command."""
 _NEED_GRANTS: Final = ("ColocateWith", "SeparateFrom", "Serialize", "Uses", "Manage", "OnUnitFailure")
 """Restrictions that have no effect on a per-node unit."""
 _OF_EXCLUSIVE_UNITS: Final = (
-    "Prefer", "PreferWith", "PreferApart", "Stickiness", "Priority", "OnStopFailure",
-)  # fmt: skip
+    "Prefer",
+    "PreferWith",
+    "PreferApart",
+    "Stickiness",
+    "Priority",
+    "OnStopFailure",
+)
 """Keys that a per-node unit does not need, because it has no other node to go to."""
 _OF_ROLES: Final = ("Priority", "Manage", "OnStopFailure", "FailureLimit")
 """Keys of a promotable resource that also apply to its promoted role."""
@@ -190,10 +200,19 @@ class _Translator:
     def _tick_meta(self, one: Configured) -> None:
         """Mark the attributes that were translated to keys as used."""
         translated = {
-            "priority", "resource-stickiness", "migration-threshold", "failure-timeout", "clone-max",
-            "clone-min", "target-role", "ordered", "collocated", "is-managed", "maintenance",
+            "priority",
+            "resource-stickiness",
+            "migration-threshold",
+            "failure-timeout",
+            "clone-max",
+            "clone-min",
+            "target-role",
+            "ordered",
+            "collocated",
+            "is-managed",
+            "maintenance",
             "critical",
-        }  # fmt: skip
+        }
         if one.facts.id in self.result.primaries:
             translated |= {"promotable", "promoted-max", "master-max"}
         if ocf.is_numbered(one):
@@ -239,8 +258,15 @@ class _Translator:
 def _is_default(name: str | None, value: str) -> bool:
     """Return whether an attribute's value matches Synod's behaviour, and so needs no translation."""
     defaults = {
-        "is-managed": True, "maintenance": False, "allow-migrate": False, "notify": False,
-        "globally-unique": False, "interleave": True, "promotable": False,
-        "clone-node-max": True, "promoted-node-max": True, "master-node-max": True,  # "1" parses as true
-    }  # fmt: skip
+        "is-managed": True,
+        "maintenance": False,
+        "allow-migrate": False,
+        "notify": False,
+        "globally-unique": False,
+        "interleave": True,
+        "promotable": False,
+        "clone-node-max": True,
+        "promoted-node-max": True,
+        "master-node-max": True,  # "1" parses as true
+    }
     return name in defaults and is_true(value) is defaults[name]

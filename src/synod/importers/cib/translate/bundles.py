@@ -28,10 +28,12 @@ def container(loaded: Loaded, bundle: Configured) -> Configured:
     first = loaded.inventory.all[bundle.facts.replicas[0].container.id]
     launcher = next(bundle.element.all("docker", "podman"))
     parameters = {
-        "image": launcher.get("image"), "allow_pull": "true", "monitor_cmd": "/bin/true",
+        "image": launcher.get("image"),
+        "allow_pull": "true",
+        "monitor_cmd": "/bin/true",
         "run_opts": " ".join(filter(None, _options(bundle.element, launcher))),
         "run_cmd": launcher.get("run-command"),
-    }  # fmt: skip
+    }
     pairs = [Element("nvpair", {"name": name, "value": text}) for name, text in parameters.items() if text]
     attributes = first.element.attributes | {"id": bundle.facts.id}
     element = Element("primitive", attributes, [Element("instance_attributes", {}, pairs)], launcher.line)

@@ -27,9 +27,17 @@ from synod.planner.core.facts import Role
 from synod.planner.core.scores import read_integer
 
 _TRANSLATED: Final = (
-    "pcmk_host_list", "pcmk_host_map", "pcmk_host_check", "pcmk_off_action", "pcmk_reboot_action",
-    "pcmk_off_timeout", "pcmk_reboot_timeout", "action", "port", "plug",
-)  # fmt: skip
+    "pcmk_host_list",
+    "pcmk_host_map",
+    "pcmk_host_check",
+    "pcmk_off_action",
+    "pcmk_reboot_action",
+    "pcmk_off_timeout",
+    "pcmk_reboot_timeout",
+    "action",
+    "port",
+    "plug",
+)
 _DELAYS: Final = ("delay", "pcmk_delay_base", "pcmk_delay_max")
 _NO_OPTIONS: Final = (*RESERVED, *_DELAYS, "priority", "provides", "stonith-timeout")
 """Parameters that are not passed to the fence agent, like those that begin with "pcmk_"."""
@@ -90,9 +98,10 @@ def _read(loaded: Loaded, one: Configured, machine: Machine, nodes: Nodes, resul
         raise ValueError("its parameters differ between nodes, or cibsecret has their values")
     port_names = ("plug", "port", PORT_OPTIONS.get(agent, ""))
     options = {
-        name: value for name, value in given.items()
+        name: value
+        for name, value in given.items()
         if not name.startswith("pcmk_") and name not in (*_NO_OPTIONS, *port_names)
-    }  # fmt: skip
+    }
     ports = _ports(given, next(filter(None, map(given.get, port_names)), ""), nodes)
     settings = [f"Agent={agent}", *_settings(loaded, given, metadata)]
     device = _Device(element=one.element, settings=settings, ports=ports, options=options)
@@ -174,10 +183,11 @@ def _targeting(loaded: Loaded, host: str) -> list[Element]:
     levels = [one for part in loaded.configuration.all("fencing-topology") for one in part.children]
     attributes = loaded.inventory.members.nodes[host].attributes
     return [one for one in levels if (one.get("target") or "").lower() == host.lower()] or [
-        one for one in levels
+        one
+        for one in levels
         if _matches(one.get("target-pattern"), host)
         or (one.get("target-attribute"), one.get("target-value")) in attributes.items()
-    ]  # fmt: skip
+    ]
 
 
 def _matches(pattern: str | None, host: str) -> bool:

@@ -65,8 +65,9 @@ def _address(given: Mapping[str, str]) -> Native | None:
         not given.keys() <= {"ip", "cidr_netmask", "nic", "broadcast"}
         or given.get("broadcast", broadcast) != broadcast
         or not re.fullmatch(r"[\w.-]{0,15}", nic, re.ASCII)
-        or address.ip.is_loopback or address.ip.is_link_local
-    ):  # fmt: skip
+        or address.ip.is_loopback
+        or address.ip.is_link_local
+    ):
         return None
     length = address.network.prefixlen
     return Native(

@@ -170,10 +170,11 @@ def _monitors(one: Configured, *roles: Role) -> dict[int, Element]:
     return {
         interval: each
         for each in one.operations
-        if each.get("name") == "monitor" and is_true(each.get("enabled"), default=True)
+        if each.get("name") == "monitor"
+        and is_true(each.get("enabled"), default=True)
         and ROLES.get((each.get("role") or "started").casefold()) in roles
         and (interval := read_msec(each.get("interval"))) > 0
-    }  # fmt: skip
+    }
 
 
 def _seconds(msec: int) -> int:

@@ -18,9 +18,11 @@ from synod.model.spec import Reaction
 from synod.planner.core.facts import Kind
 
 _REACTIONS: Final = {
-    Handling.RESTART: Reaction.RECOVER, Handling.STOP: Reaction.STOP, Handling.IGNORE: Reaction.IGNORE,
+    Handling.RESTART: Reaction.RECOVER,
+    Handling.STOP: Reaction.STOP,
+    Handling.IGNORE: Reaction.IGNORE,
     Handling.BLOCK: Reaction.IGNORE,
-}  # fmt: skip
+}
 """Both block and ignore become ignore, because in both cases Pacemaker attempts no recovery."""
 _GENERAL: Final = ("restart", "stop", "ignore", "nothing", "block")
 """The on-fail values that can be translated when they are set in the operation defaults."""

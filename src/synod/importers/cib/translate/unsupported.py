@@ -8,24 +8,47 @@ from synod.importers.cib.parse.document import Element
 from synod.importers.cib.translate.translation import Translation
 
 _COUNTED: Final = (
-    "nvpair", "op", "rsc_location", "rsc_colocation", "rsc_order", "rsc_ticket", "fencing-level", "alert",
+    "nvpair",
+    "op",
+    "rsc_location",
+    "rsc_colocation",
+    "rsc_order",
+    "rsc_ticket",
+    "fencing-level",
+    "alert",
     "acl_role",
-)  # fmt: skip
+)
 """The elements that configure a feature, as opposed to containers of other elements."""
 _SHOWN: Final = {
-    "op": "operation", "rsc_location": "location", "rsc_colocation": "colocation", "rsc_order": "order",
-    "rsc_ticket": "ticket", "fencing-level": "fencing level", "acl_role": "access rule",
-}  # fmt: skip
+    "op": "operation",
+    "rsc_location": "location",
+    "rsc_colocation": "colocation",
+    "rsc_order": "order",
+    "rsc_ticket": "ticket",
+    "fencing-level": "fencing level",
+    "acl_role": "access rule",
+}
 _OWNERS: Final = {
-    "primitive": "", "group": "", "clone": "", "master": "", "bundle": "", "template": "", "node": "",
-    "crm_config": "cluster", "rsc_defaults": "defaults of resources",
+    "primitive": "",
+    "group": "",
+    "clone": "",
+    "master": "",
+    "bundle": "",
+    "template": "",
+    "node": "",
+    "crm_config": "cluster",
+    "rsc_defaults": "defaults of resources",
     "op_defaults": "defaults of operations",
-}  # fmt: skip
+}
 _HARMLESS: Final = ("cluster", "defaults of resources", "defaults of operations")
 """The sections whose values may be printed. Parameters of agents may be passwords."""
 _INFORMATIVE: Final = (
-    "dc-version", "cluster-infrastructure", "cluster-name", "have-watchdog", "last-lrm-refresh",
-)  # fmt: skip
+    "dc-version",
+    "cluster-infrastructure",
+    "cluster-name",
+    "have-watchdog",
+    "last-lrm-refresh",
+)
 """Cluster properties that are only informational."""
 
 

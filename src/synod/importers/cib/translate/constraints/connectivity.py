@@ -16,13 +16,18 @@ from synod.importers.cib.translate.translation import Translation
 from synod.model.attributes import MEASURE, Condition, Operator, is_attribute_name, is_built_in
 
 _SIGNS: Final = {
-    "eq": Operator.EQUAL, "ne": Operator.UNEQUAL, "lt": Operator.LESS, "lte": Operator.AT_MOST,
-    "gt": Operator.GREATER, "gte": Operator.AT_LEAST,
-}  # fmt: skip
+    "eq": Operator.EQUAL,
+    "ne": Operator.UNEQUAL,
+    "lt": Operator.LESS,
+    "lte": Operator.AT_MOST,
+    "gt": Operator.GREATER,
+    "gte": Operator.AT_LEAST,
+}
 _AGENTS: Final = {
-    "ocf:pacemaker:ping": "pingd", "ocf:pacemaker:ifspeed": "ifspeed",
+    "ocf:pacemaker:ping": "pingd",
+    "ocf:pacemaker:ifspeed": "ifspeed",
     "ocf:heartbeat:ethmonitor": "ethmonitor-{}",
-}  # fmt: skip
+}
 """Agents that write a number from 0 upwards -> the attribute's default name, with {} for the interface."""
 
 

@@ -85,9 +85,13 @@ def _of_unknown_node(element: Element) -> list[Location]:
 
 
 def _add(
-    element: Element, rule: Element | None, location: Location, nodes: Nodes, sums: dict[str, _Scores],
+    element: Element,
+    rule: Element | None,
+    location: Location,
+    nodes: Nodes,
+    sums: dict[str, _Scores],
     result: Translation,
-) -> None:  # fmt: skip
+) -> None:
     result.tick(element)
     units, what = result.of(location.resource, location.role), f"location {element.id}"
     by_node = {
