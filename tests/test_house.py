@@ -146,7 +146,7 @@ def test_retired_words_are_found_in_names_and_identifiers(tmp_path: Path) -> Non
 
 
 def test_background_tasks_are_started_with_spawn() -> None:
-    """The error of a task from loop.create_task() or asyncio.create_task() is lost; see synod/tasks.py."""
+    """The error of a task from loop.create_task() or asyncio.create_task() is lost; see loop/tasks.py."""
     bare = re.compile(r"(loop(\(\))?|asyncio)\.create_task\(")
     found = [path.name for path in (ROOT / "src").rglob("*.py") if bare.search(path.read_text())]
     assert found == ["tasks.py"]

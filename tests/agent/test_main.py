@@ -23,7 +23,7 @@ WAIT_SEC = 60
 AGENT = """
 import asyncio, functools, pathlib
 from synod.agent import daemon, main
-from synod.tasks import spawn
+from synod.loop.tasks import spawn
 main.Journal = functools.partial(main.Journal, pathlib.Path("/nonexistent"))
 
 async def fail():

@@ -12,8 +12,8 @@ import pytest
 from synod.bus.callers import Call
 from synod.bus.declarations import method
 from synod.bus.service import Interface
-from synod.cli.verbs.applications.lock import wait_reason
-from synod.model.applications.locks import name_problem
+from synod.cli.verbs.lock import wait_reason
+from synod.model.locks import name_problem
 from synod.net.group_frames import group_name_problem
 from tests.bus.conftest import Serve
 from tests.paths import ROOT

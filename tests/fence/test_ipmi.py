@@ -15,7 +15,7 @@ import pytest
 
 from synod.base.ids import NodeName
 from synod.fence.core.results import Action
-from synod.fence.process import run
+from synod.loop.process import run
 from tests.fence.agents import Rack, until
 
 NODE1, NODE2 = NodeName("node1"), NodeName("node2")

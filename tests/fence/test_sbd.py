@@ -11,7 +11,7 @@ import pytest
 
 from synod.engine.protocol.events import DevicesLoaded
 from synod.fence.agent import PATH
-from synod.fence.process import Ended, run
+from synod.loop.process import Ended, run
 from tests.agent.local.test_fencer import A, Bench
 from tests.paths import ROOT
 

@@ -5,10 +5,12 @@ from base64 import b64encode
 
 import pytest
 
-from synod.agent.applications.groups import EntryLimit, parse_command
+from synod.agent.api.groups import EntryLimit, parse_command
 from synod.base.errors import RefusedError, UsageError
 from synod.base.usec import USEC_PER_SEC
-from synod.model.applications.groups import (
+from synod.model.commands import Command, NodeState, RemoveNode, SetNode
+from synod.model.encoding import encode_command
+from synod.model.groups import (
     DAEMONS_MAX,
     AddGroupDaemon,
     GroupView,
@@ -16,8 +18,6 @@ from synod.model.applications.groups import (
     ReportGroupView,
     apply_group_command,
 )
-from synod.model.commands import Command, NodeState, RemoveNode, SetNode
-from synod.model.replicas.encoding import encode_command
 from synod.model.rows import NodeRow
 from synod.model.snapshot import decode_state, encode_state
 from synod.model.state import ClusterState

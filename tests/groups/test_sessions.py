@@ -16,12 +16,12 @@ from synod.groups.core.backlog import BYTES_MAX, FAST_BYTES_MAX
 from synod.groups.member_socket import MemoryLimit
 from synod.groups.session import Session
 from synod.groups.streams import HANDSHAKES_MAX
-from synod.model.applications.groups import GroupView, ViewUpdate, apply_group_command, remove_daemons
+from synod.loop.tasks import spawn
+from synod.model.groups import GroupView, ViewUpdate, apply_group_command, remove_daemons
 from synod.net import sockets
 from synod.net.authority import create_key, create_self_signed
 from synod.net.group_frames import MESSAGE_BYTES_MAX
 from synod.net.tls import pinned_context
-from synod.tasks import spawn
 
 LARGEST = bytes(range(256)) * (MESSAGE_BYTES_MAX // 256)
 

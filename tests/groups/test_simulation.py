@@ -9,7 +9,7 @@ import pytest
 
 from synod.groups.core.machine import WINDOW_ITEMS, Congested, Machine, Phase
 from synod.groups.core.order import Order
-from synod.model.applications import groups
+from synod.model import groups
 from synod.sim.core.violation import ViolationError
 from tests.groups.histories import History, check_histories
 from tests.groups.world import MSEC, SEC, World, run_seed

@@ -14,7 +14,7 @@ from synod.groups.core.detector import HEARTBEAT_USEC
 from synod.groups.core.machine import Connected, Event, Machine, Observed, Phase, Received, Send, Tick
 from synod.groups.core.messages import Data, Join, Leave
 from synod.groups.core.table import DeliverData, Delivery
-from synod.model.applications.groups import GroupCommand, GroupView, apply_group_command, remove_daemons
+from synod.model.groups import GroupCommand, GroupView, apply_group_command, remove_daemons
 from synod.net.group_frames import Reason
 from synod.sim.core.clock import Clock, Rng
 from synod.sim.core.violation import ViolationError

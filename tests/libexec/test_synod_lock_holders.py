@@ -9,8 +9,8 @@ import socket
 from pathlib import Path
 
 from synod.host.lock_files import LockFiles
-from synod.model.applications.local_locks import LocalLock
-from synod.model.applications.locks import LockRequest
+from synod.model.local_locks import LocalLock
+from synod.model.locks import LockRequest
 from tests.paths import ROOT
 
 LOCKS = [LocalLock(request=LockRequest(id=number, name="x")) for number in (1, 2, 3)]

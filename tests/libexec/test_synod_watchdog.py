@@ -13,7 +13,7 @@ import pytest
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.host.paths import Paths
 from synod.host.watchdog import WatchdogFiles
-from synod.log.runtime.clock import now
+from synod.loop.clock import now
 from tests.paths import ROOT
 
 PROGRAM = ROOT / "libexec/synod-watchdog"

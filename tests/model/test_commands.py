@@ -7,12 +7,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from synod.base.clones import Members, Notification, Operation, Report
 from synod.base.codec import MalformedError, TooLargeError
 from synod.base.ids import Epoch, NodeName, UnitName
-from synod.model.applications import groups, inhibitors
-from synod.model.applications.locks import ChangeLocks, LockRequest
-from synod.model.applications.resources import ReportInstance, SetResourceAttribute
+from synod.base.ocf import Members, Notification, Operation, Report
+from synod.model import commands as sites
+from synod.model import groups, inhibitors
 from synod.model.attributes import Condition, Operator, Preference
 from synod.model.commands import (
     COMMAND_BYTES_MAX,
@@ -72,11 +71,12 @@ from synod.model.commands import (
     UnitExited,
     UseTicket,
 )
+from synod.model.encoding import COMMANDS, decode_command, encode_command
 from synod.model.files.aliases import Alias, ReportNames
 from synod.model.files.pushes import PushedTicket, RecordPush, Subscribe
 from synod.model.files.store import FileChange, ReportFiles, SetFiles
-from synod.model.replicas.encoding import COMMANDS, decode_command, encode_command
-from synod.model.sites import commands as sites
+from synod.model.locks import ChangeLocks, LockRequest
+from synod.model.ocf import ReportInstance, SetOcfAttribute
 from synod.model.spec import UnitSpec
 
 A, B = NodeName("a"), NodeName("b")
@@ -196,7 +196,7 @@ GOLDEN: list[tuple[Command, str]] = [
     (ReportInstance(node=A, boot="b", resource="r", report=Report(notification=Notification(
         node=A, serial=1, operation=Operation.STOP, is_post=True, members=Members(promoted=(A,))))),
      "95cc87a161a162a1729800a87374617274696e67c2c2c2c296a16101a473746f70c39591a16190909090c200"),
-    (SetResourceAttribute(node=A, boot="b", resource="r", target="t", name="n", value="v", is_runtime=True),
+    (SetOcfAttribute(node=A, boot="b", resource="r", target="t", name="n", value="v", is_runtime=True),
      "98cc88a161a162a172a174a16ea176c3"),
 ]  # fmt: skip
 

@@ -10,10 +10,10 @@ from random import Random
 
 import pytest
 
-from synod.base.clones import Report
+from synod.base.ocf import Report
 from synod.config.ocf import Timing
-from synod.model.applications.resources import ReportInstance
 from synod.model.commands import NodeState, SetAttribute, SetNode
+from synod.model.ocf import ReportInstance
 from synod.model.snapshot import decode_state, encode_state
 from synod.ocf.machine import Lifecycle, State
 from synod.ocf.peers import notify_variables

@@ -37,12 +37,12 @@ from synod.log.protocol.entries import ReqId
 from synod.log.protocol.events import Event, Persisted, Propose, SnapshotPersisted, Tick
 from synod.log.protocol.membership import Configuration
 from synod.log.raft.machine import Raft
-from synod.log.runtime.clock import SystemEntropy, now
 from synod.log.wal import snapshots
 from synod.log.wal.frames import Identity
 from synod.log.wal.wal import FILE, Wal, create
+from synod.loop.clock import SystemEntropy, now
 from synod.model import commands
-from synod.model.replicas.encoding import decode_command, encode_command
+from synod.model.encoding import decode_command, encode_command
 from synod.model.snapshot import decode_state
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState

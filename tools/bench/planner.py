@@ -32,13 +32,13 @@ from synod.base.ids import Epoch, NodeName, UnitName
 from synod.base.node_map import NodeMap
 from synod.importers.cib.load import load
 from synod.importers.cib.parse.document import parse
+from synod.importers.cib.scheduler.outcome import Plan
+from synod.importers.cib.scheduler.schedule import plan
 from synod.model.commands import Desired, NodeState
 from synod.model.rows import Grant, NodeRow, Row
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.planner.core.facts import Cluster
-from synod.planner.pacemaker.outcome import Plan
-from synod.planner.pacemaker.schedule import plan
 from synod.planner.units.plan import concerned
 from synod.planner.units.plan import plan as leader_plan
 

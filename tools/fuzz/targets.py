@@ -21,7 +21,7 @@ from synod.base.codec import MalformedError
 from synod.base.errors import ConfigError, LostError, PeerError, RefusedError, UsageError
 from synod.base.ids import Index, Term
 from synod.base.links import parse_findings
-from synod.cli.verbs.push.message import PUSHES, Push
+from synod.cli.verbs.sites.push_message import PUSHES, Push
 from synod.config import ini
 from synod.config.annotation import parse_annotation
 from synod.config.keys import KEYS
@@ -43,7 +43,7 @@ from synod.log.protocol.snapshot import Snapshot, decode_snapshot, encode_snapsh
 from synod.log.wal import frames as wal
 from synod.log.wal.replay import read_log
 from synod.model.commands import Command
-from synod.model.replicas.encoding import decode_command, encode_command
+from synod.model.encoding import decode_command, encode_command
 from synod.model.saved_state import SavedState, format_saved_state, parse_saved_state
 from synod.model.sites.encoding import decode_operation, decode_registry, encode_operation, encode_registry
 from synod.model.sites.operations import Operation

@@ -15,7 +15,7 @@ from typing import Any, Final, NewType, Union, get_args, get_origin, get_type_hi
 from synod.base.ids import NodeName, UnitName
 from synod.model import commands
 from synod.model.commands import Command, NodeState
-from synod.model.replicas.encoding import decode_command, encode_command
+from synod.model.encoding import decode_command, encode_command
 from synod.model.rows import NodeRow
 from synod.model.snapshot import SnapshotEncoder, decode_state, encode_state
 from synod.model.spec import UnitSpec

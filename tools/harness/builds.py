@@ -15,12 +15,12 @@ import synod
 from harness.cluster import Cluster
 from synod.base.errors import SynodError
 from synod.lab import process, rootfs
-from synod.model.replicas.levels import SUPPORTED_LEVEL
+from synod.model.levels import SUPPORTED_LEVEL
 
 PACKAGE = "/usr/lib/python3/dist-packages/synod"
 DEBS = "/root/packages"
 DPKG_INSTALL = ("dpkg", "--install", "--recursive", DEBS)
-COMMANDS, LEVELS, STATE = "model/replicas/encoding.py", "model/replicas/levels.py", "model/state.py"
+COMMANDS, LEVELS, STATE = "model/encoding.py", "model/levels.py", "model/state.py"
 NEXT = SUPPORTED_LEVEL + 1
 _BUILD_SEC = 300.0
 

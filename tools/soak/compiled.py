@@ -28,7 +28,7 @@ The last two would gain little: NodeMap has an interpreted base class, and the o
 
 IMPLEMENTATIONS: Final = {
     "engine.components.Ticking": [
-        "engine.applications.inhibitors.DelayExpiry",
+        "engine.inhibitors.DelayExpiry",
         "engine.cluster.departure.Departure",
         "engine.cluster.replica.Replica",
         "engine.cluster.roles.RoleRequests",
@@ -45,10 +45,10 @@ IMPLEMENTATIONS: Final = {
         "engine.jobs.start.StartRequests",
         "engine.jobs.stop.StopRequests",
         "engine.jobs.stop_inactive.PendingStarts",
-        "engine.tickets.agent_stop.AgentStop",
-        "engine.tickets.deadman.Deadman",
-        "engine.tickets.leases.TicketLeases",
-        "engine.tickets.tenures.Tenures",
+        "engine.sites.agent_stop.AgentStop",
+        "engine.sites.deadman.Deadman",
+        "engine.sites.ticket_leases.TicketLeases",
+        "engine.sites.tenures.Tenures",
         "engine.units.reporter.Reporter",
     ],
     "engine.fencing.watchdog.ExclusiveUnits": ["engine.units.exclusive.ExclusiveController"],
@@ -60,7 +60,7 @@ IMPLEMENTATIONS: Final = {
     "sim.machine.network.Endpoint": ["sim.machine.agent.Agent"],
 }
 """The classes that implement each protocol in a fuzz run. mypyc refuses the copy if a class is missing."""
-REMEMBERED: Final = ("model.replicas.encoding.decode_command", "model.spec.digest")
+REMEMBERED: Final = ("model.encoding.decode_command", "model.spec.digest")
 """Pure functions to cache: every node calls them with the same arguments, and again after each restart."""
 
 _SETUP: Final = """

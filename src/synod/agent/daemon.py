@@ -14,9 +14,9 @@ from dataclasses import replace
 from typing import Final, NoReturn
 
 from synod.agent.api.handlers import Handlers
+from synod.agent.api.locks import LockService
+from synod.agent.api.recovery import RecoveryService
 from synod.agent.api.restricted import Restricted
-from synod.agent.applications.locks import LockService
-from synod.agent.applications.recovery import RecoveryService
 from synod.agent.local.clock import CoalescedTimer, boot_id
 from synod.agent.local.control_socket import Client, ControlServer, Json
 from synod.agent.local.installer import Installer

@@ -20,7 +20,7 @@ from synod.base.messages import MessageId
 from synod.host.journal import Journal, JournalHandler, Priority
 from synod.host.notify import Notifier
 from synod.host.paths import Paths
-from synod.tasks import reported
+from synod.loop.tasks import reported
 
 _SIGNALS = (signal.SIGTERM, signal.SIGINT)
 _SWITCH_SEC = 0.0005

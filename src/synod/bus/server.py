@@ -17,7 +17,7 @@ from synod.bus.limits import UserLimit
 from synod.client.connection import DAEMON, PROPERTIES, BusConnection
 from synod.client.errors import STANDARD, LimitExceededError, name_of
 from synod.host.systemd.shim import UNREQUESTED_BYTES_MAX, Message, MessageFlag, MessageType, Variant
-from synod.tasks import spawn
+from synod.loop.tasks import spawn
 
 CALLS_MAX: Final = 512
 """The unanswered calls of a user, and those of a connection whose user is not known yet."""

@@ -107,11 +107,11 @@ LATER: Final[Mapping[str, tuple[str, str]]] = {
         "List the sites, and the tickets that they hold.",
     ),
     "lock": (
-        "synod.cli.verbs.applications.lock:lock",
+        "synod.cli.verbs.lock:lock",
         "Run a command while holding a lock of the whole cluster.",
     ),
     "list-locks": (
-        "synod.cli.verbs.applications.lock:list_locks",
+        "synod.cli.verbs.lock:list_locks",
         "List the holders of locks, and the requests that wait.",
     ),
     "list-tokens": (
@@ -124,11 +124,11 @@ LATER: Final[Mapping[str, tuple[str, str]]] = {
         "Replace the key that encrypts gossip, without downtime.",
     ),
     "group": (
-        "synod.cli.verbs.applications.group:group",
+        "synod.cli.verbs.group:group",
         "Send lines to a process group, or print its messages.",
     ),
     "inventory": (
-        "synod.cli.verbs.ansible.inventory:inventory",
+        "synod.cli.verbs.inventory:inventory",
         "Print the nodes as an Ansible inventory, grouped by attribute and by unit.",
     ),
     "backup": ("synod.cli.verbs.recovery:backup", "Write the cluster's state to a file."),

@@ -17,10 +17,10 @@ from synod.base.errors import SynodError, UsageError
 from synod.client.arguments import check_timeout
 from synod.client.connection import CALL_SEC
 from synod.client.errors import LimitExceededError, MembershipEndedError
+from synod.loop.tasks import spawn
 from synod.net import group_frames
 from synod.net.frames import FrameDecoder, encode_frame
 from synod.net.group_frames import LENGTH_BYTES, MESSAGE_BYTES_MAX, Change, Kind, Member, Reason
-from synod.tasks import spawn
 
 INTERFACE: Final = "org.synod1.Groups"
 BUFFER_BYTES: Final = 64 << 10

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Clears this node's alarms when their causes on this node are gone (model/problems/alarms.py).
+"""Clears this node's alarms when their causes on this node are gone (model/alarms.py).
 
 The alarms in the replicated state are compared with the current local state. So an alarm also ends if an
 earlier agent raised it, or if its cause ended while there was no agent or no quorum.

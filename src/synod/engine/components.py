@@ -12,8 +12,6 @@ from typing import Final, Protocol
 from synod.base.ids import Epoch, UnitName
 from synod.base.usec import Usec, sooner
 from synod.engine.alarms import LocalAlarms
-from synod.engine.applications.inhibitors import DelayExpiry
-from synod.engine.applications.locks import Locks
 from synod.engine.cluster.authorization import Authorization
 from synod.engine.cluster.departure import Departure
 from synod.engine.cluster.leader import LeaderTasks
@@ -42,17 +40,19 @@ from synod.engine.fencing.pause import PauseControl
 from synod.engine.fencing.stop_failure import StopFailures
 from synod.engine.fencing.two_node import TieBreak
 from synod.engine.fencing.watchdog import WatchdogControl
+from synod.engine.inhibitors import DelayExpiry
 from synod.engine.jobs.move import MoveReplies
 from synod.engine.jobs.prefetch import Prefetch
 from synod.engine.jobs.start import StartRequests
 from synod.engine.jobs.stop import StopRequests
 from synod.engine.jobs.stop_inactive import PendingStarts
+from synod.engine.locks import Locks
 from synod.engine.request_router import RequestRouter
+from synod.engine.sites.agent_stop import AgentStop
+from synod.engine.sites.deadman import Deadman
 from synod.engine.sites.owner import SiteOwner
-from synod.engine.tickets.agent_stop import AgentStop
-from synod.engine.tickets.deadman import Deadman
-from synod.engine.tickets.leases import TicketLeases
-from synod.engine.tickets.tenures import Tenures
+from synod.engine.sites.tenures import Tenures
+from synod.engine.sites.ticket_leases import TicketLeases
 from synod.engine.units.controllers import Controllers
 from synod.engine.units.exclusive import ExclusiveController
 from synod.engine.units.gates import Gates, StartLocks

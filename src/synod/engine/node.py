@@ -55,8 +55,8 @@ from synod.log.protocol.entries import ReqId
 from synod.log.protocol.events import Answered
 from synod.log.protocol.interface import Backend
 from synod.log.relay.machine import RelayedLog
-from synod.model.applications.local_locks import LocalLock
 from synod.model.commands import (
+    AskRegistry,
     CloseLog,
     Command,
     Fenced,
@@ -65,11 +65,12 @@ from synod.model.commands import (
     PreferParent,
     RequestedRole,
     ResetFailed,
+    SaveMember,
     SetNode,
 )
-from synod.model.replicas.levels import SUPPORTED_LEVEL
+from synod.model.levels import SUPPORTED_LEVEL
+from synod.model.local_locks import LocalLock
 from synod.model.saved_state import SavedState
-from synod.model.sites.commands import AskRegistry, SaveMember
 from synod.model.snapshot import encode_state
 from synod.model.state import Change, ClusterState
 

@@ -64,8 +64,8 @@ from synod.engine.protocol.requests import (
     TicketRequest,
     Unmanage,
 )
+from synod.engine.sites.agent_stop import AgentStop
 from synod.engine.sites.clients import SiteClients
-from synod.engine.tickets.agent_stop import AgentStop
 from synod.engine.units.health import HealthFailures
 from synod.engine.units.reset import failed_stops
 from synod.log.protocol.interface import LogCore

@@ -28,7 +28,7 @@ from synod.fence.config import AGENT_NAME, plain_plug
 from synod.fence.core.protocol import Answer, Device, Run
 from synod.fence.core.results import Power
 from synod.fence.metadata import Metadata, parse_metadata
-from synod.fence.process import Ended, Killed, run
+from synod.loop.process import Ended, Killed, run
 
 PATH: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 REASON_LENGTH_MAX: Final = 200

@@ -29,7 +29,7 @@ from synod.fence.credentials import with_credentials
 from synod.fence.metadata import Metadata
 from synod.fence.registry import FenceRegistry
 from synod.fence.reports import DeviceInfo, NodeInfo, PortReport, Status, Verification
-from synod.tasks import spawn
+from synod.loop.tasks import spawn
 
 METADATA_WAIT_SEC: Final = 2.0
 """How long a new agent may delay the fencing with other agents. A request of synodd expires after 3 s."""

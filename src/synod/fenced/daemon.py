@@ -31,7 +31,7 @@ from synod.fenced.requests import Caller, Requests
 from synod.fenced.seen_on import SeenOn
 from synod.host.journal import Journal, Priority
 from synod.host.paths import Paths
-from synod.tasks import spawn
+from synod.loop.tasks import spawn
 
 IDLE_SEC: Final = 30.0
 """How long a daemon without device files runs after its last request."""

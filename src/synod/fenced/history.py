@@ -13,8 +13,8 @@ from typing import Final
 
 from synod.base.errors import NotConfiguredError, StorageError
 from synod.fence.core.results import Outcome
+from synod.loop.tasks import spawn
 from synod.net.files import read_file, write_file
-from synod.tasks import spawn
 
 RECORDS_MAX: Final = 250
 """Few enough to rewrite the whole file for each change."""

@@ -16,7 +16,7 @@ from synod.fenced.protocol import LINE_BYTES_MAX
 from synod.host.journal import Journal, JournalHandler
 from synod.host.paths import Paths
 from synod.host.priority import lock_memory, share_nice_value
-from synod.tasks import spawn
+from synod.loop.tasks import spawn
 
 TICK_SEC: Final = 2.0
 """A fifth of the unit's WatchdogSec=."""

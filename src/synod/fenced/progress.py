@@ -48,7 +48,7 @@ async def ask_with_progress(
 
 async def _restarts() -> int | None:
     """Return the unit's NRestarts; None if systemd does not tell. For root, systemctl needs no bus."""
-    from synod.fence.process import Ended, run
+    from synod.loop.process import Ended, run
 
     with contextlib.suppress(OSError, ValueError):
         command = ("systemctl", "show", "--property=NRestarts", "--value", _UNIT)

@@ -16,7 +16,7 @@ from synod.fence.reports import PortReport
 from synod.fenced.history import RUNNING, History, Record
 from synod.fenced.seen_on import SeenOn
 from synod.host.journal import Journal, Priority
-from synod.tasks import spawn
+from synod.loop.tasks import spawn
 
 RETRY_SEC: Final = 5.0
 """The pause after a failure, for a request that waits for a proof. A cluster's leader makes the same."""

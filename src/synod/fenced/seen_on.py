@@ -12,8 +12,8 @@ from typing import Final
 
 from synod.base.errors import NotConfiguredError, StorageError
 from synod.fence.core.protocol import Device
+from synod.loop.tasks import spawn
 from synod.net.files import read_file, write_file
-from synod.tasks import spawn
 
 _FILE_BYTES_MAX: Final = 8 << 20
 

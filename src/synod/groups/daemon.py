@@ -21,7 +21,9 @@ from synod.client.errors import LimitExceededError, from_status, name_of
 from synod.groups.core.machine import Phase
 from synod.groups.member_socket import MemoryLimit
 from synod.groups.session import Session, port_after
-from synod.model.applications.groups import (
+from synod.loop.tasks import spawn
+from synod.model.encoding import encode_command
+from synod.model.groups import (
     UPDATE_SEC,
     UPDATES,
     AddGroupDaemon,
@@ -29,10 +31,8 @@ from synod.model.applications.groups import (
     RemoveGroupDaemon,
     ViewUpdate,
 )
-from synod.model.replicas.encoding import encode_command
 from synod.net import sockets
 from synod.net.frames import encode_frame
-from synod.tasks import spawn
 
 USER_MEMBERS_MAX: Final = 32
 MEMBERS_MAX: Final = 256

@@ -15,7 +15,7 @@ from synod.bus.server import handle_error
 from synod.groups.daemon import Daemon
 from synod.host.notify import Notifier
 from synod.host.paths import Paths
-from synod.tasks import spawn
+from synod.loop.tasks import spawn
 
 _PINGS_PER_TIMEOUT = 4
 

@@ -13,7 +13,7 @@ from typing import Final
 from synod.base.codec import MalformedError
 from synod.groups.core.backlog import FRAME_OVERHEAD_BYTES, TOTAL_BYTES_MAX, Backlog
 from synod.groups.core.messages import Data, Join, Leave
-from synod.log.runtime.clock import now
+from synod.loop.clock import now
 from synod.net.frames import FrameDecoder
 from synod.net.group_frames import SEND_FRAME_BYTES_MAX, Kind, Reason, merge_blocks
 

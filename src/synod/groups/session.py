@@ -19,10 +19,10 @@ from synod.groups.core.messages import Join, Leave
 from synod.groups.core.table import DeliverData, Delivery
 from synod.groups.member_socket import MemberSocket, MemoryLimit
 from synod.groups.streams import Peer, Streams
-from synod.log.runtime.clock import now
-from synod.model.applications.groups import ViewUpdate
+from synod.loop.clock import now
+from synod.loop.tasks import spawn
+from synod.model.groups import ViewUpdate
 from synod.net.group_frames import Reason, encode_change, encode_end, encode_messages
-from synod.tasks import spawn
 
 _PORT_MAX = 65535
 _logger = logging.getLogger(__name__)

@@ -19,11 +19,11 @@ from synod.base.codec import MalformedError
 from synod.base.usec import Usec
 from synod.groups.core.machine import Connected, Received, Send
 from synod.groups.core.messages import MESSAGES, Message
+from synod.loop.tasks import reported, spawn
 from synod.net import sockets
 from synod.net.authority import create_key, create_self_signed
 from synod.net.frames import FrameDecoder, encode_frame
 from synod.net.tls import SERVER_NAME, pinned_context
-from synod.tasks import reported, spawn
 
 SILENT_SEC: Final = 0.75
 """After three missed heartbeats the next link is tried. The old stream is used until there is a new one."""

@@ -19,8 +19,8 @@ from typing import Final
 
 from synod.host.held_sockets import PROBE_SEC, SocketFile, bind
 from synod.log.wal.files import reporting
-from synod.model.applications.local_locks import LocalLock, LockState
-from synod.model.applications.locks import LockRequest
+from synod.model.local_locks import LocalLock, LockState
+from synod.model.locks import LockRequest
 
 RECORD_BYTES: Final = 4096
 """A page of tmpfs, and twice the longest record."""

@@ -2,34 +2,23 @@
 """The commands that the ordered log replicates, one frozen dataclass each.
 
 The field order is the format on disk and on the wire: add new fields last, with a default. Every command
-also has a tag, in replicas/encoding.py, a feature level, in replicas/levels.py, and a right, in
+also has a tag, in encoding.py, a feature level, in levels.py, and a right, in
 engine/context/rights.py.
 """
 
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Final
+from typing import Final, TypeAlias
 
+from synod.base.exits import ExitStatus
 from synod.base.ids import Epoch, NodeName, UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
-from synod.model.applications.inhibitors import InhibitorCommand
-from synod.model.applications.resources import ResourceCommand
-from synod.model.applications.state import ApplicationCommand
+from synod.model.applications import ApplicationCommand
 from synod.model.files.aliases import ReportNames
 from synod.model.files.pushes import PushCommand
 from synod.model.files.store import ReportFiles, SetFiles
-from synod.model.members.commands import AddToken as AddToken
-from synod.model.members.commands import InitCluster as InitCluster
-from synod.model.members.commands import Join as Join
-from synod.model.members.commands import PreferParent as PreferParent
-from synod.model.members.commands import RequestedRole as RequestedRole
-from synod.model.members.commands import RevokeToken as RevokeToken
-from synod.model.members.commands import RotateKeys as RotateKeys
-from synod.model.members.commands import SetRole as SetRole
-from synod.model.sites.commands import SiteCommand
-from synod.model.sites.ticket_commands import DeclineTicket as DeclineTicket
-from synod.model.sites.ticket_commands import MirrorTicket as MirrorTicket
-from synod.model.sites.ticket_commands import UseTicket as UseTicket
+from synod.model.inhibitors import InhibitorCommand
+from synod.model.ocf import OcfCommand
 from synod.model.spec import UnitSpec
 
 COMMAND_BYTES_MAX: Final = 1 << 20
@@ -66,6 +55,99 @@ class StopReason(StrEnum):
     FAILED = "failed"
     FINISHED = "finished"
     """The unit exited by itself or its start was cancelled: it stays down until a new start request."""
+
+
+class RequestedRole(StrEnum):
+    """The role that ``synodctl join --role`` or ``synodctl set-role`` requested."""
+
+    AUTOMATIC = "automatic"
+    VOTER = "voter"
+    SATELLITE = "satellite"
+    WITNESS = "witness"
+
+    @property
+    def may_administer(self) -> bool:
+        """Whether a node with this role may administer the cluster, and so gets the authority's key."""
+        return self in (RequestedRole.AUTOMATIC, RequestedRole.VOTER)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class InitCluster:
+    """The first entry of the log, which names the cluster and its first node."""
+
+    cluster: str
+    cluster_id: str
+    node: NodeName
+    address: str
+    port: int
+    fingerprint: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AddToken:
+    """A one-time join token; only the hash of its secret is kept. The state keeps this command as it is.
+
+    The log has no clock. So the times are microseconds since 1970 on the clock of the proposer, and an
+    expired token is dropped when the next token is added.
+    """
+
+    token: str
+    secret_hash: bytes
+    node: str = ""
+    """The node that made the token. The token ends when that node leaves or is removed."""
+    role: RequestedRole = RequestedRole.AUTOMATIC
+    """The role of the node that uses the token. AUTOMATIC lets that node choose."""
+    at_usec: int = 0
+    expires_usec: int = 0
+    """The last time at which the token is valid."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RevokeToken:
+    """Ends a join token that has not been used."""
+
+    token: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RotateKeys:
+    """Asks the leader to replace the gossip key. The key itself never enters the log."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PreferParent:
+    """Replaces what ``synodctl set-parent`` has set for some nodes. The defaults remove that setting."""
+
+    nodes: tuple[NodeName, ...]
+    parent: str = ""
+    """The parent that these children prefer."""
+    is_avoided: bool = False
+    """Whether all children avoid these parents."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Join:
+    """Adds a node to the cluster, and consumes its join token."""
+
+    token: str
+    secret_hash: bytes
+    node: NodeName
+    address: str
+    port: int
+    fingerprint: str
+    role: RequestedRole
+    level: int = 1
+    """The feature level that the node's agent supports."""
+    at_usec: int = 0
+    """The time of the request in microseconds since 1970, on the clock of the member that admits it."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SetRole:
+    """Sets the role by which the leader decides whether a node votes. The node's rights do not change."""
+
+    node: NodeName
+    role: RequestedRole
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -297,7 +379,7 @@ class Observe:
 
 
 class AlarmKind(StrEnum):
-    """The cause of an alarm. problems/alarms.py describes how each kind ends."""
+    """The cause of an alarm. alarms.py describes how each kind ends."""
 
     EVENT = "event"
     FENCING_FAILED = "fencing-failed"
@@ -525,6 +607,105 @@ class RecordRequest:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class MirrorTicket:
+    """Copies a ticket from the ticket registry. ``Ticket`` describes the fields."""
+
+    ticket: str
+    holder: str = ""
+    tenure: int = 0
+    expiry_usec: int = 0
+    is_granted: bool = False
+    is_standby: bool = False
+    at_usec: int = 0
+    is_deleted: bool = False
+    """Whether the ticket is no longer shared. It becomes a local ticket that is not granted."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class UseTicket:
+    """Records that a node may run units of a shared ticket, or the proof that it runs none."""
+
+    ticket: str
+    node: NodeName
+    is_used: bool
+    since: int
+    """The node's ``NodeRow.since``. The command of an earlier agent must not take effect late."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DeclineTicket:
+    """Records that a node cannot hold leases of an expiring ticket, or that it can again."""
+
+    ticket: str
+    node: NodeName
+    is_declined: bool
+
+
+# The commands that concern the ticket registry carry registries and operations as bytes (sites/encoding.py),
+# in the form in which sites exchange them. sites/table.py applies them.
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SetSite:
+    """Makes the cluster the site ``name`` of a registry that lists it. An empty name ends that."""
+
+    name: str
+    registry: bytes = b""
+    at_usec: int = 0
+    """The time in microseconds since 1970. For display only."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AskRegistry:
+    """Passes an administrator's operation to the leader. It changes no state."""
+
+    operation: bytes
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ClaimMember:
+    """Takes over the site's Raft member. Refused unless ``owner`` is the current owner's number plus 1."""
+
+    owner: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Answer:
+    """The result of the AskRegistry at the index ``request``."""
+
+    request: int
+    status: ExitStatus
+    text: str = ""
+    site: str = ""
+    """The site that is to get the ticket, after a grant or a move."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SaveMember:
+    """Stores the output of the site's member, if this is the next command of the current owner."""
+
+    owner: int
+    sequence: int
+    writes: tuple[bytes, ...] = ()
+    """Raft's writes, which only engine/sites/storage.py reads."""
+    is_compacted: bool = False
+    """Whether ``writes`` replace all earlier writes."""
+    registry: bytes = b""
+    """The registry as the member has applied it; empty if there were only renewals."""
+    forced: tuple[bytes, ...] = ()
+    """ForceTenure operations that take effect at this site at once."""
+    reachable: tuple[str, ...] = ()
+    answers: tuple[Answer, ...] = ()
+    at_usec: int = 0
+    """The time in microseconds since 1970. For display only."""
+    is_informed: bool = False
+    """Whether the owner has caught up with the other sites, or has given up waiting for them."""
+
+
+SiteCommand: TypeAlias = SetSite | AskRegistry | ClaimMember | SaveMember
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Change:
     """The result of applying a command: the affected units and nodes, or a refusal."""
 
@@ -586,5 +767,5 @@ Command = (
     | SiteCommand
     | InhibitorCommand
     | ApplicationCommand
-    | ResourceCommand
+    | OcfCommand
 )

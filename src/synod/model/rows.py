@@ -399,7 +399,7 @@ class NodeRow:
     hardware_watchdog_usec: int = 0
     """The timeout of the hardware watchdog for which a takeover waits, or 0 (docs/safety.md, 3.12)."""
     cluster_attributes: dict[str, str] = field(default_factory=dict)
-    """Derived by local_site/attributes.py, and not part of snapshots. Do not modify the dictionary."""
+    """Derived by sites/attributes.py, and not part of snapshots. Do not modify the dictionary."""
 
     @property
     def voting_role(self) -> RequestedRole:

@@ -14,7 +14,7 @@ from synod.base.codec import MalformedError
 from synod.base.ids import Epoch, UnitName, is_unit_name
 from synod.base.usec import NEVER, Usec
 from synod.model.commands import Release
-from synod.model.replicas.encoding import decode_command, encode_command
+from synod.model.encoding import decode_command, encode_command
 from synod.model.unit_state import subject_of
 
 _NO_EPOCH: Final = Epoch(0)

@@ -25,7 +25,7 @@ from synod.base.codec import MalformedError, require_complete, values_getter
 from synod.base.ids import NodeName, UnitName
 from synod.base.node_map import NodeMap, NodeSet, from_bitmap, to_bitmap
 from synod.model.adoption import adopted_digest
-from synod.model.applications.state import Applications, decode_applications
+from synod.model.applications import Applications, decode_applications
 from synod.model.attributes import Condition, Operator, Preference
 from synod.model.commands import (
     AddToken,
@@ -44,10 +44,10 @@ from synod.model.commands import (
 )
 from synod.model.files.aliases import Alias, ReportNames
 from synod.model.files.store import FileStore, NodeFiles, ReportFiles
-from synod.model.local_site.attributes import spread_attributes
-from synod.model.local_site.table import SiteTable, decode_site_table
 from synod.model.placement import Affinity, Share, Spread, Use
 from synod.model.rows import FailCount, Failure, Grant, NodeRow, Row
+from synod.model.sites.attributes import spread_attributes
+from synod.model.sites.table import SiteTable, decode_site_table
 from synod.model.spec import AFFINITY_FIELDS, Reaction, UnitSpec
 from synod.model.spec_index import SpecIndex
 from synod.model.state import Change, ClusterState

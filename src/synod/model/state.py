@@ -17,12 +17,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 from synod.base.ids import NodeName, UnitName, is_unit_name
-from synod.model import adoption
+from synod.model import adoption, members, parents
 from synod.model.adoption import Annotations
-from synod.model.applications.inhibitors import InhibitorCommand
-from synod.model.applications.node_events import NodeEvent
-from synod.model.applications.resources import ResourceCommand
-from synod.model.applications.state import ApplicationCommand, Applications
+from synod.model.alarms import ALARM_LENGTH_MAX, apply_alarm_command, uncured
+from synod.model.applications import ApplicationCommand, Applications
 from synod.model.commands import (
     AcknowledgeAlarms,
     AddToken,
@@ -68,21 +66,22 @@ from synod.model.commands import (
     SetProperty,
     SetRole,
     SetTicket,
+    SiteCommand,
     StartLock,
     StopReason,
     UnitExited,
     UseTicket,
 )
 from synod.model.commands import Change as Change
+from synod.model.failures import reset_failed
 from synod.model.files.aliases import ReportNames
 from synod.model.files.pushes import PushCommand, RecordPush, Subscribe, apply_push
 from synod.model.files.store import FilesCommand, FileStore, ReportFiles, SetFiles
 from synod.model.grants import carry_out, end_move, give, observe, record_move, release, take_or_end, void
-from synod.model.local_site.attributes import spread_attributes, with_nodes
-from synod.model.local_site.table import SiteTable
-from synod.model.members import joining
-from synod.model.problems.alarms import ALARM_LENGTH_MAX, apply_alarm_command, uncured
-from synod.model.problems.failures import reset_failed
+from synod.model.inhibitors import InhibitorCommand
+from synod.model.node_events import NodeEvent
+from synod.model.ocf import OcfCommand
+from synod.model.ocf_rules import ResourceRules
 from synod.model.recovery import (
     ask_again,
     forget,
@@ -91,16 +90,15 @@ from synod.model.recovery import (
     note_failure,
     pause,
 )
-from synod.model.resources.rules import ResourceRules
 from synod.model.rows import NodeRow, Row, barred
-from synod.model.sites.commands import SiteCommand
+from synod.model.sites.attributes import spread_attributes, with_nodes
+from synod.model.sites.table import SiteTable
 from synod.model.spec_index import Edges, SpecIndex
 from synod.model.tickets import Ticket, apply_set_ticket, apply_shared_ticket, holders
-from synod.model.tiers import parents
 from synod.model.transaction import Transaction, is_needed
 
 _MOVING = "the cluster's log is being migrated; try again in a moment"
-_TableCommand = ApplicationCommand | InhibitorCommand | SiteCommand | ResourceCommand
+_TableCommand = ApplicationCommand | InhibitorCommand | SiteCommand | OcfCommand
 _NoInputOfPlans = (
     Observe
     | Alarm
@@ -142,7 +140,7 @@ class ClusterState:
     successor: str = ""
     """The backend of the log that has replaced this log. Once it is set, every command is refused."""
     level: int = 1
-    """The highest feature level that all members have supported at once (see replicas/levels.py)."""
+    """The highest feature level that all members have supported at once (see levels.py)."""
     poweroff: int = 0
     """The index of the last PowerOff. It applies to a node until a later entry sets that node's state."""
     mesh: tuple[NodeName, ...] = ()
@@ -163,7 +161,7 @@ class ClusterState:
         if isinstance(command, SetTicket | MirrorTicket | Join | InitCluster | SiteCommand):
             nodes = spread_attributes(self.sites.name, self.tickets, self.nodes)
             change = with_nodes(change, nodes, self.rows)
-        is_minor = isinstance(command, SiteCommand | ResourceCommand) and not (change.units or change.nodes)
+        is_minor = isinstance(command, SiteCommand | OcfCommand) and not (change.units or change.nodes)
         if not change.refusal and not is_minor and not isinstance(command, _NoInputOfPlans):
             self.revision = index
         if self.alarms and not change.refusal:
@@ -246,7 +244,7 @@ class ClusterState:
             case RemoveNode():
                 return self._remove(command, index)
             case AddToken() | RevokeToken():
-                return Change(refusal=joining.change_tokens(self.tokens, command))
+                return Change(refusal=members.change_tokens(self.tokens, command))
             case Alarm() | ClearAlarm() | AcknowledgeAlarms():
                 self.alarms = apply_alarm_command(self.alarms, command, index)
                 return Change(units=(command.unit,) if isinstance(command, Alarm) else ())
@@ -281,7 +279,7 @@ class ClusterState:
     def _change_tables(self, command: _TableCommand | NoOp | RecordRequest, index: int) -> Change:
         if isinstance(command, NoOp | RecordRequest):
             return Change()
-        if isinstance(command, ResourceCommand):
+        if isinstance(command, OcfCommand):
             return self.resource(command.resource).apply(command)
         if isinstance(command, SiteCommand):
             return self.sites.apply(command, self.tickets, self.rows, index)
@@ -328,13 +326,13 @@ class ClusterState:
     def join_refusal(self, command: Join) -> str:
         """Return why a node cannot join with its token, or "". A wrong secret reveals nothing else."""
         is_taken = command.node in self.nodes and not self.nodes[command.node].is_former
-        return joining.refusal(self.tokens, command, is_name_taken=is_taken) or self._level_refusal(command)
+        return members.refusal(self.tokens, command, is_name_taken=is_taken) or self._level_refusal(command)
 
     def _join(self, command: Join) -> Change:
         if refusal := self.join_refusal(command):
             return Change(refusal=refusal)
         self.files.forget(command.node)
-        role = joining.use_token(self.tokens, command)
+        role = members.use_token(self.tokens, command)
         self.nodes[command.node] = NodeRow(
             name=command.node,
             address=command.address,
@@ -373,7 +371,7 @@ class ClusterState:
         self._set_state(row, command.state, index)
         row.is_going_off = command.is_shutdown
         if row.state is NodeState.LEFT:
-            joining.end_tokens_of(self.tokens, row.name)
+            members.end_tokens_of(self.tokens, row.name)
             units += give_up_waiting(self.rows.values(), row.name)
             for unit_row in self.rows.values():
                 unit_row.found.pop(command.node, None)  # it is an ordinary unit there again
@@ -436,7 +434,7 @@ class ClusterState:
         del self.nodes[command.node]
         self.applications.node_changed(command.node, NodeEvent.REMOVED, self.nodes, index)
         self.rotation = index
-        joining.end_tokens_of(self.tokens, command.node)
+        members.end_tokens_of(self.tokens, command.node)
         units = void(self.rows, command.node, self.specs)
         units += give_up_waiting(self.rows.values(), command.node)
         for unit, unit_row in self.rows.items():

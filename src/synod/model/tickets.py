@@ -15,9 +15,17 @@ from collections.abc import Mapping, MutableMapping
 from dataclasses import dataclass, replace
 
 from synod.base.ids import NodeName, UnitName
-from synod.model.commands import Change, Desired, NodeState, SetTicket, TicketVerb
+from synod.model.commands import (
+    Change,
+    DeclineTicket,
+    Desired,
+    MirrorTicket,
+    NodeState,
+    SetTicket,
+    TicketVerb,
+    UseTicket,
+)
 from synod.model.rows import NodeRow, Row
-from synod.model.sites.ticket_commands import DeclineTicket, MirrorTicket, UseTicket
 from synod.model.spec import NEGATION
 
 

@@ -2,7 +2,7 @@
 """The ring of gossip keys: its stages, its order, its encoding and its file.
 
 The founding node creates the cluster's first ring, of key generation 1. Every other node starts with a
-private ring of generation 0, which no peer can read. agent/member/keys/ distributes and rotates the ring.
+private ring of generation 0, which no peer can read. agent/member/key_rotation.py replaces the ring.
 
 Disk and wire use the same encoding: tags are never reused, and new fields go last with a default
 (see base/codec.py).

@@ -22,11 +22,11 @@ from typing import Final, Protocol, cast
 from synod.base.errors import PeerError
 from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_SEC
+from synod.loop.tasks import spawn
 from synod.net.keys import TlsIdentity
 from synod.net.settings import StreamSettings
 from synod.net.sockets import explain, listen, plain_address, tune
 from synod.net.tls import ALPN_CALL, ALPN_INQUIRY, ALPN_JOIN, ALPN_PEER, peer_of, server_context
-from synod.tasks import spawn
 
 _PAUSE_SEC: Final = 0.1
 """How long to stop accepting when the process has no file descriptor left."""

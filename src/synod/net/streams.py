@@ -39,6 +39,7 @@ from synod.base.ids import NodeName
 from synod.base.links import split_addresses
 from synod.base.streams import StreamKind
 from synod.base.usec import USEC_PER_SEC
+from synod.loop.tasks import spawn
 from synod.net.authority import fingerprint
 from synod.net.frames import Frame, encode_frame
 from synod.net.keys import TlsIdentity
@@ -51,7 +52,6 @@ from synod.net.links.stream import Stream
 from synod.net.server import Handler, StreamServer
 from synod.net.settings import StreamSettings
 from synod.net.tls import ALPN_PEER, client_context, peer_of
-from synod.tasks import spawn
 
 UNWANTED: Final = "it is no longer needed"
 KNOCKS_MAX: Final = 3

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A runner's connection to the agent of its node; agent/applications/resources.py is the other end."""
+"""A runner's connection to the agent of its node; agent/api/ocf.py is the other end."""
 
 import json
 import socket
@@ -8,7 +8,7 @@ from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Final
 
-from synod.base.clones import Report, View, parse_view
+from synod.base.ocf import Report, View, parse_view
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.config.specifiers import split_name
 

@@ -14,7 +14,7 @@ from dataclasses import replace
 from enum import Enum, auto
 from typing import Final
 
-from synod.base.clones import Notification, Operation, Role, View
+from synod.base.ocf import Notification, Operation, Role, View
 from synod.base.transitions import Transitions
 from synod.base.usec import USEC_PER_SEC, Usec, format_span
 from synod.config.ocf import Timing

@@ -1,12 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """An instance's exchange of notifications with the other instances of its clone (pure).
 
-machine.py decides when to announce and when to handle. base/clones.py has the messages.
+machine.py decides when to announce and when to handle. base/ocf.py has the messages.
 """
 
 from dataclasses import replace
 
-from synod.base.clones import Members, Notification, Operation, Report, Role, View
+from synod.base.ocf import Members, Notification, Operation, Report, Role, View
 from synod.base.usec import Usec
 
 

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from typing import Final
 
-from synod.base.clones import Notification, Report, View
+from synod.base.ocf import Notification, Report, View
 from synod.base.usec import Usec
 
 SUCCESS: Final = 0

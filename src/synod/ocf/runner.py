@@ -14,7 +14,7 @@ from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
-from synod.base.clones import Report
+from synod.base.ocf import Report
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.host.paths import Paths
 from synod.ocf import adoption

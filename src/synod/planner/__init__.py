@@ -2,6 +2,6 @@
 """Placement: pure functions that decide on which nodes units run.
 
 ``units`` computes the leader's plans from the replicated state. ``whatif`` runs that planner on a copy of
-the state for ``synodctl why`` and ``synodctl plan``. ``pacemaker`` plans imported Pacemaker configurations.
-Both planners choose nodes with ``core``. Start reading at units/plan.py.
+the state for ``synodctl why`` and ``synodctl plan``. ``core`` chooses the nodes, also for
+importers/cib/scheduler/. Start reading at units/plan.py.
 """

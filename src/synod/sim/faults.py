@@ -23,9 +23,9 @@ from synod.engine.protocol.requests import (
     TicketRequest,
 )
 from synod.log.protocol.two_node import PAIR
-from synod.model.applications.locks import LockRequest
 from synod.model.attributes import FENCE_LOST, PROPERTIES, STRATEGY, VOTER_REPLACE, VOTERS_MIN
 from synod.model.commands import RequestedRole, TicketVerb
+from synod.model.locks import LockRequest
 from synod.model.unit_state import AUTO_RESTART
 from synod.sim.checks.base import is_active
 from synod.sim.core.clock import Rng

@@ -7,7 +7,7 @@ import cProfile
 import pytest
 
 from synod.agent.api.unit_list import describe_units
-from synod.engine.status import iterate_units, list_units
+from synod.engine.status.cluster import iterate_units, list_units
 from tests.scenarios.helpers import DB, SEC, WEB, cluster, node_of, spec, systemctl
 
 

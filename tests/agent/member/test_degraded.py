@@ -17,9 +17,9 @@ from synod.host.paths import Paths
 from synod.host.runtime_files import GateFiles, Grant
 from synod.host.systemd.manager import Manager
 from synod.host.watchdog import WatchdogFiles
-from synod.log.runtime.clock import now
-from synod.model.applications.local_locks import LocalLock
-from synod.model.applications.locks import LockRequest
+from synod.loop.clock import now
+from synod.model.local_locks import LocalLock
+from synod.model.locks import LockRequest
 from synod.model.saved_state import SavedDeadline, SavedExclusiveRun, SavedPerNodeRun
 from synod.model.spec import UnitSpec
 from synod.model.unit_state import LocalUnit, deadline_of

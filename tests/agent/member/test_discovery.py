@@ -9,7 +9,7 @@ import pytest
 
 from synod.agent.member.discovery import HINTS_MAX, Discovery, address_obstacle
 from synod.agent.member.inquiry import Inquiries, Party, Report
-from synod.agent.member.links.monitor import LinkMonitor
+from synod.agent.member.link_monitor import LinkMonitor
 from synod.agent.member.membership import Member, Membership
 from synod.agent.member.streams import Streams
 from synod.engine.cluster.suspicion import ADDRESS
@@ -17,7 +17,7 @@ from synod.engine.node import Node as Engine
 from synod.engine.protocol.effects import SetStreams
 from synod.engine.protocol.events import PeerFacts
 from synod.log.raft.machine import Raft
-from synod.log.runtime.clock import SystemEntropy, now
+from synod.loop.clock import SystemEntropy, now
 from synod.net.authority import fingerprint
 from synod.net.keys import TlsIdentity
 from synod.net.tls import ALPN_INQUIRY

@@ -16,7 +16,7 @@ from synod.base.ids import UnitName
 from synod.engine.protocol.effects import Effect, Prepare, RefreshUnit, RefuseActivation, RunJob
 from synod.engine.protocol.events import Event, JobDone
 from synod.host.systemd.bus import NotConnectedError
-from synod.log.runtime.host import Host
+from synod.loop.host import Host
 
 DB = UnitName("db.service")
 WAIT_SEC = 60

@@ -16,8 +16,8 @@ from synod.host.paths import Paths
 from synod.log.protocol.effects import Committed, Effect, Persist
 from synod.log.protocol.entries import Entry, ReqId
 from synod.log.protocol.events import Tick
-from synod.log.runtime.clock import now
 from synod.log.wal.wal import FILE
+from synod.loop.clock import now
 
 ENTRY = Entry(
     index=Index(1), term=Term(3), payload=b"a decision", req=ReqId(client=NodeName("b"), boot="1", seq=1)

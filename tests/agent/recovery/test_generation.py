@@ -15,7 +15,7 @@ from synod.base.errors import SupersededError
 from synod.host.paths import Paths
 from synod.log.wal.inspect import newest_state
 from synod.log.wal.wal import FILE
-from synod.model.replicas.generation import begin_generation
+from synod.model.generation import begin_generation
 from synod.model.state import ClusterState
 from tests.model.state.helpers import A, Log, found
 

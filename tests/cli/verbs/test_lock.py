@@ -39,7 +39,7 @@ def supervise(setup: str, *, is_advisory: bool = False) -> subprocess.CompletedP
     """Supervise the ``child`` of a script in a new process, because that changes the signal handlers."""
     script = f"""if True:
         import os, signal, subprocess
-        from synod.cli.verbs.applications.lock import Lock, _supervise
+        from synod.cli.verbs.lock import Lock, _supervise
         held, agent = os.pipe()
         {setup}
         print(_supervise(child, Lock("x", 1, held), is_advisory={is_advisory}))

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from synod.api.reasons import without_subject
 from synod.cli.common.options import with_json_mode
-from synod.host.status.reasons import without_subject
 from tests.cli.scripted_agent import TIMEOUT_SEC, ScriptedAgent, Synodctl, final
 from tests.paths import SRC
 

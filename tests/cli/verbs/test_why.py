@@ -26,7 +26,7 @@ from synod.model.commands import (
     SetNode,
     SpecReport,
 )
-from synod.model.replicas.encoding import encode_command
+from synod.model.encoding import encode_command
 from synod.model.snapshot import encode_state
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState

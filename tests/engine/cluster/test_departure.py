@@ -12,7 +12,7 @@ from synod.engine.context.view import NodeView
 from synod.engine.protocol.effects import Left, Reply
 from synod.log.protocol.entries import ReqId
 from synod.model.commands import NodeState, SetNode
-from synod.model.replicas.encoding import decode_command
+from synod.model.encoding import decode_command
 from synod.model.rows import NodeRow
 from synod.model.state import Change
 

@@ -6,8 +6,8 @@ import re
 import pytest
 
 from synod.base.ids import Epoch, NodeName
-from synod.engine import status
 from synod.engine.protocol.requests import StartUnits, StopUnits
+from synod.engine.status import cluster as status
 from synod.engine.units.exclusive_state import ExclusiveRun, RunState
 from synod.model.commands import Release, StopReason
 from synod.model.spec import Reaction

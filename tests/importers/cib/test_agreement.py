@@ -17,10 +17,10 @@ import pytest
 from synod.importers.cib.answer import Answer, answer
 from synod.importers.cib.load import Loaded, load
 from synod.importers.cib.parse.document import read
+from synod.importers.cib.scheduler.schedule import plan
 from synod.importers.cib.translate.annotate import translate
 from synod.importers.cib.translate.machine import Machine
 from synod.importers.cib.translate.nodes import node_name
-from synod.planner.pacemaker.schedule import plan
 from tests.paths import ROOT
 
 SUITE = ROOT.parent / "shared" / "peers" / "pacemaker-scheduler"

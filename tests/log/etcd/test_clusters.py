@@ -6,7 +6,7 @@ import pytest
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
 from synod.engine.fencing.takeover_time import COMMIT_USEC, HEARTBEAT_TIMEOUT_USEC
-from synod.engine.status import list_bounds
+from synod.engine.status.cluster import list_bounds
 from synod.log.etcd.timing import VACANCY_USEC
 from synod.model.spec import UnitSpec
 from synod.sim.core.violation import ViolationError

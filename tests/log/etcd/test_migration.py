@@ -19,7 +19,7 @@ from synod.engine.protocol.effects import LogClosed
 from synod.host.paths import Paths
 from synod.log.protocol.effects import Ask, Effect, Install, Persist, Role
 from synod.log.protocol.events import Persisted, Tick
-from synod.log.runtime.clock import now
+from synod.loop.clock import now
 from tests.log.etcd.servers import Servers
 
 NAMES = tuple(map(NodeName, "abc"))

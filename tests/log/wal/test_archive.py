@@ -14,10 +14,10 @@ from synod.log.wal import archive, snapshots, times
 from synod.log.wal.frames import Identity
 from synod.log.wal.inspect import look_back
 from synod.log.wal.wal import Wal, create
-from synod.model.applications.locks import ChangeLocks
-from synod.model.applications.state import ApplicationCommand
+from synod.model.applications import ApplicationCommand
 from synod.model.commands import Command, SetProperty
-from synod.model.replicas.encoding import encode_command, is_of_application
+from synod.model.encoding import encode_command, is_of_application
+from synod.model.locks import ChangeLocks
 from synod.model.snapshot import encode_state
 from synod.model.state import ClusterState
 from tests.model.test_commands import GOLDEN

@@ -8,6 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from synod.base.ids import Epoch, NodeName, UnitName
+from synod.model.alarms import ALARM_LENGTH_MAX, ALARMS_MAX
 from synod.model.attributes import ATTRIBUTES_MAX
 from synod.model.commands import (
     AddToken,
@@ -33,7 +34,6 @@ from synod.model.commands import (
     SpecReport,
     StopReason,
 )
-from synod.model.problems.alarms import ALARM_LENGTH_MAX, ALARMS_MAX
 from synod.model.rows import FailCount, Failure, Grant
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState

@@ -150,7 +150,7 @@ from synod.engine.protocol.messages import FenceDone
 from synod.log.protocol.entries import ReqId
 from synod.log.protocol.messages import AppendAccepted, Forward, VoteRequest
 from synod.model.commands import Fenced, Pause, Proof
-from synod.model.replicas.encoding import encode_command
+from synod.model.encoding import encode_command
 
 def _send(self, leader, message, honest=Streams.send):
     honest(self, leader, message)

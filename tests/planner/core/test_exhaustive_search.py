@@ -8,6 +8,7 @@ from itertools import product
 from hypothesis import given
 from hypothesis import strategies as some
 
+from synod.importers.cib.scheduler.schedule import plan
 from synod.model.attributes import INFINITY
 from synod.planner.core.facts import (
     Cluster,
@@ -20,7 +21,6 @@ from synod.planner.core.facts import (
     Strategy,
     Tunables,
 )
-from synod.planner.pacemaker.schedule import plan
 
 ZONES = ("north", "south")
 

@@ -8,12 +8,12 @@ from hypothesis import strategies as st
 
 from synod.base.ids import NodeName, UnitName
 from synod.base.node_map import NodeMap
+from synod.importers.cib.scheduler.schedule import plan as plan_by_core
 from synod.model.attributes import INFINITY, Preference
 from synod.model.placement import Affinity
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.planner.core.facts import Cluster, Location, Node, Pair, Resource, Role
-from synod.planner.pacemaker.schedule import plan as plan_by_core
 from synod.planner.units.placer import NATIVE, Placer
 from synod.planner.units.plan import Placement, decide
 from tests.planner.clusters import NODES, U, V, clusters, hold, make, spec_of

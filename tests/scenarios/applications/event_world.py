@@ -3,9 +3,9 @@
 
 from typing import Any
 
-from synod.engine.event_history import EventHistory
 from synod.engine.node import Node
 from synod.engine.protocol import effects, events
+from synod.engine.status.event_history import EventHistory
 from synod.model.events.records import Event, parse_cursor
 from synod.model.spec import UnitSpec
 from synod.sim.machine.machine import Machine

@@ -1,11 +1,11 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """A reader gets each event once and in order, or is told of a gap (synod-events(7))."""
 
-from synod.engine.event_history import EVENTS_MAX
 from synod.engine.protocol.requests import Commit, ConfirmOff, Leave, MoveTo, Remove, TicketRequest
+from synod.engine.status.event_history import EVENTS_MAX
 from synod.log.protocol.effects import Committed
 from synod.model.commands import Alarm, AlarmKind, SetTicket, TicketVerb
-from synod.model.replicas.encoding import encode_command
+from synod.model.encoding import encode_command
 from tests.scenarios.applications.event_world import EventWorld, Reader
 from tests.scenarios.cluster.test_snapshots import cut_off, talk
 from tests.scenarios.helpers import SEC, becomes, node_of, on, spec, synodctl, systemctl, u, where

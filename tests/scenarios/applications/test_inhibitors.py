@@ -7,16 +7,16 @@ import pytest
 
 from synod.base.exits import ExitStatus
 from synod.base.messages import MessageId
-from synod.engine import status
 from synod.engine.protocol.requests import Commit, MoveTo, StartUnits, StopUnits
-from synod.model.applications.inhibitors import (
+from synod.engine.status import cluster as status
+from synod.model.commands import Command, NodeState, SetProperty
+from synod.model.inhibitors import (
     USER_INHIBITORS_MAX,
     AcknowledgeFencing,
     AddInhibitor,
     ExpireDelay,
     RemoveInhibitor,
 )
-from synod.model.commands import Command, NodeState, SetProperty
 from synod.model.snapshot import decode_state, encode_state
 from synod.sim.world import World
 from tests.scenarios.helpers import SEC, cluster, node_of, said, spec, synodctl, systemctl, u, where

@@ -7,15 +7,15 @@ from dataclasses import replace
 import pytest
 
 from synod.base.ids import NodeName
-from synod.engine.applications.locks import BURST_ENTRIES, ENTRY_USEC
 from synod.engine.context.view import NodeView
+from synod.engine.locks import BURST_ENTRIES, ENTRY_USEC
 from synod.engine.protocol.requests import ConfirmOff, Leave, PauseAll
-from synod.engine.status import status
-from synod.model.applications.local_locks import LockState
-from synod.model.applications.locks import NODE_CLAIMS_MAX, LockRequest, LockTable
-from synod.model.applications.node_events import NodeEvent
+from synod.engine.status.cluster import status
 from synod.model.commands import RequestedRole
-from synod.model.replicas.generation import begin_generation
+from synod.model.generation import begin_generation
+from synod.model.local_locks import LockState
+from synod.model.locks import NODE_CLAIMS_MAX, LockRequest, LockTable
+from synod.model.node_events import NodeEvent
 from synod.model.snapshot import decode_state, encode_state
 from synod.model.state import ClusterState
 from synod.sim.core.violation import ViolationError

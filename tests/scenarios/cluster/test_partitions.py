@@ -9,7 +9,7 @@ from synod.engine.protocol.events import Tick
 from synod.engine.protocol.requests import AttributeRequest, StartUnits, StopUnits
 from synod.log.protocol.entries import ReqId
 from synod.model.commands import Desired, SetDesired
-from synod.model.replicas.encoding import encode_command
+from synod.model.encoding import encode_command
 from tests.scenarios.helpers import (
     DB,
     MSEC,

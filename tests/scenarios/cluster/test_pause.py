@@ -2,7 +2,6 @@
 """synodctl pause: the cluster takes no action by itself, and catches up after the pause."""
 
 from synod.base.ids import NodeName
-from synod.engine import status
 from synod.engine.protocol.requests import (
     ConfirmOff,
     Drain,
@@ -13,6 +12,7 @@ from synod.engine.protocol.requests import (
     StopUnits,
     TicketRequest,
 )
+from synod.engine.status import cluster as status
 from synod.model.commands import TicketVerb
 from synod.model.spec import UnitSpec
 from synod.sim.world import World

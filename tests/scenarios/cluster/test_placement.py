@@ -5,7 +5,6 @@ import pytest
 
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
-from synod.engine import status
 from synod.engine.protocol.requests import (
     Adopt,
     AttributeRequest,
@@ -18,6 +17,7 @@ from synod.engine.protocol.requests import (
     StartUnits,
     StopUnits,
 )
+from synod.engine.status import cluster as status
 from synod.model.commands import Desired, NodeState, RequestedRole
 from synod.sim.world import World
 from tests.scenarios.helpers import (

@@ -5,8 +5,8 @@ import pytest
 
 from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_SEC
-from synod.engine import status
 from synod.engine.protocol.requests import AttributeRequest, PropertyRequest
+from synod.engine.status import cluster as status
 from synod.sim.world import World
 from tests.scenarios.helpers import Order, cluster, node_of, spec, synodctl, systemctl, where
 

@@ -5,10 +5,10 @@ import pytest
 
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
-from synod.engine import status
 from synod.engine.cluster.suspicion import UNRELIABLE_USEC
 from synod.engine.fencing.failure_detector import SILENT_USEC
 from synod.engine.protocol import events
+from synod.engine.status import cluster as status
 from synod.gossip.members import Status
 from synod.model.rows import LEASE_USEC
 from synod.sim.machine.agent import Agent

@@ -4,8 +4,8 @@
 import pytest
 
 from synod.base.ids import NodeName
-from synod.engine import status
 from synod.engine.protocol.requests import Drain, MoveTo, StartUnits, StopUnits, TicketRequest
+from synod.engine.status import cluster as status
 from synod.model.commands import TicketVerb
 from synod.model.spec import UnitSpec
 from synod.sim.world import World

@@ -3,9 +3,9 @@
 
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
-from synod.engine import status
 from synod.engine.protocol.events import DevicesLoaded
 from synod.engine.protocol.requests import ConfirmOff, Leave, Remove, StartUnits
+from synod.engine.status import cluster as status
 from synod.model.commands import NodeState, RequestedRole
 from synod.sim.world import World
 from tests.scenarios.helpers import SEC, becomes, node_of, on, said, synodctl, systemctl, u, voters, where

@@ -4,7 +4,7 @@
 import pytest
 
 from synod.base.ids import NodeName
-from synod.engine.status import list_bounds, list_nodes
+from synod.engine.status.cluster import list_bounds, list_nodes
 from synod.model.snapshot import decode_state, encode_state
 from synod.sim.checks.base import ViolationError
 from synod.sim.world import World

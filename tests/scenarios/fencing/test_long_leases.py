@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from synod.base.ids import NodeName
-from synod.engine.status import list_bounds
+from synod.engine.status.cluster import list_bounds
 from synod.model.commands import Fenced, NodeState, Proof, SetNode
 from synod.model.snapshot import decode_state, encode_state
 from synod.sim.world import World

@@ -7,10 +7,10 @@ import pytest
 
 from synod.base.exits import ExitStatus
 from synod.base.messages import MessageId
-from synod.engine import status
 from synod.engine.protocol.events import DevicesLoaded, Received
 from synod.engine.protocol.messages import ManualFence
 from synod.engine.protocol.requests import ConfirmOff, FenceNode, PauseAll, PropertyRequest
+from synod.engine.status import cluster as status
 from synod.model.commands import RequestedRole
 from synod.sim.world import Call, World
 from tests.scenarios.helpers import (

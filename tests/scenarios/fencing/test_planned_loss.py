@@ -9,7 +9,7 @@ from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.engine.protocol.requests import Leave, PowerOffAll, StartUnits, StopUnits
-from synod.engine.status import status
+from synod.engine.status.cluster import status
 from synod.model.commands import NodeState
 from synod.sim.world import World
 from tests.scenarios.helpers import (

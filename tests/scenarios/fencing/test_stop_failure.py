@@ -5,7 +5,6 @@ import pytest
 
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
-from synod.engine import status
 from synod.engine.context.proposals import Proposals
 from synod.engine.dependencies.publisher import Publisher
 from synod.engine.dependencies.restart_deps import RestartDependencies
@@ -13,6 +12,7 @@ from synod.engine.dependencies.stop_barrier import StopBarriers
 from synod.engine.protocol.effects import RunJob
 from synod.engine.protocol.events import DevicesLoaded
 from synod.engine.protocol.requests import Drain, PauseAll, StartUnits, StopUnits
+from synod.engine.status import cluster as status
 from synod.model.placement import Share
 from synod.model.spec import UnitSpec
 from synod.model.unit_state import LocalUnit, hold_of

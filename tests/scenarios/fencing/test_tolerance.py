@@ -13,7 +13,7 @@ from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.base.usec import Usec
 from synod.engine.protocol.events import NodeStalled
-from synod.engine.status import list_bounds
+from synod.engine.status.cluster import list_bounds
 from synod.model.commands import NodeState
 from synod.model.rows import DEFAULT_LEASE_USEC, LEASE_USEC
 from synod.sim.world import World

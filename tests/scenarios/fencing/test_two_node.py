@@ -8,10 +8,10 @@ import pytest
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
-from synod.engine import status
 from synod.engine.fencing.two_node import FENCING_DELAY_USEC
 from synod.engine.protocol.events import DevicesLoaded
 from synod.engine.protocol.requests import ConfirmOff, PauseAll, StartUnits
+from synod.engine.status import cluster as status
 from synod.model.commands import NodeState
 from synod.sim.world import World
 from tests.scenarios.helpers import SEC, becomes, node_of, on, said, synodctl, systemctl, u, voters, where

@@ -3,7 +3,7 @@
 
 import pytest
 
-from synod.model.problems.alarms import ALARM_LENGTH_MAX
+from synod.model.alarms import ALARM_LENGTH_MAX
 from synod.sim.world import World
 from tests.scenarios.helpers import SEC, becomes, cluster, gate_text, spec, state, systemctl, u, where
 

@@ -10,7 +10,7 @@ from synod.base.exits import ExitStatus
 from synod.engine.protocol.events import DevicesLoaded
 from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.model.commands import Desired, NoOp
-from synod.model.replicas.encoding import encode_command
+from synod.model.encoding import encode_command
 from synod.model.state import Change, ClusterState
 from synod.sim.world import Call, World
 from tests.scenarios.helpers import MSEC, SEC, behave, cluster, on, row, synodctl, systemctl, u, where

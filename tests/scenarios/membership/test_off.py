@@ -6,7 +6,7 @@ import pytest
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
 from synod.engine.protocol.requests import ConfirmOff, Leave, Remove, StartUnits
-from synod.engine.status import list_nodes
+from synod.engine.status.cluster import list_nodes
 from synod.sim.world import World
 from tests.scenarios.helpers import SEC, becomes, behave, cluster, node_of, spec, synodctl, u, where
 

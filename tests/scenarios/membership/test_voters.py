@@ -14,9 +14,9 @@ from synod.engine.protocol.requests import (
     PropertyRequest,
     RoleRequest,
 )
-from synod.engine.status import list_nodes
+from synod.engine.status.cluster import list_nodes
 from synod.model.commands import NodeState, RequestedRole, SetRole
-from synod.model.replicas.generation import restoring
+from synod.model.generation import restoring
 from synod.model.snapshot import decode_state, encode_state
 from synod.sim.world import Call, World
 from tests.scenarios import helpers

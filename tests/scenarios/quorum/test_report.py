@@ -4,7 +4,7 @@
 import pytest
 
 from synod.engine.protocol.requests import PauseAll
-from synod.engine.quorum_status import describe_quorum
+from synod.engine.status.quorum import describe_quorum
 from synod.sim.world import World
 from tests.log.etcd.cluster import Service
 from tests.scenarios.helpers import SEC, node_of, synodctl

@@ -9,13 +9,13 @@ import pytest
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.base.usec import Usec
-from synod.engine import status
 from synod.engine.cluster.log_adapter import ROWS_MAX
 from synod.engine.cluster.replica import BUSY_ENTRIES, REPORT_USEC, SLICE_USEC, Replica
 from synod.engine.context.view import NodeView
 from synod.engine.protocol.effects import Report
 from synod.engine.protocol.messages import StateChecksum
 from synod.engine.protocol.requests import AttributeRequest
+from synod.engine.status import cluster as status
 from synod.model.commands import RequestedRole
 from synod.model.rows import Row
 from synod.sim.core.violation import ViolationError

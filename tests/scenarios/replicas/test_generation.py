@@ -5,13 +5,13 @@ import pytest
 
 from synod.base.ids import Index, Term
 from synod.engine.protocol.requests import AttributeRequest, Commit, Drain, StopUnits, TicketRequest
-from synod.engine.status import list_nodes
+from synod.engine.status.cluster import list_nodes
 from synod.log.protocol.entries import Durable, HardState
 from synod.log.protocol.membership import Configuration
 from synod.log.protocol.snapshot import Snapshot
 from synod.log.protocol.stored import Stored
 from synod.model.commands import TicketVerb
-from synod.model.replicas.generation import begin_generation, restoring
+from synod.model.generation import begin_generation, restoring
 from synod.model.snapshot import decode_state, encode_state
 from synod.model.state import ClusterState
 from synod.sim.world import World

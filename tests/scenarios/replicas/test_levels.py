@@ -11,14 +11,14 @@ from synod.base.codec import LEVEL
 from synod.base.errors import ReplicaError
 from synod.base.exits import ExitStatus
 from synod.base.ids import Index, NodeName, Term
-from synod.engine import status
 from synod.engine.node import Node
 from synod.engine.protocol.requests import PauseAll
+from synod.engine.status import cluster as status
 from synod.log.protocol.effects import Committed, Install
 from synod.log.protocol.entries import ReqId
 from synod.model.commands import Pause, RequestedRole
-from synod.model.replicas.encoding import encode_command
-from synod.model.replicas.levels import COMMAND_LEVELS
+from synod.model.encoding import encode_command
+from synod.model.levels import COMMAND_LEVELS
 from synod.model.spec import UnitSpec
 from synod.sim.core.violation import ViolationError
 from synod.sim.world import World

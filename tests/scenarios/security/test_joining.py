@@ -7,8 +7,8 @@ import pytest
 
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
-from synod.engine import status
 from synod.engine.protocol.requests import Admit, DropToken, KeepToken
+from synod.engine.status import cluster as status
 from synod.model.commands import RequestedRole
 from synod.sim.world import World
 from tests.log.etcd.cluster import Service

@@ -20,9 +20,9 @@ from synod.log.protocol.entries import ReqId
 from synod.log.protocol.timing import PENDING_PROPOSALS_MAX
 from synod.model import commands
 from synod.model.commands import Desired, NodeState, Proof, RequestedRole, StopReason
+from synod.model.encoding import encode_command
 from synod.model.files.pushes import RecordPush, Subscribe
 from synod.model.files.store import FileChange, ReportFiles, SetFiles
-from synod.model.replicas.encoding import encode_command
 from synod.model.state import Change
 from synod.sim.world import World
 from tests.scenarios.helpers import (

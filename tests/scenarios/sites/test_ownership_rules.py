@@ -4,8 +4,8 @@
 import pytest
 
 from synod.base.ids import NodeName
-from synod.engine import status
 from synod.engine.protocol.requests import AttributeRequest, StartUnits, TicketRequest
+from synod.engine.status import cluster as status
 from synod.model.commands import TicketVerb
 from synod.model.sites.operations import CreateTicket, GrantTicket, MoveTicket
 from synod.model.snapshot import decode_state, encode_state

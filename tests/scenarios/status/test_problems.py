@@ -6,14 +6,14 @@ from typing import Any
 
 import pytest
 
+from synod.api.problems import worst
 from synod.base.exits import ExitStatus
 from synod.base.health import Health
 from synod.base.ids import NodeName, UnitName
 from synod.cli.verbs.status.problems import find_problems
-from synod.engine import status
 from synod.engine.protocol.events import Forged
 from synod.engine.protocol.requests import Acknowledge, Drain, PauseAll, ResetFailures, StartUnits
-from synod.host.status.problems import worst
+from synod.engine.status import cluster as status
 from synod.model.spec import UnitSpec
 from synod.sim.world import World
 from tests.scenarios.helpers import (

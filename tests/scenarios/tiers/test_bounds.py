@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from synod.engine.fencing.fence import request_timeout
-from synod.engine.status import list_bounds
+from synod.engine.status.cluster import list_bounds
 from synod.model.rows import DEFAULT_LEASE_USEC, LEASE_USEC
 from synod.sim.machine.machine import Machine
 from synod.sim.world import World

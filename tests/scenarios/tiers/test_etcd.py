@@ -8,7 +8,7 @@ from synod.base.messages import MessageId
 from synod.engine.node import Node
 from synod.engine.protocol.effects import LogClosed
 from synod.engine.protocol.requests import Drain, MoveLog
-from synod.engine.status import list_bounds
+from synod.engine.status.cluster import list_bounds
 from synod.log.etcd.keys import Anchor, Keys, encode_value
 from synod.log.etcd.requests import TXN, put, txn
 from synod.log.protocol.entries import Durable, HardState

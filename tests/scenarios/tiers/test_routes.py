@@ -11,7 +11,7 @@ from synod.engine.protocol.requests import AttributeRequest, RestartUnits
 from synod.log.protocol import messages as log_messages
 from synod.log.protocol.entries import ReqId
 from synod.model import commands
-from synod.model.replicas.encoding import encode_command
+from synod.model.encoding import encode_command
 from synod.sim.core.violation import ViolationError
 from tests.scenarios.helpers import (
     MSEC,

@@ -3,7 +3,7 @@
 
 import pytest
 
-from synod.engine.status import status
+from synod.engine.status.cluster import status
 from synod.engine.tiers.stalls import SHOWN_USEC
 from synod.sim.world import World
 from tests.scenarios.helpers import SEC, node_of, on, systemctl

@@ -2,8 +2,8 @@
 """Manage=no: the cluster prevents a second instance, and leaves everything else to administrators."""
 
 from synod.base.ids import NodeName
-from synod.engine import status
 from synod.engine.protocol.requests import Drain, MoveTo, StartUnits, StopUnits
+from synod.engine.status import cluster as status
 from synod.model.spec import UnitSpec
 from synod.sim.world import World
 from tests.scenarios.helpers import (

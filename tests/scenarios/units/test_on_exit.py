@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from synod.engine import status
+from synod.engine.status import cluster as status
 from synod.engine.units import on_exit
 from synod.model.commands import UnitExited
 from synod.sim.world import World

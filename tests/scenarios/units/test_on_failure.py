@@ -3,8 +3,8 @@
 
 import pytest
 
-from synod.engine import status
 from synod.engine.protocol.requests import PauseAll, StartUnits
+from synod.engine.status import cluster as status
 from synod.model.commands import Desired
 from synod.model.spec import Reaction, UnitSpec
 from synod.sim.world import World

@@ -4,8 +4,8 @@
 import pytest
 
 from synod.base.ids import NodeName
-from synod.engine import status
 from synod.engine.protocol.requests import AttributeRequest, MoveTo, StartUnits
+from synod.engine.status import cluster as status
 from synod.model.spec import UnitSpec
 from synod.sim.world import World
 from tests.scenarios.helpers import (

@@ -7,9 +7,9 @@ import pytest
 
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
-from synod.engine import status
 from synod.engine.protocol.events import DevicesLoaded, SpecsLoaded
 from synod.engine.protocol.requests import Adopt, ConfirmOff, Drain, Leave, StartUnits, StopUnits
+from synod.engine.status import cluster as status
 from synod.model.commands import NodeState
 from synod.sim.machine.unit_files import GRANT
 from synod.sim.world import World

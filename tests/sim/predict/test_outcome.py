@@ -8,7 +8,7 @@ import pytest
 from synod.base.ids import NodeName
 from synod.base.usec import Usec
 from synod.engine.protocol.requests import AttributeRequest, Drain, MoveTo, PauseAll, StartUnits
-from synod.model.applications.inhibitors import AddInhibitor
+from synod.model.inhibitors import AddInhibitor
 from synod.model.placement import Share
 from synod.model.snapshot import decode_state, encode_state
 from synod.model.tickets import Ticket

@@ -7,8 +7,7 @@ from dataclasses import replace
 import pytest
 
 from synod.engine.protocol.effects import SetTicketWatchdog
-from synod.engine.sites import holding
-from synod.engine.tickets import deadman
+from synod.engine.sites import deadman, holding
 from synod.sim.sites.faults import SiteFault, Target
 from synod.sim.sites.fuzz import make_fuzz_run, play
 from tests.scenarios.helpers import SEC, u

@@ -6,7 +6,7 @@ import pytest
 from bench.planner import STATES, document, facts, starts
 from synod.importers.cib.load import load
 from synod.importers.cib.parse.document import parse
-from synod.planner.pacemaker.schedule import plan
+from synod.importers.cib.scheduler.schedule import plan
 
 SIZE = (4, 60)
 

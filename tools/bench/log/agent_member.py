@@ -28,8 +28,8 @@ from synod.engine.protocol import effects, events
 from synod.engine.protocol.requests import Admit, InitRequest, KeepToken, Request
 from synod.host.paths import Paths
 from synod.log.protocol.effects import Persist
-from synod.log.runtime.clock import now
-from synod.log.runtime.host import Host
+from synod.loop.clock import now
+from synod.loop.host import Host
 from synod.model.commands import RequestedRole
 from synod.net.authority import fingerprint
 from synod.net.keys import load_identity

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
-from synod.log.runtime.clock import now
+from synod.loop.clock import now
 from synod.sim.core import history
 from synod.sim.core.history import Call, Operation, Value, specify
 from synod.sim.core.linearizability import UndecidedError, check

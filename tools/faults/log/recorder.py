@@ -11,7 +11,7 @@ from faults.log.histories import dump, faults
 from faults.log.kinds import KINDS, Kind, others
 from faults.log.members import Members
 from faults.log.record import Run, longest_gap
-from synod.log.runtime.clock import now
+from synod.loop.clock import now
 
 _BEFORE_SEC: Final = 0.7
 _AFTER_SEC: Final = 0.5

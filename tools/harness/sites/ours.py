@@ -15,7 +15,7 @@ from harness.results import OURS
 from harness.sites.testbed import EXPIRY_SEC, NORTH, OTHER, SERVICE, SOUTH, THIRD, TICKET, UNITS, Testbed
 from synod.base.errors import SynodError
 from synod.base.usec import USEC_PER_SEC
-from synod.engine.tickets.timing import reset_age
+from synod.engine.sites.ticket_timing import reset_age
 
 DB, WEB = UNITS
 _COMMON: Final = f"{SERVICE}EnvironmentFile=/etc/synod/site.env\n[X-Synod]\nTicket={TICKET}\n"

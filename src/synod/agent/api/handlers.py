@@ -10,14 +10,14 @@ from typing import Final, Protocol
 from synod import __version__
 from synod.agent.api import files
 from synod.agent.api.gate_first import GateFirst
+from synod.agent.api.groups import GROUP_METHODS, GroupService
+from synod.agent.api.locks import LOCK_METHODS, LockService
 from synod.agent.api.long_waits import LongWaits
+from synod.agent.api.ocf import OCF_METHODS, OcfService
+from synod.agent.api.recovery import RECOVERY_METHODS, RecoveryService
 from synod.agent.api.sites import SITE_METHODS, serve_sites
 from synod.agent.api.snapshots import ChangeWaits, snapshot
 from synod.agent.api.unit_list import describe_units
-from synod.agent.applications.groups import GROUP_METHODS, GroupService
-from synod.agent.applications.locks import LOCK_METHODS, LockService
-from synod.agent.applications.recovery import RECOVERY_METHODS, RecoveryService
-from synod.agent.applications.resources import RESOURCE_METHODS, ResourceService
 from synod.agent.history.requests import RECORDED, record, user_of
 from synod.agent.local.control_socket import Client, Json
 from synod.agent.local.health import check_settings
@@ -30,15 +30,15 @@ from synod.base.errors import NoSuchObjectError, NotConfiguredError, NotQuorateE
 from synod.base.exits import ExitStatus
 from synod.base.ids import SITE_TOKEN_PREFIX, NodeName, UnitName, is_node_name, is_unit_name
 from synod.base.usec import USEC_PER_SEC, Usec, format_span
-from synod.engine import status as views
-from synod.engine.measurements import describe_measurements
 from synod.engine.protocol import requests
 from synod.engine.protocol.events import ClientGone, RequestReceived
-from synod.engine.quorum_status import describe_quorum
+from synod.engine.status import cluster as views
+from synod.engine.status.measurements import describe_measurements
+from synod.engine.status.quorum import describe_quorum
 from synod.host.journal import Journal
 from synod.host.public_methods import QUERIES
-from synod.log.runtime.clock import now
-from synod.model.applications.state import Applications
+from synod.loop.clock import now
+from synod.model.applications import Applications
 from synod.model.attributes import check_property
 from synod.model.commands import PreferParent, RequestedRole
 from synod.model.files.store import FileStore
@@ -128,7 +128,7 @@ class Handlers:
         self._leaving: dict[int, None] = {}
         """The clients of ``leave``. Their success is reported only after the membership was deleted."""
         self._groups = GroupService(lambda: agent.member)
-        self._resources: ResourceService | None = None
+        self._resources: OcfService | None = None
         self._precedence = GateFirst(agent.jobs.gated)
         self._change_waits = ChangeWaits()
         self._long_waits = LongWaits(
@@ -250,7 +250,7 @@ class Handlers:
             elif method in GROUP_METHODS:
                 self._groups.serve(self._agent.require_member(), client, method, params)
                 return
-            elif method in RESOURCE_METHODS:
+            elif method in OCF_METHODS:
                 self._resource_service().serve(client, method, params)
                 return
             elif method in RECOVERY_METHODS:
@@ -270,9 +270,9 @@ class Handlers:
             client.answer(error.exit_status, str(error))
         self._long_waits.watch(client)
 
-    def _resource_service(self) -> ResourceService:
+    def _resource_service(self) -> OcfService:
         if self._resources is None or self._resources.member is not self._agent.member:
-            self._resources = ResourceService(self._agent.require_member())
+            self._resources = OcfService(self._agent.require_member())
         return self._resources
 
     async def _ask_degraded_mode(

@@ -11,7 +11,7 @@ from typing import Final
 
 from synod.agent.local.control_socket import Client
 from synod.host.journal import Journal
-from synod.tasks import reported
+from synod.loop.tasks import reported
 
 INTERVAL_SEC: Final = 4.0
 """Longer than an election, and shorter than the time after which synodctl repeats the last status."""

@@ -14,7 +14,7 @@ import types
 from collections.abc import Awaitable, Generator, Mapping
 from typing import Any, Final
 
-from synod.agent.applications.groups import GROUP_METHODS
+from synod.agent.api.groups import GROUP_METHODS
 from synod.agent.local.control_socket import AskMethod, Client, Json
 from synod.base.exits import ExitStatus
 from synod.host.public_methods import CHANGES, QUERIES

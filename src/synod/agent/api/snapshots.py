@@ -12,8 +12,8 @@ from typing import Final
 from synod.agent.api.unit_list import describe_units
 from synod.agent.local.control_socket import Json
 from synod.agent.member.runtime import RunningMember
-from synod.engine import status as views
 from synod.engine.node import Node
+from synod.engine.status import cluster as views
 
 WAIT_SEC: Final = 5.0
 """``wait-change`` also returns after this time, because the mark omits details such as suspicions."""

@@ -7,7 +7,7 @@ from typing import Final
 
 from synod.agent.local.control_socket import Json
 from synod.engine.node import Node
-from synod.engine.status import has_current_state, iterate_units
+from synod.engine.status.cluster import has_current_state, iterate_units
 
 SLICE_SEC: Final = 0.01
 """CPU time. It is enough for about 200 units, and a fiftieth of the interval between two renewals."""

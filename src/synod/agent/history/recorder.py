@@ -5,8 +5,8 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from synod.agent.history.store import Precision, Record, Span
-from synod.engine.event_history import EventHistory
 from synod.engine.node import Node
+from synod.engine.status.event_history import EventHistory
 from synod.model.commands import Change, Command
 from synod.model.events.causes import Cause, Causes
 from synod.model.events.records import UNKNOWN_LEADER, Event, EventKind

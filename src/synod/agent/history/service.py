@@ -33,11 +33,11 @@ from synod.base.codec import Codec, MalformedError
 from synod.base.errors import NoSuchObjectError, StorageError, SynodError, UsageError
 from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_SEC
-from synod.engine.event_history import EventHistory
 from synod.engine.node import Node
+from synod.engine.status.event_history import EventHistory
 from synod.log.wal.times import show
+from synod.loop.tasks import spawn
 from synod.model.commands import RequestedRole
-from synod.tasks import spawn
 
 SAVE_SEC: Final = 2.0
 """Records are collected for this long, so that few writes compete with the commits of the log."""

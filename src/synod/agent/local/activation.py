@@ -17,7 +17,7 @@ from synod.engine.protocol.effects import RefuseActivation
 from synod.host.journal import Journal, Priority
 from synod.host.systemd.activation import Activation
 from synod.host.systemd.manager import Manager
-from synod.tasks import spawn
+from synod.loop.tasks import spawn
 
 _logger: Final = logging.getLogger(__name__)
 

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from synod.base.usec import Usec
-from synod.log.runtime.clock import now
+from synod.loop.clock import now
 
 _ORIGIN_SEC: Final = time.monotonic()
 """The time from which periods are counted. It differs between agents that share a host's clock."""

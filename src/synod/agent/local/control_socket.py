@@ -29,7 +29,7 @@ from synod.base.errors import ConfigError, StorageError
 from synod.base.exits import ExitStatus
 from synod.base.usec import Usec
 from synod.log.wal.files import reporting
-from synod.tasks import reported
+from synod.loop.tasks import reported
 
 LINE_BYTES_MAX: Final = 1 << 20
 """The maximum length of a request. It must fit the files of ``synodctl apply --all-nodes``."""

@@ -27,9 +27,9 @@ from synod.fence.reports import LevelInfo
 from synod.fenced.protocol import ask, boottime
 from synod.host.journal import Journal, Priority
 from synod.host.paths import Paths
+from synod.loop.tasks import spawn
 from synod.model.commands import FENCE_TIMEOUT_USEC
 from synod.net.files import read_file, write_file
-from synod.tasks import spawn
 
 CHECK_SEC: Final = 300.0
 """The interval between checks of a working device. Passwords and cables rarely change."""

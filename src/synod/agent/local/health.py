@@ -15,8 +15,8 @@ from synod.base.ids import UnitName
 from synod.config.load import host_below
 from synod.config.terms import split_command
 from synod.host.systemd.manager import Manager
+from synod.loop.tasks import spawn
 from synod.model.spec import UnitSpec
-from synod.tasks import spawn
 
 _logger = logging.getLogger(__name__)
 

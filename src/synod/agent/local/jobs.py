@@ -27,9 +27,9 @@ from synod.host.systemd.durations import durations
 from synod.host.systemd.jobs import JobMissedError
 from synod.host.systemd.manager import Manager
 from synod.host.systemd.unitstate import UnitState, may_kill
+from synod.loop.tasks import spawn
 from synod.model.unit_state import AUTO_RESTART, DOWN_STATES, LocalUnit, subject_of, unclear, with_parts
 from synod.planner.whatif.downtime import Times
-from synod.tasks import spawn
 
 LOCK_HOLDERS: Final = UnitName("synod-lock-holders.service")
 """Kills the holders of overdue locks. The agent itself lacks CAP_KILL."""

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from synod.config.finding import Finding, Severity
-from synod.fence.process import Ended, run
+from synod.loop.process import Ended, run
 
 VERIFY: Final = ("/usr/bin/nice", "--adjustment=39", "/usr/bin/synodctl", "verify", "--json=short")
 VERIFY_SEC: Final = 600.0

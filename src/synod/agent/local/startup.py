@@ -24,8 +24,8 @@ from synod.base.usec import USEC_PER_SEC, Usec, format_span
 from synod.config.schema import SETTINGS, Settings
 from synod.config.settings import load_settings
 from synod.host.paths import Paths
-from synod.log.runtime.clock import now
 from synod.log.wal.replay import REJOIN_HINT
+from synod.loop.clock import now
 from synod.net.files import read_file, write_file
 
 STARTS_MAX: Final = 2

@@ -44,8 +44,8 @@ from synod.engine.protocol.events import Event, SpecsLoaded
 from synod.host.runtime_files import GateFiles
 from synod.host.systemd.manager import Manager
 from synod.host.watchdog import WatchdogFiles
-from synod.log.runtime.clock import now
-from synod.model.applications.local_locks import LockRefusal, LockState
+from synod.loop.clock import now
+from synod.model.local_locks import LockRefusal, LockState
 from synod.model.saved_state import SavedExclusiveRun, SavedPerNodeRun, SavedState, deadlines_in
 from synod.model.unit_state import deadline_of
 

@@ -24,7 +24,7 @@ from typing import Final, Protocol
 
 from synod.agent.local.clock import CoalescedTimer
 from synod.agent.member.inquiry import Hint, Inquiries, Party, Report
-from synod.agent.member.links.monitor import LinkMonitor
+from synod.agent.member.link_monitor import LinkMonitor
 from synod.agent.member.membership import Member, Membership
 from synod.agent.member.streams import Streams
 from synod.base.errors import CopyError, LostError, StorageError, SupersededError
@@ -35,11 +35,11 @@ from synod.engine.cluster.suspicion import ADDRESS
 from synod.engine.node import Node
 from synod.engine.protocol.requests import Commit, Request
 from synod.log.raft.machine import Raft
+from synod.loop.tasks import spawn
 from synod.model.commands import NodeState, RequestedRole, SetAddress
 from synod.model.rows import is_address_list
 from synod.net.authority import fingerprint
 from synod.net.keys import TlsIdentity
-from synod.tasks import spawn
 
 FIRST_SEC: Final = 0.1
 """The delay before the first inquiries. Most streams of a starting agent are up by then."""

@@ -24,7 +24,7 @@ from synod.config.schema import EMBEDDED, ETCD
 from synod.engine.protocol.requests import Admit
 from synod.log.protocol.two_node import PAIR
 from synod.model.commands import RequestedRole
-from synod.model.replicas.levels import SUPPORTED_LEVEL
+from synod.model.levels import SUPPORTED_LEVEL
 from synod.net.authority import (
     Authority,
     cluster_of,

@@ -33,7 +33,7 @@ from synod.gossip import effects, events
 from synod.gossip.codec import decode_gossip, encode_gossip
 from synod.gossip.machine import Gossip
 from synod.host.journal import Journal, Priority
-from synod.log.runtime.clock import SystemEntropy, now
+from synod.loop.clock import SystemEntropy, now
 from synod.net.datagram import DatagramEndpoint
 from synod.net.sealed import Keyring, Opener, Sealer, new_session
 from synod.net.streams import PeerAddress
@@ -52,7 +52,7 @@ GOSSIP_KIND: Final = 10
 
 
 class GossipKeyring:
-    """The keys that seal and open this node's packets. keys/service.py supplies them."""
+    """The keys that seal and open this node's packets. key_service.py supplies them."""
 
     def __init__(self, node: NodeName, keyring: Keyring) -> None:
         self.sealer: Final = Sealer(keyring, node, new_session())

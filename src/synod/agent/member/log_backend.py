@@ -24,11 +24,11 @@ from synod.log.protocol.events import Answered
 from synod.log.protocol.interface import Backend
 from synod.log.protocol.membership import Configuration
 from synod.log.raft.machine import Raft
-from synod.log.runtime.clock import SystemEntropy
 from synod.log.runtime.etcd_gateway import Endpoint, Gateway
 from synod.log.runtime.writer import LogWriter, create_log
 from synod.log.wal.files import reporting
 from synod.log.wal.replay import REJOIN_HINT
+from synod.loop.clock import SystemEntropy
 from synod.net.sockets import explain
 
 PLACES: Final = {EMBEDDED: "on its nodes", ETCD: "in etcd"}

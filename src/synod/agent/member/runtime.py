@@ -21,9 +21,9 @@ from synod.agent.member.discovery import Discovery
 from synod.agent.member.enrollment import JoinAuthorizer, choose_issuers
 from synod.agent.member.executor import Clients, Executor
 from synod.agent.member.gossip import GOSSIP_KIND, GossipService, facts_of_host
-from synod.agent.member.keys.service import KeyService
-from synod.agent.member.links.monitor import LinkMonitor
-from synod.agent.member.links.prober import LinkProber
+from synod.agent.member.key_service import KeyService
+from synod.agent.member.link_monitor import LinkMonitor
+from synod.agent.member.link_prober import LinkProber
 from synod.agent.member.log_backend import Log
 from synod.agent.member.log_migration import Migration
 from synod.agent.member.membership import Member, Membership, MembershipFiles, is_save_due
@@ -54,12 +54,12 @@ from synod.host.journal import Journal
 from synod.host.runtime_files import GateFiles
 from synod.host.systemd.logind import SleepInhibitor
 from synod.host.watchdog import HardwareWatchdog, WatchdogFiles
-from synod.log.runtime.clock import now
-from synod.log.runtime.host import Host
+from synod.loop.clock import now
+from synod.loop.host import Host
+from synod.loop.tasks import spawn
 from synod.model.commands import NodeState, Origin
 from synod.net.join import Issuer, JoinService
 from synod.net.keys import load_identity
-from synod.tasks import spawn
 
 GUARD_SEC: Final = 0.5
 """The interval between checks of the gate files. A start in between is detected as a rogue instance."""

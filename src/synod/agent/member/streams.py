@@ -23,7 +23,7 @@ from synod.engine.protocol.effects import Connect, SetStreams
 from synod.engine.protocol.events import CopyRefused, Event, PeerConnected, PeerLost, Received
 from synod.engine.protocol.messages import PeerMessage, Relay
 from synod.log.protocol.messages import Message
-from synod.log.runtime.clock import now
+from synod.loop.clock import now
 from synod.net.join import JoinService
 from synod.net.keys import TlsIdentity
 from synod.net.links.connection import CLOSED, CLOSED_BY_PEER, HUNG, SILENCE

@@ -11,7 +11,7 @@ from typing import Final
 
 from synod.base.codec import Codec, MalformedError
 from synod.log.protocol.timing import SNAPSHOT_BYTES_MAX
-from synod.model.replicas.levels import SUPPORTED_LEVEL
+from synod.model.levels import SUPPORTED_LEVEL
 from synod.model.snapshot import decode_state
 from synod.model.state import ClusterState
 

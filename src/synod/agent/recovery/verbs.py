@@ -31,7 +31,7 @@ from synod.host.watchdog import WatchdogFiles
 from synod.log.wal.inspect import newest_state
 from synod.log.wal.wal import FILE
 from synod.model.commands import Command, NodeState, NoOp, RestoreDesired
-from synod.model.replicas.generation import begin_generation, differences, restoring
+from synod.model.generation import begin_generation, differences, restoring
 from synod.model.rows import NodeRow
 from synod.model.snapshot import encode_state
 from synod.model.state import ClusterState

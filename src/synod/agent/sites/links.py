@@ -25,8 +25,8 @@ from synod.agent.sites.wire import (
     reason_of,
 )
 from synod.engine.protocol.events import SiteLinkLost, SiteReceived
+from synod.loop.tasks import spawn
 from synod.net.frames import FrameDecoder
-from synod.tasks import spawn
 
 ROUND_SEC: Final = 0.5
 """The interval between heartbeats, and between attempts to open a missing link."""

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The agent's part of a push between sites. It passes bytes on; cli/verbs/push/ reads and checks them.
+"""The agent's part of a push between sites. It passes bytes on; cli/verbs/sites/ reads and checks them.
 
 A check takes seconds for 1,000 units. So it runs in a process with the lowest priority, and takes no time
 from the loop that renews the leases.
@@ -18,11 +18,11 @@ from synod.base.errors import IndefiniteError, RefusedError, UsageError
 from synod.base.exits import ExitStatus
 from synod.engine.context.view import NodeView
 from synod.engine.protocol.requests import Commit
-from synod.fence.process import Ended, run
 from synod.host.paths import Paths
+from synod.loop.process import Ended, run
 from synod.model.commands import Desired, RestoreDesired
+from synod.model.encoding import decode_command
 from synod.model.files.pushes import PushCommand
-from synod.model.replicas.encoding import decode_command
 
 RECEIVE: Final = ("/usr/bin/nice", "--adjustment=39", "/usr/bin/synodctl", "site", "receive", "--")
 RECEIVE_SEC: Final = 110.0

@@ -29,9 +29,9 @@ from synod.agent.sites.wire import (
 )
 from synod.base.codec import MalformedError
 from synod.base.errors import IndefiniteError, PeerError, RefusedError, SynodError
+from synod.loop.tasks import spawn
 from synod.net.join import Greeting
 from synod.net.sockets import plain_address
-from synod.tasks import spawn
 
 CALLS_MAX: Final = 8
 """The most calls of other sites at a time. Each may buffer a whole message."""

@@ -25,20 +25,20 @@ from synod.engine.context.rights import Right, denial
 from synod.engine.node import Node
 from synod.engine.protocol import requests
 from synod.engine.protocol.events import Event
+from synod.loop.tasks import spawn
 from synod.model.commands import NodeState, RequestedRole
-from synod.model.local_site.table import NO_SITE
 from synod.model.rows import NodeRow
 from synod.model.sites.encoding import encode_registry
 from synod.model.sites.operations import AddSite, DescribeSite
 from synod.model.sites.registry import Site, SiteState
 from synod.model.sites.rules import apply_operation
+from synod.model.sites.table import NO_SITE
 from synod.net.authority import cluster_of, fingerprint
 from synod.net.join import Greeting, error_of
 from synod.net.keys import TlsIdentity
 from synod.net.streams import StreamPool
 from synod.net.tls import ALPN_SITE
 from synod.net.tokens import hash_secret, new_token, parse_token
-from synod.tasks import spawn
 
 ADDRESSES_MAX: Final = 64
 """The addresses of a site that the registry lists. They fit into its limit on the size of a site."""

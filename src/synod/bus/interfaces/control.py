@@ -19,7 +19,7 @@ from synod.bus.declarations import method
 from synod.bus.limits import UserLimit
 from synod.bus.service import Interface, Service
 from synod.host.public_methods import CHANGES, NEEDS_ROOT, QUERIES
-from synod.tasks import spawn
+from synod.loop.tasks import spawn
 
 SOCKETS_MAX: Final = 32
 """The open sockets of a user. Each may buffer a reply, or wait in the message bus for its receiver."""

@@ -16,7 +16,7 @@ from synod.bus.server import printable
 from synod.bus.service import Interface, Service
 from synod.client.connection import ROOT
 from synod.client.errors import from_status
-from synod.tasks import spawn
+from synod.loop.tasks import spawn
 
 JOBS_MAX: Final = 256
 """The jobs of a user. Each has a connection to the agent."""

@@ -10,7 +10,7 @@ from synod.bus.declarations import method
 from synod.bus.limits import UserLimit
 from synod.bus.service import Interface, Service
 from synod.client.errors import LimitExceededError
-from synod.model.applications.locks import LockRequest, name_problem
+from synod.model.locks import LockRequest, name_problem
 
 CALLS_MAX: Final = 64
 """The calls of a user that wait for the agent."""

@@ -19,7 +19,7 @@ from synod.bus.server import printable
 from synod.bus.service import Interface, Service
 from synod.client.connection import ROOT
 from synod.host.systemd.shim import Variant
-from synod.tasks import spawn
+from synod.loop.tasks import spawn
 
 _PRESENT: Final = ("online", "drained", "suspect", "leaving")
 """The states of the nodes in the property Members."""

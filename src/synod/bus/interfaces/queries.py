@@ -11,6 +11,8 @@ from collections import defaultdict
 from collections.abc import Callable
 from typing import Any, TypeVar
 
+from synod.api.problems import as_data, list_problems
+from synod.api.reasons import condensed
 from synod.base.errors import NotQuorateError, RefusedError, UsageError
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName, UnitName
@@ -22,8 +24,6 @@ from synod.bus.service import Interface, Service
 from synod.client.errors import from_status
 from synod.config.keys import LIST_KEYS
 from synod.host.public_methods import CHANGES
-from synod.host.status.problems import as_data, list_problems
-from synod.host.status.reasons import condensed
 from synod.model.commands import MoveUnit
 from synod.model.snapshot import decode_state
 from synod.model.spec import UNIT_LISTS

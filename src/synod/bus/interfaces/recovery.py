@@ -23,9 +23,9 @@ from synod.bus.service import Interface, Service
 from synod.client.errors import LimitExceededError, from_status
 from synod.host.held_sockets import SocketFile, bind
 from synod.host.systemd.shim import Variant
-from synod.model.applications.inhibitors import TOO_MANY, USER_INHIBITORS_MAX
+from synod.loop.tasks import spawn
 from synod.model.events.records import parse_cursor
-from synod.tasks import spawn
+from synod.model.inhibitors import TOO_MANY, USER_INHIBITORS_MAX
 
 READS_MAX: Final = 16
 """The calls of ReadEvents that a user may have waiting. Each has a connection to the agent."""

@@ -7,12 +7,12 @@ from typing import Final
 
 import click
 
+from synod.api.reasons import abridged
 from synod.base.errors import IndefiniteError, NoAgentError, TimedOutError, UsageError
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.cli.common.names import Node
 from synod.cli.common.options import Session, pass_session, request_options
 from synod.cli.verbs.unit import Rows, objects
-from synod.host.status.reasons import abridged
 
 POLL_SEC: Final = 0.25
 """The interval between two queries, each of which lists all nodes."""

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator, Mapping
 
 import click
 
+from synod.api.reasons import NAMES_MAX, first_names, without_subject
 from synod.base.errors import IndefiniteError, NoAgentError, TimedOutError
 from synod.base.usec import Usec, format_span
 from synod.cli.common.client import BAD_REPLY, AgentError, BadReplyError
@@ -16,7 +17,6 @@ from synod.cli.common.options import Session, data_options, pass_session, reques
 from synod.cli.common.output import NOTHING, Output
 from synod.cli.common.output import error as print_error
 from synod.host.paths import Paths
-from synod.host.status.reasons import NAMES_MAX, first_names, without_subject
 
 unit_argument = click.argument("unit", type=Unit())
 units_argument = click.argument("units", metavar="UNIT...", type=Unit(), nargs=-1, required=True)

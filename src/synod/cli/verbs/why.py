@@ -10,6 +10,7 @@ from collections.abc import Mapping
 
 import click
 
+from synod.api.reasons import condensed
 from synod.base.codec import MalformedError
 from synod.base.errors import NoSuchObjectError, NotQuorateError
 from synod.base.ids import NodeName, UnitName
@@ -18,7 +19,6 @@ from synod.cli.common.names import Node
 from synod.cli.common.options import Session, data_options, pass_session, request_options
 from synod.cli.verbs.past_state import recall
 from synod.cli.verbs.unit import an_object, objects, unit_argument
-from synod.host.status.reasons import condensed
 from synod.model.attributes import format_score
 from synod.planner.whatif.counterfactual import Answer, Counterfactual, as_sentence, counterfactual
 from synod.planner.whatif.dry_run import DryRun

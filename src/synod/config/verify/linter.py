@@ -36,8 +36,8 @@ from synod.config.verify.files import (
     type_wide,
 )
 from synod.config.verify.local import local_dependencies, loose_services
+from synod.config.verify.ocf import resource
 from synod.config.verify.placement import placement
-from synod.config.verify.resources import resource
 from synod.config.verify.settings import pausable, provider, settings
 from synod.config.verify.stop import SHIPPED_TEMPLATES, slow_stop
 from synod.config.verify.tickets import missing_tickets

@@ -26,7 +26,7 @@ from synod.log.protocol import messages as raft
 from synod.log.protocol.interface import LogCore
 from synod.log.protocol.timing import BOOT_LENGTH_MAX
 from synod.model.commands import Desired, RequestedRole, SetDesired
-from synod.model.replicas.encoding import decode_command, encode_command
+from synod.model.encoding import decode_command, encode_command
 
 AnyMessage = raft.Message | messages.PeerMessage | messages.Relay
 

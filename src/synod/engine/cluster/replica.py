@@ -29,7 +29,7 @@ from synod.engine.context.view import NodeView
 from synod.engine.protocol.messages import StateChecksum
 from synod.log.protocol.effects import Committed, Install
 from synod.model.commands import Command, NodeState, RequestedRole
-from synod.model.replicas.encoding import decode_command
+from synod.model.encoding import decode_command
 from synod.model.snapshot import SnapshotEncoder, decode_state
 from synod.model.state import Change, ClusterState
 

@@ -23,9 +23,9 @@ from synod.engine.context.histogram import Histogram
 from synod.engine.context.rights import Right, denial, required
 from synod.engine.context.view import NO_UNIT, NodeView
 from synod.log.protocol.entries import ReqId
+from synod.model.alarms import shortened
 from synod.model.commands import Alarm, AlarmKind, Command, Desired, RequestedRole, SetDesired
-from synod.model.problems.alarms import shortened
-from synod.model.replicas.encoding import encode_command
+from synod.model.encoding import encode_command
 from synod.model.state import Change
 
 RETRY_USEC: Final = Usec(500 * USEC_PER_MSEC)
@@ -171,7 +171,7 @@ def alarm(
     """Write a journal record here, and propose its text, shortened, as an alarm that every node can show.
 
     The alarm is about ``unit``, if given, on ``node``, which defaults to this node. ``kind`` decides how
-    the alarm ends (model/problems/alarms.py).
+    the alarm ends (model/alarms.py).
     """
     view.outbox.report(message_id, priority, text, unit or None)
     at_usec = proposals.boot_time_usec + view.now

@@ -11,14 +11,22 @@ from typing import assert_never
 
 from synod.base.ids import NodeName
 from synod.model import commands
-from synod.model.applications.inhibitors import ExpireDelay, InhibitorCommand
-from synod.model.applications.resources import ResourceCommand
-from synod.model.applications.state import ApplicationCommand
-from synod.model.commands import Command, NodeState, Proof, RequestedRole
+from synod.model.applications import ApplicationCommand
+from synod.model.commands import (
+    AskRegistry,
+    ClaimMember,
+    Command,
+    NodeState,
+    Proof,
+    RequestedRole,
+    SaveMember,
+    SetSite,
+)
 from synod.model.files.aliases import ReportNames
 from synod.model.files.pushes import RecordPush, Subscribe
 from synod.model.files.store import ReportFiles, SetFiles
-from synod.model.sites.commands import AskRegistry, ClaimMember, SaveMember, SetSite
+from synod.model.inhibitors import ExpireDelay, InhibitorCommand
+from synod.model.ocf import OcfCommand
 
 
 class Right(Enum):
@@ -40,7 +48,7 @@ def required(command: Command, sender: NodeName) -> Right:  # noqa: C901 (a tabl
     """Return the right that ``sender`` needs to propose a command. mypy checks that none is missing."""
     if isinstance(command, ExpireDelay | ClaimMember | SaveMember | commands.MirrorTicket):
         return Right.LEADER
-    if isinstance(command, ApplicationCommand | InhibitorCommand | ResourceCommand):
+    if isinstance(command, ApplicationCommand | InhibitorCommand | OcfCommand):
         return Right.MEMBER if command.node == sender else Right.NOBODY
     # The grants in a SetDesired need no right, because the leader replaces them with its own.
     match command:

@@ -19,7 +19,7 @@ from synod.engine.context.lease_state import LeaseState
 from synod.engine.context.outbox import Outbox
 from synod.engine.protocol.messages import NodeRoute
 from synod.model.commands import NodeState, Origin, RequestedRole
-from synod.model.replicas.levels import SUPPORTED_LEVEL, level_of, upgrade_hint
+from synod.model.levels import SUPPORTED_LEVEL, level_of, upgrade_hint
 from synod.model.rows import Grant, Row
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
@@ -194,7 +194,7 @@ class NodeView:
         """Publish the units that had not stopped at the lease's kill age, and have not stopped since."""
         self.overdue = units
 
-    # The next two methods belong to deadman.py and agent_stop.py in tickets/
+    # The next two methods belong to deadman.py and agent_stop.py in sites/
 
     def share_ticket_units(
         self,
@@ -209,7 +209,7 @@ class NodeView:
         """Record that no agent will renew this node's ticket leases, because synod.service is stopping."""
         self.is_agent_ending = True
 
-    # Owned by applications/locks.py
+    # Owned by engine/locks.py
 
     def share_enforced_locks(self, ids: Mapping[int, None]) -> None:
         """Publish the enforced locks that local programs were given, and have not closed."""

@@ -21,8 +21,8 @@ from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.context.view import NodeView
 from synod.engine.dependencies.readiness import Readiness
 from synod.model.adoption import UNHEARD
+from synod.model.alarms import ALARMS_MAX
 from synod.model.commands import Desired, NodeState
-from synod.model.problems.alarms import ALARMS_MAX
 from synod.model.rows import NodeRow, Row, barred
 from synod.model.tickets import is_replaced_by
 from synod.model.unit_state import DOWN_JOBS, MOVING_STATES, UP_STATES

@@ -11,7 +11,7 @@ the watchdog is armed now, but that the node arms it before an exclusive unit st
 nodes accept the expiry of the node's lease as proof that it runs no exclusive unit.
 
 The watchdog *covers* the lease while it is armed and its process runs. The holder of an enforced lock
-counts as an exclusive unit here (applications/locks.py).
+counts as an exclusive unit here (engine/locks.py).
 
 Invariants:
 

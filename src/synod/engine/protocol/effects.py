@@ -15,8 +15,8 @@ from synod.base.usec import Usec
 from synod.engine.protocol.messages import PeerMessage, Relay
 from synod.log.protocol.effects import Ask, CancelRequests, Persist
 from synod.log.protocol.messages import Message
-from synod.model.applications.local_locks import LocalLock
 from synod.model.commands import RequestedRole
+from synod.model.local_locks import LocalLock
 from synod.model.saved_state import SavedState
 
 

@@ -14,8 +14,8 @@ from synod.gossip.members import Status
 from synod.gossip.messages import Attributes
 from synod.log.protocol.events import Answered
 from synod.log.protocol.messages import Message
-from synod.model.applications.local_locks import LocalLock
 from synod.model.commands import FENCE_TIMEOUT_USEC, RequestedRole
+from synod.model.local_locks import LocalLock
 from synod.model.spec import UnitSpec
 from synod.model.unit_state import LocalUnit
 

@@ -26,13 +26,12 @@ from synod.engine.protocol.requests import (
 )
 from synod.engine.sites.decisions import UNKNOWN
 from synod.log.protocol.two_node import PAIR
-from synod.model.commands import Change, SetTicket, TicketVerb
-from synod.model.local_site.table import NO_SITE
+from synod.model.commands import Answer, AskRegistry, Change, SetSite, SetTicket, TicketVerb
 from synod.model.sites import operations as ops
-from synod.model.sites.commands import Answer, AskRegistry, SetSite
 from synod.model.sites.encoding import encode_operation, encode_registry
 from synod.model.sites.registry import Registry, SiteState, Stage
 from synod.model.sites.rules import removal_problem, site_problem
+from synod.model.sites.table import NO_SITE
 from synod.model.tickets import Ticket, former_sites_hint, is_unused
 
 ANSWER_USEC: Final = Usec(15 * USEC_PER_SEC)

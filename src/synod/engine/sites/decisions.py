@@ -15,8 +15,8 @@ from synod.base.usec import Usec
 from synod.engine.context.view import NodeView
 from synod.engine.sites.links import SILENCE_USEC, Links
 from synod.engine.sites.member import Member
+from synod.model.commands import Answer
 from synod.model.sites import operations as ops
-from synod.model.sites.commands import Answer
 from synod.model.sites.registry import SharedTicket, SiteState, Stage, Tenure, no_such_ticket
 from synod.model.sites.rules import apply_operation
 

@@ -12,8 +12,8 @@ from synod.base.usec import USEC_PER_SEC, Usec, sooner
 from synod.engine.context.view import NodeView
 from synod.engine.sites.links import Eligibility, Links, SiteReport
 from synod.engine.sites.member import Member
-from synod.engine.tickets.tenures import Tenures
-from synod.engine.tickets.timing import site_hardware_wait, takeover_usec
+from synod.engine.sites.tenures import Tenures
+from synod.engine.sites.ticket_timing import site_hardware_wait, takeover_usec
 from synod.model.commands import NodeState
 from synod.model.sites import operations as ops
 from synod.model.sites.registry import Registry, SharedTicket, Stage

@@ -2,7 +2,7 @@
 """Runs the site's member while this node leads its cluster, and saves its output in the cluster's log.
 
 A new leader first commits that it *owns* the member. From then on, the log refuses the commands of every
-earlier owner (model/local_site/table.py). After a command with an unknown outcome, an owner begins again.
+earlier owner (model/sites/table.py). After a command with an unknown outcome, an owner begins again.
 """
 
 from dataclasses import dataclass
@@ -22,11 +22,10 @@ from synod.engine.sites.holding import Holding, site_report
 from synod.engine.sites.links import Links
 from synod.engine.sites.member import Member
 from synod.engine.sites.storage import encode_writes
-from synod.engine.tickets.tenures import Tenures
+from synod.engine.sites.tenures import Tenures
 from synod.log.protocol import events
 from synod.log.protocol.effects import Persist
-from synod.model.commands import Change
-from synod.model.sites.commands import AskRegistry, ClaimMember, SaveMember
+from synod.model.commands import AskRegistry, Change, ClaimMember, SaveMember
 from synod.model.sites.encoding import decode_operation, encode_operation, encode_registry
 from synod.model.sites.operations import Requested
 from synod.model.sites.registry import Stage, Tenure

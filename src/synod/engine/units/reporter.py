@@ -35,7 +35,7 @@ from synod.model.commands import (
     SetNode,
     SpecReport,
 )
-from synod.model.replicas.encoding import encode_command
+from synod.model.encoding import encode_command
 from synod.model.rows import Row
 from synod.model.spec import UnitSpec
 from synod.model.spec_index import PIECE_UNITS, first_piece

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A node's part in ``synodctl reset-failed``. model/problems/failures.py has the replicated part.
+"""A node's part in ``synodctl reset-failed``. model/failures.py has the replicated part.
 
 The failed state in PID 1 is the only record of a failed teardown, and resetting it releases the grant
 (docs/safety.md, 2.2). That takes an administrator who has cleaned up on that node, so it is never done here.

@@ -11,8 +11,8 @@ from synod.base.messages import PRIORITY_WARNING, MessageId
 from synod.engine.context.proposals import Proposals, alarm
 from synod.engine.context.view import NodeView
 from synod.model import adoption
+from synod.model.alarms import shortened
 from synod.model.commands import Alarm, AlarmKind
-from synod.model.problems.alarms import shortened
 from synod.model.rows import Row
 
 

@@ -22,7 +22,7 @@ from synod.groups.core.detector import HEARTBEAT_USEC, MARGIN_USEC, Detector
 from synod.groups.core.messages import Data, Item, Message, Status
 from synod.groups.core.order import Order
 from synod.groups.core.table import Delivery, MemberTable
-from synod.model.applications.groups import (
+from synod.model.groups import (
     AddGroupDaemon,
     EndGroupView,
     GroupCommand,

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The messages between group daemons. Daemons are named by their ids (model/applications/groups.py)."""
+"""The messages between group daemons. Daemons are named by their ids (model/groups.py)."""
 
 from dataclasses import dataclass
 from typing import Final

@@ -14,7 +14,7 @@ from collections import deque
 from collections.abc import Callable
 
 from synod.groups.core.messages import Batch, Item, Memberships, Message, Status, Submit
-from synod.model.applications.groups import GroupView
+from synod.model.groups import GroupView
 
 
 class Order:

@@ -28,7 +28,7 @@ from synod.base.errors import (
 )
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec, format_span
 from synod.host.systemd.shim import AuthError, Connection, InvalidAddressError, Message, MessageType
-from synod.tasks import reported
+from synod.loop.tasks import reported
 
 CALLS_IN_FLIGHT_MAX: Final = 32
 """Calls sent and not answered; dbus-daemon allows 128 per connection, and 32 already keep PID 1 busy."""

@@ -12,7 +12,7 @@ from typing import Final
 
 from synod.base.errors import SynodError
 from synod.host.systemd.bus import Bus
-from synod.tasks import spawn
+from synod.loop.tasks import spawn
 
 NAME: Final = "org.freedesktop.login1"
 PATH: Final = "/org/freedesktop/login1"

@@ -5,8 +5,8 @@ from collections.abc import Iterator, Mapping
 from typing import TypedDict
 
 from synod.importers.cib.load import Loaded
+from synod.importers.cib.scheduler.outcome import Plan
 from synod.planner.core.facts import Kind, Resource, Role
-from synod.planner.pacemaker.outcome import Plan
 
 
 class Answer(TypedDict):

@@ -56,7 +56,6 @@ from synod.log.protocol.membership import Configuration, Operation
 from synod.log.protocol.timing import PAYLOAD_BYTES_MAX
 from synod.log.runtime.batch import pack, unpack
 from synod.log.runtime.history import History
-from synod.log.runtime.host import Host
 from synod.log.runtime.ordered import (
     BEGINNING,
     TIMEOUT_USEC,
@@ -67,6 +66,7 @@ from synod.log.runtime.ordered import (
     TooLargeError,
 )
 from synod.log.runtime.ordered import Event as StreamEvent
+from synod.loop.host import Host
 
 KeyT = TypeVar("KeyT")
 AnswerT = TypeVar("AnswerT")

@@ -31,10 +31,10 @@ from synod.log.protocol.membership import Configuration
 from synod.log.protocol.messages import AppendEntries, Message
 from synod.log.protocol.timing import Timing
 from synod.log.raft.machine import Raft
-from synod.log.runtime.clock import SystemEntropy
 from synod.log.runtime.driver import Driver
 from synod.log.runtime.writer import LogWriter
 from synod.log.wal.frames import Identity
+from synod.loop.clock import SystemEntropy
 from synod.net.keys import TlsIdentity
 from synod.net.settings import StreamSettings
 from synod.net.streams import PeerAddress, StreamPool

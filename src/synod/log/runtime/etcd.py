@@ -13,9 +13,9 @@ from synod.base.ids import NodeName
 from synod.log.etcd.machine import EtcdLog
 from synod.log.protocol.effects import Ask, Effect
 from synod.log.protocol.events import Event
-from synod.log.runtime.clock import SystemEntropy
 from synod.log.runtime.driver import Driver
 from synod.log.runtime.etcd_gateway import Endpoint, Gateway
+from synod.loop.clock import SystemEntropy
 
 
 class EtcdExecutor:

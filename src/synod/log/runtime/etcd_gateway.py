@@ -32,9 +32,9 @@ from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.log.protocol.effects import Ask
 from synod.log.protocol.events import Answered, Outcome
 from synod.log.runtime.http import HttpConnection, Response
+from synod.loop.tasks import spawn
 from synod.net.settings import USER_TIMEOUT_USEC
 from synod.net.sockets import connect, explain
-from synod.tasks import spawn
 
 ANSWER_BYTES_MAX: Final = 64 << 20
 """The largest response that is read: several times a full page of the largest entries."""

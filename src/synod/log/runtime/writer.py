@@ -23,7 +23,7 @@ from synod.log.protocol.snapshot import Snapshot
 from synod.log.wal import snapshots, times
 from synod.log.wal.frames import Identity
 from synod.log.wal.wal import FILE, Wal, create
-from synod.tasks import spawn
+from synod.loop.tasks import spawn
 
 
 def create_log(directory: Path, identity: Identity) -> None:

@@ -18,7 +18,7 @@ from synod.log.protocol.entries import Entry
 from synod.log.protocol.snapshot import Snapshot
 from synod.log.wal.snapshots import snapshot_of
 from synod.log.wal.times import times_of
-from synod.model.replicas.encoding import is_of_application
+from synod.model.encoding import is_of_application
 
 LOGS_MAX: Final = 16
 """Each takes 1 to 2 MiB, or twice the size of a larger state."""

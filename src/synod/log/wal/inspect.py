@@ -26,7 +26,7 @@ from synod.log.wal.frames import Identity
 from synod.log.wal.replay import begin, read_log, unusable
 from synod.log.wal.times import CompactedError, entry_at, moments, show
 from synod.model.commands import Command
-from synod.model.replicas.encoding import decode_command
+from synod.model.encoding import decode_command
 from synod.model.snapshot import decode_state
 from synod.model.state import ClusterState
 

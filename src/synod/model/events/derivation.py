@@ -13,6 +13,7 @@ from typing import Final
 
 from synod.base.ids import NodeName, UnitName
 from synod.model.adoption import UNHEARD
+from synod.model.alarms import Alarms
 from synod.model.commands import (
     Alarm,
     AlarmKind,
@@ -30,7 +31,6 @@ from synod.model.commands import (
     StopReason,
 )
 from synod.model.events.records import Event, EventKind
-from synod.model.problems.alarms import Alarms
 from synod.model.state import Change, ClusterState
 from synod.model.tickets import Ticket
 from synod.model.unit_state import AUTO_RESTART, MOVING_STATES, UP_STATES

@@ -11,10 +11,10 @@ from typing import Final, cast
 
 from synod.base.errors import PeerError
 from synod.base.usec import USEC_PER_SEC, Usec
+from synod.loop.tasks import spawn
 from synod.net.settings import StreamSettings
 from synod.net.sockets import connect_repeatedly, explain
 from synod.net.tls import SERVER_NAME
-from synod.tasks import spawn
 
 NOT_TRIED: Final = "not tried yet"
 WAITING: Final = "waiting for the peer to connect"

@@ -16,8 +16,8 @@ from synod.engine.protocol.effects import Effect
 from synod.log.protocol.effects import Persist, Role
 from synod.log.protocol.entries import Entry, ReqId
 from synod.model.commands import NodeState
+from synod.model.encoding import decode_command
 from synod.model.placement import Share
-from synod.model.replicas.encoding import decode_command
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.model.unit_state import DOWN_STATES, hold_of

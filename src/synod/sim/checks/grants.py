@@ -13,7 +13,7 @@ from synod.base.ids import NodeName, UnitName
 from synod.engine.protocol.effects import Effect
 from synod.log.protocol.entries import ReqId
 from synod.model.commands import Command, Desired, Fenced, MoveUnit, Plan, Proof, SetDesired, SetNode
-from synod.model.replicas.encoding import decode_command
+from synod.model.encoding import decode_command
 from synod.model.rows import Row
 from synod.model.state import ClusterState
 from synod.sim.checks.base import Checker, LogChecker, Machines

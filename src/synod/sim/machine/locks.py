@@ -7,8 +7,8 @@ from typing import Final
 
 from synod.base.usec import USEC_PER_MSEC
 from synod.engine.protocol.events import Event, LockClosed, LockOpened
-from synod.model.applications.local_locks import LocalLock, LockState
-from synod.model.applications.locks import LockRequest
+from synod.model.local_locks import LocalLock, LockState
+from synod.model.locks import LockRequest
 from synod.sim.core.clock import Clock
 
 KILL_USEC: Final = 200 * USEC_PER_MSEC

@@ -20,13 +20,13 @@ from synod.log.protocol.membership import Configuration
 from synod.log.protocol.snapshot import Snapshot
 from synod.log.protocol.stored import Stored
 from synod.log.raft.machine import Raft
-from synod.model.applications.state import Applications
+from synod.model.applications import Applications
 from synod.model.attributes import SITE
 from synod.model.commands import NodeState
 from synod.model.files.store import FileStore
-from synod.model.local_site.table import SiteTable
 from synod.model.rows import Row
 from synod.model.saved_state import SavedPerNodeRun
+from synod.model.sites.table import SiteTable
 from synod.model.snapshot import decode_state, encode_state
 from synod.model.state import ClusterState
 from synod.model.tickets import Ticket

@@ -6,7 +6,7 @@ from xml.etree import ElementTree
 
 import pytest
 
-from synod.engine.status import list_dependencies
+from synod.engine.status.cluster import list_dependencies
 from tests.cli.scripted_agent import ScriptedAgent, Synodctl, final
 from tests.scenarios.helpers import SEC, cluster, node_of, on, spec, systemctl
 

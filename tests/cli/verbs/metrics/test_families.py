@@ -8,9 +8,9 @@ from typing import Any
 from prometheus_client import generate_latest
 
 from synod.cli.verbs.metrics.families import HELP, PREFIX, Scrape
-from synod.engine.measurements import describe_measurements
 from synod.engine.protocol.requests import PauseAll, ResetFailures
-from synod.engine.status import status
+from synod.engine.status.cluster import status
+from synod.engine.status.measurements import describe_measurements
 from synod.model.sites.operations import CreateTicket, GrantTicket
 from synod.model.sites.registry import Settings
 from synod.sim.sites.world import SiteWorld

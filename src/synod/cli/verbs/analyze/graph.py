@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from typing import Any, Final, NamedTuple
 
+from synod.api.reasons import first_names
 from synod.base.errors import NoSuchObjectError
-from synod.host.status.reasons import first_names
 
 REQUIREMENTS: Final = ("Requires", "Requisite", "BindsTo", "RequiresAny", "Wants", "Upholds", "ConsistsOf")
 """The dependencies that ``systemctl list-dependencies`` follows, and RequiresAny=."""

@@ -46,7 +46,7 @@ def cib(session: Session, file: Path, plans: bool, adopts: bool, now: str, targe
     loaded = load_file(file, now)
     if plans:
         from synod.importers.cib.answer import answer
-        from synod.planner.pacemaker.schedule import plan
+        from synod.importers.cib.scheduler.schedule import plan
 
         found = answer(loaded, plan(loaded.cluster))
         if session.output.is_json:

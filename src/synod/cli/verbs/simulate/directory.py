@@ -29,7 +29,7 @@ from synod.fence.config import SUFFIX, FenceDevice, parse_device
 from synod.model.attributes import NAME
 from synod.model.commands import NodeState, RequestedRole
 from synod.model.files.names import is_quadlet, stem_of
-from synod.model.resources.rules import score_attribute
+from synod.model.ocf_rules import score_attribute
 from synod.model.rows import NodeRow
 from synod.model.spec import UnitSpec
 from synod.sim.predict.model import ClusterModel, new_cluster

@@ -8,7 +8,7 @@ import click
 from synod.cli.common.names import Address, Site, Span
 from synod.cli.common.options import Session, json_option, pass_session, request_options
 from synod.cli.verbs.cluster import read_token, token_file_option
-from synod.cli.verbs.push.commands import PUSH_COMMANDS
+from synod.cli.verbs.sites.push import PUSH_COMMANDS
 from synod.cli.verbs.unit import an_object
 
 _name = click.option(

@@ -3,12 +3,12 @@
 
 import click
 
+from synod.api.problems import Data, Problem, as_data, list_problems, worst
+from synod.api.reasons import abridged
 from synod.base.errors import SynodError
 from synod.base.health import Health
 from synod.cli.common.options import Session, json_option, pass_session, request_options
 from synod.cli.verbs.unit import an_object, objects
-from synod.host.status.problems import Data, Problem, as_data, list_problems, worst
-from synod.host.status.reasons import abridged
 
 
 def find_problems(status: Data) -> list[Problem]:

@@ -5,10 +5,10 @@ from collections.abc import Iterator
 
 import click
 
+from synod.api.problems import NO_QUORUM, Data
 from synod.base.errors import NotQuorateError
 from synod.cli.common.options import Session, data_options, pass_session, request_options
 from synod.cli.verbs.unit import an_object
-from synod.host.status.problems import NO_QUORUM, Data
 
 
 @click.command()

@@ -9,6 +9,9 @@ from typing import Final
 
 import click
 
+from synod.api import problems
+from synod.api.problems import Data, Problem
+from synod.api.reasons import without_subject
 from synod.base.errors import NotConfiguredError, NotQuorateError
 from synod.base.exits import ExitStatus
 from synod.base.usec import USEC_PER_SEC
@@ -21,9 +24,6 @@ from synod.cli.verbs.sites.listing import print_sites
 from synod.cli.verbs.status.problems import find_problems
 from synod.cli.verbs.status.watch import watch
 from synod.cli.verbs.unit import UNKNOWN, Rows, an_object, local_fallback, objects, print_units, span
-from synod.host.status import problems
-from synod.host.status.problems import Data, Problem
-from synod.host.status.reasons import without_subject
 
 NODES_MAX: Final = 20
 UNITS_MAX: Final = 20

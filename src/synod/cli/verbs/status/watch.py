@@ -12,10 +12,10 @@ from typing import Final, NoReturn
 
 import click
 
+from synod.api.problems import Problem, as_data
 from synod.base.errors import NoAgentError, TimedOutError
 from synod.base.health import Health
 from synod.cli.common.output import Output
-from synod.host.status.problems import Problem, as_data
 
 INTERVAL_SEC: Final = 1.0
 """Short enough to follow a failover. Each query makes the agent check every unit."""

@@ -12,15 +12,15 @@ from synod.importers.cib.load import Loaded
 from synod.importers.cib.parse.resources import Configured
 from synod.importers.cib.parse.rules import is_true
 from synod.importers.cib.translate import ocf, reactions
-from synod.importers.cib.translate.constraints.colocations import translate_colocations
-from synod.importers.cib.translate.constraints.connectivity import measured_attributes
-from synod.importers.cib.translate.constraints.locations import translate_locations
-from synod.importers.cib.translate.constraints.orders import translate_orders
-from synod.importers.cib.translate.constraints.tickets import translate_tickets
+from synod.importers.cib.translate.colocations import translate_colocations
+from synod.importers.cib.translate.connectivity import measured_attributes
 from synod.importers.cib.translate.fencing import translate_fencing
+from synod.importers.cib.translate.locations import translate_locations
 from synod.importers.cib.translate.machine import Machine
 from synod.importers.cib.translate.nodes import translate_nodes
+from synod.importers.cib.translate.orders import translate_orders
 from synod.importers.cib.translate.starts import add_starts
+from synod.importers.cib.translate.tickets import translate_tickets
 from synod.importers.cib.translate.translation import Translation
 from synod.importers.cib.translate.units import Units
 from synod.importers.cib.translate.unsupported import drop_leftovers

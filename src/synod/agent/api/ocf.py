@@ -1,0 +1,142 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The agent's methods for OCF resources (synod-ocf-promoted@.service(8)).
+
+``ocf-report`` commits a runner's Report, and streams a View after each change until the runner disconnects.
+``ocf-program`` answers a call of libexec/synod-crm. The agent keeps nothing that its successor would need.
+"""
+
+import asyncio
+import contextlib
+from collections import defaultdict
+from collections.abc import Mapping
+from dataclasses import asdict, replace
+from typing import Final
+
+from synod.agent.api.ocf_programs import NOT_PERMITTED, Answer, Caller, run_program
+from synod.agent.local.control_socket import Client, Json
+from synod.agent.member.runtime import RunningMember
+from synod.base.errors import UsageError
+from synod.base.exits import ExitStatus
+from synod.base.ocf import Report, View, parse_report
+from synod.engine.protocol.requests import Commit
+from synod.loop.tasks import spawn
+from synod.model.encoding import decode_command, encode_command
+from synod.model.ocf import OcfCommand, ReportInstance, SetOcfAttribute
+
+OCF_METHODS: Final = ("ocf-report", "ocf-program")
+POLL_SEC: Final = 1.0
+"""How soon a wait notices that its client has gone."""
+
+
+class OcfService:
+    """Serves the resources of one RunningMember."""
+
+    def __init__(self, member: RunningMember) -> None:
+        self.member: Final = member
+        self._node = member.node
+        self._turns: dict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
+        """The commands of a resource are committed one at a time, in the order of their arrival."""
+        self._reports: dict[str, Report] = {}
+        self._seen = (0, False)
+        self._changed = asyncio.Event()
+        member.observe(self._notice)
+
+    def serve(self, client: Client, method: str, params: Mapping[str, Json]) -> None:
+        """Serve one of OCF_METHODS. Raises UsageError."""
+        resource, view = str(params.get("resource")), self._node.view
+        match method, params:
+            case "ocf-report", {"report": dict(fields)}:
+                try:
+                    command = ReportInstance(
+                        node=view.me, boot=view.boot, resource=resource, report=parse_report(fields)
+                    )
+                    decode_command(encode_command(command))  # checks the types of the fields
+                except (KeyError, TypeError, ValueError, OverflowError):
+                    raise UsageError("'report' is not the report of a runner") from None
+                self._reports[resource] = command.report
+                spawn(self._stream(client, command))
+            case "ocf-program", {"argv": [_, *_] as argv, "agent": str(agent), "is_ending": bool(is_ending)}:
+                caller = Caller(node=view.me, resource=resource, agent=agent)
+                spawn(self._run(client, caller, [str(word) for word in argv], is_ending=is_ending))
+            case _:
+                raise UsageError(f"a parameter of '{method}' is missing")
+
+    @property
+    def _is_current(self) -> bool:
+        return self._node.view.is_current and self._node.log_core.quorate
+
+    def _notice(self) -> None:
+        if (seen := (self._node.state.applied, self._is_current)) != self._seen:
+            self._seen = seen
+            self._wake()
+
+    def _wake(self, _: object = None) -> None:
+        self._changed.set()
+        self._changed.clear()
+
+    async def _next_change(self) -> None:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(POLL_SEC):
+                await self._changed.wait()
+
+    def _submit(self, command: OcfCommand, client: Client | None = None) -> asyncio.Task[str]:
+        task = spawn(self._commit(command, client))
+        task.add_done_callback(self._wake)
+        return task
+
+    async def _commit(self, command: OcfCommand, client: Client | None) -> str:
+        """Return a refusal or "". Retry until then, unless ``client`` has gone or a newer report exists."""
+        async with self._turns[command.resource]:
+            while client is None or client.is_waiting:
+                if (
+                    isinstance(command, ReportInstance)
+                    and command.report is not self._reports[command.resource]
+                ):
+                    break
+                if not self._is_current:
+                    await self._next_change()
+                    continue
+                boot = self._node.view.boot
+                status, text = await self.member.ask(Commit(command=replace(command, boot=boot)))
+                if status == ExitStatus.SUCCESS:
+                    break
+                if status == ExitStatus.REFUSED and self._is_current and boot == self._node.view.boot:
+                    return text
+                await self._next_change()
+        return ""
+
+    async def _stream(self, client: Client, command: ReportInstance) -> None:
+        node, commit = self._node, self._submit(command)
+        sent: View | None = None
+        # The end of an incarnation ends its instances in the log. The runner reconnects, and reports again.
+        while client.is_waiting and node.view.boot == command.boot:
+            view = replace(
+                node.state.resource(command.resource).view(command.node), is_current=self._is_current
+            )
+            if commit.done() and commit.result():
+                view = replace(view, serial=command.report.serial, refusal=commit.result())
+            if view != sent:
+                client.send(asdict(view))
+                sent = view
+            await self._next_change()
+        client.disconnect()
+
+    async def _run(self, client: Client, caller: Caller, argv: list[str], *, is_ending: bool) -> None:
+        """Resource agents read an error as "no such attribute", so wait for the replay and for the quorum.
+
+        A demotion or a stop must not wait: it is what a node without a quorum has to do.
+        """
+        while not (is_ending or self._node.view.is_registered) and client.is_waiting:
+            await self._next_change()
+        has_own_writes = not self._turns[caller.resource].locked()
+        result = run_program(
+            argv, caller, self._node.state, is_quorate=self._is_current, has_own_writes=has_own_writes
+        )
+        if isinstance(result, SetOcfAttribute):
+            may_defer = is_ending and result.target == caller.node
+            commit = self._submit(result, None if may_defer else client)
+            while not commit.done() and (self._is_current or not may_defer):
+                await self._next_change()
+            refusal = commit.result() if commit.done() else ""
+            result = Answer(NOT_PERMITTED if refusal else 0, refusal)
+        client.answer(result.status, result.text, "answered")  # unlike the refusal of a degraded agent

@@ -1,0 +1,91 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""``synodctl inventory``: the nodes as a dynamic inventory.
+
+Source of the format: "Inventory script conventions" in Ansible's guide "Developing dynamic inventory".
+"""
+
+import re
+from collections import defaultdict
+
+import click
+
+from synod.api.problems import NO_MEMBER, Data
+from synod.base.errors import NotConfiguredError, NotQuorateError
+from synod.cli.common.client import BAD_REPLY, AgentError, BadReplyError
+from synod.cli.common.options import Session, json_option, pass_session, request_options
+from synod.cli.verbs.unit import an_object, objects
+
+
+@click.command()
+@click.option("--list", is_flag=True, expose_value=False, help="Accepted because Ansible passes it.")
+@json_option
+@request_options
+@pass_session
+def inventory(session: Session) -> None:
+    """Print the nodes as an Ansible inventory, grouped by attribute and by unit."""
+    answer = session.inquire("status")
+    if answer.status and answer.data is None:
+        raise AgentError(answer.text or "the agent cannot answer 'status'", answer.status)
+    status = an_object(answer.data)
+    if status.get("member") is not True:
+        raise NotConfiguredError(str(status.get("trouble") or NO_MEMBER))
+    if status.get("is_current") is not True:
+        raise NotQuorateError("this node has no quorum, or has not caught up yet; ask another node")
+    data, warnings = build_inventory(status)
+    for warning in warnings:
+        session.output.warning(warning)
+    session.output.data(data)
+
+
+def build_inventory(status: Data) -> tuple[dict[str, object], list[str]]:
+    """Return the inventory of synodctl(1) for a reply to ``status``, and warnings. Raises BadReplyError."""
+    nodes = {str(row.get("name")): row for row in objects(status.get("nodes")) if row.get("state") != "left"}
+    units = {str(row.get("unit")): _placed_on(row) for row in objects(status.get("units"))}
+    subjects: dict[str, list[str]] = defaultdict(list, leader=[])
+    for name, row in nodes.items():
+        subjects[f"role {row.get('role')}"].append(name)
+        subjects[f"state {row.get('state')}"].append(name)
+        if row.get("leader") is True:
+            subjects["leader"].append(name)
+        for key, value in an_object(row.get("attributes")).items():
+            subjects[f"attribute {key}={value}"].append(name)
+    subjects |= {f"unit {unit}": sorted(places & nodes.keys()) for unit, places in units.items()}
+    groups, warnings = _name_groups(subjects)
+    variables = {name: {"synod_node": _describe(row, units)} for name, row in nodes.items()}
+    # With _meta, Ansible never passes --host, which has another meaning in synodctl.
+    return {"synod": {"hosts": list(nodes)}, **groups, "_meta": {"hostvars": variables}}, warnings
+
+
+def _placed_on(unit: Data) -> set[str]:
+    nodes = unit.get("placed_on")
+    if not isinstance(nodes, list):
+        raise BadReplyError(BAD_REPLY)
+    return set(map(str, nodes))
+
+
+def _name_groups(subjects: dict[str, list[str]]) -> tuple[dict[str, object], list[str]]:
+    """Omit a name that two subjects would share, because a play for one would reach the other's nodes."""
+    by_name: dict[str, list[str]] = defaultdict(list)
+    for subject in sorted(subjects):
+        by_name["synod_" + re.sub(r"[^A-Za-z0-9]", "_", subject)].append(subject)
+    return (
+        {name: {"hosts": subjects[found[0]]} for name, found in by_name.items() if len(found) == 1},
+        [
+            f"The group {name} is omitted, because it could mean {' or '.join(found)}; rename one of them."
+            for name, found in by_name.items()
+            if len(found) > 1
+        ],
+    )
+
+
+def _describe(node: Data, units: dict[str, set[str]]) -> dict[str, object]:
+    return {
+        **{key: _literal(node.get(key)) for key in ("address", "role", "state")},
+        "attributes": {key: _literal(value) for key, value in an_object(node.get("attributes")).items()},
+        "units": [unit for unit, places in units.items() if node.get("name") in places],
+    }
+
+
+def _literal(value: object) -> object:
+    """Keep Ansible from evaluating a value that a node has reported as a template on the control machine."""
+    return {"__ansible_unsafe": value} if "{" in str(value) else value

@@ -1,0 +1,432 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Builds a node's replies to queries, as plain values in the JSON shapes that synodctl(1) documents.
+
+These functions only read this node's state. Without a quorum, they report the states of other nodes and of
+their units as unknown.
+"""
+
+from collections.abc import Iterator
+from dataclasses import fields
+from typing import Final
+
+from synod.base.exits import ExitStatus
+from synod.base.ids import SITE_TOKEN_PREFIX, UnitName
+from synod.base.links import split_addresses
+from synod.engine.cluster.link_status import LinkStatus
+from synod.engine.cluster.suspicion import KERNEL, KEY_GENERATION, OS, VERSION
+from synod.engine.fencing.takeover_time import bounds, hardware_part, inhibited, is_survived, tolerances
+from synod.engine.node import Node
+from synod.engine.sites.ticket_timing import tolerance
+from synod.engine.status.sites import describe_ticket, site_warnings
+from synod.engine.status.sites import list_sites as describe_sites
+from synod.engine.status.tiers import describe_tier, lease_state, tier_warnings
+from synod.engine.status.units import Json, describe_unit
+from synod.log.protocol.effects import Role
+from synod.model import adoption
+from synod.model.attributes import PROPERTIES, inhibit_max_usec, value_of
+from synod.model.commands import NodeState, RequestedRole
+from synod.model.rows import NodeRow, Row
+from synod.model.spec import UNIT_LISTS
+from synod.model.tickets import Ticket
+from synod.planner.whatif.explain import as_data
+
+PAIR: Final = 2
+"""The size of a failover pair, which needs a third voter or fence devices (docs/safety.md, 7.4)."""
+
+
+def list_nodes(node: Node) -> list[Json]:
+    """Describe every node, sorted by name."""
+    links = LinkStatus(node.view, node.suspicions)
+    return [_node(node, row, links) for _, row in sorted(node.state.nodes.items())]
+
+
+def _node(node: Node, row: NodeRow, links: LinkStatus) -> Json:
+    return {
+        "name": row.name,
+        "address": split_addresses(row.address)[0],
+        "links": [{"address": address, "state": state.value} for address, state in links.links_of(row.name)],
+        "port": row.port,
+        "role": _role(node, row),
+        "joined_as": row.role.value,
+        **describe_tier(node, row),
+        "assigned_role": row.voting_role.value,
+        "state": _node_state(node, row),
+        "drained": row.is_drained,
+        "proved_off": _is_proved_off(node, row),
+        "leader": node.log_core.quorate and node.log_core.leader == row.name,
+        "feature_level": row.level,
+        "hardware_watchdog_usec": row.hardware_watchdog_usec or None,
+        "attributes": dict(sorted(row.current_attributes.items())),
+        "suspected_by": [str(name) for name in node.suspicions.accusers(row.name)],
+        **{name: node.suspicions.fact(row.name, name) for name in (VERSION, OS, KERNEL, KEY_GENERATION)},
+    }
+
+
+def _role(node: Node, row: NodeRow) -> str:
+    if row.role in (RequestedRole.WITNESS, RequestedRole.SATELLITE):
+        return row.role.value
+    if row.name in node.log_core.voters:
+        return "voter"
+    return "satellite" if row.assigned_role is RequestedRole.SATELLITE else "learner"
+
+
+def _node_state(node: Node, row: NodeRow) -> str:
+    is_connected = row.name == node.view.me or node.view.is_in_contact(row.name)
+    may_be_outdated = row.state in (NodeState.ONLINE, NodeState.LOST, NodeState.FENCED)
+    if may_be_outdated and not is_connected and not node.log_core.quorate:
+        return "unknown"
+    if row.state is NodeState.ONLINE and row.is_drained:
+        return "drained"
+    if row.state is NodeState.ONLINE and (not is_connected or node.suspicions.accusers(row.name)):
+        return "suspect"
+    if node.state.is_off(row) and not node.view.is_reachable(row.name):
+        return "off"
+    return row.state.value
+
+
+def _is_proved_off(node: Node, row: NodeRow) -> bool | None:
+    """Return None if this node's log may be out of date, or if the node seems to be returning."""
+    if row.is_former:  # a recovery has dropped its proof, and the node has not joined again
+        return None
+    is_returning = row.is_proved_off and node.view.is_reachable(row.name)
+    return row.is_proved_off if node.log_core.quorate and node.view.is_current and not is_returning else None
+
+
+def list_units(node: Node) -> list[Json]:
+    """Describe every annotated unit of the cluster, sorted by name."""
+    with node.start_check.caching():
+        return list(iterate_units(node))
+
+
+def iterate_units(node: Node) -> Iterator[Json]:
+    """Yield the items of list_units(). The node may take steps between two items."""
+    for unit in sorted(node.state.rows):
+        row = node.state.rows.get(unit)
+        if row is not None and (row.reports or row.grants):
+            yield describe_unit(node, row)
+
+
+def has_current_state(node: Node) -> bool:
+    """Whether the node follows the log of a quorum, so that it knows the present state of the cluster."""
+    return node.log_core.quorate and node.view.is_current and not node.trouble
+
+
+def list_dependencies(node: Node) -> list[Json]:
+    """Like list_units(), and add ``dependencies``: the units that each key, such as BindsTo, names."""
+    rows = [row for _, row in sorted(node.state.rows.items()) if row.reports or row.grants]
+    return [describe_unit(node, row) | {"dependencies": _dependencies(row)} for row in rows]
+
+
+def _dependencies(row: Row) -> Json:
+    lists = {field: getattr(row.spec, field, ()) for field in UNIT_LISTS}
+    return {field.title().replace("_", ""): list(units) for field, units in lists.items() if units}
+
+
+def list_tickets(node: Node) -> list[Json]:
+    """Describe every ticket that was ever granted or that a unit needs, sorted by name."""
+    users: dict[str, list[Json]] = {name: [] for name in node.state.tickets}
+    for unit, row in sorted(node.state.rows.items()):
+        for name in row.spec.tickets if row.spec is not None else ():
+            users.setdefault(name, []).append(unit)
+    return [
+        _ticket(name, node.state.tickets.get(name, Ticket()), units)
+        | describe_ticket(node.state, name, is_quorate=node.log_core.quorate)
+        for name, units in sorted(users.items())
+    ]
+
+
+def _ticket(name: str, ticket: Ticket, units: list[Json]) -> dict[str, Json]:
+    return {"ticket": name, "state": ticket.state, "since": ticket.since_usec or None, "units": units}
+
+
+def list_sites(node: Node) -> list[Json]:
+    """Describe every site, sorted by name."""
+    return describe_sites(node.state, is_quorate=node.log_core.quorate)
+
+
+def _token_role(name: str, role: RequestedRole) -> str:
+    if name.startswith(SITE_TOKEN_PREFIX):
+        return "site"
+    return "any" if role is RequestedRole.AUTOMATIC else role.value
+
+
+def list_tokens(node: Node, now_usec: int) -> list[Json]:
+    """Describe the join tokens that are valid at a time in microseconds since 1970, oldest first."""
+    return [
+        {
+            "id": token.token,
+            "role": _token_role(token.token, token.role),
+            "expires": token.expires_usec,
+            "node": token.node,
+        }
+        for token in node.state.tokens.values()
+        if token.expires_usec >= now_usec
+    ]
+
+
+def show(node: Node, unit: UnitName) -> dict[str, Json] | None:
+    """Describe one unit in full; return None if the cluster does not know the unit."""
+    row = node.state.rows.get(unit)
+    if row is None:
+        return None
+    grants: list[Json] = [
+        {"node": grant.node, "instance": grant.instance, "epoch": grant.epoch, "revoked": grant.is_revoked}
+        for _, grant in sorted(row.grants.items())
+    ]
+    failure: Json = None
+    if row.failure is not None:
+        failure = {
+            "node": row.failure.node,
+            "ending": row.failure.ending.value,
+            "reason": row.failure.reason,
+        }
+    reports: dict[str, Json] = dict(sorted(row.reports.items()))
+    return describe_unit(node, row) | {
+        "spec": _spec(row),
+        "revision": row.revision,
+        "grants": grants,
+        "reports": reports,
+        "differing": [str(name) for name in adoption.differing(row, node.state.nodes, node.state.specs)],
+        "found": [str(name) for name in sorted(row.found)],
+        "failure": failure,
+        "alarms": _alarms(node, unit),
+        "failures": {str(name): fail_count.count for name, fail_count in sorted(row.fail_counts.items())},
+        "local_run_state": _local_run_state(node, unit),
+    }
+
+
+def _local_run_state(node: Node, unit: UnitName) -> Json:
+    """Return the unit's run state on this node, with the node's name. Run states are not replicated."""
+    state = node.run_state(unit)
+    return None if state is None else {"node": node.view.me, "state": state.value}
+
+
+def _spec(row: Row) -> Json:
+    if row.spec is None:
+        return None
+    found: dict[str, Json] = {}
+    for field in fields(row.spec):
+        value = getattr(row.spec, field.name)
+        found[field.name] = list(map(str, value)) if isinstance(value, tuple) else value
+    return found
+
+
+def why(node: Node, unit: UnitName) -> dict[str, Json] | None:
+    """Explain where a unit runs, or why it does not; return None if the cluster does not know it."""
+    if unit not in node.state.rows:
+        return None
+    row = node.state.rows[unit]
+    reason = describe_unit(node, row)["reason"]
+    if not node.log_core.quorate:
+        return {"unit": unit, "text": reason, "nodes": {}, "quorate": False}
+    scores = {
+        str(name): {**as_data(score), "placed": row.grant_on(name) is not None}
+        for name, score in node.start_check.eligibility.scores(unit).items()
+    }
+    is_paused = row.is_paused and bool(row.grants)
+    pause = "; the cluster is paused and does not move, stop or recover it" if is_paused else ""
+    return {"unit": unit, "text": f"{reason}{pause}", "nodes": scores}
+
+
+def status(node: Node, *troubles: str, units: list[Json] | None = None) -> dict[str, Json]:
+    """Describe the cluster as this node sees it. ``troubles`` are additional warnings from the host.
+
+    ``units`` is the result of list_units(), if the caller has it already.
+    """
+    voters: list[Json] = list(node.log_core.voters)
+    troubles += tuple(LinkStatus(node.view, node.suspicions).warnings)
+    troubles += (*_failed_teardowns(node), *tier_warnings(node), *_retained_locks(node))
+    troubles += tuple(site_warnings(node.state)) if node.log_core.quorate else ()
+    return {
+        "cluster": node.state.cluster,
+        "cluster_id": node.state.cluster_id,
+        "node": node.view.me,
+        "member": True,
+        "paused": node.state.is_paused,
+        "properties": {name: value_of(node.state.properties, name) for name in PROPERTIES},
+        "leader": node.log_core.leader or "",
+        "is_leading": node.log_core.role is Role.LEADER,
+        "term": node.log_core.term,
+        "quorate": node.log_core.quorate,
+        "voters": voters,
+        "is_current": has_current_state(node),
+        "lease": lease_state(node),
+        "nodes": list_nodes(node),
+        "sites": list_sites(node),
+        "units": list_units(node) if units is None else units,
+        "alarms": _alarms(node),
+        "inhibitors": _inhibitors(node),
+        "warnings": [*filter(None, troubles), *_newcomers(node), *_warnings(node), *_version_warnings(node)],
+        "feature_level": node.state.level,
+        "applied_index": node.state.applied,
+    }
+
+
+def _alarms(node: Node, unit: UnitName | None = None) -> list[Json]:
+    return [
+        {
+            "index": index,
+            "node": alarm.node,
+            "unit": alarm.unit,
+            "text": alarm.text,
+            "kind": alarm.kind.value,
+            "time": alarm.at_usec or None,
+            "acknowledged": alarm.is_acknowledged,
+        }
+        for index, alarm in node.state.alarms
+        if unit in (None, alarm.unit)
+    ]
+
+
+def _inhibitors(node: Node) -> list[Json]:
+    table, limit = node.state.applications.inhibitors, inhibit_max_usec(node.state.properties)
+    return [
+        {
+            "node": one.node,
+            "uid": one.uid,
+            "who": one.who,
+            "why": one.why,
+            "delay_usec": min(one.delay_usec, limit),
+            "delaying": [delay.node for delay in table.delays if one.id in delay.awaited],
+        }
+        for one in table.by_id.values()
+    ]
+
+
+def _failed_teardowns(node: Node) -> tuple[str, ...]:
+    """Name this node's failed teardowns. No alarm is raised for those without a grant."""
+    failed = (node.view.observed(unit).failed_teardown for unit in node.view.live_units)
+    return tuple(
+        f"a stop command of '{unit}' has failed, so the unit counts as running on this node; clean up, "
+        f"then run: systemctl reset-failed {unit}"
+        for unit in sorted(set(filter(None, failed)))
+    )
+
+
+def _retained_locks(node: Node) -> list[str]:
+    """Explain the enforced locks that their node cannot release, and that no expiry of a lease ends."""
+    table, texts = node.state.applications.locks, []
+    for name in sorted(table.enforced) if node.log_core.quorate else ():
+        row = node.state.nodes[name]
+        if row.state is NodeState.UNMANAGED or (row.state is NodeState.LOST and not row.ends_with_lease):
+            locks = {claim.request.name for claim in table.claims_of(name).values() if claim.is_enforced}
+            more = f" and {len(locks) - 1} more" if len(locks) > 1 else ""
+            texts.append(
+                f"'{name}' keeps the lock '{min(locks)}'{more}, because nothing proves that the holder has "
+                f"ended; if the node is powered off, run: synodctl confirm-off {name} --yes"
+            )
+    return texts
+
+
+def _newcomers(node: Node) -> list[Json]:
+    """Explain each node that is lost although it may be connected (docs/safety.md, 2.3)."""
+    return [
+        f"'{name}' has booted again without a clean shutdown, and runs units once the lease of its previous "
+        "boot has expired"
+        if row.ends_with_lease
+        else f"'{name}' has booted on other hardware, and runs units once its previous machine is fenced; "
+        f"if you are sure that that machine is powered off, run: synodctl confirm-off {name} --yes"
+        for name, row in node.state.nodes.items()
+        if row.newcomer is not None
+    ]
+
+
+def _warnings(node: Node) -> list[Json]:
+    """Return the problems of the cluster's current state, even if they have had no effect yet."""
+    nodes = node.state.nodes
+    if node.trouble:
+        return [node.trouble]
+    if not node.log_core.quorate and (tie := _tie(node)):
+        return [tie]
+    if not node.log_core.quorate and node.view.is_quorum_ending:
+        return ["no quorum, because voters were shut down or their agents were stopped; start them again"]
+    if not node.log_core.quorate and not (node.view.connected or node.view.parent) and len(nodes) > 1:
+        return [
+            "no other member can be reached; check the network and this node's address, or, if this "
+            "machine is a copy of a member or was removed from the cluster while it was off, delete its "
+            "membership with: synodctl leave --force"
+        ]
+    running = sorted(
+        name
+        for name, row in nodes.items()
+        if row.role is not RequestedRole.WITNESS and row.state is not NodeState.LEFT
+    )
+    stuck = [name for name in running if not is_survived(node.state, name, node.log_core.voters)]
+    if len(running) < 2 or not stuck:
+        return []
+    text = f"if {' or '.join(stuck)} fails, the cluster loses its quorum and cannot take over any units"
+    if len(running) == PAIR:
+        hint = (
+            "add a third node or a witness (synodctl join --role witness), or give each node a fence "
+            "device for the other (see synod.fence(5))"
+        )
+        text = f"{' and '.join(running)} are not a failover pair: {text}; {hint}"
+    return [text]
+
+
+def _version_warnings(node: Node) -> list[Json]:
+    """Describe states that differ, an upgrade in progress, and the annotations that wait for its end."""
+    builds: dict[str, list[str]] = {}
+    rows = [row for _, row in sorted(node.state.nodes.items()) if row.state is not NodeState.LEFT]
+    versions = {row.name: node.suspicions.fact(row.name, VERSION) for row in rows}
+    if len({row.level for row in rows}) <= 1 and len(set(filter(None, versions.values()))) <= 1:
+        return [*node.replica.warnings]
+    for row in rows:
+        build = f"{versions[row.name] or 'an unknown version'} (level {row.level})"
+        builds.setdefault(build, []).append(row.name)
+    listed = "; ".join(f"{build} on {', '.join(names)}" for build, names in builds.items())
+    obstacles = ((unit, node.view.level_obstacle(spec)) for unit, spec in node.view.specs.items())
+    return [
+        *node.replica.warnings,
+        f"the nodes run different versions of Synod, at feature level {node.state.level}: {listed}",
+        *(f"the annotation of '{unit}' {obstacle}" for unit, obstacle in obstacles if obstacle),
+    ]
+
+
+def _tie(node: Node) -> str:
+    """Return why this voter waits for the other of two voters; empty if it does not."""
+    electors = node.log_core.electors
+    others = [name for name in electors if name != node.view.me and name not in node.view.connected]
+    if len(electors) != PAIR or node.view.me not in electors or not others:
+        return ""
+    (other,) = others
+    if node.log_core.partner is None:
+        return f"waiting for '{other}' to return: it may have continued alone while this node was off"
+    return (
+        f"'{other}' is unreachable and must be fenced before this node can continue alone; if you are sure "
+        f"that it is powered off, run: synodctl confirm-off {other} --yes"
+    )
+
+
+def list_bounds(node: Node) -> list[Json]:
+    """Return how long each exclusive unit may be down, and which faults it outlasts, in microseconds."""
+    log, lease = node.log_core, node.lease.usual
+    found = bounds(node.state, log.timing, lease, log.voters, log.vacancy)
+    tolerated, delay = tolerances(node.state, lease, log.voters), inhibited(node.state)
+    return [
+        {
+            "unit": bound.unit,
+            "movable": bound.worst is not None,
+            "lease_usec": bound.worst,
+            "lease_of_leader_usec": bound.worst_of_leader,
+            "slowest": bound.slowest,
+            "why_never": bound.why_never,
+            "pause_usec": _within_tickets(node, bound.unit, tolerated[bound.unit].pause),
+            "outage_usec": _within_tickets(node, bound.unit, tolerated[bound.unit].outage),
+            "inhibit_usec": delay,
+            "hardware_wait_usec": hardware_part(node.state, bound),
+        }
+        for bound in found
+    ]
+
+
+def _within_tickets(node: Node, unit: UnitName, usec: int | None) -> int | None:
+    """Limit the time for which a unit outlasts a fault by its expiring tickets. None means any time."""
+    expiries = [node.state.tickets[name].expiry_usec for name in node.view.shared_tickets_of(unit)]
+    limits: list[int] = [tolerance(expiry) for expiry in expiries if expiry]
+    return min(limits if usec is None else [usec, *limits], default=None)
+
+
+def exit_of_health(node: Node) -> ExitStatus:
+    """Return the exit status of ``synodctl status``: SUCCESS with a quorum, else NOT_QUORATE."""
+    return ExitStatus.SUCCESS if node.log_core.quorate else ExitStatus.NOT_QUORATE

@@ -1,0 +1,204 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Describes a unit for ``synodctl``: the state of each instance, the reason, and the unit's health."""
+
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from synod.base.health import Health
+from synod.base.ids import NodeName
+from synod.engine.dependencies.start_check import CheckResult, Outlook
+from synod.engine.node import Node
+from synod.model import adoption
+from synod.model.commands import AlarmKind, Desired, NodeState
+from synod.model.failures import has_failures, is_failed, is_job
+from synod.model.rows import Row, barred
+from synod.model.tickets import lack
+from synod.model.unit_state import AUTO_RESTART
+
+Json = None | bool | int | str | Sequence["Json"] | Mapping[str, "Json"]
+States = dict[NodeName, str]
+
+UNKNOWN: Final = "unknown"
+
+
+def describe_unit(node: Node, row: Row) -> dict[str, Json]:
+    """Return the unit's object of ``list-units`` (synodctl(1), JSON OUTPUT)."""
+    conflict = adoption.conflict(row, node.state.nodes, node.state.specs)
+    is_stuck = any(
+        alarm.unit == row.unit and alarm.kind is AlarmKind.STOP_FAILED for _, alarm in node.state.alarms
+    )
+    if node.log_core.quorate:
+        states, result = _states(node, row), node.start_check.evaluate(row.unit)
+        defects = _defects(node, row, states)
+        summary = conflict or _with_failures(_summary(row, result, states), row, states)
+        reason = "; ".join([summary, *_limits(node, row), *defects])
+        health = Health.CRITICAL if conflict or is_stuck else _availability(node, row, result, states)
+        health = max(health, Health.WARNING if defects or _failed_nodes(row, states) else Health.OK)
+    else:
+        states, reason, health = _local_states(node, row), _reason_without_quorum(node, row), None
+    return {
+        "unit": row.unit,
+        "desired": row.desired.value if row.desired is not None else "stopped",
+        "instances": [{"node": name, "state": states[name], "role": ""} for name in sorted(states)],
+        "placed_on": sorted(node.readiness.holders(row.unit) if row.is_per_node else row.hosts()),
+        "conflict": bool(conflict),
+        "reason": reason,
+        "failed": has_failures(row) or is_stuck or "failed" in states.values(),
+        "health": UNKNOWN if health is None else health.word,
+    }
+
+
+def _states(node: Node, row: Row) -> States:
+    """Return the state of each instance that is not inactive. A node without an agent reports nothing."""
+    states = {name: state for name, state in row.observed.items() if state != "inactive"}
+    states |= dict.fromkeys(node.readiness.holders(row.unit), "active")
+    for name in [*states, *(grant.node for grant in row.grants.values())]:
+        if node.state.nodes[name].state in (NodeState.LOST, NodeState.UNMANAGED):
+            states[name] = UNKNOWN
+    return states
+
+
+def _local_states(node: Node, row: Row) -> States:
+    """Return the state that PID 1 reports here, and UNKNOWN where the unit was last known to be."""
+    view, states = node.view, dict.fromkeys(_states(node, row), UNKNOWN)
+    if view.me in states or not view.observed(row.unit).is_still or view.observed(row.unit).has_failed:
+        states[view.me] = view.observed(row.unit).active if view.are_units_read else UNKNOWN
+    return states
+
+
+def _reason_without_quorum(node: Node, row: Row) -> str:
+    view, unit = node.view, row.unit
+    cause = f"no quorum, {view.me} reaches no majority of the voters"
+    if view.observed(unit).is_up:
+        return f"{unit} runs here; its state elsewhere is unknown: {cause}"
+    if row.grant_on(view.me) is not None and view.must_stop_for_lease(unit):
+        verb = "was stopped" if view.observed(unit).is_still else "must stop"
+        return f"{unit} {verb} here: {cause}; its state elsewhere is unknown"
+    return f"{unit} has an unknown state on the other nodes: {cause}"
+
+
+def _last_seen_on(result: CheckResult, states: States) -> list[NodeName]:
+    """List the nodes of a unit that counts as up, but only on nodes that report nothing any more."""
+    if result.outlook is not Outlook.UP or "active" in states.values():
+        return []
+    return sorted(name for name, state in states.items() if state == UNKNOWN)
+
+
+def _summary(row: Row, result: CheckResult, states: States) -> str:
+    """Return where a unit runs or why it does not. The start check describes only starts."""
+    if row.desired is Desired.STOPPED and row.grants:
+        return f"{row.unit} has not stopped on {', '.join(sorted(row.hosts()))} yet"
+    if row.desired is None and result.outlook is Outlook.WAITING and not row.is_seen_alive:
+        return f"{row.unit} has no start request"
+    if silent := _last_seen_on(result, states):
+        return f"{row.unit} was last seen on {', '.join(silent)}; no agent reports whether it still runs"
+    return result.text
+
+
+def _failed_nodes(row: Row, states: States) -> list[NodeName]:
+    return sorted({*row.fail_counts, *(name for name, state in states.items() if state == "failed")})
+
+
+def _with_failures(summary: str, row: Row, states: States) -> str:
+    """Add the nodes on which the unit has failed, unless the summary is about that failure."""
+    failed = _failed_nodes(row, states)
+    if not failed or is_failed(row) or (row.is_left_down and row.is_wanted):
+        return summary
+    if row.lacks or row.desired is Desired.STOPPED:  # the summary ends with a command to copy
+        return f"{row.unit} has failed on {', '.join(failed)}; {summary.replace(row.unit, 'it', 1)}"
+    where = "there before" if states == dict.fromkeys(failed, "active") else f"on {', '.join(failed)}"
+    # systemd shows no failure after a failed health check, so the cause is known only here.
+    causes = ", ".join(sorted({fail_count.reason for fail_count in row.fail_counts.values()}))
+    return f"{summary}; it has failed {where}{f': {causes}' if causes else ''}"
+
+
+def _limits(node: Node, row: Row) -> list[str]:
+    """List what an administrator has told the cluster not to do with a running unit."""
+    found = []
+    if row.spec is not None and not row.spec.is_managed and row.grants:
+        found.append("with Manage=no the cluster does not move, stop or recover it")
+    if row.is_frozen and row.grants:
+        found.append(f"it cannot start again without {lack(row, node.state.tickets)}")
+    return found
+
+
+def _defects(node: Node, row: Row, states: States) -> list[str]:
+    """List the problems that a unit may have although it runs."""
+    found = []
+    if "active" in states.values() and (missing := _missing_instances(node, row)):
+        found.append(missing)
+    if others := adoption.differing(row, node.state.nodes, node.state.specs):
+        have = "have" if len(others) > 1 else "has"
+        drift = f"{', '.join(others)} {have} a different annotation and cannot start the unit"
+        found.append(f"{drift}; to use that annotation: synodctl adopt {row.unit} --from {others[0]}")
+    return found + _ticket_defects(node, row)
+
+
+def _ticket_defects(node: Node, row: Row) -> list[str]:
+    view, found = node.view, []
+    for name in view.shared_tickets_of(row.unit):
+        ticket = node.state.tickets[name]
+        if row.lacks.get(name) is False and ticket.holder and row.is_seen_alive:
+            found.append(f"it runs without the ticket '{name}', and may also run at '{ticket.holder}'")
+        if not ticket.expiry_usec:
+            continue
+        if row.spec is not None and not row.spec.stops_without_ticket:
+            found.append(f"LossPolicy=freeze means stop, because the ticket '{name}' expires")
+        if row.is_due and row.unit in view.unleased:
+            hint = "synodctl list-sites" if view.is_watchdog_running else "systemctl status synod-watchdog"
+            found.append(f"{view.me} has no lease of the ticket '{name}'; see: {hint}")
+        elif row.is_due and not row.is_seen_alive and not node.state.sites.reaches_majority:
+            found.append(f"the ticket '{name}' needs a majority of the sites; see: synodctl list-sites")
+    return found
+
+
+def _missing_instances(node: Node, row: Row) -> str:
+    spec, nodes = row.spec, node.state.nodes
+    if spec is None or not row.comes_back or row.found:
+        return ""
+    if spec.instances is not None:
+        count, wanted = len(row.counted), min(row.kept or spec.instances, spec.instances)
+        inhibition = node.start_check.eligibility.inhibition(row.unit)
+        cause = f": the takeover {inhibition}" if inhibition else ""
+        return f"only {count} of {wanted} instances are placed{cause}" if 0 < count < wanted else ""
+    down = [
+        name
+        for name, state in sorted(row.observed.items())
+        if state == "inactive"
+        and name in row.reports
+        and not row.is_done_on(name)
+        and nodes[name].may_be_granted
+        and not barred(spec, nodes[name])
+    ]
+    return f"it is inactive on {', '.join(down)}" if down else ""
+
+
+def _is_kept_down_by_request(node: Node, row: Row) -> bool:
+    """Whether the unit, or a unit that it needs or follows, was stopped or lacks a ticket."""
+    queue = [row.unit]
+    for name in queue:
+        other = node.view.row(name)
+        if other.desired is Desired.STOPPED or other.lacks or node.view.stopped_with(name) is not None:
+            return True
+        if other.spec is not None:
+            queue += [one for one in (*other.spec.needed, *other.spec.colocate_with) if one not in queue]
+    return False
+
+
+def _availability(node: Node, row: Row, result: CheckResult, states: States) -> Health:
+    """Rate whether a unit runs if it should. A start or a move in progress is no problem."""
+    if result.outlook is Outlook.UP:
+        return Health.WARNING if is_failed(row) or _last_seen_on(result, states) else Health.OK
+    if is_failed(row):
+        return Health.CRITICAL
+    if row.desired is not Desired.STARTED or row.is_done or row.lacks:
+        return Health.OK
+    if row.failure is not None:  # an exit without an error is normal for a job, but not for a daemon
+        return Health.OK if is_job(node.state.rows, row) else Health.WARNING
+    if _is_kept_down_by_request(node, row):
+        return Health.OK  # the other unit is reported if it has failed
+    has_no_node = row.awaited is not None or (row.is_per_node and not node.start_check.may_come_up(row.unit))
+    is_blocked = result.outlook is Outlook.UNSATISFIABLE or result.stalled or has_no_node
+    is_interrupted = any(state in (UNKNOWN, AUTO_RESTART) for state in states.values())
+    is_inhibited = node.state.applications.inhibitors.delay_of(row.unit) is not None
+    return Health.CRITICAL if is_blocked or is_interrupted or is_inhibited else Health.OK
