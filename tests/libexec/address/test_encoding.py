@@ -1,7 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Instance strings, frames and tables of libexec/synod-address, byte by byte."""
 
+import errno
 import ipaddress
+import socket
 import struct
 import subprocess
 from types import ModuleType, SimpleNamespace
@@ -9,6 +11,8 @@ from types import ModuleType, SimpleNamespace
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from pyroute2.netlink import NLA_F_NESTED, NLMSG_DONE, NLMSG_ERROR
+from pyroute2.netlink.rtnl import RTM_DELADDR, RTM_NEWADDR, RTM_SETLINK
 
 MAC, OTHER = bytes.fromhex("020000000001"), bytes.fromhex("020000000002")
 V4, V6 = "192.0.2.10-24", "2001:db8::10-64"
@@ -270,3 +274,39 @@ def test_usage(program, arguments):
     done = subprocess.run([program, *arguments], capture_output=True, text=True, check=False, timeout=30)
     assert (done.returncode, done.stdout) == (2, "")
     assert done.stderr == "usage: synod-address start|announce|stop|status ADDRESS-PREFIXLEN\n"
+
+
+# Netlink
+
+
+def requests_of_a_stop(synod_address, *, setlink_errno):
+    """Stop an address, with a socket in place of the kernel. Return the bodies of the requests by type."""
+    address, kernel = synod_address.parse_instance(V4), synod_address.Kernel()
+    kernel.socket.close()
+    kernel.socket, peer = socket.socketpair(type=socket.SOCK_SEQPACKET)
+    held = struct.pack("=BBBBI HH4s HHc3x", socket.AF_INET, 24, 0, 0, 2, 8, 2, address.packed, 5, 11, b"S")
+    replies = (
+        (RTM_NEWADDR, 1, held),
+        (NLMSG_DONE, 1, b""),
+        (NLMSG_ERROR, 2, struct.pack("=i", -setlink_errno)),
+    )
+    with peer:
+        for kind, sequence, body in (*replies, (NLMSG_ERROR, 3, bytes(4))):
+            peer.send(struct.pack("=IHHII", 16 + len(body), kind, 0, sequence, 0) + body)
+        with kernel.socket:
+            assert synod_address.stop(address, kernel, {}) == 0
+        return {
+            struct.unpack_from("=H", data, 4)[0]: data[16:] for data in iter(lambda: peer.recv(999), b"")
+        }
+
+
+def test_nested_attributes_have_their_flag(synod_address):
+    """Linux 7.2.7 answers EINVAL to an IFLA_INET_CONF without NLA_F_NESTED; 6.12 and 7.3 accept it."""
+    body = requests_of_a_stop(synod_address, setlink_errno=0)[RTM_SETLINK]
+    kinds = struct.unpack_from("=8H", body, 16)[1::2]
+    assert [bool(kind & NLA_F_NESTED) for kind in kinds] == [True, True, True, False]
+
+
+def test_an_address_is_removed_although_the_interface_cannot_be_configured(synod_address, capfd):
+    assert RTM_DELADDR in requests_of_a_stop(synod_address, setlink_errno=errno.EINVAL)
+    assert "promote_secondaries" in capfd.readouterr().err
