@@ -69,15 +69,30 @@ def require_programs(*names: str) -> None:
         raise NotConfiguredError(f"required programs are missing; try: apt install {' '.join(missing)}")
 
 
-def run(argv: Sequence[str], *, what: str, timeout: float, stdin: str = "") -> str:
+def run(
+    argv: Sequence[str],
+    *,
+    what: str,
+    timeout: float,
+    stdin: str = "",
+    environment: Mapping[str, str] | None = None,
+) -> str:
     """Run a program until it exits, and return its standard output.
 
     ``what`` completes "cannot ..." in the error message, and ``timeout`` is in seconds. Raises LabError if
-    the program fails, and TimedOutError, with an unknown outcome, if it times out.
+    the program fails, and TimedOutError, with an unknown outcome, if it times out. ``environment``
+    replaces the environment of this process.
     """
     try:
         done = subprocess.run(
-            argv, input=stdin, capture_output=True, text=True, errors="replace", timeout=timeout, check=False
+            argv,
+            input=stdin,
+            capture_output=True,
+            text=True,
+            errors="replace",
+            timeout=timeout,
+            check=False,
+            env=environment,
         )
     except subprocess.TimeoutExpired as error:
         raise TimedOutError(f"cannot {what}: {argv[0]} did not end within {timeout:g} s") from error

@@ -3,8 +3,8 @@
 
 Both are cached in /var/cache/synod-lab/. RELEASE-HASH/ is built by mmdebstrap(1), and HASH is the hash of
 the build's inputs. RELEASE-HASH+HASH/ contains the changes made by installing a .deb. A directory is built
-under a temporary name and then renamed, so a directory with its final name is complete. A lock serializes
-concurrent builds.
+under a temporary name and then renamed, so a directory with its final name is complete. Each base has a
+lock for itself and its layers, so a build delays only those who need the same base.
 """
 
 import hashlib
@@ -62,7 +62,18 @@ _MASKED = (
 _DISABLED = ("dbus-broker.service",)
 """Nodes use Debian's default message bus, dbus-daemon. A test may enable dbus-broker on a node."""
 
-_BUILD_SEC = 900.0
+_ENVIRONMENT = {
+    "PATH": "/usr/sbin:/usr/bin:/sbin:/bin",
+    "HOME": "/root",
+    "LC_ALL": "C.UTF-8",
+    "DEBIAN_FRONTEND": "noninteractive",
+}
+"""The environment of the packages' scripts. That of the caller would change the image for all later users:
+with PYTHONPYCACHEPREFIX, for example, it would have no bytecode."""
+_FOR_APT = ("http_proxy", "https_proxy", "ftp_proxy", "no_proxy", "SSL_CERT_FILE", "SSL_CERT_DIR")
+"""The caller's variables that APT may need to reach the mirror."""
+
+_BUILD_SEC = 1800.0
 _INSTALL_SEC = 300.0
 _RECENT_SEC = 600.0
 """A layer is kept this long after its last use. A lab records its chosen layer in much less time."""
@@ -81,8 +92,7 @@ printf '#!/bin/sh\\nexit 101\\n' >usr/sbin/policy-rc.d
 chmod 755 usr/sbin/policy-rc.d
 mkdir tmp/packages
 for file; do cp "$file" "tmp/packages/${file##*/}.deb"; done
-export DEBIAN_FRONTEND=noninteractive LC_ALL=C.UTF-8
-chroot . dpkg --install --recursive /tmp/packages
+chroot . dpkg --force-unsafe-io --install --recursive /tmp/packages
 rm -r usr/sbin/policy-rc.d tmp/packages
 """
 
@@ -151,6 +161,7 @@ def in_overlay(
         what=what,
         timeout=timeout,
         stdin=stdin,
+        environment=_ENVIRONMENT,
     )
 
 
@@ -159,7 +170,7 @@ def _base(release: str, packages: Sequence[str]) -> Path:
     include = ",".join(dict.fromkeys((*_SYSTEM, *_DEPENDENCIES, *sorted(packages))))
     # Debian unstable is used to test the newest systemd, so its cached base expires every week.
     week = (time.strftime("%G-W%V"),) if release == sources.UNSTABLE else ()
-    recipe = "\0".join((release, include, found.text, *_MASKED, *_DISABLED, *week))
+    recipe = "\0".join((release, include, found.text, *_MASKED, *_DISABLED, *_ENVIRONMENT.values(), *week))
     place = CACHE / f"{release}-{_digest(recipe.encode())}"
     with _maker_of(place) as draft:
         if draft is not None:
@@ -171,7 +182,7 @@ def _base(release: str, packages: Sequence[str]) -> Path:
             )
             run(
                 (
-                    "mmdebstrap",
+                    str(shutil.which("mmdebstrap")),
                     "--quiet",
                     "--variant=minbase",
                     f"--include={include}",
@@ -185,6 +196,8 @@ def _base(release: str, packages: Sequence[str]) -> Path:
                 what=f"build the root file system of {release}",
                 timeout=_BUILD_SEC,
                 stdin=found.text,
+                environment=_ENVIRONMENT
+                | {name: os.environ[name] for name in _FOR_APT if name in os.environ},
             )
     return place
 
@@ -217,9 +230,10 @@ def _maker_of(place: Path) -> Iterator[Path | None]:
         yield None
         return
     CACHE.mkdir(parents=True, exist_ok=True)
-    with (CACHE / "lock").open("a", encoding="utf-8") as file:
+    lock = CACHE / f"{place.name.partition('+')[0]}.lock"
+    with lock.open("a", encoding="utf-8") as file:
         if not wait_until(lambda: state.try_lock(file.fileno()), timeout=_BUILD_SEC):
-            raise TimedOutError(f"another build has held {CACHE}/lock for more than {_BUILD_SEC:g} s")
+            raise TimedOutError(f"another build has held {lock} for more than {_BUILD_SEC:g} s")
         if place.is_dir():
             yield None
             return
