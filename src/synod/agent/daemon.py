@@ -18,7 +18,7 @@ from synod.agent.api.locks import LockService
 from synod.agent.api.recovery import RecoveryService
 from synod.agent.api.restricted import Restricted
 from synod.agent.local.clock import CoalescedTimer, boot_id
-from synod.agent.local.control_socket import Client, ControlServer, Json
+from synod.agent.local.control_socket import Client, ControlServer
 from synod.agent.local.installer import Installer
 from synod.agent.local.jobs import JobRunner
 from synod.agent.local.port import Port
@@ -42,6 +42,7 @@ from synod.agent.member.membership import Membership, MembershipFiles
 from synod.agent.member.runtime import RunningMember, as_error
 from synod.agent.recovery.generation import complete_generation
 from synod.agent.recovery.verbs import Recovery
+from synod.api.replies import Founded, Joined
 from synod.base.errors import (
     CopyError,
     DivergedError,
@@ -379,7 +380,7 @@ class Daemon:
 
     # Joining and leaving a cluster
 
-    async def init(self, cluster: str, address: str | None, port: int | None) -> Json:
+    async def init(self, cluster: str, address: str | None, port: int | None) -> Founded:
         """Create a cluster, and return a join command. Repeating the call only returns a new command."""
         async with self._enrolling:
             is_already = self.member is not None
@@ -425,7 +426,7 @@ class Daemon:
             raise
         await self._unit_monitor.manager.daemon_reload()
 
-    async def join(self, host: str, port: int | None, token: str, role: str, address: str | None) -> Json:
+    async def join(self, host: str, port: int | None, token: str, role: str, address: str | None) -> Joined:
         """Join an existing cluster. Repeating the call has no effect."""
         async with self._enrolling:
             if self.member is not None:

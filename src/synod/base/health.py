@@ -2,6 +2,10 @@
 """The health of a unit or a cluster. Source: the Monitoring Plugins Development Guidelines."""
 
 from enum import IntEnum
+from typing import Final, Literal
+
+HealthWord = Literal["ok", "warning", "critical"]
+_WORDS: Final[tuple[HealthWord, ...]] = ("ok", "warning", "critical")
 
 
 class Health(IntEnum):
@@ -12,6 +16,6 @@ class Health(IntEnum):
     CRITICAL = 2
 
     @property
-    def word(self) -> str:
+    def word(self) -> HealthWord:
         """The name in JSON and in ``synodctl status``."""
-        return self.name.lower()
+        return _WORDS[self]

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from synod.agent.local.control_socket import Client, Json
+from synod.api.replies import EventBatch, EventInfo
 from synod.base.errors import RefusedError, UsageError
 from synod.base.exits import ExitStatus
 from synod.base.usec import USEC_PER_SEC
@@ -78,7 +79,7 @@ class EventStreams:
                 await self._read_moments(events)
                 async with self._paced():
                     data = list(map(self._data, events))
-                    client.send({"events": data, "cursor": str(cursor), "node": self._history.name})
+                    client.send(EventBatch(events=data, cursor=str(cursor), node=self._history.name))
             if not await client.drain(self._stall_sec):
                 text = f"the agent has cut this reader off, because it read nothing for {self._stall_sec:g}s"
                 client.answer(ExitStatus.TIMEOUT, text)
@@ -101,6 +102,6 @@ class EventStreams:
             self._moments = await asyncio.to_thread(moments, self._log)  # the disk may be stalled
             self._dated_until = max([last, *self._moments])
 
-    def _data(self, event: Event) -> Json:
+    def _data(self, event: Event) -> EventInfo:
         moment = event.time or int(self._moments.get(event.index, 0) * USEC_PER_SEC)
-        return event.as_data() | {"time": moment}
+        return {**event.as_data(), "time": moment}

@@ -8,6 +8,7 @@ from base64 import b64decode, b64encode
 from collections.abc import Mapping, Set
 
 from synod.agent.local.control_socket import Json
+from synod.api.replies import FileProgress, Files
 from synod.base.errors import UsageError
 from synod.engine.node import Node
 from synod.engine.protocol.requests import Commit
@@ -32,7 +33,7 @@ def request(params: Mapping[str, Json]) -> Commit:
     return Commit(command=SetFiles(changes=changes))
 
 
-def query(node: Node, params: Mapping[str, Json]) -> Json:
+def query(node: Node, params: Mapping[str, Json]) -> Files:
     """Return the stored files with the given ``names`` or ``stems``, and which version each node has."""
     store, rows = node.state.files, sorted(node.state.nodes.items())
     names, stems = (_texts(params.get(key)) for key in ("names", "stems"))
@@ -43,7 +44,7 @@ def query(node: Node, params: Mapping[str, Json]) -> Json:
     }
 
 
-def progress(store: FileStore, row: NodeRow, names: Set[str]) -> Mapping[str, str]:
+def progress(store: FileStore, row: NodeRow, names: Set[str]) -> FileProgress:
     """Return a node's ``node``, ``files``, ``state`` and ``reason``, as described in synodctl(1), apply."""
     known = store.on(row.name)
     report, is_pending = known.report, not names.isdisjoint(known.pending)

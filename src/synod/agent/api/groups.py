@@ -13,6 +13,7 @@ from typing import Final
 
 from synod.agent.local.control_socket import Client, Json
 from synod.agent.member.runtime import RunningMember
+from synod.api.replies import GroupUpdate
 from synod.base.errors import RefusedError, UsageError
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.node import Node
@@ -91,7 +92,7 @@ class GroupService:
             self._changed.clear()
             self._view = _current_view(member.node)
             update = None if self._view is None else _encode(member, self._view)
-            client.send({} if update == sent else {"update": update})
+            client.send(GroupUpdate() if update == sent else GroupUpdate(update=update))
             sent = update
             if not await client.drain(UPDATE_SEC):
                 break

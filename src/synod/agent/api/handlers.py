@@ -26,6 +26,7 @@ from synod.agent.member.degraded import DegradedMode
 from synod.agent.member.enrollment import wall_clock_usec
 from synod.agent.member.runtime import RunningMember
 from synod.agent.recovery.verbs import Recovery
+from synod.api.replies import BackupFile, Founded, Joined, MemberStatus, RestoreReply
 from synod.base.errors import NoSuchObjectError, NotConfiguredError, NotQuorateError, SynodError, UsageError
 from synod.base.exits import ExitStatus
 from synod.base.ids import SITE_TOKEN_PREFIX, NodeName, UnitName, is_node_name, is_unit_name
@@ -97,10 +98,10 @@ class Agent(Protocol):
     def require_member(self) -> RunningMember:
         """Return the running member. Raises NotConfiguredError if this machine is not a member."""
 
-    async def init(self, cluster: str, address: str | None, port: int | None) -> Json:
+    async def init(self, cluster: str, address: str | None, port: int | None) -> Founded:
         """Create a cluster."""
 
-    async def join(self, host: str, port: int | None, token: str, role: str, address: str | None) -> Json:
+    async def join(self, host: str, port: int | None, token: str, role: str, address: str | None) -> Joined:
         """Join an existing cluster."""
 
     async def token(self, role: RequestedRole, lifetime_usec: int) -> str:
@@ -364,7 +365,9 @@ class Handlers:
             return await self._agent.require_member().sites.token(lifetime_usec)
         return await self._agent.token(role, lifetime_usec)
 
-    async def _serve_recovery(self, client: Client, method: str, params: Params) -> Json:
+    async def _serve_recovery(
+        self, client: Client, method: str, params: Params
+    ) -> BackupFile | RestoreReply:
         agent, recovery, is_confirmed = self._agent, self._agent.recovery, params.get("confirmed") is True
         if method == "backup":
             return await recovery.backup(agent.require_member())
@@ -392,11 +395,12 @@ class Handlers:
         active: list[Json] = [unit for unit in units if (await self._agent.jobs.read_retrying(unit)).is_up]
         return {"node": node.view.me, "image": _image(node.state), "active": active}
 
-    async def _status(self, member: RunningMember) -> dict[str, Json]:
+    async def _status(self, member: RunningMember) -> MemberStatus:
         node = member.node
         troubles = await self._agent.jobs.trouble(), *self._agent.warnings()
         units = await describe_units(node)
-        more: dict[str, Json] = {
+        return {
+            **views.status(node, *troubles, *member.warnings, units=units),
             "version": __version__,
             "certificate_expires": int(member.certificate.expiry.timestamp()) * USEC_PER_SEC,
             "gossip": member.gossip,
@@ -407,7 +411,6 @@ class Handlers:
             "log_moves": member.membership.moves,
             "generation": member.membership.generation,
         }
-        return views.status(node, *troubles, *member.warnings, units=units) | more
 
     async def _view(self, client: Client, member: RunningMember, method: str, params: Params) -> None:
         node = member.node
@@ -416,7 +419,7 @@ class Handlers:
                 report = await self._status(member)
                 client.answer(views.exit_of_health(node), data=report)
             case "metrics":
-                client.answer(0, data=await self._status(member) | describe_measurements(node, now()))
+                client.answer(0, data={**await self._status(member), **describe_measurements(node, now())})
             case "list-units":
                 client.answer(0, data=await describe_units(node))
             case _ if method in _LISTS:
@@ -432,9 +435,9 @@ class Handlers:
                 data = views.show(node, unit) if method == "show" else views.why(node, unit)
                 if data is None:
                     raise NoSuchObjectError(node.state.absence(unit))
-                if method == "why":
-                    data["state"] = _public_image(node.state)
-                client.answer(0, data=data)
+                client.answer(
+                    0, data={**data, "state": _public_image(node.state)} if method == "why" else data
+                )
 
 
 def _image(state: ClusterState) -> str:

@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from synod.agent.local.control_socket import Client, Json
 from synod.agent.member.runtime import RunningMember
+from synod.api.replies import LockClaim
 from synod.base.errors import NotQuorateError, UsageError
 from synod.base.exits import ExitStatus
 from synod.engine.protocol.events import LockOpened
@@ -112,7 +113,7 @@ def _request(values: dict[str, Any]) -> LockRequest:
     return request
 
 
-def _as_data(member: RunningMember, claim: Claim) -> Json:
+def _as_data(member: RunningMember, claim: Claim) -> LockClaim:
     request = claim.request
     return {
         "name": request.name,

@@ -12,6 +12,7 @@ from typing import Final
 from synod.agent.api.unit_list import describe_units
 from synod.agent.local.control_socket import Json
 from synod.agent.member.runtime import RunningMember
+from synod.api.replies import ChangeMark, Snapshot
 from synod.engine.node import Node
 from synod.engine.status import cluster as views
 
@@ -19,15 +20,19 @@ WAIT_SEC: Final = 5.0
 """``wait-change`` also returns after this time, because the mark omits details such as suspicions."""
 
 
-async def snapshot(node: Node) -> Json:
+async def snapshot(node: Node) -> Snapshot:
     """Return the data of ``status`` that needs no I/O, with ``tickets``, ``registered`` and ``mark``."""
     mark = _mark(node)  # first, so that a change during the description causes another snapshot
     units = await describe_units(node)
-    more: dict[str, Json] = {"tickets": views.list_tickets(node), "registered": node.view.is_registered}
-    return views.status(node, units=units) | more | {"mark": mark}
+    return {
+        **views.status(node, units=units),
+        "tickets": views.list_tickets(node),
+        "registered": node.view.is_registered,
+        "mark": mark,
+    }
 
 
-def _mark(node: Node) -> Json:
+def _mark(node: Node) -> ChangeMark:
     return [node.state.applied, node.log_core.quorate, node.log_core.leader, len(node.view.connected)]
 
 

@@ -17,6 +17,7 @@ from synod.agent.history.service import parse_number
 from synod.agent.local.control_socket import Json
 from synod.agent.member.calls import CALL_SEC, DATA_BYTES_MAX, Answer, Calls
 from synod.agent.member.membership import Member
+from synod.api.replies import Collected
 from synod.base.codec import Codec
 from synod.base.errors import RefusedError, UsageError
 from synod.base.ids import NodeName, is_unit_name
@@ -49,7 +50,7 @@ class Diagnostics:
         for method in DIAGNOSTIC_METHODS:
             calls.handlers[method] = partial(self._serve_peer, method)
 
-    async def fetch(self, method: str, params: Mapping[str, Json]) -> Json:
+    async def fetch(self, method: str, params: Mapping[str, Json]) -> Collected:
         """Return ``data`` in base64, and ``offset_usec`` and ``error_usec`` as in Answer; or SynodError."""
         node, units = NodeName(str(params.get("node"))), params.get("units")
         selection = Selection(

@@ -23,12 +23,12 @@ from synod.agent.history.store import (
     Query,
     Record,
     Store,
-    as_data,
 )
 from synod.agent.local.clock import wall_clock
 from synod.agent.local.control_socket import Json
 from synod.agent.member.calls import DATA_BYTES_MAX, Calls
 from synod.agent.member.membership import Member
+from synod.api.replies import History, HistoryEvent
 from synod.base.codec import Codec, MalformedError
 from synod.base.errors import NoSuchObjectError, StorageError, SynodError, UsageError
 from synod.base.ids import NodeName
@@ -87,7 +87,7 @@ class HistoryService:
             for task in (copying, *self._copies.values()):
                 task.cancel()
 
-    async def query(self, params: Mapping[str, Json]) -> Json:
+    async def query(self, params: Mapping[str, Json]) -> History:
         """Return the data of synod-history(7), JSON OUTPUT. Raises SynodError."""
         query, state = _parse_query(params), self._node.state
         await self._save()
@@ -113,7 +113,7 @@ class HistoryService:
             for begin, end in found.outages[-OUTAGE_WARNINGS_MAX:]
         ]
         first = found.records[0] if len(found.records) == query.lines else None
-        before: Json = [first.time, first.entry, first.place] if first else None
+        before = [first.time, first.entry, first.place] if first else None
         return {
             "events": list(map(_event, found.records)),
             "kept_since": found.kept_since,
@@ -228,11 +228,22 @@ def _parse_query(params: Mapping[str, Json]) -> Query:
     )
 
 
-def _event(record: Record) -> Json:
-    data = as_data(record)
-    del data["place"], data["observer"]
-    data["index"], data["is_time_exact"] = data.pop("entry"), data.pop("precision") != Precision.REPLAY
-    return data
+def _event(record: Record) -> HistoryEvent:
+    return {
+        "time": record.time,
+        "clock": record.clock,
+        "kind": record.kind,
+        "text": record.text,
+        "node": record.node,
+        "unit": record.unit,
+        "ticket": record.ticket,
+        "source": record.source,
+        "reason": record.reason,
+        "cause": record.cause,
+        "requester": record.requester,
+        "index": record.entry,
+        "is_time_exact": record.precision != Precision.REPLAY,
+    }
 
 
 def _gap_text(begin: int, end: int) -> str:

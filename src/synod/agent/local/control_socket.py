@@ -117,7 +117,7 @@ class Client:
         else:
             self._write(json.dumps({"status": text}) + "\n")
 
-    def send(self, message: Mapping[str, Json]) -> None:
+    def send(self, message: Mapping[str, object]) -> None:
         """Send a line of a streaming method. The caller bounds the unsent data with drain()."""
         self._write(json.dumps(message) + "\n")
 
@@ -140,7 +140,7 @@ class Client:
         if self.is_waiter:
             self._tell("extend", str(span))
 
-    def answer(self, status: int, text: str = "", data: Json = None) -> None:
+    def answer(self, status: int, text: str = "", data: object = None) -> None:
         """Send the final reply and close the connection. Later output is dropped."""
         if self.is_answered:
             return

@@ -9,7 +9,7 @@ import logging
 from collections.abc import Iterable
 from pathlib import Path
 
-from synod.agent.local.control_socket import Json
+from synod.api.replies import HealthCheck
 from synod.base.errors import SynodError, UsageError
 from synod.base.ids import UnitName
 from synod.config.load import host_below
@@ -48,7 +48,7 @@ class HealthChecks:
             _logger.warning("Cannot start the health check of '%s': %s", unit, error)
 
 
-def check_settings(spec: UnitSpec | None) -> Json:
+def check_settings(spec: UnitSpec | None) -> HealthCheck | None:
     """Return the settings for libexec/synod-health, or None if the unit has no check.
 
     ``spec`` must be this node's own annotation: root runs the command, so it must not come from the log.

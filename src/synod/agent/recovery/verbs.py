@@ -13,7 +13,6 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from synod.agent.local.control_socket import Json
 from synod.agent.member.discovery import format_time
 from synod.agent.member.enrollment import create_keys, own_address, own_name, wall_clock_usec
 from synod.agent.member.inquiry import Report
@@ -21,6 +20,7 @@ from synod.agent.member.membership import MembershipFiles
 from synod.agent.member.runtime import RunningMember, as_error
 from synod.agent.recovery.backup import BACKUP_BYTES_MAX, Backup, decode_backup, encode_backup
 from synod.agent.recovery.generation import commit_generation
+from synod.api.replies import BackupFile, NewGeneration, RecoverReply, RestoreReply
 from synod.base.codec import MalformedError
 from synod.base.errors import NotQuorateError, RefusedError, TimedOutError
 from synod.base.ids import NodeName
@@ -114,7 +114,7 @@ class Recovery:
         self.is_committed: Final = asyncio.Event()
         """Set when the agent must re-execute itself to begin a new generation."""
 
-    async def backup(self, member: RunningMember) -> Json:
+    async def backup(self, member: RunningMember) -> BackupFile:
         """Return ``{"backup": the file in base64, "current": bool}``.
 
         ``current`` is true if the backup is known to include every committed entry.
@@ -141,7 +141,7 @@ class Recovery:
 
     async def recover(
         self, member: RunningMember, progress: Callable[[str], None], *, is_confirmed: bool
-    ) -> Json:
+    ) -> RecoverReply:
         """Begin a new generation with this node's log.
 
         Returns ``lines`` to confirm, or ``generation`` and the ``steps`` that remain for the administrator.
@@ -195,7 +195,7 @@ class Recovery:
 
     async def restore(
         self, member: RunningMember | None, path: Path, name: str, *, is_confirmed: bool
-    ) -> Json:
+    ) -> RestoreReply:
         """Restore the backup at ``path``, which the administrator knows as ``name``.
 
         A member returns ``lines`` to confirm with the ``files`` that it would install (in base64, by name),
@@ -233,7 +233,9 @@ class Recovery:
             await _commit(member, command, f"the restore ended after {done} of {len(commands)} changes: ")
         return {"changes": len(commands)}
 
-    async def _found(self, backup: Backup, state: ClusterState, heading: str, *, is_confirmed: bool) -> Json:
+    async def _found(
+        self, backup: Backup, state: ClusterState, heading: str, *, is_confirmed: bool
+    ) -> RecoverReply:
         settings, rows = self._settings, list(state.nodes.values())
         if self._files.marker.exists() or self._files.recovery.exists():
             raise RefusedError("this machine has just become a member; see: synodctl status")
@@ -265,7 +267,7 @@ class Recovery:
         begin_generation(state, founder, index)
         return self._begin(state, steps)
 
-    def _begin(self, state: ClusterState, steps: list[str]) -> Json:
+    def _begin(self, state: ClusterState, steps: list[str]) -> NewGeneration:
         commit_generation(self._files, state)
         _logger.warning("Beginning a new generation of '%s' with only this node.", state.cluster)
         self.is_committed.set()

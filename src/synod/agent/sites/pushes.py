@@ -14,6 +14,8 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
 
 from synod.agent.local.control_socket import LINE_BYTES_MAX, Json
+from synod.api.replies import PushResult
+from synod.api.shapes import checked
 from synod.base.errors import IndefiniteError, RefusedError, UsageError
 from synod.base.exits import ExitStatus
 from synod.engine.context.view import NodeView
@@ -75,15 +77,16 @@ class PushReceiver:
         raise RefusedError(f"{me} refuses the push: {reason}")
 
 
-async def send(call: Callable[[str, str, bytes], Awaitable[bytes]], params: Mapping[str, Json]) -> Json:
+async def send(
+    call: Callable[[str, str, bytes], Awaitable[bytes]], params: Mapping[str, Json]
+) -> PushResult:
     """Serve ``push-send``: pass ``data`` to ``site``, and return its reply. Raises SynodError."""
     site = str(params.get("site"))
     reply = await call(site, "push", _data(params))
     try:
-        parsed: Json = json.loads(reply)
+        return checked(PushResult, json.loads(reply))
     except (ValueError, RecursionError):
         raise IndefiniteError(f"cannot parse the reply of {site}; see: synodctl site diff {site}") from None
-    return parsed
 
 
 def request(params: Mapping[str, Json]) -> Commit:

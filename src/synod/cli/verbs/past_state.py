@@ -48,8 +48,7 @@ def recall(session: Session, unit: UnitName, when: str) -> dict[str, object]:
         "entry": past.entry,
         "text": f"After entry {past.entry}{moment}: {_text(past.state, unit, homes)}",
         "nodes": {
-            name: {**as_data(score), "placed": row.grant_on(name) is not None}
-            for name, score in table.items()
+            name: as_data(score, is_placed=row.grant_on(name) is not None) for name, score in table.items()
         },
         "state": b64encode(encode_state(past.state)).decode("ascii"),
     }

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Builds a node's replies to queries, as plain values in the JSON shapes that synodctl(1) documents.
+"""Builds a node's replies to queries, with the types of api/replies.py.
 
 These functions only read this node's state. Without a quorum, they report the states of other nodes and of
 their units as unknown.
@@ -9,6 +9,23 @@ from collections.abc import Iterator
 from dataclasses import fields
 from typing import Final
 
+from synod.api.replies import (
+    AlarmInfo,
+    ClusterStatus,
+    Explanation,
+    FailureInfo,
+    GrantInfo,
+    InhibitorInfo,
+    LocalRunState,
+    NodeInfo,
+    SiteInfo,
+    TicketInfo,
+    TokenInfo,
+    UnitBounds,
+    UnitDependencies,
+    UnitDetails,
+    UnitInfo,
+)
 from synod.base.exits import ExitStatus
 from synod.base.ids import SITE_TOKEN_PREFIX, UnitName
 from synod.base.links import split_addresses
@@ -20,27 +37,26 @@ from synod.engine.sites.ticket_timing import tolerance
 from synod.engine.status.sites import describe_ticket, site_warnings
 from synod.engine.status.sites import list_sites as describe_sites
 from synod.engine.status.tiers import describe_tier, lease_state, tier_warnings
-from synod.engine.status.units import Json, describe_unit
+from synod.engine.status.units import describe_unit
 from synod.log.protocol.effects import Role
 from synod.model import adoption
 from synod.model.attributes import PROPERTIES, inhibit_max_usec, value_of
 from synod.model.commands import NodeState, RequestedRole
 from synod.model.rows import NodeRow, Row
 from synod.model.spec import UNIT_LISTS
-from synod.model.tickets import Ticket
 from synod.planner.whatif.explain import as_data
 
 PAIR: Final = 2
 """The size of a failover pair, which needs a third voter or fence devices (docs/safety.md, 7.4)."""
 
 
-def list_nodes(node: Node) -> list[Json]:
+def list_nodes(node: Node) -> list[NodeInfo]:
     """Describe every node, sorted by name."""
     links = LinkStatus(node.view, node.suspicions)
     return [_node(node, row, links) for _, row in sorted(node.state.nodes.items())]
 
 
-def _node(node: Node, row: NodeRow, links: LinkStatus) -> Json:
+def _node(node: Node, row: NodeRow, links: LinkStatus) -> NodeInfo:
     return {
         "name": row.name,
         "address": split_addresses(row.address)[0],
@@ -58,7 +74,10 @@ def _node(node: Node, row: NodeRow, links: LinkStatus) -> Json:
         "hardware_watchdog_usec": row.hardware_watchdog_usec or None,
         "attributes": dict(sorted(row.current_attributes.items())),
         "suspected_by": [str(name) for name in node.suspicions.accusers(row.name)],
-        **{name: node.suspicions.fact(row.name, name) for name in (VERSION, OS, KERNEL, KEY_GENERATION)},
+        "version": node.suspicions.fact(row.name, VERSION),
+        "os": node.suspicions.fact(row.name, OS),
+        "kernel": node.suspicions.fact(row.name, KERNEL),
+        "key_generation": node.suspicions.fact(row.name, KEY_GENERATION),
     }
 
 
@@ -92,13 +111,13 @@ def _is_proved_off(node: Node, row: NodeRow) -> bool | None:
     return row.is_proved_off if node.log_core.quorate and node.view.is_current and not is_returning else None
 
 
-def list_units(node: Node) -> list[Json]:
+def list_units(node: Node) -> list[UnitInfo]:
     """Describe every annotated unit of the cluster, sorted by name."""
     with node.start_check.caching():
         return list(iterate_units(node))
 
 
-def iterate_units(node: Node) -> Iterator[Json]:
+def iterate_units(node: Node) -> Iterator[UnitInfo]:
     """Yield the items of list_units(). The node may take steps between two items."""
     for unit in sorted(node.state.rows):
         row = node.state.rows.get(unit)
@@ -111,35 +130,30 @@ def has_current_state(node: Node) -> bool:
     return node.log_core.quorate and node.view.is_current and not node.trouble
 
 
-def list_dependencies(node: Node) -> list[Json]:
+def list_dependencies(node: Node) -> list[UnitDependencies]:
     """Like list_units(), and add ``dependencies``: the units that each key, such as BindsTo, names."""
     rows = [row for _, row in sorted(node.state.rows.items()) if row.reports or row.grants]
-    return [describe_unit(node, row) | {"dependencies": _dependencies(row)} for row in rows]
+    return [{**describe_unit(node, row), "dependencies": _dependencies(row)} for row in rows]
 
 
-def _dependencies(row: Row) -> Json:
+def _dependencies(row: Row) -> dict[str, list[str]]:
     lists = {field: getattr(row.spec, field, ()) for field in UNIT_LISTS}
     return {field.title().replace("_", ""): list(units) for field, units in lists.items() if units}
 
 
-def list_tickets(node: Node) -> list[Json]:
+def list_tickets(node: Node) -> list[TicketInfo]:
     """Describe every ticket that was ever granted or that a unit needs, sorted by name."""
-    users: dict[str, list[Json]] = {name: [] for name in node.state.tickets}
+    users: dict[str, list[str]] = {name: [] for name in node.state.tickets}
     for unit, row in sorted(node.state.rows.items()):
         for name in row.spec.tickets if row.spec is not None else ():
             users.setdefault(name, []).append(unit)
     return [
-        _ticket(name, node.state.tickets.get(name, Ticket()), units)
-        | describe_ticket(node.state, name, is_quorate=node.log_core.quorate)
+        describe_ticket(node.state, name, units, is_quorate=node.log_core.quorate)
         for name, units in sorted(users.items())
     ]
 
 
-def _ticket(name: str, ticket: Ticket, units: list[Json]) -> dict[str, Json]:
-    return {"ticket": name, "state": ticket.state, "since": ticket.since_usec or None, "units": units}
-
-
-def list_sites(node: Node) -> list[Json]:
+def list_sites(node: Node) -> list[SiteInfo]:
     """Describe every site, sorted by name."""
     return describe_sites(node.state, is_quorate=node.log_core.quorate)
 
@@ -150,7 +164,7 @@ def _token_role(name: str, role: RequestedRole) -> str:
     return "any" if role is RequestedRole.AUTOMATIC else role.value
 
 
-def list_tokens(node: Node, now_usec: int) -> list[Json]:
+def list_tokens(node: Node, now_usec: int) -> list[TokenInfo]:
     """Describe the join tokens that are valid at a time in microseconds since 1970, oldest first."""
     return [
         {
@@ -164,24 +178,25 @@ def list_tokens(node: Node, now_usec: int) -> list[Json]:
     ]
 
 
-def show(node: Node, unit: UnitName) -> dict[str, Json] | None:
+def show(node: Node, unit: UnitName) -> UnitDetails | None:
     """Describe one unit in full; return None if the cluster does not know the unit."""
     row = node.state.rows.get(unit)
     if row is None:
         return None
-    grants: list[Json] = [
+    grants: list[GrantInfo] = [
         {"node": grant.node, "instance": grant.instance, "epoch": grant.epoch, "revoked": grant.is_revoked}
         for _, grant in sorted(row.grants.items())
     ]
-    failure: Json = None
+    failure: FailureInfo | None = None
     if row.failure is not None:
         failure = {
             "node": row.failure.node,
             "ending": row.failure.ending.value,
             "reason": row.failure.reason,
         }
-    reports: dict[str, Json] = dict(sorted(row.reports.items()))
-    return describe_unit(node, row) | {
+    reports: dict[str, str] = dict(sorted(row.reports.items()))
+    return {
+        **describe_unit(node, row),
         "spec": _spec(row),
         "revision": row.revision,
         "grants": grants,
@@ -195,23 +210,23 @@ def show(node: Node, unit: UnitName) -> dict[str, Json] | None:
     }
 
 
-def _local_run_state(node: Node, unit: UnitName) -> Json:
+def _local_run_state(node: Node, unit: UnitName) -> LocalRunState | None:
     """Return the unit's run state on this node, with the node's name. Run states are not replicated."""
     state = node.run_state(unit)
     return None if state is None else {"node": node.view.me, "state": state.value}
 
 
-def _spec(row: Row) -> Json:
+def _spec(row: Row) -> dict[str, object] | None:
     if row.spec is None:
         return None
-    found: dict[str, Json] = {}
+    found: dict[str, object] = {}
     for field in fields(row.spec):
         value = getattr(row.spec, field.name)
         found[field.name] = list(map(str, value)) if isinstance(value, tuple) else value
     return found
 
 
-def why(node: Node, unit: UnitName) -> dict[str, Json] | None:
+def why(node: Node, unit: UnitName) -> Explanation | None:
     """Explain where a unit runs, or why it does not; return None if the cluster does not know it."""
     if unit not in node.state.rows:
         return None
@@ -220,7 +235,7 @@ def why(node: Node, unit: UnitName) -> dict[str, Json] | None:
     if not node.log_core.quorate:
         return {"unit": unit, "text": reason, "nodes": {}, "quorate": False}
     scores = {
-        str(name): {**as_data(score), "placed": row.grant_on(name) is not None}
+        str(name): as_data(score, is_placed=row.grant_on(name) is not None)
         for name, score in node.start_check.eligibility.scores(unit).items()
     }
     is_paused = row.is_paused and bool(row.grants)
@@ -228,12 +243,11 @@ def why(node: Node, unit: UnitName) -> dict[str, Json] | None:
     return {"unit": unit, "text": f"{reason}{pause}", "nodes": scores}
 
 
-def status(node: Node, *troubles: str, units: list[Json] | None = None) -> dict[str, Json]:
+def status(node: Node, *troubles: str, units: list[UnitInfo] | None = None) -> ClusterStatus:
     """Describe the cluster as this node sees it. ``troubles`` are additional warnings from the host.
 
     ``units`` is the result of list_units(), if the caller has it already.
     """
-    voters: list[Json] = list(node.log_core.voters)
     troubles += tuple(LinkStatus(node.view, node.suspicions).warnings)
     troubles += (*_failed_teardowns(node), *tier_warnings(node), *_retained_locks(node))
     troubles += tuple(site_warnings(node.state)) if node.log_core.quorate else ()
@@ -248,7 +262,7 @@ def status(node: Node, *troubles: str, units: list[Json] | None = None) -> dict[
         "is_leading": node.log_core.role is Role.LEADER,
         "term": node.log_core.term,
         "quorate": node.log_core.quorate,
-        "voters": voters,
+        "voters": list(node.log_core.voters),
         "is_current": has_current_state(node),
         "lease": lease_state(node),
         "nodes": list_nodes(node),
@@ -262,7 +276,7 @@ def status(node: Node, *troubles: str, units: list[Json] | None = None) -> dict[
     }
 
 
-def _alarms(node: Node, unit: UnitName | None = None) -> list[Json]:
+def _alarms(node: Node, unit: UnitName | None = None) -> list[AlarmInfo]:
     return [
         {
             "index": index,
@@ -278,7 +292,7 @@ def _alarms(node: Node, unit: UnitName | None = None) -> list[Json]:
     ]
 
 
-def _inhibitors(node: Node) -> list[Json]:
+def _inhibitors(node: Node) -> list[InhibitorInfo]:
     table, limit = node.state.applications.inhibitors, inhibit_max_usec(node.state.properties)
     return [
         {
@@ -318,7 +332,7 @@ def _retained_locks(node: Node) -> list[str]:
     return texts
 
 
-def _newcomers(node: Node) -> list[Json]:
+def _newcomers(node: Node) -> list[str]:
     """Explain each node that is lost although it may be connected (docs/safety.md, 2.3)."""
     return [
         f"'{name}' has booted again without a clean shutdown, and runs units once the lease of its previous "
@@ -331,7 +345,7 @@ def _newcomers(node: Node) -> list[Json]:
     ]
 
 
-def _warnings(node: Node) -> list[Json]:
+def _warnings(node: Node) -> list[str]:
     """Return the problems of the cluster's current state, even if they have had no effect yet."""
     nodes = node.state.nodes
     if node.trouble:
@@ -364,7 +378,7 @@ def _warnings(node: Node) -> list[Json]:
     return [text]
 
 
-def _version_warnings(node: Node) -> list[Json]:
+def _version_warnings(node: Node) -> list[str]:
     """Describe states that differ, an upgrade in progress, and the annotations that wait for its end."""
     builds: dict[str, list[str]] = {}
     rows = [row for _, row in sorted(node.state.nodes.items()) if row.state is not NodeState.LEFT]
@@ -398,7 +412,7 @@ def _tie(node: Node) -> str:
     )
 
 
-def list_bounds(node: Node) -> list[Json]:
+def list_bounds(node: Node) -> list[UnitBounds]:
     """Return how long each exclusive unit may be down, and which faults it outlasts, in microseconds."""
     log, lease = node.log_core, node.lease.usual
     found = bounds(node.state, log.timing, lease, log.voters, log.vacancy)

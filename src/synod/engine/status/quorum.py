@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Counts the votes, and the losses that the quorum survives, for ``synodctl quorum`` (synod-quorum(7))."""
 
+from synod.api.replies import Quorum
 from synod.base.ids import NodeName
 from synod.engine.cluster.voters import can_fence_each_other, choose_voters
 from synod.engine.node import Node
-from synod.engine.status.units import Json
 from synod.log.protocol.quorum import majority
 from synod.log.protocol.two_node import PAIR
 from synod.model.attributes import VOTER_REPLACE, value_of, voter_replace_usec, voters_min
@@ -12,11 +12,8 @@ from synod.model.commands import NodeState, RequestedRole
 from synod.model.rows import NodeRow
 
 
-def describe_quorum(node: Node) -> dict[str, Json]:
-    """Describe the quorum as this node sees it, in the shape of synodctl(1), JSON OUTPUT.
-
-    The numbers are None if this node knows no voters, as with etcd. The losses are None without a quorum.
-    """
+def describe_quorum(node: Node) -> Quorum:
+    """Describe the quorum as this node sees it."""
     log, voters = node.log_core, node.log_core.voters
     present = [name for name in voters if _can_vote(node, name)]
     at_once = _losses_at_once(node, present) if voters and log.quorate else None

@@ -1,13 +1,14 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Describes the sites and the shared tickets, as this cluster's leader has last saved them."""
 
+from synod.api.replies import LocalTicket, SharedTicket, SiteInfo, TicketBounds, TicketInfo
 from synod.engine.sites.ticket_timing import kill_age, reset_age, stop_age, takeover_usec
-from synod.engine.status.units import Json
 from synod.model.sites.registry import Stage
 from synod.model.state import ClusterState
+from synod.model.tickets import Ticket
 
 
-def list_sites(state: ClusterState, *, is_quorate: bool = True) -> list[Json]:
+def list_sites(state: ClusterState, *, is_quorate: bool = True) -> list[SiteInfo]:
     """Describe every site, sorted by name. The list is empty if the cluster is no site."""
     table = state.sites
     return [
@@ -33,13 +34,21 @@ def site_warnings(state: ClusterState) -> list[str]:
     return found
 
 
-def describe_ticket(state: ClusterState, name: str, *, is_quorate: bool) -> dict[str, Json]:
-    """Return the tenure and the settings of a shared ticket, in microseconds; nothing for a local ticket."""
+def describe_ticket(state: ClusterState, name: str, units: list[str], *, is_quorate: bool) -> TicketInfo:
+    """Describe a ticket that ``units`` need; a shared one with its tenure and its settings."""
+    own = state.tickets.get(name, Ticket())
+    local: LocalTicket = {
+        "ticket": name,
+        "state": own.state,
+        "since": own.since_usec or None,
+        "units": units,
+    }
     ticket, tenure = state.sites.registry.ticket(name), state.sites.tenure(name)
     if ticket is None:
-        return {}
+        return local
     settings = ticket.settings
-    return {
+    shared: SharedTicket = {
+        **local,
         "holder": tenure.holder or None,
         "tenure": tenure.number or None,
         "releasing": tenure.stage is Stage.RELEASING,
@@ -53,9 +62,10 @@ def describe_ticket(state: ClusterState, name: str, *, is_quorate: bool) -> dict
         "conditions": [str(condition) for condition in settings.conditions],
         "bounds": _bounds(state, name, settings.acquire_after_usec),
     }
+    return shared
 
 
-def _bounds(state: ClusterState, name: str, acquire_after_usec: int) -> Json:
+def _bounds(state: ClusterState, name: str, acquire_after_usec: int) -> TicketBounds | None:
     """Return the times from the holder's last renewal, in microseconds; None for a manual ticket."""
     ticket = state.tickets.get(name)
     if ticket is None or not ticket.expiry_usec:

@@ -3,15 +3,15 @@
 
 from collections.abc import Iterator
 
+from synod.api.replies import Tier
 from synod.base.ids import NodeName
 from synod.engine.node import Node
-from synod.engine.status.units import Json
 from synod.engine.tiers.stalls import STALLED
 from synod.model.commands import NodeState
 from synod.model.rows import NodeRow
 
 
-def describe_tier(node: Node, row: NodeRow) -> dict[str, Json]:
+def describe_tier(node: Node, row: NodeRow) -> Tier:
     """Return the members of a node's object that describe its parent."""
     route = node.view.relayed.get(row.name)
     parent = node.view.parent if row.name == node.view.me else None if route is None else route.parent

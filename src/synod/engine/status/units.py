@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Describes a unit for ``synodctl``: the state of each instance, the reason, and the unit's health."""
 
-from collections.abc import Mapping, Sequence
 from typing import Final
 
+from synod.api.replies import UnitInfo
 from synod.base.health import Health
 from synod.base.ids import NodeName
 from synod.engine.dependencies.start_check import CheckResult, Outlook
@@ -15,13 +15,12 @@ from synod.model.rows import Row, barred
 from synod.model.tickets import lack
 from synod.model.unit_state import AUTO_RESTART
 
-Json = None | bool | int | str | Sequence["Json"] | Mapping[str, "Json"]
 States = dict[NodeName, str]
 
 UNKNOWN: Final = "unknown"
 
 
-def describe_unit(node: Node, row: Row) -> dict[str, Json]:
+def describe_unit(node: Node, row: Row) -> UnitInfo:
     """Return the unit's object of ``list-units`` (synodctl(1), JSON OUTPUT)."""
     conflict = adoption.conflict(row, node.state.nodes, node.state.specs)
     is_stuck = any(

@@ -7,6 +7,7 @@ from dataclasses import dataclass, fields
 from enum import StrEnum
 from typing import Any, Final
 
+from synod.api.replies import EventInfo
 from synod.base.errors import UsageError
 
 
@@ -54,9 +55,20 @@ class Event:
     cursor: str = ""
     """Reading from this cursor continues with the next event."""
 
-    def as_data(self) -> dict[str, str | int]:
+    def as_data(self) -> EventInfo:
         """Return the fields by name, as in JSON and on the bus."""
-        return {name: getattr(self, name) for name in _FIELDS}
+        return {
+            "kind": self.kind,
+            "text": self.text,
+            "node": self.node,
+            "unit": self.unit,
+            "ticket": self.ticket,
+            "source": self.source,
+            "reason": self.reason,
+            "index": self.index,
+            "time": self.time,
+            "cursor": self.cursor,
+        }
 
     @staticmethod
     def from_data(data: Mapping[str, Any]) -> "Event":
