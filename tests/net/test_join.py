@@ -24,9 +24,9 @@ from synod.net.authority import (
     issue,
     prove_issuer,
 )
+from synod.net.channel import FRAME_KIND
 from synod.net.frames import encode_frame
 from synod.net.join import (
-    JOIN_KIND,
     MEMBER_CODEC,
     Greeting,
     Issuer,
@@ -215,7 +215,7 @@ async def test_a_man_in_the_middle_hears_no_secret() -> None:
     greeting = MEMBER_CODEC.encode(Greeting(authority_pem=AUTHORITY.certificate_pem))
 
     async def impersonate(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        writer.write(encode_frame(JOIN_KIND, greeting))
+        writer.write(encode_frame(FRAME_KIND, greeting))
         with contextlib.suppress(OSError):
             heard.note(f"heard {await reader.read()!r}")
         writer.transport.abort()
@@ -325,7 +325,7 @@ async def test_a_certificate_for_another_key_is_not_accepted(cluster: Cluster) -
 
 @pytest.mark.parametrize(
     "words",
-    [b"\0" * 64, b"\xff" * 64, encode_frame(9, b"x"), encode_frame(JOIN_KIND, b"\xc1"), b"\0\1\0\0", b""],
+    [b"\0" * 64, b"\xff" * 64, encode_frame(9, b"x"), encode_frame(FRAME_KIND, b"\xc1"), b"\0\1\0\0", b""],
 )
 async def test_rubbish_from_a_joining_node_ends_its_connection(cluster: Cluster, words: bytes) -> None:
     tokens = TokenStore()

@@ -3,5 +3,5 @@
 
 streams.py keeps a mutually authenticated TLS stream to each peer, and datagram.py carries gossip's packets,
 which sealed.py encrypts. authority.py issues certificates, and join.py obtains the certificate of a new
-node. Start reading at streams.py.
+node. channel.py carries joining and the other calls between nodes. Start reading at streams.py.
 """

@@ -31,7 +31,7 @@ import ipaddress
 import secrets
 import socket
 import ssl
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -41,14 +41,11 @@ from synod.base.errors import IndefiniteError, NotQuorateError, PeerError, Refus
 from synod.base.ids import NodeName, is_node_name
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.net.authority import cluster_of, fingerprint, matches_key, verify_issuer, verify_peer
-from synod.net.frames import HEADER_BYTES, encode_frame, frame_length
+from synod.net.channel import FAILURES, Channel, Encoding
 from synod.net.settings import JOIN_USEC, USER_TIMEOUT_USEC
-from synod.net.sockets import connect, explain, plain_address
-from synod.net.tls import ALPN_JOIN, SERVER_NAME, joining_context
+from synod.net.sockets import connect, explain
+from synod.net.tls import ALPN_JOIN, joining_context
 from synod.net.tokens import Token
-
-JOIN_KIND: Final = 1
-"""Frame kind of every message here."""
 
 MEMBERS_MAX: Final = 16_000
 """The most members in a reply."""
@@ -152,6 +149,10 @@ MEMBER_CODEC: Final = Codec(
 NODE_CODEC: Final = Codec({2: JoinRequest}, max_bytes=REQUEST_BYTES_MAX, max_items=32)
 """The codec for a joining node's request. Its limits are tight because the sender is not authenticated."""
 
+_MEMBER_ENCODING: Final = Encoding(
+    sent=MEMBER_CODEC, received=NODE_CODEC, frame_bytes_max=REQUEST_BYTES_MAX + 1
+)
+_NODE_ENCODING: Final = Encoding(sent=NODE_CODEC, received=MEMBER_CODEC, frame_bytes_max=JOIN_BYTES_MAX)
 
 Authorize = Callable[[JoinRequest], Awaitable[JoinReply]]
 """Makes a node a member, durably, or raises SynodError with a reason that the user sees verbatim."""
@@ -203,15 +204,16 @@ class JoinService:
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Serve one node; the caller limits the time. Raises OSError when the connection breaks."""
+        channel = Channel(reader, writer, _MEMBER_ENCODING)
         try:
             greeting = self._greet()
-            writer.write(_frame(MEMBER_CODEC, greeting))
             if not greeting.proof:
                 # The node closes the connection, because it needs the handshake's certificate until then.
                 with contextlib.suppress(OSError):
-                    await asyncio.wait_for(reader.read(1), REACH_USEC / USEC_PER_SEC)
+                    await asyncio.wait_for(channel.send_last(greeting), REACH_USEC / USEC_PER_SEC)
                 return
-            await self._serve_request(reader, writer)
+            channel.send(greeting)
+            await self._serve_request(channel)
             await writer.drain()
             writer.close()
             with contextlib.suppress(OSError):  # the node disconnects as soon as it has read the reply
@@ -219,22 +221,20 @@ class JoinService:
         except (MalformedError, EOFError) as error:
             raise ConnectionAbortedError(f"the peer violated the protocol: {error}") from None
         finally:
-            writer.transport.abort()
+            channel.close()
 
-    async def _serve_request(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _serve_request(self, channel: Channel) -> None:
         async with asyncio.timeout(REACH_USEC / USEC_PER_SEC):
-            payload = await read_frame(reader, REQUEST_BYTES_MAX + 1)
-        caller = plain_address(writer.get_extra_info("peername")[0])
+            request = await channel.receive(JoinRequest)
         answer: JoinReply | JoinRefusal
         try:
-            answer = await self._answer(NODE_CODEC.decode(payload), caller)
+            answer = await self._answer(request, channel.address)
         except SynodError as error:
-            self._refused(caller, str(error))
+            self._refused(channel.address, str(error))
             answer = JoinRefusal(text=str(error), exit_status=error.exit_status)
-        writer.write(_frame(MEMBER_CODEC, answer))
+        channel.send(answer)
 
-    async def _answer(self, request: object, caller: str) -> JoinReply:
-        assert isinstance(request, JoinRequest)  # the codec has no other type
+    async def _answer(self, request: JoinRequest, caller: str) -> JoinReply:
         if not is_node_name(request.node):
             raise RefusedError(f"'{request.node:.80}' is not a valid node name; use the short host name")
         if not 1 <= request.port <= 0xFFFF:
@@ -326,20 +326,19 @@ class _Attempt:
     async def _exchange(self, host: str, port: int) -> JoinReply | JoinRefusal | Greeting:
         """Return the cluster's decision, or the greeting of a member that is not an issuer."""
         place, parameters, connection = f"{host} port {port}", self.parameters, None
-        async with contextlib.AsyncExitStack() as stack:
+        with contextlib.ExitStack() as stack:
             try:
                 async with asyncio.timeout(self.reach / USEC_PER_SEC):
                     connection = await _connect(host, port, place)
-                    reader, writer = await stack.enter_async_context(_handshake(connection, place))
-                    stream = writer.get_extra_info("ssl_object")
-                    greeting = await _hear_greeting(reader, place)
+                    channel = stack.enter_context(contextlib.closing(await _handshake(connection, place)))
+                    greeting = await _hear_greeting(channel, place)
             except TimeoutError:
                 failure = SynodError if connection is None else _BusyError
                 raise failure(f"no answer from {place}{_HINT}") from None
-            _check_cluster(greeting, parameters.token, stream, place, self.now)
+            _check_cluster(greeting, parameters.token, channel.certificate, place, self.now)
             if not greeting.proof:
                 return greeting
-            answer = await _ask(reader, writer, parameters.request, self.timeout_usec, place)
+            answer = await _ask(channel, parameters.request, self.timeout_usec, place)
         if isinstance(answer, JoinReply):
             _check_reply(answer, greeting, parameters, place)
         elif (kind := _REASONS.get(answer.exit_status, RefusedError)) in (IndefiniteError, NotQuorateError):
@@ -350,11 +349,9 @@ class _Attempt:
 async def cluster_at(host: str, port: int) -> str:
     """Return the cluster id that the agent at an address claims, unverified; "" without an answer in 5 s."""
     with contextlib.suppress(TimeoutError, SynodError):
-        async with (
-            asyncio.timeout(REACH_USEC / USEC_PER_SEC),
-            _handshake(await _connect(host, port, host), host) as (reader, _),
-        ):
-            return cluster_of((await _hear_greeting(reader, host)).authority_pem).id
+        async with asyncio.timeout(REACH_USEC / USEC_PER_SEC):
+            with contextlib.closing(await _handshake(await _connect(host, port, host), host)) as channel:
+                return cluster_of((await _hear_greeting(channel, host)).authority_pem).id
     return ""
 
 
@@ -365,38 +362,26 @@ async def _connect(host: str, port: int, place: str) -> socket.socket:
         raise SynodError(f"cannot reach {place}: {explain(error)}{_HINT}") from None
 
 
-@contextlib.asynccontextmanager
-async def _handshake(
-    connection: socket.socket, place: str
-) -> AsyncIterator[tuple[asyncio.StreamReader, asyncio.StreamWriter]]:
+async def _handshake(connection: socket.socket, place: str) -> Channel:
     try:
-        reader, writer = await asyncio.open_connection(
-            sock=connection, ssl=joining_context(), server_hostname=SERVER_NAME, limit=JOIN_BYTES_MAX
-        )
+        return await Channel.open(connection, joining_context(), _NODE_ENCODING)
     except ssl.SSLError:
         raise _no_member(place) from None
     except OSError:  # this also happens if the member has too many connections
         raise _BusyError(f"{place} closed the connection; check address and port, and try again") from None
-    try:
-        if writer.get_extra_info("ssl_object").selected_alpn_protocol() != ALPN_JOIN:
-            raise _no_member(place)
-        yield reader, writer
-    finally:
-        writer.transport.abort()
 
 
-async def _hear_greeting(reader: asyncio.StreamReader, place: str) -> Greeting:
-    try:
-        greeting = MEMBER_CODEC.decode(await read_frame(reader, JOIN_BYTES_MAX))
-    except (MalformedError, EOFError, OSError):
-        raise _no_member(place) from None
-    if not isinstance(greeting, Greeting):
+async def _hear_greeting(channel: Channel, place: str) -> Greeting:
+    if channel.protocol != ALPN_JOIN:
         raise _no_member(place)
-    return greeting
+    try:
+        return await channel.receive(Greeting)
+    except FAILURES:
+        raise _no_member(place) from None
 
 
 def _check_cluster(
-    greeting: Greeting, token: Token, stream: ssl.SSLObject, place: str, now: datetime.datetime | None
+    greeting: Greeting, token: Token, certificate: bytes, place: str, now: datetime.datetime | None
 ) -> None:
     """Raise unless the other end is a member of the token's cluster, and its proof, if any, is valid."""
     try:
@@ -410,7 +395,6 @@ def _check_cluster(
             "run 'synodctl token' on a node of the cluster to join"
         )
     try:
-        certificate = stream.getpeercert(binary_form=True) or b""
         verify_peer(certificate, greeting.authority_pem, at=now or datetime.datetime.now(datetime.UTC))
         if greeting.proof:
             verify_issuer(greeting.proof, certificate, greeting.authority_pem)
@@ -419,19 +403,14 @@ def _check_cluster(
 
 
 async def _ask(
-    reader: asyncio.StreamReader,
-    writer: asyncio.StreamWriter,
-    request: JoinRequest,
-    timeout_usec: Usec,
-    place: str,
+    channel: Channel, request: JoinRequest, timeout_usec: Usec, place: str
 ) -> JoinReply | JoinRefusal:
     unknown = IndefiniteError(f"{place} did not reply, but may have added this node; repeat the command")
     try:
         async with asyncio.timeout(timeout_usec / USEC_PER_SEC):
-            writer.write(_frame(NODE_CODEC, request))
-            await writer.drain()
-            answer = MEMBER_CODEC.decode(await read_frame(reader, JOIN_BYTES_MAX))
-    except (TimeoutError, MalformedError, EOFError, OSError):
+            channel.send(request)
+            answer = await channel.receive(object)
+    except FAILURES:
         raise unknown from None
     if not isinstance(answer, (JoinReply, JoinRefusal)):
         raise unknown
@@ -452,16 +431,3 @@ def _check_reply(reply: JoinReply, greeting: Greeting, parameters: JoinParameter
 
 def _no_member(place: str) -> SynodError:
     return SynodError(f"{place} is not a Synod node; check address and port")
-
-
-def _frame(codec: Codec, message: object) -> bytes:
-    return encode_frame(JOIN_KIND, codec.encode(message))
-
-
-async def read_frame(reader: asyncio.StreamReader, bytes_max: int) -> bytes:
-    """Return the payload of one frame; raise MalformedError, EOFError, or OSError."""
-    length = frame_length(await reader.readexactly(HEADER_BYTES), bytes_max)
-    frame = await reader.readexactly(length)
-    if frame[0] != JOIN_KIND:
-        raise MalformedError(f"unexpected frame kind {frame[0]}")
-    return frame[1:]

@@ -261,13 +261,13 @@ class StreamServer:
     def take(self, transport: asyncio.Transport) -> Exchange | None:
         """Pass on a connection after its handshake. Raise PeerError to refuse it."""
         stream = transport.get_extra_info("ssl_object")
-        protocol = stream.selected_alpn_protocol()
+        protocol, certificate = stream.selected_alpn_protocol(), stream.getpeercert(binary_form=True)
         if protocol == ALPN_PEER:
-            peer, certificate_fingerprint = peer_of(stream, self._authority_pem)
+            peer, certificate_fingerprint = peer_of(certificate, self._authority_pem)
             transport.set_protocol(self._acceptor.accept_peer(peer, certificate_fingerprint, transport))
             return None
         if protocol in (ALPN_INQUIRY, ALPN_CALL):
-            peer_of(stream, self._authority_pem)  # refuses a client without a certificate
+            peer_of(certificate, self._authority_pem)  # refuses a client without a certificate
         if protocol in self.handlers:
             return partial(self.handlers[protocol], *_as_streams(transport))
         raise PeerError("the client requested no supported protocol")

@@ -388,7 +388,7 @@ class StreamPool:
         tls = transport.get_extra_info("ssl_object")
         if tls.selected_alpn_protocol() != ALPN_PEER:
             raise PeerError("the peer does not use Synod's protocol")
-        name, certificate = peer_of(tls, self._authority_pem)
+        name, certificate = peer_of(tls.getpeercert(binary_form=True), self._authority_pem)
         if name != peer:
             raise PeerError(f"the peer is '{name}', expected '{peer}'")
         if not self._is_still_wanted(peer, hello):

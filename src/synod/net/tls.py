@@ -88,10 +88,9 @@ def pinned_context(protocol: int, key_pem: bytes, own: bytes, trusted: Iterable[
     return context
 
 
-def peer_of(stream: ssl.SSLObject, authority_pem: bytes) -> tuple[NodeName, str]:
-    """Return the peer's name and certificate fingerprint. Raise PeerError if it is not authenticated."""
-    certificate = stream.getpeercert(binary_form=True)
-    if certificate is None:
+def peer_of(certificate: bytes | None, authority_pem: bytes) -> tuple[NodeName, str]:
+    """Return the name and the fingerprint of a handshake's certificate (DER). Raise PeerError if invalid."""
+    if not certificate:
         raise PeerError("the peer presented no certificate")
     return verify_peer(certificate, authority_pem), fingerprint(certificate)
 

@@ -17,17 +17,18 @@ from synod.agent.sites.wire import (
     MESSAGES,
     Application,
     Call,
-    Channel,
     Endpoint,
     LinkReply,
     OpenLink,
+    open_channel,
     parse_endpoints,
 )
 from synod.base.errors import IndefiniteError, RefusedError, SynodError
 from synod.model.sites.registry import Site
 from synod.net.authority import create_authority, fingerprint, prove_issuer
+from synod.net.channel import FRAME_KIND, Channel
 from synod.net.frames import encode_frame
-from synod.net.join import JOIN_KIND, Greeting
+from synod.net.join import Greeting
 from synod.net.settings import StreamSettings
 from synod.net.tls import ALPN_INQUIRY, ALPN_PEER, ALPN_SITE, client_context, joining_context
 from synod.net.tokens import new_token
@@ -170,7 +171,7 @@ async def test_a_removed_node_loses_its_link_and_cannot_speak_again(nodes: Nodes
 async def test_another_site_is_no_member(nodes: Nodes, protocol: str) -> None:
     north1, _, south1, _ = nodes
     context = client_context(replace(north1.identity, authority_pem=south1.identity.authority_pem), protocol)
-    with closing(await Channel.open(LOOPBACK, south1.endpoint.port, context)):
+    with closing(await open_channel(LOOPBACK, south1.endpoint.port, context)):
         await south1.log.has("refused")
     assert "not issued by the cluster's authority" in south1.log.lines[0]
 
@@ -179,16 +180,16 @@ async def test_another_site_is_no_member(nodes: Nodes, protocol: str) -> None:
     ("data", "reason"),
     [
         (b"\0\1\0\0", "the limit is 16384"),
-        (encode_frame(JOIN_KIND, b"\xc1"), "not MessagePack"),
+        (encode_frame(FRAME_KIND, b"\xc1"), "not MessagePack"),
         (
-            encode_frame(JOIN_KIND, MESSAGES.encode(OpenLink(term=9, serial=0))),
+            encode_frame(FRAME_KIND, MESSAGES.encode(OpenLink(term=9, serial=0))),
             "no certificate of another site",
         ),
     ],
 )
 async def test_a_stranger_is_refused(nodes: Nodes, data: bytes, reason: str) -> None:
     nodes[0].lead(1)
-    channel = await Channel.open(LOOPBACK, nodes[0].endpoint.port, joining_context(ALPN_SITE))
+    channel = await open_channel(LOOPBACK, nodes[0].endpoint.port, joining_context(ALPN_SITE))
     with closing(channel):
         channel.writer.write(data)
         with suppress(ConnectionResetError):

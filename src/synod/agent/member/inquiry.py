@@ -13,20 +13,17 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
-from synod.base.codec import Codec, MalformedError
-from synod.base.errors import PeerError
+from synod.base.codec import Codec
 from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_SEC
-from synod.net.frames import encode_frame
-from synod.net.join import JOIN_KIND, read_frame
+from synod.net.channel import FAILURES, Channel, Encoding
 from synod.net.keys import TlsIdentity
 from synod.net.settings import DIAL_USEC, USER_TIMEOUT_USEC
-from synod.net.sockets import connect, plain_address
-from synod.net.tls import ALPN_INQUIRY, SERVER_NAME, client_context, peer_of
+from synod.net.sockets import connect
+from synod.net.tls import ALPN_INQUIRY, client_context, peer_of
 
 REPORT_BYTES_MAX: Final = 256 << 10
 """Enough for the addresses of a few thousand members."""
-_FAILURES: Final = (OSError, EOFError, MalformedError, PeerError)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -70,6 +67,7 @@ class Party:
 
 
 REPORTS: Final = Codec({1: Report}, max_bytes=REPORT_BYTES_MAX, max_items=8192)
+_ENCODING: Final = Encoding(sent=REPORTS, received=REPORTS, frame_bytes_max=REPORT_BYTES_MAX + 1)
 
 
 class Inquiries:
@@ -89,44 +87,26 @@ class Inquiries:
 
     async def ask(self, address: str, port: int) -> tuple[Party, Report] | None:
         """Exchange reports with the node at an address; None if no node of this cluster answers in 2 s."""
-        with contextlib.suppress(*_FAILURES):
+        with contextlib.suppress(*FAILURES):
             async with asyncio.timeout(DIAL_USEC / USEC_PER_SEC):
                 connection = await connect(address, port, USER_TIMEOUT_USEC)
-                reader, writer = await asyncio.open_connection(
-                    sock=connection, ssl=self._context, server_hostname=SERVER_NAME
-                )
-                try:
-                    party = self._identify(writer)
-                    self._send(party, writer)
-                    return party, await self._receive(party, reader)
-                finally:
-                    writer.transport.abort()
+                with contextlib.closing(await Channel.open(connection, self._context, _ENCODING)) as channel:
+                    party = self._identify(channel)
+                    channel.send(self._report(party))
+                    report = await channel.receive(Report)
+                    self._heard(party, report)
+                    return party, report
         return None
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Answer one inquiry. A client without a certificate gets nothing."""
-        with contextlib.suppress(*_FAILURES):
-            try:
-                async with asyncio.timeout(DIAL_USEC / USEC_PER_SEC):
-                    party = self._identify(writer)
-                    await self._receive(party, reader)
-                    self._send(party, writer)
-                    await reader.read(1)  # the client disconnects when it has the report
-            finally:
-                writer.transport.abort()
+        channel = Channel(reader, writer, _ENCODING)
+        with contextlib.closing(channel), contextlib.suppress(*FAILURES):
+            async with asyncio.timeout(DIAL_USEC / USEC_PER_SEC):
+                party = self._identify(channel)
+                self._heard(party, await channel.receive(Report))
+                await channel.send_last(self._report(party))
 
-    def _identify(self, writer: asyncio.StreamWriter) -> Party:
-        stream, source = writer.get_extra_info("ssl_object"), writer.get_extra_info("peername")
-        if stream is None or source is None:
-            raise ConnectionResetError
-        node, fingerprint = peer_of(stream, self._authority_pem)
-        return Party(node=node, fingerprint=fingerprint, address=plain_address(source[0]))
-
-    def _send(self, party: Party, writer: asyncio.StreamWriter) -> None:
-        writer.write(encode_frame(JOIN_KIND, REPORTS.encode(self._report(party))))
-
-    async def _receive(self, party: Party, reader: asyncio.StreamReader) -> Report:
-        report = REPORTS.decode(await read_frame(reader, REPORT_BYTES_MAX + 1))
-        assert isinstance(report, Report)  # the codec has no other type
-        self._heard(party, report)
-        return report
+    def _identify(self, channel: Channel) -> Party:
+        node, fingerprint = peer_of(channel.certificate, self._authority_pem)
+        return Party(node=node, fingerprint=fingerprint, address=channel.address)

@@ -11,20 +11,20 @@ from typing import Final
 
 from synod.agent.sites.directory import Directory
 from synod.agent.sites.wire import (
-    FAILURES,
     MESSAGE_BYTES_MAX,
     MESSAGES,
     OPEN_SEC,
     Application,
     Call,
-    Channel,
     OpenCall,
     Result,
+    open_channel,
     reason_of,
 )
 from synod.base.errors import IndefiniteError, NoSuchObjectError, PeerError, RefusedError, SynodError
 from synod.model.sites.registry import Site, no_such_site
 from synod.net.authority import fingerprint, verify_issuer
+from synod.net.channel import FAILURES, Channel
 from synod.net.join import Greeting, error_of
 from synod.net.tls import ALPN_SITE, joining_context
 from synod.net.tokens import Token
@@ -59,7 +59,7 @@ async def request_join(host: str, port: int, token: Token, site: Site) -> bytes:
     place = f"{host} port {port}"
     payload = MESSAGES.encode(Application(token_id=token.id, secret=token.secret, site=site))
     try:
-        channel = await asyncio.wait_for(Channel.open(host, port, joining_context(ALPN_SITE)), OPEN_SEC)
+        channel = await asyncio.wait_for(open_channel(host, port, joining_context(ALPN_SITE)), OPEN_SEC)
         with closing(channel):
             greeting = await _greeting(channel)
             if not token.is_for(fingerprint(greeting.authority_pem)):

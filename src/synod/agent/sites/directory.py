@@ -14,11 +14,12 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import Final
 
-from synod.agent.sites.wire import OPEN_SEC, Channel, Endpoint, parse_endpoints
+from synod.agent.sites.wire import OPEN_SEC, Endpoint, open_channel, parse_endpoints
 from synod.base.errors import PeerError
 from synod.base.links import LINKS_MAX
 from synod.model.sites.registry import Site
 from synod.net.authority import fingerprint, verify_peer
+from synod.net.channel import Channel
 from synod.net.keys import TlsIdentity
 from synod.net.tls import ALPN_SITE, client_context
 
@@ -85,7 +86,7 @@ class Directory:
         if site not in self._contexts:
             trusting = replace(self._identity, authority_pem=self.sites[site].ca)
             self._contexts[site] = client_context(trusting, ALPN_SITE)
-        channel = await Channel.open(endpoint.host, endpoint.port, self._contexts[site])
+        channel = await open_channel(endpoint.host, endpoint.port, self._contexts[site])
         if not channel.certificate or fingerprint(channel.certificate) != endpoint.fingerprint:
             channel.close()
             raise PeerError("another node answers at this address")

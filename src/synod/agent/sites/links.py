@@ -15,10 +15,8 @@ from typing import Final, NamedTuple
 
 from synod.agent.sites.directory import Directory
 from synod.agent.sites.wire import (
-    FAILURES,
     MESSAGE_BYTES_MAX,
     OPEN_SEC,
-    Channel,
     Endpoint,
     LinkReply,
     OpenLink,
@@ -26,6 +24,7 @@ from synod.agent.sites.wire import (
 )
 from synod.engine.protocol.events import SiteLinkLost, SiteReceived
 from synod.loop.tasks import spawn
+from synod.net.channel import FAILURES, Channel
 from synod.net.frames import FrameDecoder
 
 ROUND_SEC: Final = 0.5

@@ -15,23 +15,21 @@ from synod.agent.sites.calls import CALL_SEC
 from synod.agent.sites.directory import Directory
 from synod.agent.sites.links import LinkPool
 from synod.agent.sites.wire import (
-    FAILURES,
+    ENCODING,
     MESSAGE_BYTES_MAX,
     OPEN_SEC,
     Application,
     Call,
-    Channel,
     LinkReply,
     OpenCall,
     OpenLink,
     Result,
-    decode,
 )
 from synod.base.codec import MalformedError
 from synod.base.errors import IndefiniteError, PeerError, RefusedError, SynodError
 from synod.loop.tasks import spawn
+from synod.net.channel import FAILURES, Channel
 from synod.net.join import Greeting
-from synod.net.sockets import plain_address
 
 CALLS_MAX: Final = 8
 """The most calls of other sites at a time. Each may buffer a whole message."""
@@ -78,22 +76,21 @@ class SiteServer:
         """Serve a connection, or pass it on as soon as it is authenticated."""
         if writer.is_closing():
             return
-        channel, is_passed_on = Channel(reader, writer), False
-        address = plain_address((writer.get_extra_info("peername") or ("-",))[0])
+        channel, is_passed_on = Channel(reader, writer, ENCODING), False
         try:
-            is_passed_on = await self._open(channel, address)
+            is_passed_on = await self._open(channel)
         except (PeerError, MalformedError) as error:
-            self._local.refused(address, str(error))
+            self._local.refused(channel.address, str(error))
         except (OSError, EOFError):
             pass  # clients abandon the connections that they no longer need
         finally:
             if not is_passed_on:
                 channel.close()
 
-    async def _open(self, channel: Channel, address: str) -> bool:
+    async def _open(self, channel: Channel) -> bool:
         first = await asyncio.wait_for(channel.receive(object), OPEN_SEC)
         if isinstance(first, OpenCall) and not channel.certificate:
-            await self._serve_join(channel, address)
+            await self._serve_join(channel)
             return False
         site = self._directory.site_of(channel.certificate)
         if isinstance(first, OpenLink):
@@ -110,12 +107,12 @@ class SiteServer:
         task.add_done_callback(self._calls.remove)
         return True
 
-    async def _serve_join(self, channel: Channel, address: str) -> None:
+    async def _serve_join(self, channel: Channel) -> None:
         channel.send(self._local.greeting())
         request = await asyncio.wait_for(channel.receive(Call), OPEN_SEC)
-        result = await _result(self._local.admit(decode(Application, request.payload)))
+        result = await _result(self._local.admit(ENCODING.decode(Application, request.payload)))
         if result.status:
-            self._local.refused(address, result.text)
+            self._local.refused(channel.address, result.text)
         await asyncio.wait_for(channel.send_last(result), OPEN_SEC)
 
     async def _serve_call(self, site: str, channel: Channel) -> None:
