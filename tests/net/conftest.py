@@ -13,6 +13,7 @@ from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_MSEC, Usec
 from synod.net.authority import Authority, create_authority, create_key, create_request, fingerprint, issue
 from synod.net.keys import TlsIdentity
+from synod.net.links.loss import Loss, LossKind
 from synod.net.settings import StreamSettings
 from synod.net.streams import PeerAddress, StreamPool
 
@@ -68,6 +69,7 @@ class Node:
         self.log = Log()
         self.members = members
         self.received: list[tuple[str, int, bytes]] = []
+        self.losses: list[LossKind] = []
         self.pool = StreamPool(identity, self, self.is_member, settings)
 
     @property
@@ -94,8 +96,9 @@ class Node:
     def on_doubted(self, peer: NodeName) -> None:
         self.log.note(f"doubted {peer}")
 
-    def on_lost(self, peer: NodeName, reason: str) -> None:
-        self.log.note(f"lost {peer}: {reason}")
+    def on_lost(self, peer: NodeName, loss: Loss) -> None:
+        self.losses.append(loss.kind)
+        self.log.note(f"lost {peer}: {loss.text}")
 
     def on_refused(self, address: str, reason: str) -> None:
         self.log.note(f"refused {address}: {reason}")

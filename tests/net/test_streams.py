@@ -20,6 +20,7 @@ from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_MSEC, Usec
 from synod.net.authority import create_authority, fingerprint
 from synod.net.frames import encode_frame
+from synod.net.links.loss import LossKind
 from synod.net.settings import CALM_HEARTBEAT_USEC, StreamSettings
 from synod.net.streams import PeerAddress
 from synod.net.tls import ALPN_PEER, client_context
@@ -145,6 +146,7 @@ async def test_who_changes_the_pace_expects_it_of_its_peers(cluster: Cluster) ->
     a.pool.heartbeats.interval_usec = QUICK.heartbeat_usec
     a.pool.heartbeats.check()
     await a.log.has("lost b: no heartbeat")
+    assert a.losses[0] is LossKind.HUNG  # b sends nothing, but its kernel has acknowledged everything
 
 
 async def test_a_heartbeat_that_is_nearly_due_goes_when_a_message_comes(
@@ -188,6 +190,7 @@ async def test_a_restarted_peer_is_lost_and_connected_again_whichever_side_it_is
         await staying.log.has(f"connected {name}")
         await restarted.pool.stop()
         await staying.log.has(f"lost {name}: the peer closed the connection")
+        assert staying.losses == [LossKind.BROKEN]
         again = one.add(name, identity=identity, port=port)
         again.knows(staying)
         await staying.log.has(f"connected {name}", 2)

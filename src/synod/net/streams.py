@@ -48,12 +48,13 @@ from synod.net.links.copies import CopyDetector
 from synod.net.links.dialer import Dialer, dial
 from synod.net.links.heartbeats import HeartbeatTimer
 from synod.net.links.hello import PROCESS_BYTES, STREAM_ID_BYTES, Hello, Purpose
+from synod.net.links.loss import Loss, LossKind
 from synod.net.links.stream import Stream
 from synod.net.server import Handler, StreamServer
 from synod.net.settings import StreamSettings
 from synod.net.tls import ALPN_PEER, client_context, peer_of
 
-UNWANTED: Final = "it is no longer needed"
+_UNWANTED: Final = "it is no longer needed"
 KNOCKS_MAX: Final = 3
 """The knocks after which a node opens a MESH stream itself. With their backoff they take up to 0.4 s."""
 
@@ -73,7 +74,7 @@ class StreamEvents(Protocol):
     def on_doubted(self, peer: NodeName) -> None:
         """Handle that a peer's kernel has stopped acknowledging data. If that lasts, on_lost follows."""
 
-    def on_lost(self, peer: NodeName, reason: str) -> None:
+    def on_lost(self, peer: NodeName, loss: Loss) -> None:
         """Handle the loss of the stream to a peer."""
 
     def on_refused(self, address: str, reason: str) -> None:
@@ -242,16 +243,16 @@ class StreamPool:
             self._restart_dialers(peer)
             self._abandon_dials(peer)
             if self.kind_of(peer) not in (self._wanted_kind(peer), StreamKind.CHILD):
-                self.close(peer, UNWANTED)
+                self.close(peer, _UNWANTED, LossKind.UNWANTED)
         for peer in parents:
             for connection in self._attached(peer):
                 if connection.kind is StreamKind.PARENT:
                     connection.set_idle(is_idle=is_idle)
 
-    def close(self, peer: NodeName, reason: str) -> None:
-        """Close a peer's stream, if there is one. ``on_lost`` gets a reason that begins with CLOSED."""
+    def close(self, peer: NodeName, reason: str, kind: LossKind = LossKind.CLOSED) -> None:
+        """Close a peer's stream on purpose, if there is one. ``on_lost`` gets a loss of this kind."""
         for connection in self._attached(peer):
-            connection.close_on_purpose(reason)
+            connection.close_on_purpose(reason, kind)
 
     def _wanted_kind(self, peer: NodeName) -> StreamKind | None:
         if peer in self._parents:
@@ -358,7 +359,7 @@ class StreamPool:
 
     def _abandon_dials(self, peer: NodeName) -> None:
         for connection in self._pending_dials(peer):
-            connection.close_on_purpose(UNWANTED)
+            connection.close_on_purpose(_UNWANTED, LossKind.UNWANTED)
 
     def _is_connected(self, peer: NodeName, link: int) -> bool:
         """Return whether a link needs no attempt: it has a connection, or the peer is a child and dials."""
@@ -392,7 +393,7 @@ class StreamPool:
         if name != peer:
             raise PeerError(f"the peer is '{name}', expected '{peer}'")
         if not self._is_still_wanted(peer, hello):
-            raise PeerError(UNWANTED)
+            raise PeerError(_UNWANTED)
         others = (*self._attached(peer), *self._pending_dials(peer))
         stream = others[0].ours.stream if others else secrets.token_bytes(STREAM_ID_BYTES)
         connection = self._open(peer, certificate, transport, is_outgoing=True)
@@ -476,7 +477,7 @@ class StreamPool:
         has_dialed = any(one.is_outgoing and one.purpose.is_stream for one in self._connections(peer))
         if (wanted is StreamKind.PARENT and (is_mesh or is_first)) or (is_mesh and is_first and has_dialed):
             return f"this node opens the stream to '{peer}' itself"
-        return UNWANTED if wanted is None and incoming.purpose is Purpose.CALLBACK else ""
+        return _UNWANTED if wanted is None and incoming.purpose is Purpose.CALLBACK else ""
 
     def _is_at_its_address(self, incoming: Connection) -> bool:
         """Return whether a connection comes from the machine at the peer's address. If unknown, find out."""
@@ -495,7 +496,7 @@ class StreamPool:
             self._knocks[peer, link] = self._knocks.get((peer, link), 0) + 1
         else:
             connection.send_hello(connection.theirs._replace(process=self.process))
-        connection.close_when_sent(UNWANTED)
+        connection.close_when_sent(_UNWANTED)
         if is_copy and connection.is_outgoing:
             self._events.on_displaced()
         elif is_copy:
@@ -545,7 +546,7 @@ class StreamPool:
         if self._attached(connection.peer) == (connection,):
             self._events.on_doubted(connection.peer)
 
-    def closed(self, connection: Connection, reason: str) -> None:
+    def closed(self, connection: Connection, loss: Loss) -> None:
         """Begin to reconnect. Report the loss of the stream if this was its last connection."""
         peer, attached = connection.peer, self._attached(connection.peer)
         self._stop_checks(connection)
@@ -553,7 +554,7 @@ class StreamPool:
         is_last = attached == (connection,)
         for link, dialer in enumerate(self._dialers.get(peer, ())):
             if is_last or (link == connection.link and connection.purpose.is_stream):
-                dialer.lost(reason, was_confirmed=connection in attached)
+                dialer.lost(loss.text, was_confirmed=connection in attached)
         if connection in attached:
             self._streams[peer].detach(connection)
         if is_last:
@@ -561,8 +562,9 @@ class StreamPool:
             self.last_arrivals[peer] = connection.arrived
             for pending in self._pending_dials(peer):
                 if not pending.is_confirmed:
-                    pending.close(reason)  # the peer would add it to the stream that has ended here
-            self._events.on_lost(peer, reason)
+                    # The peer would add it to the stream that has ended here.
+                    pending.close(loss.text, loss.kind)
+            self._events.on_lost(peer, loss)
 
     def _forget_unconfirmed(self, connection: Connection) -> None:
         pending = self._unconfirmed.get(connection.peer, [])

@@ -9,6 +9,7 @@ import pytest
 from synod.base.streams import StreamKind
 from synod.base.usec import Usec
 from synod.net.authority import fingerprint
+from synod.net.links.loss import LossKind
 from synod.net.settings import StreamSettings
 from synod.net.streams import PeerAddress
 from tests.net.conftest import LOOPBACK, QUICK, WAIT_SEC, Cluster, Node, new_identity
@@ -43,6 +44,7 @@ async def test_a_child_needs_one_handshake_and_is_not_called_back(cluster: Clust
     await attach(child, parent)
     child.pool.set_wanted(())
     await parent.log.has(f"lost {child.name}: closed by the peer")
+    assert (child.losses, parent.losses) == ([LossKind.UNWANTED], [LossKind.CLOSED_BY_PEER])
     assert (up.accepted, down.accepted) == (1, 0)
 
 
@@ -64,6 +66,7 @@ async def test_a_child_reopens_a_stream_that_its_parent_closes(cluster: Cluster)
     parent.pool.close(child.name, "it lags")
     await child.log.has("connected b", 2)
     assert parent.log.lines == ["connected a", "lost a: closed by this node: it lags", "connected a"]
+    assert parent.losses == [LossKind.CLOSED]
 
 
 async def test_both_ends_follow_the_pace_of_the_child(cluster: Cluster) -> None:

@@ -26,10 +26,10 @@ from synod.log.protocol.messages import Message
 from synod.loop.clock import now
 from synod.net.join import JoinService
 from synod.net.keys import TlsIdentity
-from synod.net.links.connection import CLOSED, CLOSED_BY_PEER, HUNG, SILENCE
+from synod.net.links.loss import Loss, LossKind
 from synod.net.server import Handler
 from synod.net.settings import CALM_HEARTBEAT_USEC, HEARTBEAT_USEC
-from synod.net.streams import UNWANTED, PeerAddress, StreamPool
+from synod.net.streams import PeerAddress, StreamPool
 from synod.net.tls import ALPN_INQUIRY
 
 MESSAGE_KIND = 1
@@ -292,18 +292,18 @@ class Streams:
     def on_doubted(self, peer: NodeName) -> None:
         """Do nothing. The engine reacts only when the stream is lost."""
 
-    def on_lost(self, peer: NodeName, reason: str) -> None:
+    def on_lost(self, peer: NodeName, loss: Loss) -> None:
         """Report a lost stream to the engine and to gossip."""
-        if reason.startswith(CLOSED):
-            is_routine = reason == CLOSED_BY_PEER or reason.endswith(UNWANTED)
-            _logger.log(logging.DEBUG if is_routine else logging.INFO, "Stream to '%s' %s.", peer, reason)
+        if loss.kind.is_on_purpose:
+            level = logging.INFO if loss.kind is LossKind.CLOSED else logging.DEBUG
+            _logger.log(level, "Stream to '%s' %s.", peer, loss.text)
         else:
             silence_sec = asyncio.get_running_loop().time() - self._pool.last_arrivals[peer]
             fields = {STREAM_PEER: peer, STREAM_SILENCE: round(silence_sec * USEC_PER_SEC)}
-            _logger.info("Stream to '%s' lost: %s", peer, reason, extra=fields)
+            _logger.info("Stream to '%s' lost: %s", peer, loss.text, extra=fields)
             self._interrupted.add(peer)
             self.on_failure(peer)
-        self._feed(PeerLost(peer=peer, is_silent=reason.startswith(SILENCE), is_hung=reason.endswith(HUNG)))
+        self._feed(PeerLost(peer=peer, is_silent=loss.kind.is_timeout, is_hung=loss.kind is LossKind.HUNG))
         if self.watch is not None:
             self.watch.stream_ended(peer)
 

@@ -36,6 +36,7 @@ from synod.log.runtime.writer import LogWriter
 from synod.log.wal.frames import Identity
 from synod.loop.clock import SystemEntropy
 from synod.net.keys import TlsIdentity
+from synod.net.links.loss import Loss
 from synod.net.settings import StreamSettings
 from synod.net.streams import PeerAddress, StreamPool
 
@@ -164,9 +165,9 @@ class RaftExecutor:
         """Report PeerDoubted to Raft."""
         self._feed(PeerDoubted(peer=peer))
 
-    def on_lost(self, peer: NodeName, reason: str) -> None:
+    def on_lost(self, peer: NodeName, loss: Loss) -> None:
         """Report PeerLost to Raft."""
-        _logger.info("Stream to '%s' lost: %s", peer, reason)
+        _logger.info("Stream to '%s' lost: %s", peer, loss.text)
         self._feed(PeerLost(peer=peer))
 
     def on_copy(self, node: NodeName, address: str) -> None:

@@ -22,6 +22,7 @@ from synod.base.streams import StreamKind
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.net.frames import Frame, FrameDecoder, encode_frame
 from synod.net.links.hello import Hello, Purpose, decode_hello, encode_hello
+from synod.net.links.loss import Loss, LossKind
 from synod.net.settings import StreamSettings
 from synod.net.sockets import is_answered, plain_address
 
@@ -31,15 +32,6 @@ _HEARTBEAT, _IDLE_HEARTBEAT, _GOODBYE, _POSITION = b"", b"\1", b"\2", b"\3"
 _POSITION_BYTES: Final = 8
 _TCP_OVER_UDP_BYTES: Final = 12
 """By how much the shortest TCP header is longer than the UDP header."""
-
-CLOSED: Final = "closed by "
-"""The prefix of the reason if one end has closed the stream on purpose."""
-CLOSED_BY_PEER: Final = CLOSED + "the peer"
-SILENCE: Final = "no heartbeat"
-"""The prefix of the reason for a heartbeat timeout. Any other reason implies that the machine is running."""
-HUNG: Final = "although its kernel answers"
-"""The suffix of that reason if the peer's machine is running, so that only its agent is silent."""
-
 
 NEARLY: Final = 0.85
 """The fraction of its interval after which a heartbeat is sent early, if the loop is awake anyway."""
@@ -72,7 +64,7 @@ class ConnectionOwner(Protocol):
     def doubted(self, connection: "Connection") -> None:
         """Handle that the peer's kernel has stopped acknowledging data, which may be temporary."""
 
-    def closed(self, connection: "Connection", reason: str) -> None:
+    def closed(self, connection: "Connection", loss: Loss) -> None:
         """Handle the end of the connection. This is called once."""
 
 
@@ -199,8 +191,11 @@ class Connection(asyncio.Protocol):
         overdue = self._heard + expected
         if now > overdue + stall:
             # A machine that has lost its power acknowledged nothing for at least the stall time.
-            is_hung = is_answered(self._transport.get_extra_info("socket"), stall * 3 / 4)
-            self.close(f"{SILENCE} for {now - self._heard:.1f}s" + (f", {HUNG}" if is_hung else ""))
+            text = f"no heartbeat for {now - self._heard:.1f}s"
+            if is_answered(self._transport.get_extra_info("socket"), stall * 3 / 4):
+                self.close(f"{text}, although its kernel answers", LossKind.HUNG)
+            else:
+                self.close(text, LossKind.SILENT)
             return
         is_due = now - self._sent > NEARLY * own or (now > overdue and self._must_test_kernel(overdue))
         if self.is_confirmed and is_due:
@@ -217,28 +212,28 @@ class Connection(asyncio.Protocol):
         if self._unanswered == UNANSWERED_MAX:
             self._owner.doubted(self)
 
-    def close(self, reason: str) -> None:
+    def close(self, reason: str, kind: LossKind = LossKind.BROKEN) -> None:
         """Abort the connection immediately, and discard the queued frames."""
         if not self.is_closed:
             self.is_closed = True
             self._transport.abort()
-            self._owner.closed(self, reason)
+            self._owner.closed(self, Loss(kind, reason))
 
-    def close_when_sent(self, reason: str) -> None:
+    def close_when_sent(self, reason: str, kind: LossKind = LossKind.BROKEN) -> None:
         """Close the connection now, but still send the queue if the peer reads it soon."""
         if not self.is_closed:
             self.is_closed = True
             self._transport.close()
-            self._owner.closed(self, reason)
+            self._owner.closed(self, Loss(kind, reason))
 
-    def close_on_purpose(self, reason: str) -> None:
+    def close_on_purpose(self, reason: str, kind: LossKind = LossKind.CLOSED) -> None:
         """Close the connection. Unless frames must be discarded, tell the peer that nothing has failed."""
-        reason = f"{CLOSED}this node: {reason}"
+        reason = f"closed by this node: {reason}"
         if self.is_closed or not self.ours.process or self._transport.get_write_buffer_size():
-            self.close(reason)
+            self.close(reason, kind)
         else:
             self.send(encode_frame(CONTROL, _GOODBYE))
-            self.close_when_sent(reason)
+            self.close_when_sent(reason, kind)
 
     def data_received(self, data: bytes) -> None:
         """Record the arrival time, and pass complete frames to the owner."""
@@ -267,7 +262,7 @@ class Connection(asyncio.Protocol):
 
     def _control(self, payload: bytes) -> None:
         if payload == _GOODBYE:
-            self.close(CLOSED_BY_PEER)
+            self.close("closed by the peer", LossKind.CLOSED_BY_PEER)
         elif payload.startswith(_POSITION):
             self.position = max(self.position, int.from_bytes(payload[1:][:_POSITION_BYTES]))
         elif self.kind is not StreamKind.MESH and (payload == _IDLE_HEARTBEAT) != self.is_peer_idle:
