@@ -109,7 +109,7 @@ soak: setup ## fuzz runs with 100,000 seeds in the simulator (two hours); stops 
 # make soak-sites SITE_SEEDS=50 FROM=1000 plays the seeds 1000 to 1049.
 SITE_SEEDS := 500
 soak-sites: setup ## fuzz runs of several sites with 500 seeds in the simulator (a few seconds each)
-	@SYNOD_SITE_SEEDS=$(SITE_SEEDS) SYNOD_FIRST_SEED=$(FROM) $(PYTEST) --tb=short tests/sim/sites/test_fuzz.py
+	@SYNOD_SITE_SEEDS=$(SITE_SEEDS) SYNOD_FIRST_SEED=$(FROM) $(PYTEST) --tb=short tests/tools/simtest/sites/test_fuzz.py
 
 # make soak-scale SIZE="1005 300 --shared" simulates 1,000 satellites that share one replica of the state.
 # With "--compiled build/soak" in SIZE, it runs the copy that mypyc compiles for make soak.

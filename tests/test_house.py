@@ -69,6 +69,8 @@ def test_spelling() -> None:
     run(
         BIN / "codespell",
         "src",
+        "tools/simtest",
+        "tools/logdriver",
         "man",
         "docs",
         "units",
@@ -99,7 +101,7 @@ def tracked_files() -> list[str]:
 def test_every_file_names_its_licence() -> None:
     exempt = re.compile(
         r"(^|/)(LICENSE|py\.typed|\.gitignore|\.editorconfig|README\.md|format|changelog|copyright|empty)$"
-        r"|^tests/(golden|generator|config|sim|cli)/"
+        r"|^tests/(golden|generator|config|tools/simtest/core/histories|cli)/"
         r"|^packaging/debian/synod\.templates$"  # debconf's format has no comments
     )
     names = [name for name in tracked_files() if not exempt.search(name)]
@@ -148,7 +150,8 @@ def test_retired_words_are_found_in_names_and_identifiers(tmp_path: Path) -> Non
 def test_background_tasks_are_started_with_spawn() -> None:
     """The error of a task from loop.create_task() or asyncio.create_task() is lost; see loop/tasks.py."""
     bare = re.compile(r"(loop(\(\))?|asyncio)\.create_task\(")
-    found = [path.name for path in (ROOT / "src").rglob("*.py") if bare.search(path.read_text())]
+    paths = *ROOT.glob("src/**/*.py"), *ROOT.glob("tools/logdriver/*.py")
+    found = [path.name for path in paths if bare.search(path.read_text())]
     assert found == ["tasks.py"]
 
 

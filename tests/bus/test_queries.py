@@ -6,13 +6,13 @@ from pathlib import Path
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.agent.api.handlers import Handlers
 from synod.agent.api.restricted import Restricted
 from synod.agent.local.control_socket import ControlServer
 from synod.bus.interfaces.queries import Queries
 from synod.client import Client, errors
 from synod.host.paths import Paths
-from synod.sim.world import World
 from tests.bus.conftest import Serve
 from tests.scenarios.helpers import SEC, cluster, node_of, on, systemctl
 
@@ -22,7 +22,7 @@ class SimulatedAgent:
 
     degraded_mode = None
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: CheckedWorld) -> None:
         self.member = self.jobs = self.unit_names = self
         self.node = node_of(world, "a")
 
@@ -40,7 +40,7 @@ class SimulatedAgent:
 
 
 @pytest.fixture
-def world() -> World:
+def world() -> CheckedWorld:
     made = cluster(on("db", "a", "b", prefer="a:10"), on("web", "c", requires="db", after="db"))
     made.run(3 * SEC)
     assert systemctl(made, "a", "start", "web").status == 0
@@ -49,7 +49,7 @@ def world() -> World:
 
 
 @pytest.fixture
-async def client(serve: Serve, world: World, tmp_path: Path) -> AsyncIterator[Client]:
+async def client(serve: Serve, world: CheckedWorld, tmp_path: Path) -> AsyncIterator[Client]:
     handlers, path = Handlers(SimulatedAgent(world)), Paths(root=tmp_path).api_socket
     path.parent.mkdir(parents=True)
     server = ControlServer(tmp_path / "root", handlers.ask_waiter, handlers.ask_method, lambda _: None)
@@ -76,7 +76,7 @@ async def test_dependencies_explanation_and_plan(client: Client) -> None:
         await client.call(Queries.NAME, "ExplainUnit", "s", "absent.service")
 
 
-async def test_without_a_quorum_there_is_no_plan_and_no_score(client: Client, world: World) -> None:
+async def test_without_a_quorum_there_is_no_plan_and_no_score(client: Client, world: CheckedWorld) -> None:
     for name in "bc":
         world[name].power_cut()
     world.run_until(lambda: not node_of(world, "a").log_core.quorate, "a has no quorum", 10 * SEC)

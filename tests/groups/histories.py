@@ -10,9 +10,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from itertools import pairwise
 
-from synod.sim.core import linearizability
-from synod.sim.core.history import Call, Operation, Value
-from synod.sim.core.violation import ViolationError
+from simtest.core import linearizability
+from simtest.core.history import Call, Operation, Value
+from simtest.core.violation import ViolationError
 
 MESSAGE = "message"
 Delivered = tuple[str, str, object]

@@ -7,10 +7,10 @@ from itertools import combinations
 
 import pytest
 
+from simtest.core.violation import ViolationError
 from synod.groups.core.machine import WINDOW_ITEMS, Congested, Machine, Phase
 from synod.groups.core.order import Order
 from synod.model import groups
-from synod.sim.core.violation import ViolationError
 from tests.groups.histories import History, check_histories
 from tests.groups.world import MSEC, SEC, World, run_seed
 

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from functools import partial
 from itertools import combinations, count
 
+from simtest.core.violation import ViolationError
 from synod.base.ids import NodeName
 from synod.groups.core.detector import HEARTBEAT_USEC
 from synod.groups.core.machine import Connected, Event, Machine, Observed, Phase, Received, Send, Tick
@@ -16,8 +17,7 @@ from synod.groups.core.messages import Data, Join, Leave
 from synod.groups.core.table import DeliverData, Delivery
 from synod.model.groups import GroupCommand, GroupView, apply_group_command, remove_daemons
 from synod.net.group_frames import Reason
-from synod.sim.core.clock import Clock, Rng
-from synod.sim.core.violation import ViolationError
+from synod.sim.clock import Clock, Rng
 from tests.groups.histories import History, check_histories
 
 MSEC, SEC = 1000, 1_000_000

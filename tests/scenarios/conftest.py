@@ -11,7 +11,7 @@ from collections.abc import Iterator
 import pytest
 
 from synod.sim import world
-from synod.sim.core.clock import Rng
+from synod.sim.clock import Rng
 
 
 @pytest.fixture(scope="module", autouse=True)

@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 import pytest
 
+from simtest.world import Call, CheckedWorld
 from synod.base.ids import NodeName, UnitName
 from synod.base.messages import MessageId
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
@@ -19,7 +20,6 @@ from synod.model.spec import UNIT_LISTS, UnitSpec
 from synod.model.state import ClusterState
 from synod.sim.machine.machine import Machine
 from synod.sim.machine.unit_files import Behaviour
-from synod.sim.world import Call, World
 
 MSEC = USEC_PER_MSEC
 SEC = USEC_PER_SEC
@@ -61,26 +61,26 @@ def on(name: str, *nodes: str, **keys: object) -> UnitSpec:
     return spec(name, nodes=" ".join(nodes), **keys)
 
 
-def cluster(*specs: UnitSpec, nodes: str = "abc", seed: object = 0) -> World:
+def cluster(*specs: UnitSpec, nodes: str = "abc", seed: object = 0) -> CheckedWorld:
     """Return a formed cluster with these units on every node."""
-    world = World(seed, nodes, specs)
+    world = CheckedWorld(seed, nodes, specs)
     world.form()
     return world
 
 
-def systemctl(world: World, node: str, verb: str, name: str) -> Call:
+def systemctl(world: CheckedWorld, node: str, verb: str, name: str) -> Call:
     """Run systemctl to its end, and let the journal be written."""
     call = world.wait(world.systemctl(node, verb, u(name)))
     world.run(10 * MSEC)
     return call
 
 
-def synodctl(world: World, node: str, request: Request) -> Call:
+def synodctl(world: CheckedWorld, node: str, request: Request) -> Call:
     """Run synodctl to its end."""
     return world.wait(world.synodctl(node, request), 400 * SEC)
 
 
-def behave(world: World, name: str, node: str | None = None, **settings: int | None) -> None:
+def behave(world: CheckedWorld, name: str, node: str | None = None, **settings: int | None) -> None:
     """Set how a service behaves, on all nodes or on one node."""
     for machine in world.machines.values():
         if node in (None, machine.name):
@@ -89,7 +89,7 @@ def behave(world: World, name: str, node: str | None = None, **settings: int | N
                 setattr(behaviour, key, value)
 
 
-def row(world: World, name: str) -> Row:
+def row(world: CheckedWorld, name: str) -> Row:
     """Return a unit's row as the leader knows it."""
     leader = world.leader()
     assert leader is not None
@@ -97,25 +97,25 @@ def row(world: World, name: str) -> Row:
     return leader.agent.node.state.rows[u(name)]
 
 
-def where(world: World, name: str) -> str:
+def where(world: CheckedWorld, name: str) -> str:
     """Return the names of the nodes on which a unit is active, concatenated."""
     return "".join(world.active(u(name)))
 
 
-def node_of(world: World, name: str) -> Node:
+def node_of(world: CheckedWorld, name: str) -> Node:
     """Return a node's state machine; its agent has to run."""
     agent = world[name].agent
     assert agent is not None
     return agent.node
 
 
-def voters(world: World) -> tuple[str, ...]:
+def voters(world: CheckedWorld) -> tuple[str, ...]:
     """Return the voters according to the leader; empty while there is no leader."""
     leader = world.leader()
     return tuple(sorted(node_of(world, leader.name).log_core.voters)) if leader is not None else ()
 
 
-def becomes(world: World, condition: Callable[[], bool], what: str, usec: int = 30 * SEC) -> None:
+def becomes(world: CheckedWorld, condition: Callable[[], bool], what: str, usec: int = 30 * SEC) -> None:
     """Wait for a condition, and check that it holds for a second."""
     world.run_until(condition, what, usec)
     world.run(SEC)
@@ -144,7 +144,7 @@ def gate_text(machine: Machine, name: str) -> list[str]:
 class Order:
     """Notes the changes of state of all units, in order of time."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: CheckedWorld) -> None:
         self.lines: list[str] = []
         for machine in world.machines.values():
             self._listen(machine)
@@ -163,32 +163,32 @@ class Order:
         return next(place for place, line in enumerate(self.lines) if line.startswith(text))
 
 
-def places(world: World) -> tuple[str, str]:
+def places(world: CheckedWorld) -> tuple[str, str]:
     return where(world, "db"), where(world, "web")
 
 
-def web_on_b_and_db_on_a(*, web: str = "requires", seed: int = 0, nodes: str = "abc") -> World:
+def web_on_b_and_db_on_a(*, web: str = "requires", seed: int = 0, nodes: str = "abc") -> CheckedWorld:
     keys = {web: "db", "after": "db"}
     world = cluster(on("db", "a"), on("web", "b", **keys), nodes=nodes, seed=seed)
     world.run(3 * SEC)  # until there are three voters
     return world
 
 
-def state(world: World) -> ClusterState:
+def state(world: CheckedWorld) -> ClusterState:
     leader = world.leader()
     assert leader is not None
     assert leader.agent is not None
     return leader.agent.node.state
 
 
-def state_of(world: World, node: str) -> NodeState:
+def state_of(world: CheckedWorld, node: str) -> NodeState:
     leader = world.leader()
     assert leader is not None
     assert leader.agent is not None
     return leader.agent.node.state.nodes[NodeName(node)].state
 
 
-def with_devices(world: World, target: str, behaviour: str, *fencers: str) -> None:
+def with_devices(world: CheckedWorld, target: str, behaviour: str, *fencers: str) -> None:
     """Give the fencers a fence device for ``target``, as if their agents had been restarted with it."""
     for name in fencers:
         world[name].devices[NodeName(target)] = behaviour

@@ -11,11 +11,11 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from simtest.world import CheckedWorld
 from synod.base.ids import UnitName
 from synod.engine.protocol.requests import RestartUnits, StartUnits, StopUnits
-from synod.sim.core.clock import Rng
+from synod.sim.clock import Rng
 from synod.sim.machine.machine import Machine
-from synod.sim.world import World
 from tests.scenarios.helpers import SEC, cluster, on, synodctl, systemctl, u, where
 
 UNITS: Final = ("db", "web", "app")
@@ -48,7 +48,7 @@ class Edge:
     other: str
 
 
-def count_runs(world: World) -> dict[str, int]:
+def count_runs(world: CheckedWorld) -> dict[str, int]:
     """Return live start counters that survive reboots, unlike those of a node."""
     runs, names, inner = dict.fromkeys(UNITS, 0), {u(name): name for name in UNITS}, world.moved
 

@@ -10,10 +10,10 @@ from typing import Final
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.model.spec import UnitSpec
-from synod.sim.core.clock import Rng
-from synod.sim.world import World
+from synod.sim.clock import Rng
 from tests.scenarios.helpers import MSEC, SEC, cluster, on, u, where
 
 NAMES: Final = ("disk", "db", "web")
@@ -21,17 +21,17 @@ ORDERED: Final = ("requires", "binds_to", "part_of", "wants", "upholds", "requis
 KEYS: Final = (*ORDERED, "conflicts", "on_failure", "on_success", "after", "requires_any")
 
 
-def crash(world: World, node: str, name: str) -> None:
+def crash(world: CheckedWorld, node: str, name: str) -> None:
     if node in where(world, name):
         world[node].services.crash(u(name))
 
 
-def reboot(world: World, node: str, _: str) -> None:
+def reboot(world: CheckedWorld, node: str, _: str) -> None:
     world[node].shut_down(is_reboot=True)
     world.run(8 * SEC)
 
 
-def isolate(world: World, node: str, _: str) -> None:
+def isolate(world: CheckedWorld, node: str, _: str) -> None:
     for peer in world.machines:
         if peer != node:
             world.network.cut(node, peer)
@@ -40,7 +40,7 @@ def isolate(world: World, node: str, _: str) -> None:
     world.run(3 * SEC)
 
 
-ACTIONS: Final[tuple[Callable[[World, str, str], object], ...]] = (
+ACTIONS: Final[tuple[Callable[[CheckedWorld, str, str], object], ...]] = (
     *(
         lambda w, node, name, verb=verb: w.systemctl(node, verb, u(name))
         for verb in ("start", "start", "start", "stop", "restart")

@@ -12,9 +12,9 @@ from typing import Final
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.model.spec import UnitSpec
-from synod.sim.world import World
 from tests.scenarios.helpers import MSEC, SEC, behave, cluster, on, synodctl, u, where
 
 KEYS: Final = ("requires", "binds_to", "part_of", "wants")
@@ -51,7 +51,7 @@ def draw_scenario(rng: Random) -> Scenario:
     )
 
 
-def begin(scenario: Scenario) -> World:
+def begin(scenario: Scenario) -> CheckedWorld:
     world = cluster(*scenario.specs)
     world.run(1500 * MSEC)
     for name in NAMES:

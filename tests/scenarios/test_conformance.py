@@ -12,6 +12,7 @@ import pytest
 from conformance.matrix import RULES, SLOW_SEC, STOP_SEC, Cell, Rule, cells
 from conformance.outcome import Outcome, difference, read
 from conformance.reasons import intended
+from simtest.world import Call, CheckedWorld
 from synod.base.ids import NodeName, UnitName
 from synod.config.annotation import parse_annotation
 from synod.config.ini import parse
@@ -20,7 +21,6 @@ from synod.model.spec import UnitSpec
 from synod.model.unit_state import DOWN_JOBS
 from synod.sim.machine.machine import Machine
 from synod.sim.machine.unit_files import Behaviour
-from synod.sim.world import Call, World
 from tests.paths import GOLDEN
 from tests.scenarios.helpers import MSEC, SEC
 
@@ -56,7 +56,7 @@ class RuleCluster:
         known = [cell for cell in cells((kind,)) if cell.event.name not in ELSEWHERE]
         self.cells = [cell for cell in known if cell.rule == rule]
         units = [(cell, role) for cell in self.cells for role in rule.roles]
-        self.world = World(rule.name, "abc", [spec_of(cell, role, per_node) for cell, role in units])
+        self.world = CheckedWorld(rule.name, "abc", [spec_of(cell, role, per_node) for cell, role in units])
         self.transitions: list[tuple[str, str]] = []
         for machine in self.world.machines.values():
             self._listen(machine)

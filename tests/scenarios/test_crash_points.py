@@ -11,6 +11,7 @@ from functools import partial
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.ids import Epoch, NodeName
 from synod.engine.protocol.effects import Effect, Send, SetWatchdog
 from synod.engine.protocol.events import Event
@@ -20,11 +21,10 @@ from synod.model.commands import Desired, Release, StopReason
 from synod.model.saved_state import SavedExclusiveRun
 from synod.model.spec import UnitSpec
 from synod.sim.machine.machine import Machine
-from synod.sim.world import World
 from tests.scenarios.helpers import MSEC, SEC, behave, cluster, on, row, synodctl, systemctl, u, where
 
 
-def pair(key: str = "requires", *, per_node: str = "", is_up: bool = True) -> World:
+def pair(key: str = "requires", *, per_node: str = "", is_up: bool = True) -> CheckedWorld:
     """Return a cluster in which web needs db; ``per_node`` names the one that has Instances=all."""
     specs = on("db", "a", "b", prefer="b:100"), on("web", "c", **{key: "db", "after": "db"})
     world = cluster(*(replace(one, instances=None) if one.unit == u(per_node) else one for one in specs))
@@ -35,7 +35,7 @@ def pair(key: str = "requires", *, per_node: str = "", is_up: bool = True) -> Wo
     return world
 
 
-def with_command(*, is_again: bool) -> World:
+def with_command(*, is_again: bool) -> CheckedWorld:
     """Return a cluster in which db is a oneshot; one that has run before has left its hold behind."""
     world = pair(is_up=False)
     behave(world, "db", is_brief=True)
@@ -45,7 +45,7 @@ def with_command(*, is_again: bool) -> World:
     return world
 
 
-def after_a_failure() -> World:
+def after_a_failure() -> CheckedWorld:
     """Return a cluster in which PID 1 still shows db as failed, and its hold is gone."""
     world = running(on("db", "b"), on("web", "c", requires="db", after="db"), names="")
     behave(world, "db", failures=1)
@@ -55,7 +55,7 @@ def after_a_failure() -> World:
     return world
 
 
-def after_a_stop(per_node: str = "") -> World:
+def after_a_stop(per_node: str = "") -> CheckedWorld:
     """Return a cluster in which web waits for db to come back."""
     world = pair(per_node=per_node)
     systemctl(world, "b", "stop", "db")
@@ -63,18 +63,18 @@ def after_a_stop(per_node: str = "") -> World:
     return world
 
 
-def one_by_one(world: World, *commands: str) -> None:
+def one_by_one(world: CheckedWorld, *commands: str) -> None:
     for node, verb, name in map(str.split, commands):
         systemctl(world, node, verb, name)
 
 
-def with_slow_db(key: str = "requires", *, failures: int = 0) -> World:
+def with_slow_db(key: str = "requires", *, failures: int = 0) -> CheckedWorld:
     world = pair(key, is_up=False)
     behave(world, "db", start_usec=100 * MSEC if failures else SEC, failures=failures)
     return world
 
 
-def with_gate_timeout(timeout_usec: int, *, start_usec: int) -> World:
+def with_gate_timeout(timeout_usec: int, *, start_usec: int) -> CheckedWorld:
     """Return a cluster in which db takes longer than the gate of web waits."""
     web = on("web", "c", after="db", wants="db", dependency_timeout_usec=timeout_usec)
     world = running(on("db", "b"), web, names="")
@@ -82,7 +82,7 @@ def with_gate_timeout(timeout_usec: int, *, start_usec: int) -> World:
     return world
 
 
-def in_a_start(world: World, node: str, verb: str, name: str) -> None:
+def in_a_start(world: CheckedWorld, node: str, verb: str, name: str) -> None:
     """Start web, and run another command while the start waits."""
     world.systemctl("c", "start", u("web"))
     world.run(500 * MSEC)
@@ -92,7 +92,7 @@ def in_a_start(world: World, node: str, verb: str, name: str) -> None:
         world.synodctl(node, StopUnits(unit=u(name), is_waiting=False))
 
 
-def running(*specs: UnitSpec, names: str) -> World:
+def running(*specs: UnitSpec, names: str) -> CheckedWorld:
     world = cluster(*specs)
     world.run(3 * SEC)
     for name in names.split():
@@ -101,7 +101,7 @@ def running(*specs: UnitSpec, names: str) -> World:
     return world
 
 
-def kill_after(world: World, last: int, patch: pytest.MonkeyPatch, nodes: str) -> list[Event]:
+def kill_after(world: CheckedWorld, last: int, patch: pytest.MonkeyPatch, nodes: str) -> list[Event]:
     """Kill the agent that takes step ``last``; return the counted steps, which do more than send or ping."""
     step, taken = world.step, list[Event]()
 
@@ -117,7 +117,7 @@ def kill_after(world: World, last: int, patch: pytest.MonkeyPatch, nodes: str) -
     return taken
 
 
-def move(world: World) -> None:
+def move(world: CheckedWorld) -> None:
     world.synodctl("c", MoveTo(unit=u("db"), node=NodeName("a")))
 
 
@@ -125,8 +125,8 @@ def move(world: World) -> None:
 class Case:
     """A cluster, what happens in it, and the ways in which it may end: where db runs, and where web."""
 
-    prepare: Callable[[], World]
-    happen: Callable[[World], object]
+    prepare: Callable[[], CheckedWorld]
+    happen: Callable[[CheckedWorld], object]
     ends: tuple[tuple[str, str], ...]
     runs: tuple[int, int] | None = None
     """How often db and web have been started in the end, where that is certain."""
@@ -380,7 +380,7 @@ def test_a_start_that_its_provider_has_cancelled_is_not_canceled_by_the_next_age
     assert where(world, "web") == "c"
 
 
-def without_agent_in_a_start() -> World:
+def without_agent_in_a_start() -> CheckedWorld:
     world = with_slow_db()
     behave(world, "db", start_usec=3 * SEC)
     world.systemctl("c", "start", u("web"))
@@ -442,7 +442,7 @@ def test_a_oneshot_that_completed_without_an_agent_is_not_repeated() -> None:
 
 
 @contextmanager
-def without_agent(world: World, node: str) -> Iterator[None]:
+def without_agent(world: CheckedWorld, node: str) -> Iterator[None]:
     world[node].stop_agent()
     world.run(SEC)
     yield

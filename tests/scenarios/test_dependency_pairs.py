@@ -6,13 +6,13 @@ The expected outcomes are those of systemd 257 on a single node.
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.engine.protocol.requests import StopUnits
 from synod.model.commands import Desired
-from synod.sim.world import World
 from tests.scenarios.helpers import SEC, behave, cluster, on, row, synodctl, systemctl, u, where
 
 
-def chain(key: str, instances: int | None) -> World:
+def chain(key: str, instances: int | None) -> CheckedWorld:
     """Return a cluster in which app is part of web, which depends on db by ``key``."""
     web = on("web", "b", after="db", instances=instances, **{key: "db"})
     world = cluster(on("db", "a", failure_limit=0), web, on("app", "c", part_of="web"))
@@ -20,7 +20,7 @@ def chain(key: str, instances: int | None) -> World:
     return world
 
 
-def prepare(world: World, verbs: str) -> None:
+def prepare(world: CheckedWorld, verbs: str) -> None:
     """Start db and app, and run commands for web in between."""
     systemctl(world, "a", "start", "db")
     for verb in verbs.split():

@@ -25,6 +25,7 @@ from faults.phases.cells import (
     unit_files,
 )
 from faults.phases.checks import DOWN, STARTING, STOPPING_NOW, UP, Answer, Outcome, Step, complaints
+from simtest.world import Call, CheckedWorld
 from synod.base.ids import NodeName, UnitName
 from synod.config.annotation import parse_annotation
 from synod.config.ini import parse
@@ -33,7 +34,6 @@ from synod.model.commands import Desired
 from synod.model.spec import UnitSpec
 from synod.sim.machine.machine import Machine
 from synod.sim.machine.unit_files import Behaviour
-from synod.sim.world import Call, World
 from tests.scenarios.helpers import MSEC, SEC
 
 STATES = {
@@ -58,7 +58,7 @@ class FaultCluster:
 
     def __init__(self, fault: Fault) -> None:
         self.fault = fault
-        self.world = World(fault.name, NODES, [spec_of(*file) for file in unit_files().items()])
+        self.world = CheckedWorld(fault.name, NODES, [spec_of(*file) for file in unit_files().items()])
         self.steps: dict[Phase, list[Step]] = {phase: [] for phase in PHASES}
         self.roles = {UnitName(phase.unit(role)): (phase, role) for phase in PHASES for role in ALL}
         for unit, (_, role) in self.roles.items():

@@ -6,6 +6,8 @@ from collections import Counter
 
 import pytest
 
+from simtest.fuzz import make_fuzz_run, play
+from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.base.usec import Usec
 from synod.engine.context.view import NodeView
@@ -19,15 +21,13 @@ from synod.engine.protocol.requests import Drain
 from synod.log.protocol.messages import AppendEntries
 from synod.model.commands import NodeState
 from synod.model.rows import NodeRow
-from synod.sim.fuzz import make_fuzz_run, play
 from synod.sim.machine.machine import Machine
-from synod.sim.world import World
 from tests.scenarios.helpers import DB, MSEC, SEC, becomes, cluster, node_of, on, synodctl, systemctl
 
 SECONDS = 10
 
 
-def rest(world: World) -> dict[str, float]:
+def rest(world: CheckedWorld) -> dict[str, float]:
     """Count what the leader sends to all others and how often its timer rings, in each second."""
     world.run(5 * SEC)
     leader, inner, counts = world.leader(), world.step, Counter[str]()

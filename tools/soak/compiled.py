@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Compiles a copy of the package with mypyc. Fuzz runs take the same steps in it, three times as fast.
+"""Compiles a copy of synod and simtest with mypyc. Fuzz runs take the same steps, three times as fast.
 
 The installed and tested package is not compiled. mypyc does not support ``slots=True``, leaves the
 constructors of dataclasses to the interpreter, and drops the type arguments of their annotations. So the
@@ -14,53 +14,56 @@ import re
 import shutil
 import subprocess
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from importlib.metadata import version
 from pathlib import Path
 from typing import Final
 
-PACKAGE: Final = "synod"
-INTERPRETED: Final = ("synod.log.wal", "synod.sim.core.violation", "synod.base.node_map", "synod.sim.scale")
+PACKAGES: Final = ("synod", "simtest")
+INTERPRETED: Final = ("synod.log.wal", "simtest.core.violation", "synod.base.node_map", "simtest.scale")
 """mypyc mistakes a pattern with a star in the first, and compiles no subclass of AssertionError.
 
 The last two would gain little: NodeMap has an interpreted base class, and the other works by reflection.
 """
 
 IMPLEMENTATIONS: Final = {
-    "engine.components.Ticking": [
-        "engine.inhibitors.DelayExpiry",
-        "engine.cluster.departure.Departure",
-        "engine.cluster.replica.Replica",
-        "engine.cluster.roles.RoleRequests",
-        "engine.context.proposals.Proposals",
-        "engine.dependencies.mirrors.Mirrors",
-        "engine.dependencies.recheck.Rechecks",
-        "engine.dependencies.remote_jobs.RemoteJobs",
-        "engine.dependencies.stop_barrier.StopBarriers",
-        "engine.fencing.forced_stop.ForcedStops",
-        "engine.fencing.lease.Lease",
-        "engine.fencing.pause.PauseControl",
-        "engine.fencing.stop_failure.StopFailures",
-        "engine.jobs.move.MoveReplies",
-        "engine.jobs.start.StartRequests",
-        "engine.jobs.stop.StopRequests",
-        "engine.jobs.stop_inactive.PendingStarts",
-        "engine.sites.agent_stop.AgentStop",
-        "engine.sites.deadman.Deadman",
-        "engine.sites.ticket_leases.TicketLeases",
-        "engine.sites.tenures.Tenures",
-        "engine.units.reporter.Reporter",
+    "synod.engine.components.Ticking": [
+        "synod.engine.inhibitors.DelayExpiry",
+        "synod.engine.cluster.departure.Departure",
+        "synod.engine.cluster.replica.Replica",
+        "synod.engine.cluster.roles.RoleRequests",
+        "synod.engine.context.proposals.Proposals",
+        "synod.engine.dependencies.mirrors.Mirrors",
+        "synod.engine.dependencies.recheck.Rechecks",
+        "synod.engine.dependencies.remote_jobs.RemoteJobs",
+        "synod.engine.dependencies.stop_barrier.StopBarriers",
+        "synod.engine.fencing.forced_stop.ForcedStops",
+        "synod.engine.fencing.lease.Lease",
+        "synod.engine.fencing.pause.PauseControl",
+        "synod.engine.fencing.stop_failure.StopFailures",
+        "synod.engine.jobs.move.MoveReplies",
+        "synod.engine.jobs.start.StartRequests",
+        "synod.engine.jobs.stop.StopRequests",
+        "synod.engine.jobs.stop_inactive.PendingStarts",
+        "synod.engine.sites.agent_stop.AgentStop",
+        "synod.engine.sites.deadman.Deadman",
+        "synod.engine.sites.ticket_leases.TicketLeases",
+        "synod.engine.sites.tenures.Tenures",
+        "synod.engine.units.reporter.Reporter",
     ],
-    "engine.fencing.watchdog.ExclusiveUnits": ["engine.units.exclusive.ExclusiveController"],
-    "log.protocol.interface.Backend": ["log.raft.machine.Raft"],
-    "log.protocol.interface.LogCore": ["log.raft.machine.Raft", "log.relay.machine.RelayedLog"],
-    "sim.core.clock.Timekeeper": ["sim.core.clock.Clock", "sim.core.clock.DriftingClock"],
-    "sim.machine.agent.Machine": ["sim.machine.machine.Machine"],
-    "sim.machine.machine.Watch": ["sim.world.World", "sim.checks.originals.Unchecked"],
-    "sim.machine.network.Endpoint": ["sim.machine.agent.Agent"],
+    "synod.engine.fencing.watchdog.ExclusiveUnits": ["synod.engine.units.exclusive.ExclusiveController"],
+    "synod.log.protocol.interface.Backend": ["synod.log.raft.machine.Raft"],
+    "synod.log.protocol.interface.LogCore": [
+        "synod.log.raft.machine.Raft",
+        "synod.log.relay.machine.RelayedLog",
+    ],
+    "synod.sim.clock.Timekeeper": ["synod.sim.clock.Clock", "synod.sim.clock.DriftingClock"],
+    "synod.sim.machine.agent.Machine": ["synod.sim.machine.machine.Machine"],
+    "synod.sim.machine.machine.Watch": ["synod.sim.world.World", "simtest.checks.originals.Unchecked"],
+    "synod.sim.machine.network.Endpoint": ["synod.sim.machine.agent.Agent"],
 }
 """The classes that implement each protocol in a fuzz run. mypyc refuses the copy if a class is missing."""
-REMEMBERED: Final = ("model.encoding.decode_command", "model.spec.digest")
+REMEMBERED: Final = ("synod.model.encoding.decode_command", "synod.model.spec.digest")
 """Pure functions to cache: every node calls them with the same arguments, and again after each restart."""
 
 _SETUP: Final = """
@@ -75,21 +78,22 @@ setup(name="compiled", ext_modules=modules)
 """
 
 
-def compile_modules(names: Iterable[str], source: Path, folder: Path) -> bool:
-    """Make a copy of the package in ``folder`` where these modules are compiled; return whether it worked.
+def compile_modules(names: Iterable[str], packages: Sequence[Path], folder: Path) -> bool:
+    """Copy packages to ``folder``, and compile the named modules there; return whether it worked.
 
-    ``source`` is the folder above the package. For the same sources nothing is done again.
+    ``packages`` are the directories of top-level packages. For the same sources nothing is done again.
     """
     chosen = [name.replace(".", "/") for name in sorted(names) if not name.startswith(INTERPRETED)]
-    paths = [f"{name}.py" for name in chosen if not (source / name).is_dir()]
-    stamp, digest = folder / "digest", _digest(source, paths)
+    paths = [f"{name}.py" for name in chosen if not any((one.parent / name).is_dir() for one in packages)]
+    stamp, digest = folder / "digest", _digest(packages, paths)
     if stamp.is_file() and stamp.read_text() == digest:
         return True
     stamp.unlink(missing_ok=True)
-    shutil.rmtree(folder / PACKAGE, ignore_errors=True)
-    shutil.copytree(source / PACKAGE, folder / PACKAGE, ignore=shutil.ignore_patterns("__pycache__"))
+    for package in packages:
+        shutil.rmtree(folder / package.name, ignore_errors=True)
+        shutil.copytree(package, folder / package.name, ignore=shutil.ignore_patterns("__pycache__"))
     for path in paths:
-        (folder / path).write_text(rewrite(path, (source / path).read_text()))
+        (folder / path).write_text(rewrite(path, (folder / path).read_text()))
     with (folder / "log").open("w") as log:
         setup = _SETUP.format(paths=paths)
         options = "build_ext", "--inplace", f"--parallel={os.cpu_count()}"
@@ -107,16 +111,16 @@ def compile_modules(names: Iterable[str], source: Path, folder: Path) -> bool:
     return result.returncode == 0
 
 
-def _digest(source: Path, paths: list[str]) -> str:
+def _digest(packages: Sequence[Path], paths: list[str]) -> str:
     known = hashlib.sha256(f"{sys.version} {version('mypy')} {paths}".encode())
-    for path in (Path(__file__), *sorted((source / PACKAGE).rglob("*.py"))):
+    for path in (Path(__file__), *sorted(path for package in packages for path in package.rglob("*.py"))):
         known.update(path.read_bytes())
     return known.hexdigest()
 
 
 def rewrite(path: str, text: str) -> str:
     """Write a module as mypyc wants it."""
-    name = path.removeprefix(f"{PACKAGE}/").removesuffix(".py").replace("/", ".")
+    name = path.removesuffix(".py").replace("/", ".")
     return f"{ast.unparse(_Records().visit(_Shortcuts(name).visit(ast.parse(text))))}\n"
 
 
@@ -137,7 +141,7 @@ class _Shortcuts(ast.NodeTransformer):
 
     def visit_ImportFrom(self, statement: ast.ImportFrom) -> ast.ImportFrom:
         """Note where names are from."""
-        origin = (statement.module or "").removeprefix(f"{PACKAGE}.")
+        origin = statement.module or ""
         self._origins |= {one.name: origin for one in statement.names}
         return statement
 
@@ -156,7 +160,7 @@ class _Shortcuts(ast.NodeTransformer):
         for one in IMPLEMENTATIONS.get(f"{self._origins.get(word[0], self._module)}.{word[0]}", ()):
             module, _, name = one.rpartition(".")
             self._imports["from typing import TYPE_CHECKING"] = None
-            self._imports[f"if TYPE_CHECKING: from {PACKAGE}.{module} import {name} as _{name}"] = None
+            self._imports[f"if TYPE_CHECKING: from {module} import {name} as _{name}"] = None
             names.append(f"_{name}")
         return " | ".join(names) or word[0]
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Runs a large cluster in the simulator (synod/sim/scale), and prints the time of each phase.
+"""Runs a large cluster in the simulator (tools/simtest/scale), and prints the time of each phase.
 
 The last line is a JSON object. Its times are in seconds: ``wall_sec`` and ``cpu_sec`` of this process, and
 ``simulated_sec`` of the cluster. The exit status is 1 if an invariant was violated or a phase did not end.
@@ -16,10 +16,10 @@ import time
 from pathlib import Path
 from typing import Final
 
+from simtest.core.cli import describe
+from simtest.scale.scenario import NODES_MIN, VOTERS, Scenario
 from soak.soak import use_compiled
 from synod.base.usec import USEC_PER_SEC
-from synod.sim.core.cli import describe
-from synod.sim.scale.scenario import NODES_MIN, VOTERS, Scenario
 
 NODES_PER_UNIT_MAX: Final = 10
 """The check for busy loops allows log writes in proportion to the units, and all nodes join at once."""

@@ -24,13 +24,13 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final, TextIO
 
-from soak.compiled import compile_modules
-from synod.sim.core.cli import describe
-from synod.sim.core.linearizability import UndecidedError
-from synod.sim.core.schedules import endure
-from synod.sim.core.shrinking import TRIES_MAX
-from synod.sim.fuzz import make_fuzz_run, play
-from synod.sim.log import fuzz as log
+from simtest.core.cli import describe
+from simtest.core.linearizability import UndecidedError
+from simtest.core.schedules import endure
+from simtest.core.shrinking import TRIES_MAX
+from simtest.fuzz import make_fuzz_run, play
+from simtest.log import fuzz as log
+from soak.compiled import PACKAGES, compile_modules
 
 CHUNK: Final = 20
 """Seeds that a process plays before it says how far it is."""
@@ -184,8 +184,9 @@ def use_compiled(folder: Path, out: TextIO) -> bool:
     """Let processes to come import a compiled copy of what this one has imported; return if they will."""
     out.write("compiling the simulator and the engine (some minutes, once for these sources)\n")
     out.flush()
-    source = Path(sys.modules["synod"].__path__[0]).parent
-    if compile_modules([name for name in sys.modules if name.startswith("synod.")], source, folder):
+    packages = [Path(sys.modules[name].__path__[0]) for name in PACKAGES]
+    modules = [name for name in sys.modules if name.partition(".")[0] in PACKAGES]
+    if compile_modules(modules, packages, folder):
         sys.path.insert(0, str(folder.resolve()))  # which spawned processes get from this one
         return True
     out.write(f"not compiled, so it takes three times as long; {folder}/log says why\n")

@@ -9,9 +9,9 @@ import argparse
 import sys
 from pathlib import Path
 
+from simtest import fuzz as cluster
+from simtest.log import fuzz as log
 from soak.soak import collect_rarely
-from synod.sim import fuzz as cluster
-from synod.sim.log import fuzz as log
 
 DIFFERENCES_MAX = 5
 """The comparison stops after this many differences: more of them would tell nothing new."""
@@ -46,7 +46,7 @@ def compare(path: Path, seeds: range) -> int:
             if differences == DIFFERENCES_MAX:
                 break
     if differences:
-        print("The traces differ. Run 'python3 -m synod.sim SEED' in both trees and compare the output.")
+        print("The traces differ. Run 'python3 -m simtest SEED' in both trees and compare the output.")
         return 1
     print(f"{len(seeds)} seeds have identical traces")
     return 0

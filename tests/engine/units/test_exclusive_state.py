@@ -5,6 +5,7 @@ import re
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.ids import Epoch, NodeName
 from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.engine.status import cluster as status
@@ -12,14 +13,13 @@ from synod.engine.units.exclusive_state import ExclusiveRun, RunState
 from synod.model.commands import Release, StopReason
 from synod.model.spec import Reaction
 from synod.model.unit_state import LocalUnit
-from synod.sim.world import World
 from tests.paths import ROOT
 from tests.scenarios.helpers import SEC, becomes, behave, cluster, node_of, on, systemctl, u, where
 
 EXIT = Release(unit=u("db"), node=NodeName("a"), epoch=Epoch(7), ending=StopReason.FAILED)
 
 
-def shown(world: World, node: str, name: str = "db") -> object:
+def shown(world: CheckedWorld, node: str, name: str = "db") -> object:
     """Return the run state that a node shows, after checking that it is marked as that node's own."""
     data = status.show(node_of(world, node), u(name))
     assert data is not None
@@ -31,7 +31,7 @@ def shown(world: World, node: str, name: str = "db") -> object:
     return found["state"]
 
 
-def states_until(world: World, last: str | None, node: str = "a", name: str = "db") -> list[object]:
+def states_until(world: CheckedWorld, last: str | None, node: str = "a", name: str = "db") -> list[object]:
     """Run until a node shows the state ``last``; return each state that it showed on the way."""
     states = [shown(world, node, name)]
 

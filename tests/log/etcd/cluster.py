@@ -1,10 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Simulated clusters with their log in etcd: the fuzz runs and checkers of synod.sim on that backend."""
+"""Simulated clusters with their log in etcd: the fuzz runs and checkers of simtest on that backend."""
 
 from collections import Counter
 from dataclasses import replace
 from itertools import count
 
+from simtest.fuzz import FuzzRun, make_fuzz_run
+from simtest.world import CheckedWorld
 from synod.agent.member.log_backend import ETCD_LEASE
 from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
@@ -13,11 +15,9 @@ from synod.log.etcd.machine import EtcdLog
 from synod.log.protocol.effects import Ask, CancelRequests, Committed, Effect
 from synod.log.protocol.entries import Entry
 from synod.log.protocol.events import Answered, Event, Outcome
-from synod.sim.core.clock import Rng
-from synod.sim.fuzz import FuzzRun, make_fuzz_run
+from synod.sim.clock import Rng
 from synod.sim.machine.agent import Agent
 from synod.sim.machine.machine import Machine
-from synod.sim.world import World
 from tests.log.etcd.model import Etcd, Json
 
 DELAY_USEC = 3 * USEC_PER_MSEC
@@ -55,7 +55,7 @@ class Service:
         """Who does not reach it, until when."""
         self.requests = Counter[str]()
         """How many requests each node has sent."""
-        self.world: World
+        self.world: CheckedWorld
         self._watches: dict[int, tuple[Agent, Ask, int]] = {}
         self._cancellations = Counter[Agent]()
         self._numbers = count(1)
@@ -89,7 +89,7 @@ class Service:
         """Return the nodes whose agents have a watch."""
         return {agent.machine.name for agent, _, _ in self._watches.values() if agent.is_alive}
 
-    def serve(self, world: World) -> None:
+    def serve(self, world: CheckedWorld) -> None:
         """Be there for the machines of a world."""
         self.world = world
         for machine in world.machines.values():

@@ -3,15 +3,15 @@
 
 import pytest
 
+from simtest.core.violation import ViolationError
+from simtest.fuzz import play
+from simtest.world import CheckedWorld
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
 from synod.engine.fencing.takeover_time import COMMIT_USEC, HEARTBEAT_TIMEOUT_USEC
 from synod.engine.status.cluster import list_bounds
 from synod.log.etcd.timing import VACANCY_USEC
 from synod.model.spec import UnitSpec
-from synod.sim.core.violation import ViolationError
-from synod.sim.fuzz import play
-from synod.sim.world import World
 from tests.log.etcd.cluster import Service, make_etcd_fuzz_run
 
 DB = UnitName("db.service")
@@ -26,15 +26,15 @@ def test_no_schedule_breaks_an_invariant_and_all_comes_to_rest(seed: int) -> Non
 
 
 @pytest.fixture
-def served() -> tuple[World, Service]:
+def served() -> tuple[CheckedWorld, Service]:
     """Three nodes, and web on one that does not lead."""
     return serve("served", is_web_on_leader=False)
 
 
-def serve(seed: str, *, is_web_on_leader: bool) -> tuple[World, Service]:
+def serve(seed: str, *, is_web_on_leader: bool) -> tuple[CheckedWorld, Service]:
     service = Service(seed)
     service.runs_on_nodes = False
-    world = World(seed, "abc", [UnitSpec(unit=WEB)], make_node=service.make_node)
+    world = CheckedWorld(seed, "abc", [UnitSpec(unit=WEB)], make_node=service.make_node)
     service.serve(world)
     world.form()
     world.wait(world.systemctl("a", "start", WEB))
@@ -46,14 +46,14 @@ def serve(seed: str, *, is_web_on_leader: bool) -> tuple[World, Service]:
     raise AssertionError("leadership does not move to the requested node")
 
 
-def leader(world: World) -> str:
+def leader(world: CheckedWorld) -> str:
     world.run_until(lambda: world.leader() is not None, "a leader")
     found = world.leader()
     assert found is not None
     return found.name
 
 
-def test_losing_both_leaders_at_once_restarts_nothing(served: tuple[World, Service]) -> None:
+def test_losing_both_leaders_at_once_restarts_nothing(served: tuple[CheckedWorld, Service]) -> None:
     world, service = served
     (home,) = world.active(WEB)
     service.cut = dict.fromkeys(world.machines, world.clock.now + 2700 * USEC_PER_MSEC)
@@ -63,7 +63,7 @@ def test_losing_both_leaders_at_once_restarts_nothing(served: tuple[World, Servi
     assert world[home].services.runs(WEB) == 1
 
 
-def test_a_node_whose_state_differs_gives_up(served: tuple[World, Service]) -> None:
+def test_a_node_whose_state_differs_gives_up(served: tuple[CheckedWorld, Service]) -> None:
     world, _ = served
     wrong = leader(world)
     agent = world[wrong].agent
@@ -74,7 +74,7 @@ def test_a_node_whose_state_differs_gives_up(served: tuple[World, Service]) -> N
         world.run(3 * USEC_PER_SEC)
 
 
-def test_a_leader_that_only_etcd_hears_leaves_the_others_alone(served: tuple[World, Service]) -> None:
+def test_a_leader_that_only_etcd_hears_leaves_the_others_alone(served: tuple[CheckedWorld, Service]) -> None:
     world, _ = served
     (home,), victim = world.active(WEB), leader(world)
     world.network.isolate(lambda name: name == victim, tuple(world.machines))
@@ -85,7 +85,7 @@ def test_a_leader_that_only_etcd_hears_leaves_the_others_alone(served: tuple[Wor
     assert world[home].services.runs(WEB) == 1
 
 
-def test_a_leader_that_is_lost_is_replaced_before_etcd_notices(served: tuple[World, Service]) -> None:
+def test_a_leader_that_is_lost_is_replaced_before_etcd_notices(served: tuple[CheckedWorld, Service]) -> None:
     world, _ = served
     victim = leader(world)
     world[victim].power_cut()
@@ -96,7 +96,7 @@ def test_a_leader_that_is_lost_is_replaced_before_etcd_notices(served: tuple[Wor
 @pytest.mark.sweep
 @pytest.mark.parametrize("election", range(1000, 2001, 50))
 def test_an_election_of_etcds_costs_the_cluster_one_of_its_own_at_most(
-    served: tuple[World, Service], election: int
+    served: tuple[CheckedWorld, Service], election: int
 ) -> None:
     """A request made meanwhile gets no reply, even after a new leader is elected."""
     world, service = served
@@ -131,7 +131,7 @@ def test_an_agent_that_starts_without_etcd_knows_who_depends_on_its_units() -> N
     service.runs_on_nodes = False
     db = UnitSpec(unit=DB, nodes=(NodeName("a"),))
     web = UnitSpec(unit=WEB, requires=(DB,), after=(DB,), nodes=(NodeName("b"),))
-    world = World("without", "abc", [db, web], make_node=service.make_node)
+    world = CheckedWorld("without", "abc", [db, web], make_node=service.make_node)
     service.serve(world)
     world.form()
     world.wait(world.systemctl("c", "start", WEB))

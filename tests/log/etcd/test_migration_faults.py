@@ -7,6 +7,9 @@ that module against a real etcd.
 
 import pytest
 
+from simtest.checks.base import CopiesChecker
+from simtest.convergence import bring_up_nodes, repair_all
+from simtest.world import CheckedWorld
 from synod.base.ids import Index, NodeName, Term, UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
 from synod.engine.node import Node
@@ -18,11 +21,8 @@ from synod.log.protocol.entries import Entry
 from synod.log.protocol.membership import Configuration
 from synod.log.protocol.snapshot import Snapshot, encode_snapshot
 from synod.model.spec import UnitSpec
-from synod.sim.checks.base import CopiesChecker
-from synod.sim.convergence import bring_up_nodes, repair_all
 from synod.sim.machine.disk import Disk
 from synod.sim.machine.machine import Machine
-from synod.sim.world import World
 from tests.log.etcd.cluster import Service
 
 KEYS = Keys("/synod/sim")
@@ -43,9 +43,9 @@ class Move(Service):
     def make_node(self, **options: object) -> Node:
         return super().make_node(**options) if options["name"] in self.moved else Node(**options)
 
-    def serve(self, world: World) -> None:
+    def serve(self, world: CheckedWorld) -> None:
         super().serve(world)
-        world._checkers = (CopiesChecker(world.machines),)  # the others follow a single log
+        world.observers = (CopiesChecker(world.machines),)  # the others follow a single log
         for machine in world.machines.values():
             machine.log_closed = lambda closed, machine=machine: self.begin(machine, closed)
             self.look(machine)
@@ -105,7 +105,7 @@ def fault(move: Move) -> None:
 def formed(seed: object) -> Move:
     """Return a cluster of three nodes whose log is on their disks, with both units running."""
     move = Move(seed)
-    world = World(seed, "abc", [UnitSpec(unit=unit) for unit in UNITS], make_node=move.make_node)
+    world = CheckedWorld(seed, "abc", [UnitSpec(unit=unit) for unit in UNITS], make_node=move.make_node)
     move.serve(world)
     world.form()
     world.run_until(lambda: len(world["a"].agent.node.log_core.voters) == 3, "three voters")

@@ -25,7 +25,7 @@ from synod.log.protocol.events import (
     Tick,
     TransferLeadership,
 )
-from synod.sim.core import clock
+from synod.sim import clock
 from synod.sim.machine.disk import Disk
 from tests.log.etcd.checks import SafetyChecker
 from tests.log.etcd.model import Etcd, Json

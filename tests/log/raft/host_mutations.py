@@ -9,16 +9,16 @@ from dataclasses import replace
 
 import pytest
 
+from simtest.core.history import Call, Recorder, Value
+from simtest.log.clients import Clients, Registers
+from simtest.log.disk import Disk
+from simtest.log.host import Host
+from simtest.log.seeded import SeededWorld
 from synod.base.errors import StorageError
 from synod.log.protocol.effects import Committed, Install, Persist
 from synod.log.protocol.entries import Durable, ReqId
 from synod.log.protocol.events import Persisted
 from synod.log.wal.frames import Frame, decode_frame, encode_writes
-from synod.sim.core.history import Call, Recorder, Value
-from synod.sim.log.clients import Clients, Registers
-from synod.sim.log.disk import Disk
-from synod.sim.log.host import Host
-from synod.sim.log.seeded import SeededWorld
 from tests.log.raft.core_mutations import caught_by
 
 _FORGOTTEN = (
@@ -102,7 +102,7 @@ def checksums_are_not_looked_at(patch: pytest.MonkeyPatch) -> None:
 @caught_by("torn write", *_FORGOTTEN)
 def truncation_is_not_written(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(
-        "synod.sim.log.disk.encode_writes",
+        "simtest.log.disk.encode_writes",
         lambda persist: encode_writes(replace(persist, truncate_from=None)),
     )
 

@@ -30,6 +30,8 @@ import re
 from collections import deque
 from dataclasses import fields
 
+from simtest.log.host import Host
+from simtest.log.world import World
 from synod.base.ids import Index, NodeName
 from synod.base.usec import Usec, parse_span
 from synod.log.protocol.effects import (
@@ -66,8 +68,6 @@ from synod.log.protocol.events import (
 from synod.log.protocol.membership import Operation
 from synod.log.protocol.messages import Message, PreVoteRequest, VoteRequest
 from synod.log.protocol.timing import Timing
-from synod.sim.log.host import Host
-from synod.sim.log.world import World
 
 ROUNDS_MAX = 10_000
 TEXT_MAX = 20

@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 
+from simtest.log.host import Host
 from synod.base.ids import Index, NodeName, Term
 from synod.log.protocol.dedup import EffectiveRequests
 from synod.log.protocol.entries import Log
@@ -16,7 +17,6 @@ from synod.log.raft.compaction import Compaction
 from synod.log.raft.follower import Follower
 from synod.log.raft.snapshot_transfer import Incoming
 from synod.log.raft.state import State
-from synod.sim.log.host import Host
 from tests.log.raft.core_mutations import TWO_TRUTHS, caught_by
 
 

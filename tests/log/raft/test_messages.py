@@ -5,6 +5,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from simtest.log.fuzz import make_fuzz_run
 from synod.base.ids import Index, NodeName, Term
 from synod.base.usec import Usec
 from synod.log.protocol.entries import Entry, ReqId
@@ -28,7 +29,6 @@ from synod.log.protocol.messages import (
     is_sensible,
 )
 from synod.log.protocol.timing import BOOT_LENGTH_MAX, COUNT_MAX, PAYLOAD_BYTES_MAX
-from synod.sim.log.fuzz import make_fuzz_run
 
 NAMES = [NodeName(name) for name in ("n1", "n2", "n3", "stranger")]
 numbers = st.integers(-1, 6) | st.sampled_from([COUNT_MAX - 1, COUNT_MAX, 1 << 70])

@@ -3,9 +3,9 @@
 
 import pytest
 
-from synod.sim.core.violation import ViolationError
-from synod.sim.log.fuzz import make_fuzz_run
-from synod.sim.log.fuzz import play as play_fuzz_run
+from simtest.core.violation import ViolationError
+from simtest.log.fuzz import make_fuzz_run
+from simtest.log.fuzz import play as play_fuzz_run
 from tests.log.raft import host_mutations, snapshot_mutations
 from tests.log.raft.core_mutations import MUTATIONS
 from tests.log.raft.test_machine import SCRIPTS, play

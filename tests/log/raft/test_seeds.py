@@ -5,8 +5,8 @@ import os
 
 import pytest
 
-from synod.sim.core.schedules import endure
-from synod.sim.log.fuzz import make_fuzz_run, play
+from simtest.core.schedules import endure
+from simtest.log.fuzz import make_fuzz_run, play
 
 SEEDS = int(os.environ.get("SYNOD_SEEDS", "1000"))
 PER_TEST = 25

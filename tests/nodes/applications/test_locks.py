@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from harness.cluster import NODES, Cluster
-from synod.sim.core.lock_history import Holding, check_holdings
+from simtest.core.lock_history import Holding, check_holdings
 from tests.nodes.applications.conftest import ALICE, BOB
 
 pytestmark = pytest.mark.system

@@ -2,9 +2,9 @@
 """A deliberately broken log member that answers reads from its local state, without a read barrier."""
 
 from faults.log.member import embedded, main
+from logdriver.driver import Driver
+from logdriver.ordered import BEGINNING, TIMEOUT_USEC, Position
 from synod.base.usec import Usec
-from synod.log.runtime.driver import Driver
-from synod.log.runtime.ordered import BEGINNING, TIMEOUT_USEC, Position
 
 
 class StaleDriver(Driver):

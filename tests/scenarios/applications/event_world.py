@@ -3,17 +3,17 @@
 
 from typing import Any
 
+from simtest.world import CheckedWorld
 from synod.engine.node import Node
 from synod.engine.protocol import effects, events
 from synod.engine.status.event_history import EventHistory
 from synod.model.events.records import Event, parse_cursor
 from synod.model.spec import UnitSpec
 from synod.sim.machine.machine import Machine
-from synod.sim.world import World
 from tests.scenarios.helpers import SEC
 
 
-class EventWorld(World):
+class EventWorld(CheckedWorld):
     def __init__(self, *specs: UnitSpec, nodes: str = "abc", is_compacting: bool = False) -> None:
         self.histories: dict[str, EventHistory] = {}
         super().__init__(0, nodes, specs, make_node=self._observed_node)

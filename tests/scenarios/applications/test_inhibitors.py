@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.exits import ExitStatus
 from synod.base.messages import MessageId
 from synod.engine.protocol.requests import Commit, MoveTo, StartUnits, StopUnits
@@ -18,13 +19,12 @@ from synod.model.inhibitors import (
     RemoveInhibitor,
 )
 from synod.model.snapshot import decode_state, encode_state
-from synod.sim.world import World
 from tests.scenarios.helpers import SEC, cluster, node_of, said, spec, synodctl, systemctl, u, where
 
 DELAY = 20 * SEC
 
 
-def running_db(nodes: str = "abc") -> World:
+def running_db(nodes: str = "abc") -> CheckedWorld:
     """db runs on c, and web, which needs it, on b."""
     web = spec("web", nodes="b", binds_to="db", after="db")
     world = cluster(spec("db", prefer="c:10 b:5"), web, spec("other", nodes="a b"), nodes=nodes)
@@ -33,11 +33,11 @@ def running_db(nodes: str = "abc") -> World:
     return world
 
 
-def commit(world: World, node: str, command: Command) -> int | None:
+def commit(world: CheckedWorld, node: str, command: Command) -> int | None:
     return synodctl(world, node, Commit(command=command)).status
 
 
-def inhibit(world: World, node: str, delay: int = DELAY) -> AddInhibitor:
+def inhibit(world: CheckedWorld, node: str, delay: int = DELAY) -> AddInhibitor:
     command = AddInhibitor(
         node=node,
         boot=world[node].boot,
@@ -51,7 +51,7 @@ def inhibit(world: World, node: str, delay: int = DELAY) -> AddInhibitor:
     return command
 
 
-def fence_c(world: World) -> int:
+def fence_c(world: CheckedWorld) -> int:
     """Cut c's power, and return the index of its fencing, which must take no longer than the lease."""
     world["c"].power_cut()
     nodes = node_of(world, "b").state.nodes
@@ -59,7 +59,7 @@ def fence_c(world: World) -> int:
     return nodes["c"].since
 
 
-def is_taken_over(world: World, within: int = SEC) -> bool:
+def is_taken_over(world: CheckedWorld, within: int = SEC) -> bool:
     world.run(within)
     return where(world, "db") == "b"
 

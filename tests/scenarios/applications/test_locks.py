@@ -1,11 +1,13 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Locks through the faults and departures of their nodes. sim/checks/locks.py checks every step."""
+"""Locks through the faults and departures of their nodes. simtest.checks.locks checks every step."""
 
 from collections.abc import Callable
 from dataclasses import replace
 
 import pytest
 
+from simtest.core.violation import ViolationError
+from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.engine.context.view import NodeView
 from synod.engine.locks import BURST_ENTRIES, ENTRY_USEC
@@ -18,9 +20,7 @@ from synod.model.locks import NODE_CLAIMS_MAX, LockRequest, LockTable
 from synod.model.node_events import NodeEvent
 from synod.model.snapshot import decode_state, encode_state
 from synod.model.state import ClusterState
-from synod.sim.core.violation import ViolationError
 from synod.sim.machine.locks import LockClient
-from synod.sim.world import World
 from tests.scenarios.helpers import (
     MSEC,
     SEC,
@@ -41,28 +41,28 @@ AT_ONCE = LockRequest(id=0, name="x", may_wait=False)
 
 
 @pytest.fixture
-def world() -> World:
+def world() -> CheckedWorld:
     made = cluster()
     made.run(3 * SEC)  # until there are three voters
     return made
 
 
-def ask(world: World, node: str, request: LockRequest = PLAIN, **behaviour: object) -> LockClient:
+def ask(world: CheckedWorld, node: str, request: LockRequest = PLAIN, **behaviour: object) -> LockClient:
     client = world[node].locks.ask(request, **behaviour)
     world.run(200 * MSEC)
     return client
 
 
-def cut_off(world: World, node: str) -> None:
+def cut_off(world: CheckedWorld, node: str) -> None:
     world.network.isolate(lambda name: name == node, tuple(world.machines))
 
 
-def gets_it(world: World, client: LockClient, usec: int = 20 * SEC) -> None:
+def gets_it(world: CheckedWorld, client: LockClient, usec: int = 20 * SEC) -> None:
     world.run_until(lambda: client.is_holding, "the lock passes on", usec)
     world.locks.check_history()
 
 
-def test_requests_are_served_in_order_and_readers_do_not_overtake_a_writer(world: World) -> None:
+def test_requests_are_served_in_order_and_readers_do_not_overtake_a_writer(world: CheckedWorld) -> None:
     order = [("a", SHARED), ("b", SHARED), ("c", PLAIN), ("a", SHARED)]
     clients = [ask(world, node, request) for node, request in order]
     assert decode_state(encode_state(state(world))) == state(world)
@@ -75,7 +75,7 @@ def test_requests_are_served_in_order_and_readers_do_not_overtake_a_writer(world
     assert not any(machine.watchdog.is_armed for machine in world.machines.values())
 
 
-def test_a_refusal_says_why(world: World) -> None:
+def test_a_refusal_says_why(world: CheckedWorld) -> None:
     assert ask(world, "a", AT_ONCE).is_holding
     assert ask(world, "b", AT_ONCE).lock.notice.startswith("busy ")
     world["b"].set_watchdog_running(is_running=False)
@@ -89,7 +89,7 @@ def test_a_refusal_says_why(world: World) -> None:
     assert surplus.lock.notice.startswith("limit ")
 
 
-def test_other_users_leave_room_for_root(world: World) -> None:
+def test_other_users_leave_room_for_root(world: CheckedWorld) -> None:
     asked = [world["a"].locks.ask(replace(PLAIN, uid=1000 + count % 4)) for count in range(NODE_CLAIMS_MAX)]
     world.run(2 * SEC)
     assert sum(one.lock.notice.startswith("limit ") for one in asked) == 64
@@ -97,7 +97,7 @@ def test_other_users_leave_room_for_root(world: World) -> None:
 
 
 @pytest.mark.parametrize("answer", ["granted", "no-quorum"])
-def test_an_agent_that_starts_after_a_stop_keeps_the_holder(world: World, answer: str) -> None:
+def test_an_agent_that_starts_after_a_stop_keeps_the_holder(world: CheckedWorld, answer: str) -> None:
     holder = ask(world, "b", replace(PLAIN, name="other"))
     world["b"].stop_agent()
     world.run(12 * SEC)
@@ -110,7 +110,7 @@ def test_an_agent_that_starts_after_a_stop_keeps_the_holder(world: World, answer
     assert holder.lock.state is LockState.HELD
 
 
-def test_a_request_that_may_not_wait_is_refused_if_the_agent_cannot_register(world: World) -> None:
+def test_a_request_that_may_not_wait_is_refused_if_the_agent_cannot_register(world: CheckedWorld) -> None:
     world["b"].stop_agent()
     for _ in range(4):  # b saves the commit index of its stop only with a later entry
         world["a"].locks.ask(AT_ONCE, hold_usec=0)
@@ -122,7 +122,7 @@ def test_a_request_that_may_not_wait_is_refused_if_the_agent_cannot_register(wor
     assert client.lock.notice.startswith("no-quorum ")
 
 
-def test_new_agents_keep_the_holder_and_the_queue(world: World) -> None:
+def test_new_agents_keep_the_holder_and_the_queue(world: CheckedWorld) -> None:
     holder, first, second = ask(world, "b"), ask(world, "c"), ask(world, "a")
     for name in "bca":
         world[name].kill_agent()
@@ -135,7 +135,9 @@ def test_new_agents_keep_the_holder_and_the_queue(world: World) -> None:
 
 
 @pytest.mark.parametrize("holder_is", ["attentive", "deaf", "unkillable"])
-def test_a_holder_that_is_cut_off_is_told_then_killed_then_reset(world: World, holder_is: str) -> None:
+def test_a_holder_that_is_cut_off_is_told_then_killed_then_reset(
+    world: CheckedWorld, holder_is: str
+) -> None:
     reaction = SEC if holder_is == "attentive" else None
     holder = ask(world, "b", reaction_usec=reaction, is_killable=holder_is != "unkillable")
     waiter = ask(world, "c")
@@ -146,7 +148,7 @@ def test_a_holder_that_is_cut_off_is_told_then_killed_then_reset(world: World, h
     assert world["b"].boots == (2 if holder_is == "unkillable" else 1)
 
 
-def test_a_new_agent_that_cannot_register_kills_the_holder_in_time(world: World) -> None:
+def test_a_new_agent_that_cannot_register_kills_the_holder_in_time(world: CheckedWorld) -> None:
     holder, waiter = ask(world, "b", reaction_usec=None), ask(world, "c")
     cut_off(world, "b")
     world.run(SEC)
@@ -156,7 +158,7 @@ def test_a_new_agent_that_cannot_register_kills_the_holder_in_time(world: World)
     assert (holder.was_killed, world["b"].boots) == (True, 1)
 
 
-def test_with_a_fence_device_the_holder_runs_until_the_device_confirms(world: World) -> None:
+def test_with_a_fence_device_the_holder_runs_until_the_device_confirms(world: CheckedWorld) -> None:
     with_devices(world, "b", "fails", "a")
     holder, waiter = ask(world, "b"), ask(world, "c")
     cut_off(world, "b")
@@ -167,7 +169,7 @@ def test_with_a_fence_device_the_holder_runs_until_the_device_confirms(world: Wo
 
 
 @pytest.mark.parametrize("has_device", [False, True])
-def test_an_advisory_lock_costs_its_node_nothing(world: World, has_device: bool) -> None:
+def test_an_advisory_lock_costs_its_node_nothing(world: CheckedWorld, has_device: bool) -> None:
     if has_device:
         with_devices(world, "b", "works", "a")
     holder, waiter = ask(world, "b", ADVISORY, reaction_usec=None), ask(world, "c", ADVISORY)
@@ -181,7 +183,7 @@ def test_an_advisory_lock_costs_its_node_nothing(world: World, has_device: bool)
 
 
 @pytest.mark.parametrize("reason", ["paused", "unmanaged"])
-def test_a_planned_outage_moves_no_lock(world: World, reason: str) -> None:
+def test_a_planned_outage_moves_no_lock(world: CheckedWorld, reason: str) -> None:
     holder, waiter = ask(world, "b"), ask(world, "c")
     if reason == "paused":
         assert synodctl(world, "a", PauseAll(is_paused=True)).status == 0
@@ -193,7 +195,7 @@ def test_a_planned_outage_moves_no_lock(world: World, reason: str) -> None:
     assert (holder.lock.state, holder.is_holding, waiter.is_holding) == (LockState.HELD, True, False)
 
 
-def test_status_explains_a_lock_that_needs_confirm_off(world: World) -> None:
+def test_status_explains_a_lock_that_needs_confirm_off(world: CheckedWorld) -> None:
     _, waiter = ask(world, "b"), ask(world, "c")
     assert synodctl(world, "a", PauseAll(is_paused=True)).status == 0
     assert "the lock" not in str(status(node_of(world, "a"))["warnings"])
@@ -207,7 +209,7 @@ def test_status_explains_a_lock_that_needs_confirm_off(world: World) -> None:
 
 
 @pytest.mark.parametrize("departure", ["shutdown", "leave"])
-def test_a_departing_node_passes_its_locks_on(world: World, departure: str) -> None:
+def test_a_departing_node_passes_its_locks_on(world: CheckedWorld, departure: str) -> None:
     holder, local, waiter = ask(world, "b", reaction_usec=None), ask(world, "b"), ask(world, "c")
     if departure == "leave":
         assert synodctl(world, "b", Leave()).status == 0
@@ -219,7 +221,7 @@ def test_a_departing_node_passes_its_locks_on(world: World, departure: str) -> N
 
 
 def test_a_child_has_a_lease_only_while_it_holds_a_lock() -> None:
-    world = World(0, "abcdef")
+    world = CheckedWorld(0, "abcdef")
     world.roles = dict.fromkeys("def", RequestedRole.SATELLITE)
     world.form()
     world.run(8 * SEC)
@@ -231,13 +233,13 @@ def test_a_child_has_a_lease_only_while_it_holds_a_lock() -> None:
     gets_it(world, waiter)
 
 
-def test_a_copy_of_the_node_proves_nothing(world: World) -> None:
+def test_a_copy_of_the_node_proves_nothing(world: CheckedWorld) -> None:
     _, waiter = ask(world, "b", reaction_usec=None), ask(world, "c")
     world.clone("b")
     gets_it(world, waiter)
 
 
-def test_a_recovery_ends_the_locks_of_the_other_nodes(world: World) -> None:
+def test_a_recovery_ends_the_locks_of_the_other_nodes(world: CheckedWorld) -> None:
     ask(world, "b"), ask(world, "c"), ask(world, "a")
     copy = decode_state(encode_state(state(world)))
     begin_generation(copy, copy.nodes["a"], 10**15, running=world["a"].boot)
@@ -291,7 +293,7 @@ def grant_to_all(patch: pytest.MonkeyPatch) -> None:
     ],
 )
 def test_the_checker_catches_a_mutation(
-    world: World, monkeypatch: pytest.MonkeyPatch, mutate: Callable[..., None], violation: str
+    world: CheckedWorld, monkeypatch: pytest.MonkeyPatch, mutate: Callable[..., None], violation: str
 ) -> None:
     mutate(monkeypatch)
     with pytest.raises(ViolationError, match=violation):

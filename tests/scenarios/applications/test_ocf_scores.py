@@ -1,24 +1,24 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The shipped annotation of synod-ocf-promoted@.service: a role that needs a score."""
 
+from simtest.world import CheckedWorld
 from synod.config.annotation import parse_annotation
 from synod.config.ini import parse
 from synod.engine.protocol.requests import AttributeRequest
-from synod.sim.world import World
 from tests.generator.test_units import HOST, UNITS
 from tests.scenarios.helpers import SEC, becomes, behave, cluster, spec, synodctl, u, where
 
 DB, ROLE = "ocf@db", "role@db"  # the simulator ignores the behaviour of a unit named synod-*
 
 
-def clone() -> World:
+def clone() -> CheckedWorld:
     file = parse((UNITS / "synod-ocf-promoted@.service").read_bytes().replace(b"synod-", b""), "role")
     role = parse_annotation(u(ROLE), [file], HOST).spec
     address = spec("address", requires=ROLE, after=ROLE, colocate_with=ROLE)
     return cluster(spec(DB, instances=None), role, address)
 
 
-def rate(world: World, **scores: str) -> None:
+def rate(world: CheckedWorld, **scores: str) -> None:
     for node, score in scores.items():
         for name, value in (("ready-db", "yes"), ("master-db", score)):
             synodctl(world, "a", AttributeRequest(node=node, name=name, value=value, is_runtime=True))

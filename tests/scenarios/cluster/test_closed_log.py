@@ -3,26 +3,26 @@
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
 from synod.engine.protocol.effects import LogClosed
 from synod.engine.protocol.requests import Drain, MoveLog
 from synod.model.snapshot import decode_state
-from synod.sim.world import World
 from tests.scenarios.helpers import DB, SEC, cluster, synodctl, systemctl, u
 
 MOVING = "the cluster's log is being migrated; try again in a moment"
 
 
 @pytest.fixture
-def world() -> World:
+def world() -> CheckedWorld:
     """Three nodes, one of which runs db; nobody takes them to the next log."""
     world = cluster(DB)
     systemctl(world, "a", "start", "db")
     return world
 
 
-def test_every_node_hands_over_the_same_state(world: World) -> None:
+def test_every_node_hands_over_the_same_state(world: CheckedWorld) -> None:
     closed: dict[str, list[LogClosed]] = {name: [] for name in world.machines}
     for name, machine in world.machines.items():
         machine.log_closed = closed[name].append
@@ -40,7 +40,7 @@ def test_every_node_hands_over_the_same_state(world: World) -> None:
         assert decode_state(other.state) == state
 
 
-def test_no_lease_outlives_it(world: World) -> None:
+def test_no_lease_outlives_it(world: CheckedWorld) -> None:
     (home,) = world.active("db.service")
     assert synodctl(world, "b", MoveLog(successor="etcd")).status == 0
     world.run(6 * SEC)

@@ -3,14 +3,14 @@
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.engine.protocol.requests import AttributeRequest, Drain
 from synod.model.spec import UnitSpec
-from synod.sim.world import World
 from tests.scenarios.helpers import SEC, becomes, cluster, row, spec, synodctl, systemctl, where
 
 
-def away(db: UnitSpec) -> World:
+def away(db: UnitSpec) -> CheckedWorld:
     """A cluster in which db would rather be on b, which was drained."""
     world = cluster(db)
     world.run(3 * SEC)
@@ -21,7 +21,7 @@ def away(db: UnitSpec) -> World:
     return world
 
 
-def back(world: World) -> str:
+def back(world: CheckedWorld) -> str:
     """Let b run units again, and return where db is after a while."""
     synodctl(world, "a", Drain(node=NodeName("b"), is_drained=False))
     world.run(10 * SEC)

@@ -3,13 +3,13 @@
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.engine.protocol.requests import AttributeRequest, Drain
-from synod.sim.world import World
 from tests.scenarios.helpers import SEC, becomes, cluster, on, spec, synodctl, systemctl, u, where
 
 
-def pair(*, seed: int = 0, **keys: object) -> World:
+def pair(*, seed: int = 0, **keys: object) -> CheckedWorld:
     """A database that likes b and then a, and a monitor beside it that may run on b and c."""
     world = cluster(spec("db", prefer="b:9 a:5"), on("monitor", "b", "c", **keys), seed=seed)
     world.run(3 * SEC)

@@ -3,11 +3,11 @@
 
 import pytest
 
+from simtest.world import Call, CheckedWorld
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
 from synod.engine.protocol.requests import AttributeRequest, Drain, MoveTo, StartUnits
 from synod.model.spec import UnitSpec
-from synod.sim.world import Call, World
 from tests.scenarios.helpers import SEC, becomes, cluster, on, spec, synodctl, systemctl, u, where
 
 DB = on("db", "a", failure_limit=0)
@@ -17,7 +17,7 @@ REFUSAL = (
 )
 
 
-def running(*specs: UnitSpec) -> World:
+def running(*specs: UnitSpec) -> CheckedWorld:
     world = cluster(*specs)
     world.run(3 * SEC)
     for one in specs:
@@ -26,19 +26,19 @@ def running(*specs: UnitSpec) -> World:
     return world
 
 
-def crash(world: World, name: str) -> World:
+def crash(world: CheckedWorld, name: str) -> CheckedWorld:
     world[where(world, name)].services.crash(u(name))
     world.run(2 * SEC)
     return world
 
 
-def move(world: World, name: str, node: str) -> Call:
+def move(world: CheckedWorld, name: str, node: str) -> Call:
     call = synodctl(world, "a", MoveTo(unit=u(name), node=NodeName(node)))
     world.run(2 * SEC)
     return call
 
 
-def drain(world: World, node: str, *, is_drained: bool) -> None:
+def drain(world: CheckedWorld, node: str, *, is_drained: bool) -> None:
     assert synodctl(world, "a", Drain(node=NodeName(node), is_drained=is_drained)).status == 0
     world.run(5 * SEC)
 

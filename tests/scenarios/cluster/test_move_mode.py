@@ -5,6 +5,7 @@ from collections.abc import Callable
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.engine.protocol.effects import Effect, WriteGrant
 from synod.engine.protocol.events import Event
@@ -12,7 +13,6 @@ from synod.engine.protocol.requests import Drain, MoveTo, PauseAll, StopUnits, T
 from synod.model.commands import TicketVerb
 from synod.sim.machine.agent import Agent
 from synod.sim.machine.unit_files import GRANT
-from synod.sim.world import World
 from tests.scenarios.helpers import (
     MSEC,
     SEC,
@@ -30,7 +30,7 @@ from tests.scenarios.helpers import (
 )
 
 
-def running(**keys: object) -> World:
+def running(**keys: object) -> CheckedWorld:
     """A cluster in which db runs on a, and web needs it."""
     db = spec("db", prefer="a:100", starts_first=True, **keys)
     world = cluster(db, on("web", "c", binds_to="db", after="db"))
@@ -43,16 +43,16 @@ def running(**keys: object) -> World:
     return world
 
 
-def move(world: World, node: str = "b") -> None:
+def move(world: CheckedWorld, node: str = "b") -> None:
     synodctl(world, "c", MoveTo(unit=u("db"), node=NodeName(node)))
 
 
-def drain(world: World) -> None:
+def drain(world: CheckedWorld) -> None:
     synodctl(world, "c", Drain(node=NodeName("a"), is_drained=True))
 
 
 @pytest.mark.parametrize("word", [move, drain], ids=lambda word: word.__name__)
-def test_it_is_never_down_and_nobody_notices(word: Callable[[World], None]) -> None:
+def test_it_is_never_down_and_nobody_notices(word: Callable[[CheckedWorld], None]) -> None:
     world = running()
     order = Order(world)
     word(world)
@@ -69,7 +69,9 @@ def test_it_is_never_down_and_nobody_notices(word: Callable[[World], None]) -> N
 
 
 @pytest.mark.parametrize("word", [move, drain], ids=lambda word: word.__name__)
-def test_it_stays_where_it_is_while_it_does_not_start_elsewhere(word: Callable[[World], None]) -> None:
+def test_it_stays_where_it_is_while_it_does_not_start_elsewhere(
+    word: Callable[[CheckedWorld], None],
+) -> None:
     world = running(failure_limit=2)
     for node in "bc":
         behave(world, "db", node, failures=9)

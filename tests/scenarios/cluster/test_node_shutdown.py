@@ -3,10 +3,10 @@
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.engine.protocol.requests import Drain, MoveTo, StopUnits
 from synod.engine.status import cluster as status
-from synod.sim.world import World
 from tests.scenarios.helpers import (
     SEC,
     Order,
@@ -24,7 +24,7 @@ from tests.scenarios.helpers import (
 FOR_EVER, A_MINUTE = None, 60 * SEC
 
 
-def down(*, wait: int | None, is_reboot: bool = False, **keys: str) -> World:
+def down(*, wait: int | None, is_reboot: bool = False, **keys: str) -> CheckedWorld:
     """A cluster in which db ran on b, which was shut down, and would rather be elsewhere."""
     world = cluster(spec("db", prefer="a:100", shutdown_wait_usec=wait, **keys))
     world.run(3 * SEC)
@@ -36,7 +36,7 @@ def down(*, wait: int | None, is_reboot: bool = False, **keys: str) -> World:
     return world
 
 
-def reason(world: World) -> str:
+def reason(world: CheckedWorld) -> str:
     found = status.why(node_of(world, "a"), u("db"))
     assert found is not None
     return str(found["text"])

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """synodctl pause: the cluster takes no action by itself, and catches up after the pause."""
 
+from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.engine.protocol.requests import (
     ConfirmOff,
@@ -15,7 +16,6 @@ from synod.engine.protocol.requests import (
 from synod.engine.status import cluster as status
 from synod.model.commands import TicketVerb
 from synod.model.spec import UnitSpec
-from synod.sim.world import World
 from tests.scenarios.helpers import (
     SEC,
     becomes,
@@ -33,7 +33,7 @@ from tests.scenarios.helpers import (
 WEB = spec("web", requires="db", after="db")
 
 
-def paused(*specs: UnitSpec, start: str = "db") -> tuple[World, str]:
+def paused(*specs: UnitSpec, start: str = "db") -> tuple[CheckedWorld, str]:
     """A paused cluster in which a unit runs, and where db runs."""
     world = cluster(*specs)
     world.run(3 * SEC)
@@ -43,13 +43,13 @@ def paused(*specs: UnitSpec, start: str = "db") -> tuple[World, str]:
     return world, where(world, "db")
 
 
-def resume(world: World) -> None:
+def resume(world: CheckedWorld) -> None:
     leader = world.leader()
     assert leader is not None
     assert synodctl(world, leader.name, PauseAll(is_paused=False)).status == 0
 
 
-def reason(world: World) -> str:
+def reason(world: CheckedWorld) -> str:
     leader = world.leader()
     assert leader is not None
     found = status.why(node_of(world, leader.name), u("db"))

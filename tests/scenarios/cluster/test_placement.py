@@ -3,6 +3,7 @@
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.engine.protocol.requests import (
@@ -19,7 +20,6 @@ from synod.engine.protocol.requests import (
 )
 from synod.engine.status import cluster as status
 from synod.model.commands import Desired, NodeState, RequestedRole
-from synod.sim.world import World
 from tests.scenarios.helpers import (
     DB,
     MSEC,
@@ -43,7 +43,7 @@ from tests.scenarios.helpers import (
 )
 
 
-def drain(world: World, node: str, *, is_drained: bool = True) -> int | None:
+def drain(world: CheckedWorld, node: str, *, is_drained: bool = True) -> int | None:
     other = "abc".replace(node, "")[0]
     return synodctl(world, other, Drain(node=NodeName(node), is_drained=is_drained)).status
 
@@ -182,7 +182,7 @@ def test_remove_is_refused_while_a_node_is_in() -> None:
 
 
 def test_a_node_joins_later_and_is_used() -> None:
-    world = World(0, "abcd", [DB, on("web", "d")])
+    world = CheckedWorld(0, "abcd", [DB, on("web", "d")])
     world.form("bc")
     call = systemctl(world, "a", "start", "web")
     assert call.status == 1
@@ -193,7 +193,7 @@ def test_a_node_joins_later_and_is_used() -> None:
 
 
 def test_a_name_that_is_taken_and_a_token_that_was_used() -> None:
-    world = World(0, "abc", [DB])
+    world = CheckedWorld(0, "abc", [DB])
     world.form("bc")
     assert world.join("b", "a").status == 12
 
@@ -224,7 +224,7 @@ def test_a_name_is_free_once_the_log_has_let_go_of_it() -> None:
 
 
 def test_a_witness_runs_nothing() -> None:
-    world = World(0, "abc", [on("db", "c")])
+    world = CheckedWorld(0, "abc", [on("db", "c")])
     world.form("b")
     world.join("c", "a", RequestedRole.WITNESS)
     world.run_until(lambda: world.is_settled(NodeName("c")), "c is in")
@@ -317,7 +317,7 @@ def test_differing_annotations_get_no_grant_until_one_is_adopted() -> None:
 
 
 def test_annotations_that_differ_from_the_start() -> None:
-    world = World(0, "abc", [])
+    world = CheckedWorld(0, "abc", [])
     for place, name in enumerate("abc"):
         world[name].files.load({u("db"): spec("db", instances=place + 1)})
     world.form()
@@ -383,7 +383,7 @@ def test_a_rogue_copy_is_alarmed_and_stopped() -> None:
     home = where(world, "db")
     other = "abc".replace(home, "")[0]
     # Somebody forces the files that gate the start: the checkers must ignore that.
-    world._checkers = ()
+    world.observers = ()
     world[other].run[f"grant/{u('db')}"] = 1
     world[other].services.run("start", u("db"), lambda _: None)
     becomes(world, lambda: where(world, "db") == home, "the rogue is stopped")

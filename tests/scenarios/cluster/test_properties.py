@@ -3,21 +3,21 @@
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_SEC
 from synod.engine.protocol.requests import AttributeRequest, PropertyRequest
 from synod.engine.status import cluster as status
-from synod.sim.world import World
 from tests.scenarios.helpers import Order, cluster, node_of, spec, synodctl, systemctl, where
 
 NAMES = ("one", "two", "three", "four")
 
 
-def choose(world: World, strategy: str) -> None:
+def choose(world: CheckedWorld, strategy: str) -> None:
     assert synodctl(world, "b", PropertyRequest(name="Strategy", value=strategy)).status == 0
 
 
-def world_with(strategy: str, *sizes: int) -> World:
+def world_with(strategy: str, *sizes: int) -> CheckedWorld:
     """Return a cluster whose nodes have 4, 8 and 16, with units that take some of it."""
     units = [spec(name, uses=f"memory:{size}") for name, size in zip(NAMES, sizes, strict=False)]
     world = cluster(*units)
@@ -27,7 +27,7 @@ def world_with(strategy: str, *sizes: int) -> World:
     return world
 
 
-def start_all(world: World, count: int) -> str:
+def start_all(world: CheckedWorld, count: int) -> str:
     """Start units one after the other; return where they run."""
     for name in NAMES[:count]:
         assert systemctl(world, "a", "start", name).status == 0

@@ -3,12 +3,12 @@
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.engine.protocol.effects import Effect
 from synod.engine.protocol.events import Event, Received
 from synod.engine.protocol.messages import Relay
 from synod.sim.machine.machine import Machine
-from synod.sim.world import World
 from tests.scenarios.helpers import SEC, Order, becomes, behave, cluster, node_of, on, systemctl, u, where
 
 A, B, C = map(NodeName, "abc")
@@ -16,7 +16,7 @@ CUTS = {"a to b": [(A, B)], "b to a": [(B, A)], "both ways": [(A, B), (B, A)]}
 cuts = pytest.mark.parametrize("cut", CUTS.values(), ids=CUTS)
 
 
-def apart(*cut: tuple[NodeName, NodeName], web: str = "requires") -> World:
+def apart(*cut: tuple[NodeName, NodeName], web: str = "requires") -> CheckedWorld:
     """Return a cluster with db on a and web on b, which have no stream to each other."""
     world = cluster(on("db", "a"), on("web", "b", **{web: "db", "after": "db"}))
     world.run(3 * SEC)
@@ -80,7 +80,7 @@ def test_the_last_report_of_a_node_without_any_route_starts_nothing() -> None:
     assert world.wait(call, 20 * SEC).status == 0
 
 
-def relayed_messages(world: World) -> list[Received]:
+def relayed_messages(world: CheckedWorld) -> list[Received]:
     """Return a list that collects the messages that c relays from a to b, from now on."""
     told: list[Received] = []
     step = world.step

@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """A node that installs a snapshot keeps its units running, and does not act on outdated state."""
 
+from simtest.world import CheckedWorld
 from synod.base.exits import ExitStatus
 from synod.engine.protocol.requests import AttributeRequest, StartUnits, StopUnits
 from synod.model.spec import UnitSpec
-from synod.sim.world import World
 from tests.scenarios.helpers import (
     SEC,
     becomes,
@@ -20,20 +20,20 @@ from tests.scenarios.helpers import (
 )
 
 
-def compacting(*specs: UnitSpec, nodes: str = "abc", joiners: str | None = None) -> World:
+def compacting(*specs: UnitSpec, nodes: str = "abc", joiners: str | None = None) -> CheckedWorld:
     """Return a formed cluster whose logs begin anew after a few entries."""
-    world = World(0, nodes, specs)
+    world = CheckedWorld(0, nodes, specs)
     for machine in world.machines.values():
         machine.growth_bytes_min = 1 << 10
     world.form(joiners)
     return world
 
 
-def cut_off(world: World, node: str) -> None:
+def cut_off(world: CheckedWorld, node: str) -> None:
     world.network.isolate(lambda name: name == node, tuple(world.machines))
 
 
-def talk(world: World, node: str, count: int = 40) -> None:
+def talk(world: CheckedWorld, node: str, count: int = 40) -> None:
     """Let the log grow until what it held before is gone."""
     for number in range(count):
         assert synodctl(world, node, AttributeRequest(node=node, name="n", value=str(number))).status == 0

@@ -3,6 +3,7 @@
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.engine.cluster.suspicion import UNRELIABLE_USEC
@@ -12,15 +13,14 @@ from synod.engine.status import cluster as status
 from synod.gossip.members import Status
 from synod.model.rows import LEASE_USEC
 from synod.sim.machine.agent import Agent
-from synod.sim.world import World
 from tests.scenarios.helpers import MSEC, SEC, cluster, said, spec, systemctl, where
 
 A, B, C = NodeName("a"), NodeName("b"), NodeName("c")
 
 
-def pair(lease: int = LEASE_USEC) -> World:
+def pair(lease: int = LEASE_USEC) -> CheckedWorld:
     """Two nodes, of which a leads: no third node can report a connection to b."""
-    world = World(0, "ab", ())
+    world = CheckedWorld(0, "ab", ())
     world["b"].leases = (lease,)
     world.form()
     world.run(3 * SEC)
@@ -28,25 +28,25 @@ def pair(lease: int = LEASE_USEC) -> World:
     return world
 
 
-def agent(world: World, name: str) -> Agent:
+def agent(world: CheckedWorld, name: str) -> Agent:
     found = world[name].agent
     assert found is not None
     return found
 
 
-def is_missed(world: World) -> bool:
+def is_missed(world: CheckedWorld) -> bool:
     """Whether the leader has drawn its conclusion; what is lost may be back soon."""
     return bool(said(world["a"], MessageId.NODE_LOST))
 
 
-def fall_silent(world: World, *, datagrams: bool) -> None:
+def fall_silent(world: CheckedWorld, *, datagrams: bool) -> None:
     """Let a believe that the stream of b fell silent, and its datagrams pass or not."""
     world.network.datagrams.loss_chance = 0.0 if datagrams else 1.0
     world.floods.is_excused = True  # the stream still carries b's new registration, each time at once
     agent(world, "a").lost(B, is_silent=True)
 
 
-def shown(world: World, by: str, of: str) -> tuple[str, list[str]]:
+def shown(world: CheckedWorld, by: str, of: str) -> tuple[str, list[str]]:
     """Return a node's state and accusers, as list-nodes shows them."""
     (row,) = [row for row in status.list_nodes(agent(world, by).node) if row["name"] == of]  # type: ignore[index,call-overload]
     return row["state"], row["suspected_by"]  # type: ignore[index,call-overload,return-value]

@@ -3,12 +3,12 @@
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.engine.protocol.requests import Drain, MoveTo, StartUnits, StopUnits, TicketRequest
 from synod.engine.status import cluster as status
 from synod.model.commands import TicketVerb
 from synod.model.spec import UnitSpec
-from synod.sim.world import World
 from tests.scenarios.helpers import (
     SEC,
     Order,
@@ -34,11 +34,11 @@ MISSING = (
 )
 
 
-def set_ticket(world: World, verb: str, name: str = "north", node: str = "a") -> None:
+def set_ticket(world: CheckedWorld, verb: str, name: str = "north", node: str = "a") -> None:
     assert synodctl(world, node, TicketRequest(ticket=name, verb=TicketVerb(verb))).status == 0
 
 
-def running(*specs: UnitSpec, start: str = "db") -> tuple[World, str]:
+def running(*specs: UnitSpec, start: str = "db") -> tuple[CheckedWorld, str]:
     """A cluster that has the ticket and runs a unit, and where db runs."""
     world = cluster(*specs)
     world.run(3 * SEC)
@@ -48,7 +48,7 @@ def running(*specs: UnitSpec, start: str = "db") -> tuple[World, str]:
     return world, where(world, "db")
 
 
-def reason(world: World, name: str = "db") -> str:
+def reason(world: CheckedWorld, name: str = "db") -> str:
     leader = world.leader()
     assert leader is not None
     found = status.why(node_of(world, leader.name), u(name))

@@ -1,20 +1,20 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Two nodes and a witness, and ``synodctl confirm-off`` for a node that cannot be fenced otherwise."""
 
+from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.engine.protocol.events import DevicesLoaded
 from synod.engine.protocol.requests import ConfirmOff, Leave, Remove, StartUnits
 from synod.engine.status import cluster as status
 from synod.model.commands import NodeState, RequestedRole
-from synod.sim.world import World
 from tests.scenarios.helpers import SEC, becomes, node_of, on, said, synodctl, systemctl, u, voters, where
 
 B = NodeName("b")
 
 
-def pair_and_witness(seed: int = 0) -> World:
-    world = World(seed, "abw", [on("db", "a", "b")])
+def pair_and_witness(seed: int = 0) -> CheckedWorld:
+    world = CheckedWorld(seed, "abw", [on("db", "a", "b")])
     world.form(["b"])
     world.run(2 * SEC)
     assert world.join("w", "a", RequestedRole.WITNESS).status == 0
@@ -24,12 +24,12 @@ def pair_and_witness(seed: int = 0) -> World:
     return world
 
 
-def take_over(world: World, node: str) -> None:
+def take_over(world: CheckedWorld, node: str) -> None:
     becomes(world, lambda: where(world, "db") == node, f"{node} takes it over")
 
 
 def test_two_nodes_are_reported_as_no_failover_pair() -> None:
-    world = World(0, "ab", [on("db", "a", "b")])
+    world = CheckedWorld(0, "ab", [on("db", "a", "b")])
     world.form()
     world.run(3 * SEC)
     assert voters(world) == ("a",)
@@ -68,7 +68,7 @@ def test_a_witness_leads_only_when_nobody_else_can() -> None:
 
 
 def test_a_witness_alone_with_one_node_does_not_vote() -> None:
-    world = World(0, "aw", [on("db", "a")])
+    world = CheckedWorld(0, "aw", [on("db", "a")])
     world.form([])
     assert world.join("w", "a", RequestedRole.WITNESS).status == 0
     world.run(5 * SEC)
@@ -76,7 +76,7 @@ def test_a_witness_alone_with_one_node_does_not_vote() -> None:
 
 
 def test_a_node_that_was_removed_forgets_its_cluster_by_force() -> None:
-    world = World(0, "abc", [on("db", "b", "c")])
+    world = CheckedWorld(0, "abc", [on("db", "b", "c")])
     world.form()
     world.run(3 * SEC)
     systemctl(world, "a", "start", "db")
@@ -92,9 +92,9 @@ def test_a_node_that_was_removed_forgets_its_cluster_by_force() -> None:
     assert node_of(world, "a").state.nodes[NodeName("c")].state is NodeState.LEFT
 
 
-def without_any_proof() -> World:
+def without_any_proof() -> CheckedWorld:
     """Lose b, whose only fence device fails, and which therefore has no watchdog."""
-    world = World(0, "abc", [on("db", "b", "c")])
+    world = CheckedWorld(0, "abc", [on("db", "b", "c")])
     world.form()
     world.run(3 * SEC)
     world["a"].devices[B] = "fails"
@@ -128,7 +128,7 @@ def test_confirm_off_is_a_proof_where_there_is_no_other() -> None:
 
 
 def test_confirm_off_of_a_live_node_is_refused() -> None:
-    world = World(0, "abc", [on("db", "b", "c")])
+    world = CheckedWorld(0, "abc", [on("db", "b", "c")])
     world.form()
     world.run(3 * SEC)
     systemctl(world, "a", "start", "db")

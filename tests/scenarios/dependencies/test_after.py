@@ -3,9 +3,9 @@
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.sim.machine.bus import START_USEC
-from synod.sim.world import World
 from tests.scenarios.helpers import (
     MSEC,
     SEC,
@@ -107,7 +107,7 @@ def test_an_instance_is_waited_for_while_its_first_start_waits() -> None:
     assert order.index("disk active") < order.index("db active") < order.index("web activating")
 
 
-def while_old_stops(key: str, *, instances: int | None = 1, stop_usec: int = 1300 * MSEC) -> World:
+def while_old_stops(key: str, *, instances: int | None = 1, stop_usec: int = 1300 * MSEC) -> CheckedWorld:
     world = cluster(on("old", "b", instances=instances), on("new", "c", **{key: "old"}, instances=instances))
     world.run(3 * SEC)
     behave(world, "old", stop_usec=stop_usec)

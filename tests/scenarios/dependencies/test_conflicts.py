@@ -3,20 +3,20 @@
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.model.spec import UnitSpec
-from synod.sim.world import World
 from tests.scenarios.helpers import SEC, Order, behave, cluster, on, systemctl, u, where
 
 INSTANCES = pytest.mark.parametrize("instances", [1, None])
 
 
-def conflicts(*users: UnitSpec) -> World:
+def conflicts(*users: UnitSpec) -> CheckedWorld:
     world = cluster(on("old", "a"), on("new", "b", conflicts="old"), *users)
     world.run(2 * SEC)
     return world
 
 
-def start(world: World, name: str) -> None:
+def start(world: CheckedWorld, name: str) -> None:
     assert world.wait(world.systemctl("c", "start", u(name)), 3 * SEC).status == 0
     world.run(SEC)
 

@@ -3,9 +3,9 @@
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.engine.protocol.requests import StopUnits
 from synod.model.commands import Desired
-from synod.sim.world import World
 from tests.scenarios.helpers import (
     MSEC,
     SEC,
@@ -24,12 +24,12 @@ from tests.scenarios.helpers import (
 )
 
 
-def pair(**keys: object) -> World:
+def pair(**keys: object) -> CheckedWorld:
     """Return a cluster with db on a and web on b, which has these keys."""
     return cluster(on("db", "a", failure_limit=0), on("web", "b", **keys))
 
 
-def both(world: World) -> World:
+def both(world: CheckedWorld) -> CheckedWorld:
     """Start both."""
     assert systemctl(world, "a", "start", "db").status == 0
     assert systemctl(world, "b", "start", "web").status == 0

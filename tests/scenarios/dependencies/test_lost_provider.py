@@ -3,15 +3,15 @@
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.engine.protocol.requests import StartUnits, StopUnits
-from synod.sim.world import World
 from tests.scenarios.helpers import MSEC, SEC, becomes, behave, cluster, on, synodctl, systemctl, u, where
 
 BOTH = pytest.mark.parametrize("instances", [1, None])
 STOP = StopUnits(unit=u("db"), is_waiting=True)
 
 
-def running(instances: int | None, *nodes: str, key: str = "requires", db: int | None = 1) -> World:
+def running(instances: int | None, *nodes: str, key: str = "requires", db: int | None = 1) -> CheckedWorld:
     web = on("web", "c", instances=instances, after="db", **{key: "db"})
     world = cluster(on("db", *nodes, instances=db), web)
     for name in ("db", "web"):
@@ -20,7 +20,7 @@ def running(instances: int | None, *nodes: str, key: str = "requires", db: int |
     return world
 
 
-def comes_back(world: World) -> None:
+def comes_back(world: CheckedWorld) -> None:
     assert synodctl(world, "a", StartUnits(unit=u("db"), is_waiting=True)).status == 0
     becomes(world, lambda: where(world, "web") == "c", "web is back with db")
 

@@ -3,15 +3,15 @@
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.engine.dependencies.mirrors import LINGER_USEC
 from synod.model.unit_state import bound_of, mirror_of
 from synod.sim.machine.pid1_state import Waiter
 from synod.sim.machine.unit_files import UP
-from synod.sim.world import World
 from tests.scenarios.helpers import MSEC, SEC, behave, cluster, on, systemctl, u, where
 
 
-def running(key: str) -> World:
+def running(key: str) -> CheckedWorld:
     """Return a cluster in which web runs on c, and names db on b by a key."""
     world = cluster(on("db", "b"), on("web", "c", after="db", **{key: "db"}))
     for node, name in ("b", "db"), ("c", "web"):
@@ -20,7 +20,7 @@ def running(key: str) -> World:
     return world
 
 
-def targets(world: World) -> tuple[bool, bool]:
+def targets(world: CheckedWorld) -> tuple[bool, bool]:
     """Return whether the mirror of db is up on c, and its bound target."""
     show = world["c"].services.show
     return show(mirror_of(u("db"))).is_up, show(bound_of(u("db"))).is_up
@@ -156,7 +156,7 @@ def test_a_unit_with_requires_and_binds_to_keeps_no_mirror() -> None:
     assert systemctl(world, "c", "start", "web").answer == "done"
 
 
-def beside_an_instance(instances: int | None) -> World:
+def beside_an_instance(instances: int | None) -> CheckedWorld:
     """Return a cluster in which db has crashed; on c that has stopped web, and an instance runs on."""
     each = on("each", "c", requires="db", after="db", instances=None)
     web = on("web", "c", binds_to="db", after="db", instances=instances)

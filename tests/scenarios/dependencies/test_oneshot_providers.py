@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.engine.protocol.events import UnitObserved
@@ -12,7 +13,6 @@ from synod.engine.protocol.requests import AttributeRequest, GateRequest, MoveTo
 from synod.model.commands import Desired
 from synod.model.transaction import CIRCLES_MAX
 from synod.model.unit_state import LocalUnit
-from synod.sim.world import World
 from tests.scenarios.helpers import (
     MSEC,
     SEC,
@@ -32,7 +32,7 @@ from tests.scenarios.helpers import (
 )
 
 
-def prepared(**keys: object) -> World:
+def prepared(**keys: object) -> CheckedWorld:
     """Return a cluster in which web, on b, needs the tables that a command on a makes."""
     keys = keys or {"requires": "tables", "after": "tables"}
     world = cluster(on("tables", "a"), on("web", "b", **keys))
@@ -40,7 +40,7 @@ def prepared(**keys: object) -> World:
     return world
 
 
-def runs(world: World) -> int:
+def runs(world: CheckedWorld) -> int:
     return world["a"].services.runs(u("tables"))
 
 
@@ -129,7 +129,7 @@ def test_one_request_for_a_per_node_unit_runs_the_oneshot_once() -> None:
     assert (runs(world), where(world, "web")) == (1, "abc")
 
 
-def together() -> tuple[World, str]:
+def together() -> tuple[CheckedWorld, str]:
     """Return a cluster in which web runs where its tables were made, and the name of that node."""
     world = cluster(spec("tables"), spec("web", requires="tables", after="tables", colocate_with="tables"))
     world.run(3 * SEC)

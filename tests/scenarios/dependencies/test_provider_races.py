@@ -3,17 +3,17 @@
 
 import pytest
 
+from simtest.world import Call, CheckedWorld
 from synod.base.ids import NodeName
 from synod.engine.context.job_tracker import JobTracker
 from synod.engine.protocol.requests import Drain
 from synod.model.unit_state import bound_of
-from synod.sim.world import Call, World
 from tests.scenarios.helpers import MSEC, SEC, behave, cluster, on, systemctl, u, where
 
 STEP = 100
 
 
-def stopped(key: str, instances: int | None) -> World:
+def stopped(key: str, instances: int | None) -> CheckedWorld:
     """Return a cluster in which db runs on b, and web has run on c: its targets are up still."""
     world = cluster(on("db", "b"), on("web", "c", after="db", instances=instances, **{key: "db"}))
     for node, verb, name in ("b", "start", "db"), ("c", "start", "web"), ("c", "stop", "web"):
@@ -22,7 +22,7 @@ def stopped(key: str, instances: int | None) -> World:
     return world
 
 
-def begin_web(world: World) -> Call:
+def begin_web(world: CheckedWorld) -> Call:
     """Start web, and return as soon as it begins, before PID 1 reports that."""
     behave(world, "web", start_usec=SEC)
     call = world.systemctl("c", "start", u("web"))
@@ -33,7 +33,7 @@ def begin_web(world: World) -> Call:
     return call
 
 
-def end_db(world: World, how: str) -> None:
+def end_db(world: CheckedWorld, how: str) -> None:
     if how == "crash":
         world["b"].services.crash(u("db"))
     else:
@@ -135,7 +135,7 @@ def test_a_start_waits_for_an_instance_that_ends_meanwhile_only_if_that_returns(
 
 def waiting(
     key: str, instances: int | None, *, has_company: bool, by: str = "requires"
-) -> tuple[World, Call]:
+) -> tuple[CheckedWorld, Call]:
     """Return a start of web that has found db up and waits for a slow unit; beside it one runs already."""
     keys = {key: "db"} | {by: f"slow {'db' * (by == key)}"}
     web = on("web", "c", after="db slow", instances=instances, **keys)

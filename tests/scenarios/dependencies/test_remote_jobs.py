@@ -3,13 +3,13 @@
 
 import pytest
 
+from simtest.world import Call, CheckedWorld
 from synod.base.exits import ExitStatus
 from synod.engine.protocol.requests import RestartUnits, StartUnits
-from synod.sim.world import Call, World
 from tests.scenarios.helpers import MSEC, SEC, behave, cluster, on, synodctl, u, where
 
 
-def restarting() -> tuple[World, Call]:
+def restarting() -> tuple[CheckedWorld, Call]:
     """Return a cluster in which db is being restarted on b, in 3 s, and on c, in 20 s."""
     world = cluster(on("db", "b", "c", instances=None))
     synodctl(world, "a", StartUnits(unit=u("db"), is_waiting=True))

@@ -3,6 +3,7 @@
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.engine.protocol.events import Received
 from synod.engine.protocol.messages import RemoteJob
@@ -10,7 +11,6 @@ from synod.engine.protocol.requests import RestartUnits, StopUnits
 from synod.model.commands import Desired
 from synod.model.unit_state import mirror_of
 from synod.sim.machine.unit_files import UP
-from synod.sim.world import World
 from tests.scenarios.helpers import (
     MSEC,
     SEC,
@@ -26,7 +26,7 @@ from tests.scenarios.helpers import (
 )
 
 
-def pair(instances: int | None = 1, after: str = "db") -> World:
+def pair(instances: int | None = 1, after: str = "db") -> CheckedWorld:
     world = cluster(on("db", "b"), on("web", "c", requires="db", after=after, instances=instances))
     world.run(SEC)
     return world
@@ -59,7 +59,7 @@ def test_a_start_past_its_gate_fails_when_the_provider_stops(instances: int | No
     assert (start.status, where(world, "db"), where(world, "web")) == (1, "", "")
 
 
-def with_failed_provider(instances: int | None = 1) -> World:
+def with_failed_provider(instances: int | None = 1) -> CheckedWorld:
     """Return a cluster in which web runs on after db has failed; it wants cache, and is slow to stop."""
     web = on("web", "c", requires="db", wants="cache", after="db", instances=instances)
     world = cluster(on("db", "b", failure_limit=0), on("cache", "a"), web)

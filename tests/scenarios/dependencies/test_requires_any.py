@@ -3,8 +3,8 @@
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.engine.protocol.requests import StartUnits, StopUnits
-from synod.sim.world import World
 from tests.scenarios.helpers import (
     SEC,
     Order,
@@ -22,7 +22,7 @@ from tests.scenarios.helpers import (
 KINDS = pytest.mark.parametrize(("users", "providers"), [(1, 1), (1, None), (None, 1), (None, None)])
 
 
-def running(users: int | None, providers: int | None) -> World:
+def running(users: int | None, providers: int | None) -> CheckedWorld:
     """Return a cluster in which web, which has a part, needs one or two; each of those needs a disk."""
     world = cluster(
         on("disk1", "a"),
@@ -37,14 +37,14 @@ def running(users: int | None, providers: int | None) -> World:
     return world
 
 
-def send(world: World, verb: str, *names: str) -> None:
+def send(world: CheckedWorld, verb: str, *names: str) -> None:
     for name in names:
         request = (StartUnits if verb == "start" else StopUnits)(unit=u(name), is_waiting=False)
         assert synodctl(world, "a", request).status == 0
     world.run(SEC)
 
 
-def assert_both_on(world: World, node: str) -> None:
+def assert_both_on(world: CheckedWorld, node: str) -> None:
     becomes(world, lambda: where(world, "web") == where(world, "part") == node, f"both are on '{node}'")
 
 

@@ -3,9 +3,9 @@
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.engine.protocol.requests import RestartUnits, StartUnits, StopUnits
 from synod.model.commands import Desired
-from synod.sim.world import World
 from tests.scenarios.helpers import (
     MSEC,
     SEC,
@@ -23,7 +23,7 @@ from tests.scenarios.helpers import (
 BOTH = pytest.mark.parametrize("instances", [1, None])
 
 
-def running(instances: int | None = 1, caches: int | None = 1, **keys: object) -> World:
+def running(instances: int | None = 1, caches: int | None = 1, **keys: object) -> CheckedWorld:
     """Return a cluster with web on c, which requires db on a and cache on b unless ``keys`` differ."""
     web = on("web", "c", after="db cache", instances=instances, **({"requires": "db cache"} | keys))
     world = cluster(on("db", "a"), on("cache", "b", failure_limit=0, instances=caches), web)
@@ -33,23 +33,23 @@ def running(instances: int | None = 1, caches: int | None = 1, **keys: object) -
     return world
 
 
-def crash_cache(world: World) -> World:
+def crash_cache(world: CheckedWorld) -> CheckedWorld:
     world["b"].services.crash(u("cache"))
     world.run(SEC)
     assert places(world) == ("a", "", "c")
     return world
 
 
-def places(world: World) -> tuple[str, ...]:
+def places(world: CheckedWorld) -> tuple[str, ...]:
     return tuple(where(world, name) for name in ("db", "cache", "web"))
 
 
-def at_rest(world: World) -> tuple[str, ...]:
+def at_rest(world: CheckedWorld) -> tuple[str, ...]:
     world.run(8 * SEC)
     return places(world)
 
 
-def stop(world: World, name: str) -> None:
+def stop(world: CheckedWorld, name: str) -> None:
     assert synodctl(world, "a", StopUnits(unit=u(name), is_waiting=True)).status == 0
 
 

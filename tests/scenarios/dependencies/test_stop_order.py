@@ -7,19 +7,19 @@ from typing import Final
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.engine.dependencies.graph import reachable_hosts
 from synod.engine.protocol.requests import Drain
 from synod.model.commands import NodeState
 from synod.model.spec import UnitSpec
-from synod.sim.world import World
 from tests.scenarios.helpers import MSEC, SEC, Order, behave, cluster, node_of, on, systemctl, u, where
 
 SLOW_USEC: Final = 3 * SEC
 """The stop time of the later unit: longer than the wait for a unit without a stop job."""
 
 
-def running(*specs: UnitSpec, per_node: str = "") -> World:
+def running(*specs: UnitSpec, per_node: str = "") -> CheckedWorld:
     world = cluster(*(replace(one, instances=None) if one.unit == u(per_node) else one for one in specs))
     for one in specs:
         systemctl(world, one.nodes[0], "start", one.unit.removesuffix(".service"))
@@ -28,7 +28,7 @@ def running(*specs: UnitSpec, per_node: str = "") -> World:
     return world
 
 
-def pair(per_node: str = "", **keys: object) -> World:
+def pair(per_node: str = "", **keys: object) -> CheckedWorld:
     return running(on("db", "b"), on("web", "c", after="db", **keys), per_node=per_node)
 
 
@@ -36,11 +36,11 @@ def is_in_order(order: Order) -> bool:
     return order.index("web inactive") < order.index("db deactivating")
 
 
-def drain(world: World, node: str) -> None:
+def drain(world: CheckedWorld, node: str) -> None:
     world.synodctl("a", Drain(node=NodeName(node), is_drained=True))
 
 
-CAUSES: Final[dict[str, Callable[[World, str], object]]] = {
+CAUSES: Final[dict[str, Callable[[CheckedWorld, str], object]]] = {
     "stop": lambda world, node: world.systemctl(node, "stop", u("web")),
     "restart": lambda world, node: world.systemctl(node, "restart", u("web")),
     "poweroff": lambda world, node: world[node].shut_down(is_reboot=False),

@@ -3,11 +3,11 @@
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.engine.protocol.requests import MoveTo, Request, StartUnits, StopUnits, TicketRequest
 from synod.model.commands import TicketVerb
 from synod.model.spec import UnitSpec
-from synod.sim.world import World
 from tests.scenarios.helpers import SEC, becomes, cluster, on, synodctl, systemctl, u, where
 
 BOTH = pytest.mark.parametrize("instances", [1, None])
@@ -16,19 +16,19 @@ MOVE = MoveTo(unit=u("db"), node=NodeName("a"))
 GRANT, REVOKE = (TicketRequest(ticket="north", verb=TicketVerb(verb)) for verb in ("grant", "revoke"))
 
 
-def running(*specs: UnitSpec) -> World:
+def running(*specs: UnitSpec) -> CheckedWorld:
     world = cluster(*specs)
     send(world, GRANT, *(StartUnits(unit=one.unit, is_waiting=True) for one in specs))
     return world
 
 
-def send(world: World, *requests: Request) -> None:
+def send(world: CheckedWorld, *requests: Request) -> None:
     for request in requests:
         assert synodctl(world, "a", request).status == 0
         world.run(SEC)
 
 
-def check_that_it_waits(world: World) -> None:
+def check_that_it_waits(world: CheckedWorld) -> None:
     world["c"].kill_agent()  # the next agent reconciles every unit
     world.run(2 * SEC)
     assert world["c"].services.runs(u("part")) == 1

@@ -6,6 +6,9 @@ The checkers fail a run in which a grant of an original ends while the original 
 
 import pytest
 
+from simtest.checks.base import is_active
+from simtest.core.violation import ViolationError
+from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.engine.protocol.events import CopyRefused
@@ -14,9 +17,6 @@ from synod.engine.status import cluster as status
 from synod.model.commands import NodeState
 from synod.model.rows import LEASE_USEC
 from synod.model.state import ClusterState
-from synod.sim.checks.base import is_active
-from synod.sim.core.violation import ViolationError
-from synod.sim.world import World
 from tests.scenarios.helpers import (
     SEC,
     becomes,
@@ -35,14 +35,14 @@ from tests.scenarios.helpers import (
 )
 
 
-def running(holder: str = "b") -> World:
+def running(holder: str = "b") -> CheckedWorld:
     world = cluster(on("db", holder))
     world.run(3 * SEC)
     assert systemctl(world, "c", "start", "db").status == 0
     return world
 
 
-def was_fenced(world: World) -> bool:
+def was_fenced(world: CheckedWorld) -> bool:
     return any(said(machine, MessageId.NODE_FENCED) for machine in world.machines.values())
 
 

@@ -3,13 +3,13 @@
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.base.usec import Usec
 from synod.engine.protocol.events import DevicesLoaded
 from synod.engine.protocol.requests import ConfirmOff
 from synod.model.commands import NodeState
-from synod.sim.world import World
 from tests.scenarios.helpers import (
     SEC,
     cluster,
@@ -107,7 +107,7 @@ def test_a_node_whose_last_device_is_gone_arms_its_watchdog_before_announcing_it
     world.run_until(lambda: where(world, "db") == "c", "db runs on c", 8 * SEC)
 
 
-def report(world: World, fencer: str, behaviour: str, loaded: DevicesLoaded) -> None:
+def report(world: CheckedWorld, fencer: str, behaviour: str, loaded: DevicesLoaded) -> None:
     """Give a node the devices of a report, all with the same behaviour."""
     world[fencer].devices.update(dict.fromkeys((*loaded.targets, *loaded.auxiliary), behaviour))
     agent = world[fencer].agent

@@ -3,6 +3,7 @@
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.ids import NodeName, UnitName
 from synod.base.messages import MessageId
 from synod.model.commands import NodeState
@@ -10,7 +11,6 @@ from synod.model.saved_state import SavedExclusiveRun, non_default_fields
 from synod.model.spec import UnitSpec
 from synod.model.unit_state import hold_of
 from synod.sim.machine.unit_files import saved_states_of
-from synod.sim.world import World
 from tests.scenarios.helpers import (
     MSEC,
     SEC,
@@ -32,8 +32,8 @@ from tests.scenarios.helpers import (
 DB = on("db", "b", "c", prefer="b:10")
 
 
-def running(*specs: UnitSpec, lease: int = 5 * SEC) -> World:
-    world = World(0, "abc", specs)
+def running(*specs: UnitSpec, lease: int = 5 * SEC) -> CheckedWorld:
+    world = CheckedWorld(0, "abc", specs)
     for machine in world.machines.values():
         machine.leases = (lease,)
     world.form()
@@ -44,7 +44,7 @@ def running(*specs: UnitSpec, lease: int = 5 * SEC) -> World:
     return world
 
 
-def cut_off(world: World, nodes: str = "b") -> None:
+def cut_off(world: CheckedWorld, nodes: str = "b") -> None:
     world.network.isolate(lambda name: name in nodes, tuple(world.machines))
 
 
@@ -92,7 +92,7 @@ def test_a_stop_command_may_use_the_time_after_the_kill_age() -> None:
 @pytest.mark.parametrize("dependent", ["b", "a"])
 def test_a_provider_does_not_wait_for_a_slow_dependent_until_the_reset(dependent: str) -> None:
     """The dependent runs on the same node, or on another node of the minority."""
-    world = World(0, "abcde", (DB, on("web", dependent, requires="db", after="db")))
+    world = CheckedWorld(0, "abcde", (DB, on("web", dependent, requires="db", after="db")))
     world.form()
     world.run(5 * SEC)
     assert systemctl(world, "a", "start", "web").status == 0

@@ -3,18 +3,18 @@
 
 import pytest
 
+from simtest.checks.base import ViolationError
+from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.engine.status.cluster import list_bounds, list_nodes
 from synod.model.snapshot import decode_state, encode_state
-from synod.sim.checks.base import ViolationError
-from synod.sim.world import World
 from tests.scenarios.helpers import MSEC, SEC, behave, cluster, node_of, on, systemctl, u, where
 
 B = NodeName("b")
 TIMEOUT = 10 * SEC
 
 
-def running(timeout: int = TIMEOUT) -> World:
+def running(timeout: int = TIMEOUT) -> CheckedWorld:
     """Return a cluster in which db runs on b, and takes longer to stop than the lease lasts."""
     world = cluster(on("db", "b", "c", prefer="name=b:10", stickiness=100))
     assert systemctl(world, "a", "start", "db").status == 0
@@ -25,7 +25,7 @@ def running(timeout: int = TIMEOUT) -> World:
     return world
 
 
-def hang_just_before_the_reset(world: World, span: int) -> None:
+def hang_just_before_the_reset(world: CheckedWorld, span: int) -> None:
     world.network.isolate(lambda name: name == B, tuple(world.machines))
     world.run(SEC)
     world.run(world["b"].watchdog.left - 10 * MSEC)

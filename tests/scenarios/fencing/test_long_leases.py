@@ -5,24 +5,24 @@ from dataclasses import replace
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.engine.status.cluster import list_bounds
 from synod.model.commands import Fenced, NodeState, Proof, SetNode
 from synod.model.snapshot import decode_state, encode_state
-from synod.sim.world import World
 from tests.scenarios.helpers import MSEC, SEC, behave, cluster, node_of, on, systemctl, u, where
 
 B = NodeName("b")
 LONG = 20 * SEC
 
 
-def configure(world: World, lease: int) -> None:
+def configure(world: CheckedWorld, lease: int) -> None:
     world["b"].leases = (lease,)
     world["b"].kill_agent()
     world.run(4 * SEC)
 
 
-def running() -> World:
+def running() -> CheckedWorld:
     """Return a cluster in which db runs on b, which has a long lease."""
     world = cluster(on("db", "b", "c", prefer="name=b:10", stickiness=100))
     assert systemctl(world, "a", "start", "db").status == 0
@@ -31,12 +31,12 @@ def running() -> World:
     return world
 
 
-def cut_off(world: World) -> None:
+def cut_off(world: CheckedWorld) -> None:
     for other in "ac":
         world.network.cut(B, NodeName(other))
 
 
-def lengths(world: World) -> tuple[int, int]:
+def lengths(world: CheckedWorld) -> tuple[int, int]:
     """Return what b counts on, and what the others wait for."""
     return node_of(world, "b").lease.timing.lease, node_of(world, "a").state.nodes[B].lease_usec
 

@@ -5,6 +5,7 @@ from typing import Any
 
 import pytest
 
+from simtest.world import Call, CheckedWorld
 from synod.base.exits import ExitStatus
 from synod.base.messages import MessageId
 from synod.engine.protocol.events import DevicesLoaded, Received
@@ -12,7 +13,6 @@ from synod.engine.protocol.messages import ManualFence
 from synod.engine.protocol.requests import ConfirmOff, FenceNode, PauseAll, PropertyRequest
 from synod.engine.status import cluster as status
 from synod.model.commands import RequestedRole
-from synod.sim.world import Call, World
 from tests.scenarios.helpers import (
     SEC,
     becomes,
@@ -29,9 +29,11 @@ from tests.scenarios.helpers import (
 ALWAYS = PropertyRequest(name="FenceLostNodes", value="always")
 
 
-def formed(home: str, nodes: str = "abc", fencers: str | None = None, **roles: RequestedRole) -> World:
+def formed(
+    home: str, nodes: str = "abc", fencers: str | None = None, **roles: RequestedRole
+) -> CheckedWorld:
     """Return a cluster that a leads, with db on ``home``. The fencers have devices for all other nodes."""
-    world = World(0, nodes, [spec("db", prefer=f"{home}:10")])
+    world = CheckedWorld(0, nodes, [spec("db", prefer=f"{home}:10")])
     world.roles = roles
     for name in nodes if fencers is None else fencers:
         world[name].devices.update(dict.fromkeys(nodes.replace(name, ""), "works"))
@@ -42,11 +44,11 @@ def formed(home: str, nodes: str = "abc", fencers: str | None = None, **roles: R
     return world
 
 
-def fence(world: World, caller: str, target: str, **options: Any) -> Call:
+def fence(world: CheckedWorld, caller: str, target: str, **options: Any) -> Call:
     return synodctl(world, caller, FenceNode(node=target, **options))
 
 
-def switched(world: World) -> list[str]:
+def switched(world: CheckedWorld) -> list[str]:
     """Return a list that gets the target of each later use of a working device."""
     targets = []
     for machine in world.machines.values():
@@ -54,7 +56,7 @@ def switched(world: World) -> list[str]:
     return targets
 
 
-def proved_off(world: World, name: str) -> bool | None:
+def proved_off(world: CheckedWorld, name: str) -> bool | None:
     return next(row["proved_off"] for row in status.list_nodes(node_of(world, "a")) if row["name"] == name)
 
 

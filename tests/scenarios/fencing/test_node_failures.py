@@ -3,11 +3,11 @@
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.engine.protocol.events import DevicesLoaded
 from synod.model.commands import Desired, NodeState
-from synod.sim.world import World
 from tests.scenarios.helpers import (
     DB,
     MSEC,
@@ -32,7 +32,7 @@ from tests.scenarios.helpers import (
 )
 
 
-def leader_name(world: World) -> str:
+def leader_name(world: CheckedWorld) -> str:
     leader = world.leader()
     assert leader is not None
     return leader.name
@@ -343,7 +343,7 @@ def test_everything_loses_power_and_boots() -> None:
 
 
 def test_a_boot_starts_enabled_units_once_and_does_not_wait() -> None:
-    world = World(0, "abc", [DB])
+    world = CheckedWorld(0, "abc", [DB])
     for machine in world.machines.values():
         machine.enabled = [u("db")]
     world.form()

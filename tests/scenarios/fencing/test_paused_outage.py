@@ -5,10 +5,10 @@ from itertools import combinations
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.exits import ExitStatus
 from synod.engine.protocol.requests import PauseAll
 from synod.model.commands import Desired, NodeState
-from synod.sim.world import World
 from tests.scenarios.helpers import (
     MSEC,
     SEC,
@@ -29,7 +29,7 @@ from tests.scenarios.helpers import (
 PAUSE, RESUME = PauseAll(is_paused=True), PauseAll(is_paused=False)
 
 
-def running(seed: int = 0) -> World:
+def running(seed: int = 0) -> CheckedWorld:
     """db runs on b and stops slowly. web runs on c, and is bound to db."""
     web = on("web", "c", binds_to="db", after="db", stops_without_quorum=True)
     world = cluster(spec("db", prefer="b:100"), web, seed=seed)
@@ -40,7 +40,7 @@ def running(seed: int = 0) -> World:
     return world
 
 
-def cut_off(world: World, names: str) -> None:
+def cut_off(world: CheckedWorld, names: str) -> None:
     for one, other in combinations(world.machines, 2):
         if one in names or other in names:
             world.network.cut(one, other)

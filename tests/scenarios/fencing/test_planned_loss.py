@@ -5,13 +5,13 @@ from itertools import permutations
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.engine.protocol.requests import Leave, PowerOffAll, StartUnits, StopUnits
 from synod.engine.status.cluster import status
 from synod.model.commands import NodeState
-from synod.sim.world import World
 from tests.scenarios.helpers import (
     MSEC,
     SEC,
@@ -35,7 +35,7 @@ from tests.scenarios.helpers import (
 ORDERS = ["".join(order) for order in permutations("abc")]
 
 
-def slow_db(holder: str = "b", nodes: str = "abc") -> World:
+def slow_db(holder: str = "b", nodes: str = "abc") -> CheckedWorld:
     """A cluster in which db takes far longer to stop than a lease lasts."""
     world = cluster(spec("db", prefer=f"{holder}:100"), nodes=nodes)
     behave(world, "db", stop_usec=30 * SEC)
@@ -45,13 +45,13 @@ def slow_db(holder: str = "b", nodes: str = "abc") -> World:
     return world
 
 
-def power_off(world: World, names: str) -> None:
+def power_off(world: CheckedWorld, names: str) -> None:
     for name in names:
         world[name].shut_down(is_reboot=False)
     world.run_until(lambda: not any(world[name].is_on for name in names), f"{names} off")
 
 
-def assert_all_shut_down_cleanly(world: World) -> None:
+def assert_all_shut_down_cleanly(world: CheckedWorld) -> None:
     world.run_until(lambda: not any(machine.is_on for machine in world.machines.values()), "all are off")
     world.run(10 * SEC)
     for machine in world.machines.values():
@@ -59,7 +59,7 @@ def assert_all_shut_down_cleanly(world: World) -> None:
         assert not said(machine, MessageId.NODE_FENCED) + said(machine, MessageId.BARRIER_TIMED_OUT)
 
 
-def boot_all(world: World) -> None:
+def boot_all(world: CheckedWorld) -> None:
     for machine in world.machines.values():
         machine.power_on()
 

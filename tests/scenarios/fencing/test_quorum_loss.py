@@ -5,13 +5,13 @@ from itertools import combinations
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.engine.fencing.failure_detector import MISSED_USEC, RESET_USEC, SILENT_USEC
 from synod.engine.protocol.events import ClientGone
 from synod.engine.protocol.requests import ConfirmOff
 from synod.model.spec import UnitSpec
-from synod.sim.world import World
 from tests.scenarios.helpers import (
     MSEC,
     SEC,
@@ -27,7 +27,7 @@ from tests.scenarios.helpers import (
 )
 
 
-def with_devices(*specs: UnitSpec) -> World:
+def with_devices(*specs: UnitSpec) -> CheckedWorld:
     """Return a cluster in which every node can be reset by the others, with these units running."""
     world = cluster(*specs)
     for machine in world.machines.values():
@@ -39,13 +39,13 @@ def with_devices(*specs: UnitSpec) -> World:
     return world
 
 
-def scatter(world: World) -> None:
+def scatter(world: CheckedWorld) -> None:
     """Let no node reach another one."""
     for name, peer in combinations(world.machines, 2):
         world.network.cut(name, peer)
 
 
-def join_up(world: World) -> None:
+def join_up(world: CheckedWorld) -> None:
     """Let all nodes reach each other again."""
     world.network.heal_all()
     world.run(20 * SEC)
@@ -133,7 +133,7 @@ def test_a_per_node_unit_causes_no_node_reset(past: str) -> None:
     assert (world["a"].boots, where(world, "db")) == (1, "a")
 
 
-def isolate(world: World, node: str) -> None:
+def isolate(world: CheckedWorld, node: str) -> None:
     """Let one node reach no other."""
     for peer in world.machines:
         if peer != node:

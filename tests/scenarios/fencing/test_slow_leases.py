@@ -3,18 +3,18 @@
 
 import pytest
 
-from synod.sim.world import World
+from simtest.world import CheckedWorld
 from tests.scenarios.helpers import MSEC, SEC, becomes, cluster, node_of, on, systemctl, u, where
 
 
-def running() -> World:
+def running() -> CheckedWorld:
     world = cluster(on("db", "b"))
     assert systemctl(world, "a", "start", "db").status == 0
     world.run(2 * SEC)
     return world
 
 
-def is_undisturbed(world: World) -> bool:
+def is_undisturbed(world: CheckedWorld) -> bool:
     return where(world, "db") == "b" and world["b"].boots == 1 and world["b"].services.runs(u("db")) == 1
 
 

@@ -3,6 +3,7 @@
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.engine.context.proposals import Proposals
@@ -16,7 +17,6 @@ from synod.engine.status import cluster as status
 from synod.model.placement import Share
 from synod.model.spec import UnitSpec
 from synod.model.unit_state import LocalUnit, hold_of
-from synod.sim.world import World
 from tests.scenarios.helpers import (
     MSEC,
     SEC,
@@ -39,7 +39,7 @@ STUCK = [{"linger_usec": 3600 * SEC}, {"stuck": 1000}]
 """A process that no signal ends, and a unit that is still up after its stop job, such as a mount in use."""
 
 
-def running(*specs: UnitSpec, nodes: str = "abc") -> World:
+def running(*specs: UnitSpec, nodes: str = "abc") -> CheckedWorld:
     """A cluster in which db runs on b, which does not lead."""
     world = cluster(*specs, nodes=nodes)
     world.run(3 * SEC)
@@ -49,13 +49,13 @@ def running(*specs: UnitSpec, nodes: str = "abc") -> World:
     return world
 
 
-def alarms(world: World, name: str = "db") -> list[str]:
+def alarms(world: CheckedWorld, name: str = "db") -> list[str]:
     leader = world.leader()
     assert leader is not None
     return [alarm.text for _, alarm in node_of(world, leader.name).state.alarms if alarm.unit == u(name)]
 
 
-def raised(world: World, node: str = "b", name: str = "db") -> list[str]:
+def raised(world: CheckedWorld, node: str = "b", name: str = "db") -> list[str]:
     """Return the alarms that a node has raised, including those that have ended."""
     return said(world[node], MessageId.STOP_FAILED, name)
 
@@ -92,7 +92,7 @@ def test_its_node_is_reset(stuck: dict[str, int], home: str) -> None:
     assert alarms(world) == []
 
 
-def without_a_watchdog() -> World:
+def without_a_watchdog() -> CheckedWorld:
     """The others have a fence device for the node that db runs on."""
     world = running(on("db", "b", "c", fences_when_stuck=True))
     for name in "ac":

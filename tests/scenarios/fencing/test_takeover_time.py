@@ -3,6 +3,7 @@
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import Usec
 from synod.engine.fencing.failure_detector import MISSED_USEC
@@ -23,7 +24,6 @@ from synod.model.placement import Share
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.net.settings import CALM_HEARTBEAT_USEC, StreamSettings
-from synod.sim.world import World
 from tests.scenarios.helpers import SEC, cluster, on, spec, systemctl, u
 
 A, B, C = map(NodeName, "abc")
@@ -126,7 +126,7 @@ def test_without_a_majority_nothing_is_taken_over() -> None:
     assert bound_of(state, A, B, C).worst_of_leader is not None
 
 
-def failover(world: World, victim: str, name: str) -> int:
+def failover(world: CheckedWorld, victim: str, name: str) -> int:
     """Cut a node's power; return after how long the unit's first process lives elsewhere."""
     begun = world.clock.now
     world[victim].power_cut()

@@ -9,6 +9,7 @@ from itertools import combinations
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.base.usec import Usec
@@ -16,7 +17,6 @@ from synod.engine.protocol.events import NodeStalled
 from synod.engine.status.cluster import list_bounds
 from synod.model.commands import NodeState
 from synod.model.rows import DEFAULT_LEASE_USEC, LEASE_USEC
-from synod.sim.world import World
 from tests.scenarios.helpers import (
     MSEC,
     SEC,
@@ -39,12 +39,12 @@ STEP_USEC = 25 * MSEC
 SETUPS = {"watchdogs": ("abc", False), "devices": ("abc", True), "pair": ("ab", True)}
 
 
-def running(nodes: str, has_devices: bool, *, leases: dict[str, int] | None = None) -> World:
+def running(nodes: str, has_devices: bool, *, leases: dict[str, int] | None = None) -> CheckedWorld:
     """Return a cluster in which each node runs a unit, and a unit that is bound to the next node's unit."""
     specs = [on(f"db-{name}", name) for name in nodes]
     for name, provider in zip(nodes, nodes[1:] + nodes[0], strict=True):
         specs.append(on(f"web-{name}", name, binds_to=f"db-{provider}", after=f"db-{provider}"))
-    world = World(0, nodes, [*specs, on("spare", *nodes, prefer="name=b:10")])
+    world = CheckedWorld(0, nodes, [*specs, on("spare", *nodes, prefer="name=b:10")])
     for machine in world.machines.values():
         machine.leases = ((leases or {}).get(machine.name, DEFAULT_LEASE_USEC),)
         machine.devices = {NodeName(name): "works" for name in nodes if has_devices and name != machine.name}
@@ -58,7 +58,7 @@ def running(nodes: str, has_devices: bool, *, leases: dict[str, int] | None = No
     return world
 
 
-def lives(world: World) -> dict[str, object]:
+def lives(world: CheckedWorld) -> dict[str, object]:
     """Return what changes when a unit stops or starts, a machine goes off, or a node is declared lost."""
     return {
         name: (
@@ -69,7 +69,7 @@ def lives(world: World) -> dict[str, object]:
     }
 
 
-def survives(world: World, fault: Callable[[], None], trials: int = TRIALS) -> None:
+def survives(world: CheckedWorld, fault: Callable[[], None], trials: int = TRIALS) -> None:
     before = lives(world)
     for trial in range(trials):
         lease = node_of(world, "b").lease
@@ -82,14 +82,14 @@ def survives(world: World, fault: Callable[[], None], trials: int = TRIALS) -> N
     assert lives(world) == before
 
 
-def outage(world: World, span: int) -> None:
+def outage(world: CheckedWorld, span: int) -> None:
     for one, other in combinations(world.machines, 2):
         world.network.cut(one, other)
     world.run(span)
     world.network.heal_all()
 
 
-def pause(world: World, names: str, span: int) -> None:
+def pause(world: CheckedWorld, names: str, span: int) -> None:
     """Pause machines: their agents and their kernels are silent, and their clocks keep running."""
     for name in names:
         world[name].freeze_agent(span)
@@ -98,7 +98,7 @@ def pause(world: World, names: str, span: int) -> None:
     world.network.heal_all()
 
 
-def chosen(world: World, who: str) -> str:
+def chosen(world: CheckedWorld, who: str) -> str:
     leader = world.leader()
     assert leader is not None
     follower = next(name for name in world.machines if name != leader.name)

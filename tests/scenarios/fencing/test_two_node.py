@@ -5,6 +5,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
@@ -13,7 +14,6 @@ from synod.engine.protocol.events import DevicesLoaded
 from synod.engine.protocol.requests import ConfirmOff, PauseAll, StartUnits
 from synod.engine.status import cluster as status
 from synod.model.commands import NodeState
-from synod.sim.world import World
 from tests.scenarios.helpers import SEC, becomes, node_of, on, said, synodctl, systemctl, u, voters, where
 
 A, B = NodeName("a"), NodeName("b")
@@ -23,8 +23,8 @@ def other(name: str) -> str:
     return "b" if name == "a" else "a"
 
 
-def pair(seed: int = 0, *, device: str = "works") -> World:
-    world = World(seed, "ab", [on("db", "a", "b")])
+def pair(seed: int = 0, *, device: str = "works") -> CheckedWorld:
+    world = CheckedWorld(seed, "ab", [on("db", "a", "b")])
     world[A].devices[B] = world[B].devices[A] = device
     world.form()
     becomes(world, lambda: voters(world) == ("a", "b"), "both vote")
@@ -33,14 +33,14 @@ def pair(seed: int = 0, *, device: str = "works") -> World:
 
 
 @pytest.fixture(params=range(4))
-def world(request: pytest.FixtureRequest) -> Iterator[World]:
+def world(request: pytest.FixtureRequest) -> Iterator[CheckedWorld]:
     world = pair(request.param)
     assert synodctl(world, "a", StartUnits(unit=u("db"), is_waiting=True)).status == 0
     yield world
     world.run(5 * SEC)
 
 
-def reunite(world: World) -> None:
+def reunite(world: CheckedWorld) -> None:
     """Let both run again, and require that they are a pair, with one copy, and at rest."""
     for machine in world.machines.values():
         if not machine.is_on:
@@ -49,14 +49,14 @@ def reunite(world: World) -> None:
     becomes(world, lambda: where(world, "db") != "", "db runs")
 
 
-def test_two_nodes_with_devices_are_reported_as_a_pair(world: World) -> None:
+def test_two_nodes_with_devices_are_reported_as_a_pair(world: CheckedWorld) -> None:
     for name in "ab":
         assert status.status(node_of(world, name))["warnings"] == []
     (bound,) = status.list_bounds(node_of(world, "b"))
     assert bound["lease_of_leader_usec"] > FENCING_DELAY_USEC  # type: ignore[index, call-overload, operator]
 
 
-def test_the_voter_without_grants_takes_over_after_the_fencing_delay(world: World) -> None:
+def test_the_voter_without_grants_takes_over_after_the_fencing_delay(world: CheckedWorld) -> None:
     home = where(world, "db")
     began = world.clock.now
     world[home].power_cut()
@@ -66,7 +66,7 @@ def test_the_voter_without_grants_takes_over_after_the_fencing_delay(world: Worl
     reunite(world)
 
 
-def test_the_voter_with_more_grants_continues_at_once(world: World) -> None:
+def test_the_voter_with_more_grants_continues_at_once(world: CheckedWorld) -> None:
     home = where(world, "db")
     world[other(home)].power_cut()
     began = world.clock.now
@@ -78,7 +78,7 @@ def test_the_voter_with_more_grants_continues_at_once(world: World) -> None:
     reunite(world)
 
 
-def test_a_cut_link_fences_the_voter_with_fewer_grants(world: World) -> None:
+def test_a_cut_link_fences_the_voter_with_fewer_grants(world: CheckedWorld) -> None:
     home = where(world, "db")
     world.network.isolate(lambda name: name == "a", tuple(world.machines))
     becomes(world, lambda: voters(world) == (home,), "it goes on alone")
@@ -91,7 +91,7 @@ def test_a_cut_link_fences_the_voter_with_fewer_grants(world: World) -> None:
     assert where(world, "db") == home
 
 
-def test_a_voter_that_boots_alone_waits_and_names_its_partner(world: World) -> None:
+def test_a_voter_that_boots_alone_waits_and_names_its_partner(world: CheckedWorld) -> None:
     for machine in world.machines.values():
         machine.power_cut()
     world.run(SEC)
@@ -103,7 +103,7 @@ def test_a_voter_that_boots_alone_waits_and_names_its_partner(world: World) -> N
 
 
 @pytest.mark.parametrize("verb", ["poweroff", "stop_agent"])
-def test_a_departure_is_no_tie(world: World, verb: str) -> None:
+def test_a_departure_is_no_tie(world: CheckedWorld, verb: str) -> None:
     home = where(world, "db")
     machine = world[home]
     machine.shut_down(is_reboot=False) if verb == "poweroff" else machine.stop_agent()
@@ -130,7 +130,7 @@ def test_when_the_device_fails_units_keep_running_and_an_administrator_decides()
     assert node_of(world, home).state.nodes[NodeName(other(home))].state is NodeState.FENCED
 
 
-def test_a_paused_pair_fences_nobody_and_an_administrator_decides(world: World) -> None:
+def test_a_paused_pair_fences_nobody_and_an_administrator_decides(world: CheckedWorld) -> None:
     home = where(world, "db")
     assert synodctl(world, "a", PauseAll(is_paused=True)).status == 0
     world[home].power_cut()
@@ -143,7 +143,7 @@ def test_a_paused_pair_fences_nobody_and_an_administrator_decides(world: World) 
     reunite(world)
 
 
-def test_confirm_off_is_void_when_the_node_comes_back(world: World) -> None:
+def test_confirm_off_is_void_when_the_node_comes_back(world: CheckedWorld) -> None:
     home = where(world, "db")
     gone = NodeName(other(home))
     world[home].devices[gone] = "hangs"

@@ -3,12 +3,12 @@
 
 import pytest
 
+from simtest.core.violation import ViolationError
+from simtest.world import CheckedWorld
 from synod.base.exits import ExitStatus
 from synod.engine.protocol.requests import Drain, MoveTo, PauseAll, StopUnits
 from synod.model.spec import UnitSpec
 from synod.planner.units import plan
-from synod.sim.core.violation import ViolationError
-from synod.sim.world import World
 from tests.scenarios.helpers import (
     SEC,
     Order,
@@ -28,7 +28,7 @@ IP = spec("ip")
 APP = spec("app", requires="disk ip", after="disk ip", colocate_with="disk ip")
 
 
-def group(*specs: UnitSpec) -> World:
+def group(*specs: UnitSpec) -> CheckedWorld:
     """Return a cluster in which the units run on a."""
     world = cluster(*specs)
     world.run(3 * SEC)
@@ -38,7 +38,7 @@ def group(*specs: UnitSpec) -> World:
     return world
 
 
-def places(world: World) -> str:
+def places(world: CheckedWorld) -> str:
     return "".join("".join(world.active(unit)) or "-" for unit in world.specs)
 
 

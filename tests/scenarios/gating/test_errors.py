@@ -3,14 +3,14 @@
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.model.alarms import ALARM_LENGTH_MAX
-from synod.sim.world import World
 from tests.scenarios.helpers import SEC, becomes, cluster, gate_text, spec, state, systemctl, u, where
 
 ERROR = "/etc/systemd/system/db.service:3: db.service: error: KillMode=process [kill-mode]"
 
 
-def set_error(world: World, nodes: str, error: str = ERROR) -> None:
+def set_error(world: CheckedWorld, nodes: str, error: str = ERROR) -> None:
     for name in nodes:
         world[name].files.errors = {u("db"): error} if error else {}
         world[name].reload(world[name].specs)

@@ -3,10 +3,10 @@
 
 import pytest
 
+from simtest.world import Call, CheckedWorld
 from synod.base.exits import ExitStatus
 from synod.engine.protocol.requests import AttributeRequest, Drain, MoveTo, PauseAll, StopUnits
 from synod.model.spec import UnitSpec
-from synod.sim.world import Call, World
 from tests.scenarios.gating.test_colocation import APP, DISK, IP, group, places
 from tests.scenarios.helpers import SEC, Order, becomes, behave, cluster, on, spec, synodctl, systemctl, u
 
@@ -27,11 +27,11 @@ SHAPES = {
 }
 
 
-def move(world: World, name: str, node: str | None = None, *, wait: bool = True) -> Call:
+def move(world: CheckedWorld, name: str, node: str | None = None, *, wait: bool = True) -> Call:
     return synodctl(world, "b", MoveTo(unit=u(name), node=node, is_waiting=wait))
 
 
-def drain(world: World) -> Call:
+def drain(world: CheckedWorld) -> Call:
     return synodctl(world, "b", Drain(node="a", is_drained=True, is_waiting=True))
 
 

@@ -3,11 +3,11 @@
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.messages import MessageId
 from synod.engine.protocol.requests import HealthCheckFailed, PauseAll, ResetFailures, StartUnits
 from synod.model.commands import Desired
 from synod.model.spec import Reaction, UnitSpec
-from synod.sim.world import World
 from tests.scenarios.helpers import (
     MSEC,
     SEC,
@@ -28,7 +28,7 @@ from tests.scenarios.helpers import (
 )
 
 
-def checked(*others: UnitSpec, **keys: object) -> World:
+def checked(*others: UnitSpec, **keys: object) -> CheckedWorld:
     """Return a cluster in which db runs on b."""
     world = cluster(spec("db", prefer="b:10", health_check="true", **keys), *others)
     world.run(3 * SEC)
@@ -37,7 +37,7 @@ def checked(*others: UnitSpec, **keys: object) -> World:
     return world
 
 
-def fail(world: World, node: str = "b", usec: int = 3 * SEC) -> None:
+def fail(world: CheckedWorld, node: str = "b", usec: int = 3 * SEC) -> None:
     synodctl(world, node, HealthCheckFailed(unit=u("db"), reason="exit status 7"))
     world.run(usec)
 

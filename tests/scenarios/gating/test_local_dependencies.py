@@ -3,11 +3,11 @@
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.engine.protocol.requests import MoveTo, StartUnits, StopUnits
 from synod.model.commands import Desired
 from synod.model.spec import UnitSpec
 from synod.sim.machine.unit_files import UnitFile
-from synod.sim.world import World
 from tests.scenarios.helpers import SEC, becomes, behave, cluster, on, places, row, synodctl, systemctl, u
 
 DB, LINK, WEB = u("db"), u("link"), u("web")
@@ -19,7 +19,7 @@ FILES = {
 KINDS = pytest.mark.parametrize("kind", FILES)
 
 
-def running(kind: str, web: UnitSpec, *, start_usec: int = 1000) -> World:
+def running(kind: str, web: UnitSpec, *, start_usec: int = 1000) -> CheckedWorld:
     world = cluster(on("db", "a", "b", prefer="a:1"), web)
     for machine in world.machines.values():
         machine.files.local = FILES[kind]

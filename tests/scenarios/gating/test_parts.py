@@ -3,10 +3,10 @@
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.messages import MessageId
 from synod.engine.protocol.requests import MoveTo, PauseAll
 from synod.model.spec import UnitSpec
-from synod.sim.world import World
 from tests.scenarios.helpers import (
     MSEC,
     SEC,
@@ -25,7 +25,7 @@ from tests.scenarios.helpers import (
 )
 
 
-def umbrella(*others: UnitSpec, parts: str = "main", **keys: object) -> World:
+def umbrella(*others: UnitSpec, parts: str = "main", **keys: object) -> CheckedWorld:
     """Return a cluster in which db prefers b, and only wants its parts."""
     world = cluster(spec("db", prefer="b:10", **keys), *others)
     for machine in world.machines.values():

@@ -12,10 +12,10 @@ from typing import Final
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.model.commands import Desired
-from synod.sim.core.clock import Rng
-from synod.sim.world import World
+from synod.sim.clock import Rng
 from tests.scenarios.helpers import MSEC, SEC, behave, cluster, on, row, synodctl, systemctl, u, where
 
 HOMES: Final = {"db": "b", "web": "c"}
@@ -187,7 +187,7 @@ def test_an_instance_that_is_on_its_way_down_does_not_come_back_with_its_provide
     assert where(world, "web") == ""
 
 
-def held_instance() -> World:
+def held_instance() -> CheckedWorld:
     """Return a cluster in which the log holds web, which is part of group and requires db."""
     web = on("web", "c", part_of="group", requires="db", after="db", instances=None)
     world = cluster(on("db", "b"), on("group", "a"), web, on("app", "a", requisite="web", after="web"))

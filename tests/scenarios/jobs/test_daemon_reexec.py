@@ -3,15 +3,15 @@
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.model.commands import Desired
 from synod.model.unit_state import hold_of
 from synod.sim.machine.unit_files import GRANT
-from synod.sim.world import World
 from tests.scenarios.helpers import MSEC, SEC, becomes, cluster, on, row, spec, synodctl, systemctl, u, where
 
 
-def run_until_asked(world: World, what: str) -> list[str]:
+def run_until_asked(world: CheckedWorld, what: str) -> list[str]:
     """Wait until an agent asks PID 1 for a job; return the list in which all that it asks for is noted."""
     asked: list[str] = []
     world.say = lambda line: asked.append(line) if "RunJob" in line else None

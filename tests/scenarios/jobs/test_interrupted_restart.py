@@ -5,13 +5,13 @@ from itertools import product
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.engine.cluster.departure import Departure
 from synod.engine.protocol.requests import MoveTo, StartUnits
 from synod.model.commands import Desired
 from synod.model.unit_state import DRAIN
-from synod.sim.world import World
 from tests.scenarios.helpers import (
     MSEC,
     SEC,
@@ -31,7 +31,7 @@ from tests.scenarios.helpers import (
 FIRST_HALF, SECOND_HALF = 100 * MSEC, 600 * MSEC
 
 
-def in_a_restart(usec: int) -> World:
+def in_a_restart(usec: int) -> CheckedWorld:
     """Return a cluster in which the second half of the restart of web has to wait for another unit."""
     web = on("web", "c", after="slow db", requires="db")
     world = cluster(on("slow", "a"), on("db", "b"), web, on("part", "b", part_of="web"))

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import Usec
 from synod.engine.context.saved_state import SavedStates
@@ -18,7 +19,6 @@ from synod.engine.protocol.events import JobDone, JobDropped
 from synod.engine.protocol.requests import HoldRequest, MoveTo, RestartUnits, StartUnits
 from synod.model.commands import Desired
 from synod.model.unit_state import LocalUnit, bound_of, mirror_of
-from synod.sim.world import World
 from tests.scenarios.helpers import BOUND_WEB, MSEC, SEC, behave, cluster, on, row, synodctl, u, where
 
 KEYS = pytest.mark.parametrize("key", ["requires", "binds_to", "part_of"])
@@ -26,7 +26,7 @@ PROVIDER = LocalUnit(unit=u("db"), active="active")
 BOUND = LocalUnit(unit=bound_of(u("db")), active="active")
 
 
-def running(key: str, home: str) -> World:
+def running(key: str, home: str) -> CheckedWorld:
     """Return a cluster with db on its home, and web on c."""
     web = on("web", "b", "c", prefer="c:100", after="db", **{key: "db"})
     world = cluster(on("db", home), web)
@@ -44,13 +44,13 @@ def causes_of(view: NodeView) -> tuple[StopCauses, MirrorStops]:
     return StopCauses(view, readiness, barriers, SavedStates(view, {})), barriers.mirror_stops
 
 
-def stays_stopped(world: World) -> None:
+def stays_stopped(world: CheckedWorld) -> None:
     world.run(15 * SEC)
     assert (where(world, "web"), row(world, "web").desired) == ("", Desired.STOPPED)
     assert where(world, "db")
 
 
-def comes_back(world: World) -> None:
+def comes_back(world: CheckedWorld) -> None:
     world.run(15 * SEC)
     assert where(world, "web")
     assert where(world, "db")

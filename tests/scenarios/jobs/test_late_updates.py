@@ -5,6 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.engine.context.view import NodeView
@@ -15,7 +16,6 @@ from synod.engine.protocol.requests import Drain, GateRequest, StopUnits
 from synod.model.commands import Desired
 from synod.model.unit_state import LocalUnit, mirror_of
 from synod.sim.machine.unit_files import GRANT
-from synod.sim.world import World
 from tests.scenarios.helpers import (
     DB,
     MSEC,
@@ -38,11 +38,11 @@ from tests.scenarios.helpers import (
 )
 
 
-def state(world: World, node: str, name: str) -> str:
+def state(world: CheckedWorld, node: str, name: str) -> str:
     return world[node].services.show(u(name)).active
 
 
-def holder(world: World, name: str) -> str:
+def holder(world: CheckedWorld, name: str) -> str:
     return next(iter(row(world, name).grants.values())).node
 
 
@@ -191,7 +191,7 @@ def test_a_late_update_about_an_earlier_start_does_not_cancel_the_next_start() -
     becomes(world, lambda: where(world, "web") == "b", "the later command wins")
 
 
-def refused_provider(seed: int = 0) -> World:
+def refused_provider(seed: int = 0) -> CheckedWorld:
     """Return a cluster in which the await for db has just failed, before the gate of web was heard."""
     world = cluster(on("db", "a"), on("web", "b", binds_to="db", after="db"), seed=seed)
     world.run(3 * SEC)
@@ -270,7 +270,7 @@ def test_a_unit_found_up_after_a_stop_request_is_not_published_as_ready(seed: in
     assert not [line for line in lines if "WriteUp(unit='db" in line]
 
 
-def stopped_provider(start_usec: int) -> World:
+def stopped_provider(start_usec: int) -> CheckedWorld:
     """Somebody has stopped db; then web moves, which wants it, and may be up before the await has asked."""
     world = cluster(
         on("db", "a"),

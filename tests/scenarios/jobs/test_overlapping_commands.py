@@ -6,10 +6,10 @@ from typing import Final
 
 import pytest
 
+from simtest.world import Call, CheckedWorld
 from synod.base.ids import NodeName
 from synod.engine.protocol.requests import MoveTo, StartUnits, StopUnits
 from synod.model.commands import Desired
-from synod.sim.world import Call, World
 from tests.scenarios.helpers import MSEC, SEC, Order, behave, cluster, node_of, on, row, systemctl, u, where
 
 HOMES: Final = {"db": "b", "web": "c"}
@@ -32,7 +32,7 @@ PAIRS: Final = [
 ]
 
 
-def slow_pair(per_node: str = "", *, is_up: bool = True, spare: str = "b") -> World:
+def slow_pair(per_node: str = "", *, is_up: bool = True, spare: str = "b") -> CheckedWorld:
     """Return a cluster in which web requires db; ``per_node`` names the one that has Instances=all."""
     specs = on("db", *dict.fromkeys(("b", spare)), prefer="b:100"), on("web", "c", requires="db", after="db")
     world = cluster(*(replace(one, instances=None) if one.unit == u(per_node) else one for one in specs))
@@ -45,7 +45,7 @@ def slow_pair(per_node: str = "", *, is_up: bool = True, spare: str = "b") -> Wo
     return world
 
 
-def run_command(world: World, command: str) -> Call:
+def run_command(world: CheckedWorld, command: str) -> Call:
     program, verb, name = command.split()
     if program == "systemctl":
         return world.systemctl(HOMES[name], verb, u(name))
@@ -185,7 +185,7 @@ def test_a_start_right_after_its_provider_has_stopped_can_be_stopped(stopped: st
     assert (start.status, where(world, "db"), where(world, "web")) == (1, "b", "")
 
 
-def wanting_pair(per_node: str) -> World:
+def wanting_pair(per_node: str) -> CheckedWorld:
     specs = on("db", "b"), on("web", "c", wants="db", after="db")
     world = cluster(*(replace(one, instances=None) if one.unit == u(per_node) else one for one in specs))
     systemctl(world, "c", "start", "web")

@@ -5,9 +5,9 @@ from typing import Final
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.model.spec import UnitSpec
-from synod.sim.world import World
 from tests.scenarios.helpers import MSEC, SEC, behave, cluster, on, synodctl, systemctl, u, where
 
 PACES: Final = [(0, ""), (4 * MSEC, ""), (15 * MSEC, ""), (0, "c"), (60 * MSEC, "c")]
@@ -19,7 +19,7 @@ def per_node(name: str, *nodes: str, **keys: object) -> UnitSpec:
     return on(name, *nodes, instances=None, **keys)
 
 
-def run_commands(world: World, commands: str, pace: tuple[int, str] = (SEC, "")) -> tuple[str, str]:
+def run_commands(world: CheckedWorld, commands: str, pace: tuple[int, str] = (SEC, "")) -> tuple[str, str]:
     """Type commands on a, and return where db and web run in the end."""
     pause, late = pace
     world.network.isolate(lambda name: name == late, tuple(world.machines))

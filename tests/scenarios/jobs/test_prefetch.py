@@ -5,10 +5,10 @@ import cProfile
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.engine.protocol.events import GateQueued
 from synod.engine.protocol.requests import Drain, StartUnits
-from synod.sim.world import World
 from tests.scenarios.helpers import (
     SEC,
     becomes,
@@ -24,13 +24,13 @@ from tests.scenarios.helpers import (
 )
 
 
-def pair(*homes: str) -> World:
+def pair(*homes: str) -> CheckedWorld:
     world = cluster(on("db", *homes, prefer="a:9"), on("web", "b", requires="db", after="db"))
     world.run(3 * SEC)
     return world
 
 
-def queue_gate(world: World, node: str, name: str) -> None:
+def queue_gate(world: CheckedWorld, node: str, name: str) -> None:
     agent = world[node].agent
     assert agent is not None
     agent.step(GateQueued(unit=u(name)))

@@ -6,20 +6,20 @@ from typing import Final
 
 import pytest
 
+from simtest.world import Call, CheckedWorld
 from synod.base.exits import ExitStatus
 from synod.engine.protocol.events import DevicesLoaded
 from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.model.commands import Desired, NoOp
 from synod.model.encoding import encode_command
 from synod.model.state import Change, ClusterState
-from synod.sim.world import Call, World
 from tests.scenarios.helpers import MSEC, SEC, behave, cluster, on, row, synodctl, systemctl, u, where
 
 PAUSES: Final = (100 * MSEC, 3 * SEC)
 """Before a node misses the others, and after."""
 
 
-def pair(home: str = "b", per_node: str = "") -> World:
+def pair(home: str = "b", per_node: str = "") -> CheckedWorld:
     """Return a cluster in which web requires db on a; ``per_node`` names one with Instances=all."""
     specs = on("db", "a"), on("web", home, requires="db", after="db")
     world = cluster(*(replace(one, instances=None) if one.unit == u(per_node) else one for one in specs))
@@ -28,23 +28,23 @@ def pair(home: str = "b", per_node: str = "") -> World:
     return world
 
 
-def cut_off(world: World, *names: str) -> None:
+def cut_off(world: CheckedWorld, *names: str) -> None:
     world.network.isolate(lambda name: name in names, tuple(world.machines))
 
 
-def start_on_c(world: World, command: str) -> Call:
+def start_on_c(world: CheckedWorld, command: str) -> Call:
     if command == "systemctl":
         return world.systemctl("c", "start", u("web"))
     return world.synodctl("c", StartUnits(unit=u("web"), is_waiting=command.endswith("--wait")))
 
 
-def heal(world: World, after_usec: int) -> None:
+def heal(world: CheckedWorld, after_usec: int) -> None:
     world.run(after_usec)
     world.network.heal_all()
     world.run(10 * SEC)
 
 
-def empty_entries(world: World) -> int:
+def empty_entries(world: CheckedWorld) -> int:
     return sum(entry.payload == encode_command(NoOp()) for entry in world.log.committed)
 
 
@@ -63,7 +63,7 @@ def test_a_start_counts_after_a_stop_that_its_node_has_missed(
     assert (call.status, where(world, "db"), where(world, "web")) == (0, "a", "b")
 
 
-def check_start_after_a_missed_stop(world: World, pause: int) -> None:
+def check_start_after_a_missed_stop(world: CheckedWorld, pause: int) -> None:
     """Stop db in the middle of its start, unheard by c, and start web there."""
     behave(world, "db", start_usec=2 * SEC)
     world.systemctl("a", "start", u("db"))

@@ -3,10 +3,10 @@
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.messages import MessageId
 from synod.engine.protocol.requests import StartUnits
 from synod.model.commands import Desired
-from synod.sim.world import World
 from tests.scenarios.helpers import (
     BOUND_WEB,
     DB,
@@ -29,7 +29,7 @@ from tests.scenarios.helpers import (
 )
 
 
-def web_on_b_and_db_on_a(*, web: str = "requires", seed: int = 0) -> World:
+def web_on_b_and_db_on_a(*, web: str = "requires", seed: int = 0) -> CheckedWorld:
     keys = {web: "db", "after": "db"}
     return cluster(on("db", "a"), on("web", "b", **keys), seed=seed)
 

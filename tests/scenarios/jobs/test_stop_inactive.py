@@ -3,6 +3,7 @@
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.messages import MessageId
 from synod.engine.cluster.departure import Departure
 from synod.engine.jobs.stop_inactive import WAIT_USEC
@@ -10,7 +11,6 @@ from synod.engine.protocol.events import ShutdownBegun
 from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.model.spec import UnitSpec
 from synod.model.unit_state import pending_of
-from synod.sim.world import World
 from tests.scenarios.helpers import (
     MSEC,
     SEC,
@@ -29,7 +29,7 @@ from tests.scenarios.helpers import (
 BOTH = pytest.mark.parametrize("instances", [1, None])
 
 
-def waiting(instances: int | None, key: str = "requires") -> World:
+def waiting(instances: int | None, key: str = "requires") -> CheckedWorld:
     """Return a cluster in which web on c has gone down with db on b."""
     world = cluster(on("db", "b"), on("web", "c", after="db", instances=instances, **{key: "db"}))
     world.run(3 * SEC)
@@ -38,11 +38,11 @@ def waiting(instances: int | None, key: str = "requires") -> World:
     return world
 
 
-def is_listening(world: World) -> bool:
+def is_listening(world: CheckedWorld) -> bool:
     return world["c"].services.show(pending_of(u("web"))).is_up
 
 
-def after_db_is_back(world: World) -> str:
+def after_db_is_back(world: CheckedWorld) -> str:
     """Return where web runs then; nothing is left of its wait."""
     systemctl(world, "b", "start", "db")
     world.run(5 * SEC)
@@ -50,7 +50,7 @@ def after_db_is_back(world: World) -> str:
     return where(world, "web")
 
 
-def resume(world: World) -> None:
+def resume(world: CheckedWorld) -> None:
     world["c"].is_agent_wanted = True
     world["c"].start_agent()
 
@@ -191,7 +191,7 @@ def test_a_reboot_is_no_stop(instances: int) -> None:
     assert after_db_is_back(world) == "c"
 
 
-def with_late_updates(world: World, start_usec: int) -> None:
+def with_late_updates(world: CheckedWorld, start_usec: int) -> None:
     """Start db, which takes a while: meanwhile a start of web needs no log entry."""
     behave(world, "db", start_usec=start_usec)
     world.systemctl("b", "start", u("db"))
@@ -248,7 +248,7 @@ def test_the_cluster_s_own_stop_of_an_inactive_unit_is_no_request(instances: int
     assert after_db_is_back(world) == "c"
 
 
-def restarting_db(instances: int | None, key: str = "requires") -> World:
+def restarting_db(instances: int | None, key: str = "requires") -> CheckedWorld:
     """Return the same cluster; db will take two seconds to start."""
     world = waiting(instances, key)
     behave(world, "db", start_usec=2 * SEC)
@@ -269,7 +269,7 @@ def test_a_stop_counts_that_cancels_a_start(instances: int, usec: int, key: str)
     assert not said(world["c"], MessageId.REQUEST_DROPPED)
 
 
-def at_the_gate(instances: int | None, *others: UnitSpec, **keys: object) -> World:
+def at_the_gate(instances: int | None, *others: UnitSpec, **keys: object) -> CheckedWorld:
     """Return a cluster in which a start of web waits for that of db, and needs no log entry."""
     web = on("web", "c", after="db", requires="db", instances=instances, **keys)
     world = cluster(on("db", "b"), web, *others)

@@ -3,10 +3,10 @@
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.engine.protocol.requests import MoveTo, StopUnits
 from synod.model.commands import Desired
-from synod.sim.world import World
 from tests.scenarios.helpers import (
     MSEC,
     SEC,
@@ -24,7 +24,7 @@ from tests.scenarios.helpers import (
 ENDS = pytest.mark.parametrize("is_unclean", [False, True])
 
 
-def running(*, is_unclean: bool, **keys: object) -> World:
+def running(*, is_unclean: bool, **keys: object) -> CheckedWorld:
     """Return a cluster in which db runs on a, and may run on b, or on c."""
     world = cluster(on("db", "a", "b", "c", prefer="a:9 b:5", **keys))
     world.run(3 * SEC)
@@ -33,7 +33,7 @@ def running(*, is_unclean: bool, **keys: object) -> World:
     return world
 
 
-def wait_for_start(world: World, node: str) -> None:
+def wait_for_start(world: CheckedWorld, node: str) -> None:
     world.run_until(lambda: world[node].services.show(u("db")).sub == "start", "db starts", 30 * SEC)
     world.run(500 * MSEC)
 
@@ -65,7 +65,7 @@ def test_a_stop_does_not_raise_the_fail_count(is_unclean: bool) -> None:
     assert (where(world, "db"), row(world, "db").fail_counts) == ("b", {})
 
 
-def alarmed() -> World:
+def alarmed() -> CheckedWorld:
     """Return a cluster with units on b and c that follow the end of db on a."""
     db = on("db", "a", on_failure="alarm", on_success="cheer")
     world = cluster(db, on("alarm", "b"), on("cheer", "c"))

@@ -8,13 +8,13 @@ from typing import Final
 
 import pytest
 
+from simtest.world import Call, CheckedWorld
 from synod.base.messages import MessageId
 from synod.engine.jobs.cancel import LINGER_USEC
 from synod.engine.jobs.start import StartRequests
 from synod.engine.jobs.stop import COMMIT_USEC
 from synod.model.commands import Desired
 from synod.model.unit_state import gate_of
-from synod.sim.world import Call, World
 from tests.scenarios.helpers import (
     MSEC,
     SEC,
@@ -37,7 +37,7 @@ PAUSES: Final = (100 * MSEC, SEC, 3 * SEC, 15 * SEC)
 """Without a quorum: before the node is missed, before and after its lease ends, and when it is fenced."""
 
 
-def pair(per_node: str = "", *up: str) -> World:
+def pair(per_node: str = "", *up: str) -> CheckedWorld:
     """Return a cluster in which web on c requires db on b; ``per_node`` names one with Instances=all."""
     specs = on("db", "b"), on("web", "c", requires="db", after="db"), on("other", "c")
     world = cluster(*(replace(one, instances=None) if one.unit == u(per_node) else one for one in specs))
@@ -48,7 +48,7 @@ def pair(per_node: str = "", *up: str) -> World:
     return world
 
 
-def run_commands(world: World, *commands: tuple[str, int]) -> Call:
+def run_commands(world: CheckedWorld, *commands: tuple[str, int]) -> Call:
     """Type verbs for web on its node, each followed by a pause; return the last call."""
     calls = []
     for verb, pause in commands:
@@ -57,7 +57,7 @@ def run_commands(world: World, *commands: tuple[str, int]) -> Call:
     return calls[-1]
 
 
-def cut_off(world: World) -> None:
+def cut_off(world: CheckedWorld) -> None:
     world.network.isolate(lambda name: name == "c", tuple(world.machines))
 
 

@@ -3,13 +3,13 @@
 
 import pytest
 
+from simtest.world import Call, CheckedWorld
 from synod.base.exits import ExitStatus
 from synod.engine.protocol.requests import StartUnits
-from synod.sim.world import Call, World
 from tests.scenarios.helpers import SEC, behave, cluster, on, synodctl, systemctl, u, where
 
 
-def start(world: World) -> Call:
+def start(world: CheckedWorld) -> Call:
     return synodctl(world, "c", StartUnits(unit=u("db"), is_waiting=True))
 
 

@@ -3,21 +3,21 @@
 
 import pytest
 
+from simtest.world import Call, CheckedWorld
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
 from synod.engine.protocol.requests import ConfirmOff, StartUnits, StopUnits
-from synod.sim.world import Call, World
 from tests.scenarios.helpers import SEC, behave, cluster, on, spec, synodctl, systemctl, u, where
 
 
-def per_node(*nodes: str) -> World:
+def per_node(*nodes: str) -> CheckedWorld:
     world = cluster(on("db", *nodes, instances=None))
     world.run(3 * SEC)
     assert synodctl(world, "a", StartUnits(unit=u("db"), is_waiting=True)).status == 0
     return world
 
 
-def stop(world: World) -> Call:
+def stop(world: CheckedWorld) -> Call:
     return synodctl(world, "a", StopUnits(unit=u("db"), is_waiting=True))
 
 

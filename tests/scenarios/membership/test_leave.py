@@ -3,15 +3,15 @@
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.exits import ExitStatus
 from synod.engine.protocol.requests import Leave
 from synod.model.commands import NodeState
-from synod.sim.world import World
 from tests.scenarios.helpers import SEC, behave, cluster, on, state_of, synodctl, systemctl, where
 
 
 @pytest.fixture
-def world() -> World:
+def world() -> CheckedWorld:
     world = cluster(on("db", "b", fences_when_stuck=False))
     world.run(3 * SEC)
     assert systemctl(world, "a", "start", "db").status == 0
@@ -19,7 +19,7 @@ def world() -> World:
 
 
 @pytest.mark.parametrize("is_noticed", [True, False])
-def test_without_a_quorum_it_points_to_force(world: World, is_noticed: bool) -> None:
+def test_without_a_quorum_it_points_to_force(world: CheckedWorld, is_noticed: bool) -> None:
     world.network.isolate(lambda name: name == "b", tuple(world.machines))
     world.run(3 * SEC if is_noticed else 0)
     call = world.wait(world.synodctl("b", Leave()), SEC if is_noticed else 15 * SEC)
@@ -30,7 +30,7 @@ def test_without_a_quorum_it_points_to_force(world: World, is_noticed: bool) -> 
     assert (state_of(world, "b"), where(world, "db")) == (NodeState.ONLINE, "b")
 
 
-def test_it_names_the_unit_that_it_waits_for(world: World) -> None:
+def test_it_names_the_unit_that_it_waits_for(world: CheckedWorld) -> None:
     behave(world, "db", stop_usec=4 * SEC)
     lines: list[str] = []
     world.say = lines.append
@@ -39,7 +39,7 @@ def test_it_names_the_unit_that_it_waits_for(world: World) -> None:
 
 
 @pytest.mark.parametrize("trouble", ["stuck", "linger_usec"])
-def test_a_failed_stop_ends_it(world: World, trouble: str) -> None:
+def test_a_failed_stop_ends_it(world: CheckedWorld, trouble: str) -> None:
     behave(world, "db", None, **{trouble: 1000 * SEC})
     call = world.wait(world.synodctl("b", Leave()), 15 * SEC)
     assert call.status == ExitStatus.FAILURE
@@ -48,7 +48,7 @@ def test_a_failed_stop_ends_it(world: World, trouble: str) -> None:
     assert state_of(world, "b") is NodeState.ONLINE
 
 
-def test_a_trial_changes_nothing(world: World) -> None:
+def test_a_trial_changes_nothing(world: CheckedWorld) -> None:
     assert synodctl(world, "b", Leave(is_trial=True)).status == 0
     world.run(SEC)
     assert (state_of(world, "b"), where(world, "db")) == (NodeState.ONLINE, "b")

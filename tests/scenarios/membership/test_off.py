@@ -3,18 +3,18 @@
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
 from synod.engine.protocol.requests import ConfirmOff, Leave, Remove, StartUnits
 from synod.engine.status.cluster import list_nodes
-from synod.sim.world import World
 from tests.scenarios.helpers import SEC, becomes, behave, cluster, node_of, spec, synodctl, u, where
 
 B = NodeName("b")
 
 
 @pytest.fixture
-def world() -> World:
+def world() -> CheckedWorld:
     world = cluster(spec("db", prefer="b:100"), spec("each", instances=None))
     world.run(3 * SEC)
     for name in "db", "each":
@@ -23,18 +23,18 @@ def world() -> World:
     return world
 
 
-def shown(world: World) -> object:
+def shown(world: CheckedWorld) -> object:
     row = list_nodes(node_of(world, "a"))[1]
     assert isinstance(row, dict)
     return row["state"]
 
 
-def cut_off(world: World) -> None:
+def cut_off(world: CheckedWorld) -> None:
     world.network.isolate(lambda name: name == B, tuple(world.machines))
     world.run(8 * SEC)
 
 
-def test_a_node_is_off_from_its_shutdown_to_its_boot(world: World) -> None:
+def test_a_node_is_off_from_its_shutdown_to_its_boot(world: CheckedWorld) -> None:
     world[B].shut_down(is_reboot=False)
     world.run_until(lambda: shown(world) == "off", "b is off")
     assert not world[B].is_on
@@ -44,7 +44,7 @@ def test_a_node_is_off_from_its_shutdown_to_its_boot(world: World) -> None:
     assert shown(world) in ("lost", "fenced")
 
 
-def test_a_node_that_is_off_is_removed_and_then_starts_nothing(world: World) -> None:
+def test_a_node_that_is_off_is_removed_and_then_starts_nothing(world: CheckedWorld) -> None:
     world[B].enabled = [u("db")]
     world[B].shut_down(is_reboot=False)
     becomes(world, lambda: shown(world) == "off", "b is off")
@@ -56,7 +56,9 @@ def test_a_node_that_is_off_is_removed_and_then_starts_nothing(world: World) -> 
 
 
 @pytest.mark.parametrize("slow", ["db", "each"])
-def test_a_node_that_disappears_during_its_shutdown_is_not_known_to_be_off(world: World, slow: str) -> None:
+def test_a_node_that_disappears_during_its_shutdown_is_not_known_to_be_off(
+    world: CheckedWorld, slow: str
+) -> None:
     behave(world, slow, stop_usec=60 * SEC)
     world[B].shut_down(is_reboot=False)
     world.run(2 * SEC)
@@ -69,6 +71,6 @@ def test_a_node_that_disappears_during_its_shutdown_is_not_known_to_be_off(world
     assert synodctl(world, "a", Remove(node=B)).status == 0
 
 
-def test_an_expired_lease_does_not_show_that_a_node_is_off(world: World) -> None:
+def test_an_expired_lease_does_not_show_that_a_node_is_off(world: CheckedWorld) -> None:
     cut_off(world)
     assert shown(world) == "fenced"

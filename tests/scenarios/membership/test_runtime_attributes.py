@@ -3,27 +3,27 @@
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
 from synod.engine.protocol.requests import AttributeRequest
 from synod.model.commands import NodeState
-from synod.sim.world import World
 from tests.scenarios.helpers import SEC, cluster, node_of, spec, state, state_of, synodctl, systemctl, where
 
 B = NodeName("b")
 
 
-def rate(world: World, value: str, *, by: str = "a", is_runtime: bool = True) -> int | None:
+def rate(world: CheckedWorld, value: str, *, by: str = "a", is_runtime: bool = True) -> int | None:
     request = AttributeRequest(node=B, name="fresh", value=value, is_runtime=is_runtime)
     return synodctl(world, by, request).status
 
 
-def rating(world: World) -> str | None:
+def rating(world: CheckedWorld) -> str | None:
     return state(world).nodes[B].attribute("fresh")
 
 
 @pytest.fixture
-def world() -> World:
+def world() -> CheckedWorld:
     """db runs on b because of a runtime value, which overrides a permanent value."""
     world = cluster(spec("db", where="fresh>50"))
     world.run(3 * SEC)
@@ -33,7 +33,7 @@ def world() -> World:
 
 
 @pytest.mark.parametrize("is_clean", [True, False])
-def test_a_reboot_restores_the_permanent_value(world: World, is_clean: bool) -> None:
+def test_a_reboot_restores_the_permanent_value(world: CheckedWorld, is_clean: bool) -> None:
     if is_clean:
         world[B].shut_down(is_reboot=True)
     else:
@@ -43,7 +43,7 @@ def test_a_reboot_restores_the_permanent_value(world: World, is_clean: bool) -> 
     assert (state_of(world, B), rating(world), where(world, "db")) == (NodeState.ONLINE, "1", "")
 
 
-def test_the_value_outlasts_a_new_agent_and_an_expired_lease(world: World) -> None:
+def test_the_value_outlasts_a_new_agent_and_an_expired_lease(world: CheckedWorld) -> None:
     world[B].kill_agent()
     world.run(2 * SEC)
     world.network.isolate(lambda name: name == B, tuple(world.machines))
@@ -54,7 +54,7 @@ def test_the_value_outlasts_a_new_agent_and_an_expired_lease(world: World) -> No
     assert (rating(world), where(world, "db")) == ("90", "b")
 
 
-def test_a_node_may_set_a_value_before_its_new_boot_is_registered(world: World) -> None:
+def test_a_node_may_set_a_value_before_its_new_boot_is_registered(world: CheckedWorld) -> None:
     world[B].power_cut()
     world[B].power_on()
     world.run_until(lambda: world[B].agent is not None and node_of(world, B).log_core.quorate, "b is back")
@@ -64,7 +64,7 @@ def test_a_node_may_set_a_value_before_its_new_boot_is_registered(world: World) 
     assert (state_of(world, B), rating(world)) == (NodeState.ONLINE, "60")
 
 
-def test_every_change_takes_effect(world: World) -> None:
+def test_every_change_takes_effect(world: CheckedWorld) -> None:
     assert (rate(world, ""), rating(world)) == (0, "1")
     assert (rate(world, "80"), rating(world)) == (0, "80")
     assert (rate(world, "2", is_runtime=False), rating(world)) == (0, "2")

@@ -3,6 +3,7 @@
 
 import pytest
 
+from simtest.world import Call, CheckedWorld
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
@@ -18,22 +19,21 @@ from synod.engine.status.cluster import list_nodes
 from synod.model.commands import NodeState, RequestedRole, SetRole
 from synod.model.generation import restoring
 from synod.model.snapshot import decode_state, encode_state
-from synod.sim.world import Call, World
 from tests.scenarios import helpers
 from tests.scenarios.helpers import SEC, Order, becomes, node_of, on, said, state, synodctl, systemctl
 
 
-def voters(world: World) -> str:
+def voters(world: CheckedWorld) -> str:
     return "".join(helpers.voters(world))
 
 
-def replace_after(world: World, span: str) -> None:
+def replace_after(world: CheckedWorld, span: str) -> None:
     assert synodctl(world, "a", PropertyRequest(name="VoterReplaceSec", value=span)).status == 0
 
 
-def formed(nodes: str, span: str = "5s", **roles: str) -> World:
+def formed(nodes: str, span: str = "5s", **roles: str) -> CheckedWorld:
     """Return a cluster that a leads, and whose first nodes vote."""
-    world = World(0, nodes, [on("db", "b")])
+    world = CheckedWorld(0, nodes, [on("db", "b")])
     world.form([])
     for name in nodes[1:]:
         assert world.join(name, "a", RequestedRole(roles.get(name, "automatic"))).status == 0
@@ -43,13 +43,13 @@ def formed(nodes: str, span: str = "5s", **roles: str) -> World:
     return world
 
 
-def lose(world: World, names: str) -> None:
+def lose(world: CheckedWorld, names: str) -> None:
     for name in names:
         world[name].power_cut()
     world.run_until(lambda: NodeState.ONLINE not in [helpers.state_of(world, n) for n in names], "lost")
 
 
-def changes_until(world: World, last: str) -> list[str]:
+def changes_until(world: CheckedWorld, last: str) -> list[str]:
     seen = [voters(world)]
     while seen[-1] != last:
         assert len(seen) < 10, seen
@@ -62,11 +62,11 @@ def request(node: str, role: str) -> RoleRequest:
     return RoleRequest(node=NodeName(node), role=RequestedRole(role))
 
 
-def set_role(world: World, node: str, role: str, by: str = "a") -> Call:
+def set_role(world: CheckedWorld, node: str, role: str, by: str = "a") -> Call:
     return synodctl(world, by, request(node, role))
 
 
-def refusal(world: World, node: str, role: str, by: str = "a") -> str:
+def refusal(world: CheckedWorld, node: str, role: str, by: str = "a") -> str:
     before = state(world).nodes[NodeName(node)].voting_role
     call = set_role(world, node, role, by)
     assert call.status == ExitStatus.REFUSED, call.answer
@@ -74,7 +74,7 @@ def refusal(world: World, node: str, role: str, by: str = "a") -> str:
     return call.answer
 
 
-def listed(world: World, node: str) -> dict:
+def listed(world: CheckedWorld, node: str) -> dict:
     return next(row for row in list_nodes(node_of(world, world.leader().name)) if row["name"] == node)
 
 

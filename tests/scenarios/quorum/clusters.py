@@ -3,18 +3,20 @@
 
 from collections.abc import Iterable
 
+from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.engine.protocol.requests import PropertyRequest
 from synod.model.commands import RequestedRole
 from synod.model.spec import UnitSpec
-from synod.sim.world import World
 from tests.scenarios import helpers
 from tests.scenarios.helpers import SEC, synodctl
 
 
-def formed(nodes: str, *specs: UnitSpec, has_devices: bool = False, seed: object = 0, **roles: str) -> World:
+def formed(
+    nodes: str, *specs: UnitSpec, has_devices: bool = False, seed: object = 0, **roles: str
+) -> CheckedWorld:
     """Return a cluster that a has founded. Its fence devices have Action=reboot."""
-    world = World(seed, nodes, specs)
+    world = CheckedWorld(seed, nodes, specs)
     world.is_traced = False
     world.roles = {NodeName(name): RequestedRole(role) for name, role in roles.items()}
 
@@ -32,19 +34,19 @@ def formed(nodes: str, *specs: UnitSpec, has_devices: bool = False, seed: object
     return world
 
 
-def set_property(world: World, name: str, value: str) -> None:
+def set_property(world: CheckedWorld, name: str, value: str) -> None:
     assert synodctl(world, world.leader().name, PropertyRequest(name=name, value=value)).status == 0
 
 
-def voters(world: World) -> str:
+def voters(world: CheckedWorld) -> str:
     return "".join(helpers.voters(world))
 
 
-def quorate(world: World) -> str:
+def quorate(world: CheckedWorld) -> str:
     """Return the names of the nodes that report a quorum."""
     return "".join(m.name for m in world.machines.values() if m.agent and m.agent.node.log_core.quorate)
 
 
-def split(world: World, sides: Iterable[str]) -> None:
+def split(world: CheckedWorld, sides: Iterable[str]) -> None:
     for side in sides:
         world.network.isolate(side.__contains__, tuple(world.machines))

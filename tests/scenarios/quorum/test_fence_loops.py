@@ -10,13 +10,13 @@ from itertools import permutations
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.engine.fencing.fence import Fencing
 from synod.engine.protocol.requests import StartUnits
 from synod.log.protocol.two_node import partner
 from synod.log.raft.state import State
 from synod.model.commands import NodeState
-from synod.sim.world import World
 from tests.scenarios.helpers import MSEC, SEC, behave, spec, state, state_of, u, where
 from tests.scenarios.quorum.clusters import formed, quorate, set_property, split, voters
 
@@ -43,7 +43,7 @@ PARTITIONS = ["|".join(sides) for nodes in CLUSTERS for sides in partitions(node
 ORDERS = ["".join(order) for nodes in CLUSTERS for order in permutations(nodes)]
 
 
-def running(case: str, fencing: str) -> World:
+def running(case: str, fencing: str) -> CheckedWorld:
     nodes = "".join(sorted(case.replace("|", "")))
     specs = [spec(name, prefer=f"{name}:10") for name in nodes]
     world = formed(nodes, *specs, has_devices=fencing == "device", seed=case)
@@ -55,12 +55,12 @@ def running(case: str, fencing: str) -> World:
     return world
 
 
-def reboots(world: World) -> dict[str, int]:
+def reboots(world: CheckedWorld) -> dict[str, int]:
     """Count how often each machine has gone down."""
     return {name: machine.boots - machine.is_on for name, machine in world.machines.items()}
 
 
-def watch(world: World, usec: int, sides: Sequence[str] = ()) -> None:
+def watch(world: CheckedWorld, usec: int, sides: Sequence[str] = ()) -> None:
     for _ in range(usec // (50 * MSEC)):
         world.run(50 * MSEC)
         assert max(reboots(world).values()) <= 1, f"fence loop: {reboots(world)}"
@@ -68,7 +68,7 @@ def watch(world: World, usec: int, sides: Sequence[str] = ()) -> None:
         assert len(winners) <= 1, f"several quorate sides: {winners}"
 
 
-def recovers(world: World, voter_count: int) -> None:
+def recovers(world: CheckedWorld, voter_count: int) -> None:
     """Require that all nodes, votes and units come back, and that no machine goes down meanwhile."""
     before = reboots(world)
     for _ in range(100):
@@ -83,11 +83,11 @@ def recovers(world: World, voter_count: int) -> None:
     assert reboots(world) == before
 
 
-def wait_until_fenced(world: World, names: str) -> None:
+def wait_until_fenced(world: CheckedWorld, names: str) -> None:
     world.run_until(lambda: all(state_of(world, name) is NodeState.FENCED for name in names), "fenced")
 
 
-def play_partition(world: World, case: str, fencing: str) -> None:
+def play_partition(world: CheckedWorld, case: str, fencing: str) -> None:
     sides, before = case.split("|"), voters(world)
     majorities = [side for side in sides if 2 * len(set(side) & set(before)) > len(before)]
     winner = "a" if before == "ab" else "".join(majorities)
@@ -170,6 +170,6 @@ def test_a_pair_without_wait_for_all_is_caught(monkeypatch: pytest.MonkeyPatch) 
     world = running("a|b", "device")
     even_after_a_boot = property(lambda log: partner(log.name, log.views.open_after(log.commit)))
     monkeypatch.setattr(State, "partner", even_after_a_boot)
-    monkeypatch.setattr(world, "_checkers", ())  # they would report the diverging logs first
+    monkeypatch.setattr(world, "observers", ())  # they would report the diverging logs first
     with pytest.raises(AssertionError, match="several quorate sides"):
         play_partition(world, "a|b", "device")

@@ -6,35 +6,35 @@ from itertools import combinations
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.engine.protocol.requests import AttributeRequest, Drain, Leave, PauseAll, PowerOffAll, RoleRequest
 from synod.model.commands import NodeState, RequestedRole
-from synod.sim.world import World
 from tests.paths import ROOT
 from tests.scenarios.helpers import DB, SEC, becomes, behave, said, spec, state, synodctl, systemctl, where
 from tests.scenarios.quorum.clusters import formed, quorate, set_property, split, voters
 
 
-def lose(world: World, names: str) -> None:
+def lose(world: CheckedWorld, names: str) -> None:
     """Cut the power of one node after the other, and let the leader change the voters after each."""
     for name in names:
         world[name].power_cut()
         world.run(5 * SEC)
 
 
-def boot(world: World, names: str) -> None:
+def boot(world: CheckedWorld, names: str) -> None:
     for name in names:
         world[name].power_on()
     world.run(5 * SEC)
 
 
-def set_role(world: World, names: str, role: str) -> None:
+def set_role(world: CheckedWorld, names: str, role: str) -> None:
     for name in names:
         assert synodctl(world, "a", RoleRequest(node=NodeName(name), role=RequestedRole(role))).status == 0
 
 
-def winner(world: World, *sides: str) -> str:
+def winner(world: CheckedWorld, *sides: str) -> str:
     split(world, sides)
     world.run(6 * SEC)
     return quorate(world)

@@ -3,9 +3,9 @@
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.engine.protocol.requests import PauseAll
 from synod.engine.status.quorum import describe_quorum
-from synod.sim.world import World
 from tests.log.etcd.cluster import Service
 from tests.scenarios.helpers import SEC, node_of, synodctl
 from tests.scenarios.quorum.clusters import formed, quorate, set_property, split, voters
@@ -14,7 +14,7 @@ ROLES = {"w": "witness", "x": "satellite", "y": "satellite", "z": "satellite"}
 NUMBERS = ("quorate", "votes", "expected_votes", "quorum", "losses_at_once", "losses_one_at_a_time")
 
 
-def numbers(world: World, node: str) -> tuple[object, ...]:
+def numbers(world: CheckedWorld, node: str) -> tuple[object, ...]:
     return tuple(map(describe_quorum(node_of(world, node)).get, NUMBERS))
 
 
@@ -76,7 +76,7 @@ def test_a_paused_cluster_counts_on_no_device_and_no_new_voter(nodes: str, losse
 
 def test_with_etcd_no_node_votes() -> None:
     service = Service(0)
-    world = World(0, "abc", make_node=service.make_node)
+    world = CheckedWorld(0, "abc", make_node=service.make_node)
     service.serve(world)
     world.form()
     assert numbers(world, "b") == (True, None, None, None, None, None)

@@ -6,6 +6,8 @@ The simulator has no degraded mode, and reports the error that ends such an agen
 
 import pytest
 
+from simtest.core.violation import ViolationError
+from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.base.usec import Usec
@@ -18,27 +20,25 @@ from synod.engine.protocol.requests import AttributeRequest
 from synod.engine.status import cluster as status
 from synod.model.commands import RequestedRole
 from synod.model.rows import Row
-from synod.sim.core.violation import ViolationError
-from synod.sim.world import World
 from tests.scenarios.helpers import DB, SEC, cluster, node_of, said, synodctl, u, voters
 
 
-def damage(world: World, name: str) -> None:
+def damage(world: CheckedWorld, name: str) -> None:
     """Change a node's state as no entry does, in another way on each node."""
     node_of(world, name).state.rows[u("db")].homes[7] = NodeName(name)
 
 
-def append(world: World, name: str = "a") -> None:
+def append(world: CheckedWorld, name: str = "a") -> None:
     assert synodctl(world, name, AttributeRequest(node=NodeName(name), name="n", value="1")).status == 0
 
 
-def settled(nodes: str = "abc") -> World:
+def settled(nodes: str = "abc") -> CheckedWorld:
     world = cluster(DB, nodes=nodes)
     world.run(3 * SEC)
     return world
 
 
-def leader(world: World) -> str:
+def leader(world: CheckedWorld) -> str:
     machine = world.leader()
     assert machine is not None
     return machine.name
@@ -99,7 +99,7 @@ def test_without_a_majority_all_nodes_report_the_difference_once() -> None:
 
 
 def test_satellites_cannot_outvote_a_node() -> None:
-    world = World(0, "abc", [DB])
+    world = CheckedWorld(0, "abc", [DB])
     world.form([])
     for name in "bc":
         world.join(name, "a", RequestedRole.SATELLITE)

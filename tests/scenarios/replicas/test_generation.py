@@ -3,6 +3,7 @@
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.ids import Index, Term
 from synod.engine.protocol.requests import AttributeRequest, Commit, Drain, StopUnits, TicketRequest
 from synod.engine.status.cluster import list_nodes
@@ -14,12 +15,11 @@ from synod.model.commands import TicketVerb
 from synod.model.generation import begin_generation, restoring
 from synod.model.snapshot import decode_state, encode_state
 from synod.model.state import ClusterState
-from synod.sim.world import World
 from tests.model.state.helpers import A, B
 from tests.scenarios.helpers import SEC, becomes, cluster, node_of, row, spec, synodctl, systemctl, u, where
 
 
-def running() -> World:
+def running() -> CheckedWorld:
     world = cluster(spec("db", prefer="a:10"), spec("web", prefer="b:10", wants="idle"), spec("idle"))
     world.run(3 * SEC)
     for name in ("db", "web"):
@@ -29,11 +29,11 @@ def running() -> World:
     return world
 
 
-def copy_state(world: World) -> ClusterState:
+def copy_state(world: CheckedWorld) -> ClusterState:
     return decode_state(encode_state(node_of(world, "a").state))
 
 
-def recover(world: World) -> Index:
+def recover(world: CheckedWorld) -> Index:
     """Replace the log of node a, as its agent would. The checkers need indices without a gap."""
     node, state, index = node_of(world, "a"), world.grants.state, Index(len(world.log.committed))
     begin_generation(state, state.nodes[A], index, running=node.view.boot if node.may_run_exclusive else "")

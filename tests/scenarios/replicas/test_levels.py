@@ -7,6 +7,8 @@ from typing import Any
 
 import pytest
 
+from simtest.core.violation import ViolationError
+from simtest.world import CheckedWorld
 from synod.base.codec import LEVEL
 from synod.base.errors import ReplicaError
 from synod.base.exits import ExitStatus
@@ -20,8 +22,6 @@ from synod.model.commands import Pause, RequestedRole
 from synod.model.encoding import encode_command
 from synod.model.levels import COMMAND_LEVELS
 from synod.model.spec import UnitSpec
-from synod.sim.core.violation import ViolationError
-from synod.sim.world import World
 from tests.scenarios.helpers import (
     DB,
     SEC,
@@ -41,7 +41,7 @@ class Versions:
 
     def __init__(self) -> None:
         self.levels = dict.fromkeys("abcde", 1)
-        self.world = world = World(0, "abcde", [DB], make_node=self._make_node)
+        self.world = world = CheckedWorld(0, "abcde", [DB], make_node=self._make_node)
         world.form("bc")
         world.join("d", "a", RequestedRole.SATELLITE)
         world.run(3 * SEC)

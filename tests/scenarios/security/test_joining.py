@@ -5,12 +5,12 @@ from dataclasses import replace
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
 from synod.engine.protocol.requests import Admit, DropToken, KeepToken
 from synod.engine.status import cluster as status
 from synod.model.commands import RequestedRole
-from synod.sim.world import World
 from tests.log.etcd.cluster import Service
 from tests.scenarios.helpers import MSEC, SEC, cluster, node_of, state, synodctl
 
@@ -28,14 +28,14 @@ ADMIT = Admit(
 
 
 @pytest.fixture
-def world() -> World:
+def world() -> CheckedWorld:
     made = cluster()
     made.run(3 * SEC)
     return made
 
 
 @pytest.mark.parametrize("node", "ab")
-def test_a_request_that_would_be_refused_writes_nothing(world: World, node: str) -> None:
+def test_a_request_that_would_be_refused_writes_nothing(world: CheckedWorld, node: str) -> None:
     assert synodctl(world, "a", TOKEN).status == 0
     last = node_of(world, "a").log_core.last_index
     for request in (
@@ -54,7 +54,7 @@ def test_a_request_that_would_be_refused_writes_nothing(world: World, node: str)
 
 def test_a_token_is_checked_against_a_log_in_etcd_too() -> None:
     service = Service("tokens")
-    world = World("tokens", "abc", make_node=service.make_node)
+    world = CheckedWorld("tokens", "abc", make_node=service.make_node)
     service.serve(world)
     world.form()
     world.run(3 * SEC)
@@ -63,7 +63,7 @@ def test_a_token_is_checked_against_a_log_in_etcd_too() -> None:
     assert state(world).applied == applied
 
 
-def test_a_member_that_lacks_a_new_token_waits_for_it(world: World) -> None:
+def test_a_member_that_lacks_a_new_token_waits_for_it(world: CheckedWorld) -> None:
     world["b"].freeze_agent(200 * MSEC)
     early = world.synodctl("b", replace(ADMIT, is_trial=True))  # b reads it before the token's entry
     assert synodctl(world, "a", TOKEN).status == 0
@@ -71,12 +71,12 @@ def test_a_member_that_lacks_a_new_token_waits_for_it(world: World) -> None:
     assert world.wait(early).status == 0
 
 
-def test_a_token_that_cannot_be_checked_is_not_called_invalid(world: World) -> None:
+def test_a_token_that_cannot_be_checked_is_not_called_invalid(world: CheckedWorld) -> None:
     world["a"].freeze_agent(5 * SEC)
     assert synodctl(world, "b", ADMIT).status == ExitStatus.NOT_QUORATE
 
 
-def test_tokens_are_listed_until_they_expire_or_are_revoked(world: World) -> None:
+def test_tokens_are_listed_until_they_expire_or_are_revoked(world: CheckedWorld) -> None:
     assert synodctl(world, "b", TOKEN).status == 0
     node = node_of(world, "b")
     assert status.list_tokens(node, 9) == [{"id": "t", "role": "satellite", "expires": 9, "node": "b"}]
@@ -86,7 +86,7 @@ def test_tokens_are_listed_until_they_expire_or_are_revoked(world: World) -> Non
 
 
 def test_only_a_node_that_joined_as_a_satellite_is_listed_as_one() -> None:
-    world = World(0, "abs")
+    world = CheckedWorld(0, "abs")
     world.form("b")
     world.join("s", "a", RequestedRole.SATELLITE)
     world.run(SEC)

@@ -7,6 +7,7 @@ from dataclasses import replace
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.exits import ExitStatus
 from synod.base.ids import Index, NodeName, Term, UnitName
 from synod.base.messages import MessageId
@@ -24,7 +25,6 @@ from synod.model.encoding import encode_command
 from synod.model.files.pushes import RecordPush, Subscribe
 from synod.model.files.store import FileChange, ReportFiles, SetFiles
 from synod.model.state import Change
-from synod.sim.world import World
 from tests.scenarios.helpers import (
     MSEC,
     SEC,
@@ -47,9 +47,11 @@ DB, WEB = u("db"), u("web")
 _numbers = itertools.count(1)
 
 
-def formed() -> World:
+def formed() -> CheckedWorld:
     """Return a cluster that a leads, in which db runs on c. web may run on s, and requires db."""
-    world = World(0, "abcs", [on("db", "b", "c", prefer="c:9"), on("web", "s", requires="db", after="db")])
+    world = CheckedWorld(
+        0, "abcs", [on("db", "b", "c", prefer="c:9"), on("web", "s", requires="db", after="db")]
+    )
     world.form("bc")
     admit(world, S, RequestedRole.SATELLITE)
     assert systemctl(world, "a", "start", "db").status == 0
@@ -58,36 +60,38 @@ def formed() -> World:
     return world
 
 
-def with_witness() -> World:
-    world = World(0, "abw", [on("db", "a", "b")])
+def with_witness() -> CheckedWorld:
+    world = CheckedWorld(0, "abw", [on("db", "a", "b")])
     world.form("b")
     admit(world, W, RequestedRole.WITNESS)
     assert voters(world) == (A, B, W)
     return world
 
 
-def admit(world: World, name: NodeName, role: RequestedRole) -> None:
+def admit(world: CheckedWorld, name: NodeName, role: RequestedRole) -> None:
     assert world.join(name, "a", role).status == 0
     world.run_until(lambda: world.is_settled(name), f"{name} has joined")
     world.run(3 * SEC)
 
 
-def send(world: World, sender: NodeName, receiver: NodeName, message: object) -> None:
+def send(world: CheckedWorld, sender: NodeName, receiver: NodeName, message: object) -> None:
     """Send a message on the sender's stream, as a modified agent could."""
     world.network.send(sender, receiver, encode_message(message))  # type: ignore[arg-type]
     world.run(50 * MSEC)
 
 
-def forward(world: World, sender: NodeName, payload: bytes, *, client: NodeName | None = None) -> None:
+def forward(
+    world: CheckedWorld, sender: NodeName, payload: bytes, *, client: NodeName | None = None
+) -> None:
     req = ReqId(client=client or sender, boot="test", seq=next(_numbers))
     send(world, sender, A, raft.Forward(term=node_of(world, "a").log_core.term, req=req, payload=payload))
 
 
-def refusals(world: World, node: str) -> int:
+def refusals(world: CheckedWorld, node: str) -> int:
     return node_of(world, node).refused_messages
 
 
-def fenced(world: World, proof: Proof, by: NodeName) -> commands.Fenced:
+def fenced(world: CheckedWorld, proof: Proof, by: NodeName) -> commands.Fenced:
     node = state(world).nodes[C]
     return commands.Fenced(node=C, boot=node.boot, proof=proof, by=by, since=node.since)
 
@@ -95,7 +99,7 @@ def fenced(world: World, proof: Proof, by: NodeName) -> commands.Fenced:
 # Commands
 
 
-def speaking_for_c(world: World, sender: NodeName) -> list[commands.Command]:
+def speaking_for_c(world: CheckedWorld, sender: NodeName) -> list[commands.Command]:
     """List commands that only c or the leader may propose."""
     epoch = row(world, "db").grants[0].epoch
     revoke = commands.Revocation(unit=DB, instance=0, epoch=epoch)
@@ -202,7 +206,7 @@ def test_the_leader_replaces_the_grants_in_a_start_request() -> None:
 
 
 @pytest.mark.parametrize(("make", "node"), [(formed, S), (with_witness, W)])
-def test_administration_is_refused_with_a_reason(make: Callable[[], World], node: NodeName) -> None:
+def test_administration_is_refused_with_a_reason(make: Callable[[], CheckedWorld], node: NodeName) -> None:
     world = make()
     applied = state(world).applied
     for request in (
@@ -287,7 +291,7 @@ def test_a_witness_that_leads_plans_and_does_not_administer() -> None:
 
 
 def test_a_former_satellite_may_lead_a_node_that_replays_its_past() -> None:
-    world = World(0, "asc", [on("db", "c")])
+    world = CheckedWorld(0, "asc", [on("db", "c")])
     world.form("")
     admit(world, S, RequestedRole.SATELLITE)
     assert synodctl(world, "s", requests.Leave()).status == 0
@@ -365,7 +369,7 @@ def test_a_confirmation_counts_from_the_node_that_got_the_request_however_late()
 
 @pytest.mark.parametrize("sender", [B, S])
 def test_a_device_is_run_for_the_leader_only(sender: NodeName) -> None:
-    world = World(0, "abcds", [])
+    world = CheckedWorld(0, "abcds", [])
     world.form("bcd")
     admit(world, S, RequestedRole.SATELLITE)
     with_devices(world, "c", "works", "d")

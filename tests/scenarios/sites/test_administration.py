@@ -3,13 +3,13 @@
 
 import pytest
 
+from simtest.sites.world import SiteWorld, require
 from synod.base.ids import NodeName
 from synod.engine.protocol.requests import ConfirmOff, LeaveSites, StartUnits, StopUnits
 from synod.model.sites import operations as ops
 from synod.model.sites.registry import Settings
 from synod.model.snapshot import decode_state, encode_state
 from synod.model.spec import UnitSpec
-from synod.sim.sites.world import SiteWorld, require
 from tests.scenarios.helpers import SEC, behave, on, spec, u, with_devices
 from tests.scenarios.sites.test_registry import (
     FORCE,

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.base.usec import Usec
 from synod.engine.protocol.requests import Leave, PauseAll
@@ -13,7 +14,6 @@ from synod.engine.sites.ticket_timing import takeover_usec
 from synod.model.commands import MirrorTicket
 from synod.model.spec import UnitSpec
 from synod.model.tickets import blockers, is_unused
-from synod.sim.world import World
 from tests.scenarios.helpers import (
     MSEC,
     SEC,
@@ -39,7 +39,7 @@ OTHER = on("other", "b")
 both_kinds = pytest.mark.parametrize("db", [DB, PER_NODE], ids=["exclusive", "per-node"])
 
 
-class Holder(World):
+class Holder(CheckedWorld):
     """A cluster with running units, for which the test acts as the ticket registry."""
 
     def __init__(self, *specs: UnitSpec, nodes: str = "abc", expiry: int = EXPIRY) -> None:
@@ -88,7 +88,7 @@ class Holder(World):
         return "".join(name for name, one in self.machines.items() if one.boots > 1)
 
 
-CIRCUMSTANCES: dict[str, Callable[[World], object]] = {
+CIRCUMSTANCES: dict[str, Callable[[CheckedWorld], object]] = {
     "plain": lambda _: None,
     "fence device": lambda world: with_devices(world, "b", "works", "a"),
     "pause": lambda world: synodctl(world, "a", PauseAll(is_paused=True)),

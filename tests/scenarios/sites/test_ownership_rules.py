@@ -3,6 +3,7 @@
 
 import pytest
 
+from simtest.sites.world import SiteWorld, require
 from synod.base.ids import NodeName
 from synod.engine.protocol.requests import AttributeRequest, StartUnits, TicketRequest
 from synod.engine.status import cluster as status
@@ -12,7 +13,6 @@ from synod.model.snapshot import decode_state, encode_state
 from synod.model.spec import UnitSpec
 from synod.planner.whatif.counterfactual import counterfactual
 from synod.planner.whatif.dry_run import DryRun
-from synod.sim.sites.world import SiteWorld, require
 from tests.scenarios.helpers import SEC, Order, becomes, behave, cluster, node_of, spec, synodctl, u, where
 
 GOLD = ("gold",)

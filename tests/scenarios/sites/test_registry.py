@@ -6,6 +6,8 @@ from dataclasses import replace
 
 import pytest
 
+from simtest.sites.world import ARBITRATOR, SiteWorld, require
+from simtest.world import Call
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
@@ -23,8 +25,6 @@ from synod.log.protocol.events import Propose
 from synod.model.commands import RequestedRole, TicketVerb
 from synod.model.sites import operations as ops
 from synod.model.sites.registry import Settings
-from synod.sim.sites.world import ARBITRATOR, SiteWorld, require
-from synod.sim.world import Call
 from tests.scenarios.helpers import MSEC, SEC, behave, node_of, said, spec, u, where
 
 PAIR = {"north": "a", "south": "d"}

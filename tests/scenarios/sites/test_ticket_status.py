@@ -3,13 +3,13 @@
 
 import pytest
 
+from simtest.sites.world import SiteWorld
 from synod.engine.status import cluster as status
 from synod.model.commands import TicketVerb
 from synod.model.sites.operations import CreateTicket, GrantTicket
 from synod.model.sites.registry import Settings
 from synod.model.snapshot import decode_state, encode_state
 from synod.planner.whatif.suggestions import set_ticket
-from synod.sim.sites.world import SiteWorld
 from tests.scenarios.helpers import SEC, Order, node_of, on, systemctl, u, with_devices
 
 DB = on("db", "b", "d", tickets=("t",), stops_without_ticket=False)

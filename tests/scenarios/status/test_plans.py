@@ -5,6 +5,7 @@ from itertools import combinations
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.errors import NoSuchObjectError, RefusedError
 from synod.engine.protocol.requests import Drain, MoveTo, StartUnits, StopUnits
 from synod.model.commands import MoveUnit
@@ -12,15 +13,14 @@ from synod.model.placement import Share
 from synod.model.snapshot import decode_state, encode_state
 from synod.planner.whatif.operations import Operation, command_for, predict
 from synod.planner.whatif.rollout import Action
-from synod.sim.core.clock import Rng
-from synod.sim.world import World
+from synod.sim.clock import Rng
 from tests.scenarios.helpers import SEC, WEB, Order, cluster, on, spec, state, synodctl, u, where
 
 UNITS = ("db", "app", "web", "proxy")
 KEYS = ("requires", "requires", "binds_to", "wants", "part_of", "requires_any", "after")
 
 
-def do(world: World, verb: str, name: str) -> dict[str, str]:
+def do(world: CheckedWorld, verb: str, name: str) -> dict[str, str]:
     """Plan an operation, carry it out, and compare the two. Return "ACTION: REASON" by unit."""
     world.run(SEC // 2)  # the last node of a new cluster has yet to report its units
     copy, is_drain = decode_state(encode_state(state(world))), verb.endswith("drain")

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.api.problems import worst
 from synod.base.exits import ExitStatus
 from synod.base.health import Health
@@ -15,7 +16,6 @@ from synod.engine.protocol.events import Forged
 from synod.engine.protocol.requests import Acknowledge, Drain, PauseAll, ResetFailures, StartUnits
 from synod.engine.status import cluster as status
 from synod.model.spec import UnitSpec
-from synod.sim.world import World
 from tests.scenarios.helpers import (
     SEC,
     becomes,
@@ -37,7 +37,7 @@ ONLY_B = on("db", "b", failure_limit=1)
 TIMER = UnitSpec(unit=UnitName("db.timer"))
 
 
-def running(*specs: UnitSpec) -> World:
+def running(*specs: UnitSpec) -> CheckedWorld:
     world = cluster(*specs)
     world.run(3 * SEC)
     synodctl(world, "a", StartUnits(unit=u("db"), is_waiting=True))
@@ -46,26 +46,26 @@ def running(*specs: UnitSpec) -> World:
     return world
 
 
-def crashed(*specs: UnitSpec) -> World:
+def crashed(*specs: UnitSpec) -> CheckedWorld:
     world = running(*specs)
     world["b"].services.crash(u("db"))
     world.run(3 * SEC)
     return world
 
 
-def report(world: World, node: str = "a") -> Any:
+def report(world: CheckedWorld, node: str = "a") -> Any:
     return status.status(node_of(world, node))
 
 
-def db(world: World, node: str = "a") -> Any:
+def db(world: CheckedWorld, node: str = "a") -> Any:
     return status.show(node_of(world, node), u("db"))
 
 
-def health(world: World, node: str = "a") -> Health:
+def health(world: CheckedWorld, node: str = "a") -> Health:
     return worst(find_problems(report(world, node)))
 
 
-def reset(world: World) -> None:
+def reset(world: CheckedWorld) -> None:
     assert synodctl(world, "c", ResetFailures()).status == 0
     world.run(3 * SEC)
 

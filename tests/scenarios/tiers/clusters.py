@@ -3,6 +3,7 @@
 
 from collections.abc import Callable
 
+from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.engine.protocol.codec import decode_message
 from synod.engine.protocol.requests import AttributeRequest
@@ -10,7 +11,6 @@ from synod.model.commands import RequestedRole
 from synod.model.spec import UnitSpec
 from synod.sim.machine.gossip import GOSSIP_PREFIX
 from synod.sim.machine.machine import Machine
-from synod.sim.world import World
 from tests.scenarios.helpers import SEC, node_of, on, places, synodctl, systemctl
 
 A, B, C, X, Y, Z = map(NodeName, "abcxyz")
@@ -21,8 +21,8 @@ def tiered(
     children: str = "xyz",
     seed: int = 0,
     prepare: Callable[[Machine], None] = lambda _: None,
-) -> World:
-    world = World(seed, "abc" + children, specs)
+) -> CheckedWorld:
+    world = CheckedWorld(seed, "abc" + children, specs)
     world.roles = dict.fromkeys(map(NodeName, children), RequestedRole.SATELLITE)
     for machine in world.machines.values():
         prepare(machine)
@@ -31,11 +31,11 @@ def tiered(
     return world
 
 
-def parent_of(world: World, child: str) -> NodeName | None:
+def parent_of(world: CheckedWorld, child: str) -> NodeName | None:
     return node_of(world, child).view.parent
 
 
-def attach(world: World, **parents: str) -> None:
+def attach(world: CheckedWorld, **parents: str) -> None:
     """Move each child to a parent, by putting both into a zone."""
     for node, zone in (parents | {parent: parent for parent in parents.values()}).items():
         assert (
@@ -45,7 +45,7 @@ def attach(world: World, **parents: str) -> None:
     world.run(SEC)
 
 
-def running_pair(*, seed: int = 0, x: str = "b") -> World:
+def running_pair(*, seed: int = 0, x: str = "b") -> CheckedWorld:
     """Return a cluster with db on x, and web bound to it on y, whose parent is c. db may move to z."""
     db, web = on("db", "x", "z"), on("web", "y", binds_to="db", after="db")
     world = tiered(db, web, seed=seed)
@@ -56,7 +56,7 @@ def running_pair(*, seed: int = 0, x: str = "b") -> World:
     return world
 
 
-def record_messages(world: World) -> list[tuple[NodeName, NodeName, object]]:
+def record_messages(world: CheckedWorld) -> list[tuple[NodeName, NodeName, object]]:
     """Return a list that gets the sender, the receiver and the content of each later engine message."""
     sent: list[tuple[NodeName, NodeName, object]] = []
     send = world.network.send

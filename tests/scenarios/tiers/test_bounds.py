@@ -5,11 +5,11 @@ from typing import Any
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.engine.fencing.fence import request_timeout
 from synod.engine.status.cluster import list_bounds
 from synod.model.rows import DEFAULT_LEASE_USEC, LEASE_USEC
 from synod.sim.machine.machine import Machine
-from synod.sim.world import World
 from tests.scenarios.fencing.test_takeover_time import failover
 from tests.scenarios.fencing.test_tolerance import outage, pause, survives
 from tests.scenarios.helpers import MSEC, SEC, node_of, on, systemctl, where
@@ -23,7 +23,7 @@ SETUPS = {
 }
 
 
-def running(setup: str, home: str) -> tuple[World, Any]:
+def running(setup: str, home: str) -> tuple[CheckedWorld, Any]:
     """Return a cluster and db's bounds. y, an idle child of the leader, may take db over."""
     lease, has_device = SETUPS[setup]
 

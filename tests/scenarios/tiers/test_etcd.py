@@ -3,6 +3,7 @@
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.engine.node import Node
@@ -16,7 +17,6 @@ from synod.log.protocol.membership import Configuration
 from synod.log.protocol.snapshot import Snapshot, encode_snapshot
 from synod.log.protocol.stored import Stored
 from synod.model.commands import NodeState, RequestedRole
-from synod.sim.world import World
 from tests.log.etcd.cluster import PREFIX, Service
 from tests.scenarios.helpers import (
     MSEC,
@@ -45,7 +45,9 @@ class Site:
         self.service.runs_on_nodes = False
         self.logs = dict.fromkeys(NAMES, log)
         specs = on("db", "g", "h", prefer="h:10"), on("web", "g", requires="db", after="db")
-        self.world = world = World(seed, NAMES, (*specs, on("spare", "a", "f")), make_node=self._make_node)
+        self.world = world = CheckedWorld(
+            seed, NAMES, (*specs, on("spare", "a", "f")), make_node=self._make_node
+        )
         self.service.serve(world)
         for machine in world.machines.values():
             machine.leases, machine.growth_bytes_min = (11 * SEC,), 1 << 10
@@ -198,7 +200,7 @@ def test_no_satellite_leads_in_place_of_the_only_parent_and_bounds_says_so() -> 
 def test_a_satellite_resigns_when_the_cluster_gets_two_tiers() -> None:
     service = Service(0)
     service.runs_on_nodes = False
-    world = World(0, "abcdef", make_node=service.make_node)
+    world = CheckedWorld(0, "abcdef", make_node=service.make_node)
     service.serve(world)
     world.form(())
     world.join("b", "a", RequestedRole.SATELLITE)

@@ -6,13 +6,13 @@ from collections.abc import Callable
 
 import pytest
 
+from simtest.convergence import agree, converge
+from simtest.world import CheckedWorld
 from synod.base.messages import MessageId
 from synod.engine.protocol.requests import AttributeRequest, PowerOffAll
 from synod.log.protocol import messages as log_messages
 from synod.model.commands import NodeState
-from synod.sim.convergence import agree, converge
 from synod.sim.machine.machine import Machine
-from synod.sim.world import World
 from tests.scenarios.helpers import (
     MSEC,
     SEC,
@@ -41,18 +41,18 @@ from tests.scenarios.tiers.clusters import (
 )
 
 
-def stop_relaying(world: World) -> None:
+def stop_relaying(world: CheckedWorld) -> None:
     agent = world["b"].agent
     assert agent is not None
     agent.set_relaying(is_relaying=False)
 
 
-def cut_from_the_voters(world: World) -> None:
+def cut_from_the_voters(world: CheckedWorld) -> None:
     world.network.cut(B, A)
     world.network.cut(B, C)
 
 
-FAILURES: dict[str, Callable[[World], None]] = {
+FAILURES: dict[str, Callable[[CheckedWorld], None]] = {
     "power": lambda world: world["b"].power_cut(),
     "killed": lambda world: world["b"].kill_agent(),
     "frozen": lambda world: world["b"].freeze_agent(8 * SEC),
@@ -119,7 +119,7 @@ def test_a_request_takes_effect_once_whenever_the_parent_fails(usec: int) -> Non
     agree(world)
 
 
-def behind_the_snapshot(world: World) -> None:
+def behind_the_snapshot(world: CheckedWorld) -> None:
     world["x"].stop_agent()
     world.run(SEC)
     for number in range(80):

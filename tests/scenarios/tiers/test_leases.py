@@ -3,12 +3,12 @@
 
 import pytest
 
+from simtest.core.violation import ViolationError
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.engine.protocol import messages
 from synod.engine.tiers.lease_batches import LeaseBatches
 from synod.model.commands import NodeState
-from synod.sim.core.violation import ViolationError
 from tests.scenarios.helpers import (
     MSEC,
     SEC,

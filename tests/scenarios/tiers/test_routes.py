@@ -3,6 +3,7 @@
 
 import pytest
 
+from simtest.core.violation import ViolationError
 from synod.base.streams import StreamKind
 from synod.engine.context.view import EPOCH_NONE
 from synod.engine.protocol import messages
@@ -12,7 +13,6 @@ from synod.log.protocol import messages as log_messages
 from synod.log.protocol.entries import ReqId
 from synod.model import commands
 from synod.model.encoding import encode_command
-from synod.sim.core.violation import ViolationError
 from tests.scenarios.helpers import (
     MSEC,
     SEC,

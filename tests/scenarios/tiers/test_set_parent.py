@@ -1,24 +1,26 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Children follow ``synodctl set-parent`` at once, and still fail over."""
 
+from simtest.world import Call, CheckedWorld
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
 from synod.engine.protocol.requests import Commit
 from synod.model.commands import PreferParent
-from synod.sim.world import Call, World
 from tests.scenarios.fencing.test_tolerance import lives
 from tests.scenarios.helpers import MSEC, SEC, cluster, node_of, synodctl
 from tests.scenarios.tiers.clusters import B, X, parent_of, running_pair, tiered
 
 
-def set_parent(world: World, nodes: str, parent: str = "", *, avoid: bool = False, by: str = "a") -> Call:
+def set_parent(
+    world: CheckedWorld, nodes: str, parent: str = "", *, avoid: bool = False, by: str = "a"
+) -> Call:
     command = PreferParent(nodes=tuple(map(NodeName, nodes)), parent=parent, is_avoided=avoid)
     call = synodctl(world, by, Commit(command=command))
     world.run(500 * MSEC)
     return call
 
 
-def parents(world: World) -> str:
+def parents(world: CheckedWorld) -> str:
     return "".join(parent_of(world, child) or "-" for child in "xyz")
 
 

@@ -3,6 +3,8 @@
 
 from itertools import combinations
 
+from simtest.convergence import converge
+from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.base.usec import Usec
@@ -10,8 +12,6 @@ from synod.engine.protocol import messages
 from synod.engine.protocol.events import PeerRoundTrip
 from synod.engine.protocol.requests import Leave, RoleRequest
 from synod.model.commands import RequestedRole
-from synod.sim.convergence import converge
-from synod.sim.world import World
 from tests.scenarios.helpers import (
     MSEC,
     SEC,
@@ -41,18 +41,18 @@ from tests.scenarios.tiers.clusters import (
 )
 
 
-def streams(world: World) -> set[str]:
+def streams(world: CheckedWorld) -> set[str]:
     return {
         one + other for one, other in combinations(world.machines, 2) if world.network.has_stream(one, other)
     }
 
 
-def loads(world: World) -> list[int]:
+def loads(world: CheckedWorld) -> list[int]:
     return [len(node_of(world, name).view.children) for name in "abc"]
 
 
 def test_the_sixth_member_makes_two_tiers_and_its_leaving_one_and_no_unit_is_touched() -> None:
-    world = World(0, "abcxyz", [on("db", "x"), on("web", "y", binds_to="db", after="db")])
+    world = CheckedWorld(0, "abcxyz", [on("db", "x"), on("web", "y", binds_to="db", after="db")])
     world.roles = dict.fromkeys((X, Y), RequestedRole.SATELLITE)
     world.form("bcxy")
     assert systemctl(world, "a", "start", "web").status == 0
@@ -85,7 +85,7 @@ def test_a_child_becomes_a_voter_when_a_voter_leaves() -> None:
 
 
 def test_a_child_can_admit_a_node_with_a_new_token() -> None:
-    world = World(0, "abcdefg")
+    world = CheckedWorld(0, "abcdefg")
     world.form("bcdef")
     world.run(5 * SEC)
     assert parent_of(world, "f") is not None
@@ -123,7 +123,7 @@ def test_an_idle_child_gets_only_the_status_of_its_parent_and_sends_nothing() ->
 
 
 def test_a_child_that_was_off_finds_the_new_voter_although_the_old_one_is_gone() -> None:
-    world = World(0, "abwxyz", [spec("db")])
+    world = CheckedWorld(0, "abwxyz", [spec("db")])
     world.roles = dict.fromkeys(map(NodeName, "wxyz"), RequestedRole.SATELLITE)
     world.form()
     world.run(3 * SEC)
@@ -137,7 +137,7 @@ def test_a_child_that_was_off_finds_the_new_voter_although_the_old_one_is_gone()
 
 
 def test_a_demoted_voter_that_misses_the_commit_of_the_new_mesh_becomes_a_child() -> None:
-    world = World(0, "abwxyz", [spec("db")])
+    world = CheckedWorld(0, "abwxyz", [spec("db")])
     world.roles = dict.fromkeys(map(NodeName, "wxyz"), RequestedRole.SATELLITE)
     world.form()
     world.run(3 * SEC)

@@ -3,14 +3,14 @@
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.engine.status.cluster import status
 from synod.engine.tiers.stalls import SHOWN_USEC
-from synod.sim.world import World
 from tests.scenarios.helpers import SEC, node_of, on, systemctl
 from tests.scenarios.tiers.clusters import A, B, C, Z, attach, running_pair, tiered
 
 
-def warning_nodes(world: World, text: str = "") -> str:
+def warning_nodes(world: CheckedWorld, text: str = "") -> str:
     """Return the nodes whose status has a warning with this text."""
     found = {name: status(node_of(world, name))["warnings"] for name in world.machines}
     return "".join(name for name, warnings in found.items() if warnings and text in str(warnings))

@@ -1,16 +1,16 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Units that ran before they were annotated, and rogue instances that have no grant."""
 
+from simtest.world import CheckedWorld
 from synod.base.messages import MessageId
 from synod.engine.protocol.requests import Drain, StartUnits, StopUnits
 from synod.model.commands import Desired
 from synod.sim.machine.unit_files import GRANT, LEASE
-from synod.sim.world import World
 from tests.scenarios.helpers import SEC, becomes, cluster, on, row, said, spec, synodctl, systemctl, u, where
 from tests.scenarios.units.annotations import A, B, C, alarms, annotate, runs
 
 
-def start_plain(world: World, nodes: str, name: str = "db") -> None:
+def start_plain(world: CheckedWorld, nodes: str, name: str = "db") -> None:
     """Start a unit that is not annotated."""
     for node in nodes:
         world[node].files.plain[u(name)] = None
@@ -35,7 +35,7 @@ def test_a_unit_that_runs_when_it_is_annotated_is_granted_in_place() -> None:
 
 
 def test_a_unit_that_runs_when_the_cluster_is_founded_is_granted_in_place() -> None:
-    world = World(0, "abc", [])
+    world = CheckedWorld(0, "abc", [])
     for machine in world.machines.values():
         machine.power_on()
     world.run(SEC)
@@ -142,7 +142,7 @@ def test_agents_that_are_killed_do_not_make_a_found_copy_a_rogue() -> None:
 # Rogue copies
 
 
-def forge(world: World, node: str, name: str) -> None:
+def forge(world: CheckedWorld, node: str, name: str) -> None:
     """Start a unit past its gate, by files that nobody granted."""
     machine = world[node]
     machine.is_forged = True

@@ -1,11 +1,11 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Manage=no: the cluster prevents a second instance, and leaves everything else to administrators."""
 
+from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.engine.protocol.requests import Drain, MoveTo, StartUnits, StopUnits
 from synod.engine.status import cluster as status
 from synod.model.spec import UnitSpec
-from synod.sim.world import World
 from tests.scenarios.helpers import (
     SEC,
     becomes,
@@ -24,7 +24,7 @@ from tests.scenarios.helpers import (
 ALONE = spec("db", is_managed=False)
 
 
-def running(*specs: UnitSpec) -> tuple[World, str]:
+def running(*specs: UnitSpec) -> tuple[CheckedWorld, str]:
     """A cluster in which db runs, and where."""
     world = cluster(*specs)
     world.run(3 * SEC)
@@ -33,7 +33,7 @@ def running(*specs: UnitSpec) -> tuple[World, str]:
     return world, where(world, "db")
 
 
-def reason(world: World) -> str:
+def reason(world: CheckedWorld) -> str:
     leader = world.leader()
     assert leader is not None
     found = status.why(node_of(world, leader.name), u("db"))
@@ -41,7 +41,7 @@ def reason(world: World) -> str:
     return str(found["text"])
 
 
-def stays_down(world: World, why: str) -> None:
+def stays_down(world: CheckedWorld, why: str) -> None:
     """Check that db stays down, that the reason is shown, and that a start brings it back."""
     world.run(20 * SEC)
     assert where(world, "db") == ""

@@ -5,16 +5,18 @@ from typing import Any
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.engine.status import cluster as status
 from synod.engine.units import on_exit
 from synod.model.commands import UnitExited
-from synod.sim.world import World
 from tests.scenarios.helpers import MSEC, SEC, behave, cluster, node_of, on, systemctl, u, where
 
 CAUSES = pytest.mark.parametrize(("node", "verb", "name"), [("a", "restart", "web"), ("b", "stop", "db")])
 
 
-def watched(instances: int | None = 1, *, is_unclean: bool = False, stop_usec: int = 2 * SEC) -> World:
+def watched(
+    instances: int | None = 1, *, is_unclean: bool = False, stop_usec: int = 2 * SEC
+) -> CheckedWorld:
     """Return a cluster in which web on a requires db on b, and two commands on c follow its ends."""
     keys = {"on_failure": "alarm", "on_success": "cheer", "requires": "db", "after": "db"}
     web = on("web", "a", instances=instances, **keys)
@@ -28,7 +30,7 @@ def watched(instances: int | None = 1, *, is_unclean: bool = False, stop_usec: i
     return world
 
 
-def runs(world: World) -> tuple[int, int]:
+def runs(world: CheckedWorld) -> tuple[int, int]:
     """Return how often OnFailure= and OnSuccess= have run."""
     return world["c"].services.runs(u("alarm")), world["c"].services.runs(u("cheer"))
 

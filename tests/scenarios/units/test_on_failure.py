@@ -3,11 +3,11 @@
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.engine.protocol.requests import PauseAll, StartUnits
 from synod.engine.status import cluster as status
 from synod.model.commands import Desired
 from synod.model.spec import Reaction, UnitSpec
-from synod.sim.world import World
 from tests.scenarios.helpers import (
     SEC,
     Order,
@@ -27,7 +27,7 @@ from tests.scenarios.helpers import (
 STOP, IGNORE = Reaction.STOP, Reaction.IGNORE
 
 
-def running(*specs: UnitSpec, start: str = "db", seed: int = 0) -> World:
+def running(*specs: UnitSpec, start: str = "db", seed: int = 0) -> CheckedWorld:
     """A cluster in which these units run."""
     world = cluster(*specs, seed=seed)
     world.run(3 * SEC)
@@ -37,14 +37,14 @@ def running(*specs: UnitSpec, start: str = "db", seed: int = 0) -> World:
     return world
 
 
-def crash(world: World, name: str = "db") -> str:
+def crash(world: CheckedWorld, name: str = "db") -> str:
     """Let an instance fail, and return where."""
     home = where(world, name)[0]
     world[home].services.crash(u(name))
     return home
 
 
-def reason(world: World, name: str = "db") -> str:
+def reason(world: CheckedWorld, name: str = "db") -> str:
     leader = world.leader()
     assert leader is not None
     found = status.why(node_of(world, leader.name), u(name))

@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.engine.context.proposals import TIMEOUT_USEC
 from synod.engine.protocol.effects import Effect
@@ -12,7 +13,6 @@ from synod.engine.protocol.events import Event, UnitObserved, UnitRefreshed
 from synod.engine.protocol.requests import ConfirmOff, StartUnits, StopUnits
 from synod.model.unit_state import gate_of
 from synod.sim.machine.machine import Machine
-from synod.sim.world import World
 from tests.scenarios.helpers import (
     MSEC,
     SEC,
@@ -32,14 +32,14 @@ from tests.scenarios.helpers import (
 CONFLICT_KINDS = pytest.mark.parametrize("instances", [1, None])
 
 
-def conflicts(instances: int | None) -> World:
+def conflicts(instances: int | None) -> CheckedWorld:
     """Return a cluster in which db may run on all nodes, and web, which conflicts with it, on a."""
     world = cluster(spec("db", instances=None), on("web", "a", conflicts="db", instances=instances))
     world.run(3 * SEC)
     return world
 
 
-def cut_off(world: World, node: str) -> None:
+def cut_off(world: CheckedWorld, node: str) -> None:
     world.network.unplug(NodeName(node), tuple(world.machines))
 
 
@@ -231,7 +231,7 @@ def test_the_gate_ends_with_a_start_that_waited_for_its_claim(verb: str, has_quo
     assert (gate.active, where(world, "db")) == ("inactive", "")
 
 
-def runs_without_its_annotation(before: str) -> World:
+def runs_without_its_annotation(before: str) -> CheckedWorld:
     """Return a cluster in which db runs on c and loses its annotation there; the others change theirs."""
     db = on("db", "c", instances=1 if before == "granted" else None)
     world = cluster(db, on("web", "a", conflicts="db"))

@@ -6,23 +6,23 @@ Other units still see it as down: its Upholds= has no effect, and it satisfies n
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.exits import ExitStatus
 from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.model.spec import UnitSpec
-from synod.sim.world import World
 from tests.scenarios.helpers import MSEC, SEC, cluster, on, row, synodctl, systemctl, u, where
 
 ENDS = pytest.mark.parametrize("end", ["stop", "crash"])
 
 
-def started(*specs: UnitSpec, name: str) -> World:
+def started(*specs: UnitSpec, name: str) -> CheckedWorld:
     world = cluster(*specs)
     assert synodctl(world, "c", StartUnits(unit=u(name), is_waiting=True)).status == 0
     world.run(SEC)
     return world
 
 
-def bring_down(world: World, node: str, name: str, end: str) -> None:
+def bring_down(world: CheckedWorld, node: str, name: str, end: str) -> None:
     if end == "crash":
         world[node].services.crash(u(name))
     else:

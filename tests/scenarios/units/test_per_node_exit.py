@@ -3,12 +3,12 @@
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.engine.protocol.events import UnitObserved
 from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.model.spec import Reaction
 from synod.model.unit_state import LocalUnit
-from synod.sim.world import World
 from tests.scenarios.helpers import (
     MSEC,
     SEC,
@@ -26,7 +26,7 @@ from tests.scenarios.helpers import (
 )
 
 
-def alarmed(key: str) -> World:
+def alarmed(key: str) -> CheckedWorld:
     world = cluster(spec("db", instances=None, **{key: "alarm"}), on("alarm", "a"), on("slow", "c"))
     synodctl(world, "a", StartUnits(unit=u("db"), is_waiting=True))
     world.run(SEC)
@@ -152,14 +152,14 @@ def test_an_upheld_unit_comes_back_after_a_stop_of_all_its_instances() -> None:
     assert (where(world, "db"), row(world, "db").is_wanted) == ("b", True)
 
 
-def upheld(**keys: object) -> World:
+def upheld(**keys: object) -> CheckedWorld:
     world = cluster(on("db", "a", "b", instances=None, **keys), on("web", "c", upholds="db"))
     systemctl(world, "c", "start", "web")
     world.run(SEC)
     return world
 
 
-def after_a_crash(world: World) -> str:
+def after_a_crash(world: CheckedWorld) -> str:
     world["b"].services.crash(u("db"))
     world.run(SEC)
     return where(world, "db")

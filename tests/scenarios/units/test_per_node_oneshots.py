@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 
+from simtest.world import Call, CheckedWorld
 from synod.base.ids import NodeName
 from synod.config.terms import parse_share
 from synod.engine.dependencies.mirrors import LINGER_USEC
@@ -14,7 +15,6 @@ from synod.engine.protocol.requests import MoveTo, StartUnits, StopUnits
 from synod.engine.units.per_node import OneshotResults
 from synod.model.snapshot import decode_state, encode_state
 from synod.model.unit_state import LocalUnit
-from synod.sim.world import Call, World
 from tests.scenarios.helpers import (
     MSEC,
     SEC,
@@ -34,7 +34,7 @@ from tests.scenarios.helpers import (
 EITHER = pytest.mark.parametrize("instances", [1, None])
 
 
-def prepared(*nodes: str, **keys: object) -> World:
+def prepared(*nodes: str, **keys: object) -> CheckedWorld:
     """Return a cluster in which web needs the result of a command that runs on a and b."""
     keys = {"requires": "tables", "after": "tables"} | keys
     world = cluster(on("tables", "a", "b", instances=None), on("web", *(nodes or "c"), **keys))
@@ -43,11 +43,11 @@ def prepared(*nodes: str, **keys: object) -> World:
     return world
 
 
-def runs(world: World) -> list[int]:
+def runs(world: CheckedWorld) -> list[int]:
     return [world[node].services.runs(u("tables")) for node in "ab"]
 
 
-def start(world: World, node: str = "c") -> Call:
+def start(world: CheckedWorld, node: str = "c") -> Call:
     call = systemctl(world, node, "start", "web")
     assert call.ended - call.begun < 10 * SEC, "it has waited in vain"
     return call
@@ -108,7 +108,7 @@ def test_a_unit_that_needs_it_to_stay_active_is_refused(key: str) -> None:
     assert (start(world).status, where(world, "web")) == (1, "")
 
 
-def interrupt(world: World, how: str) -> None:
+def interrupt(world: CheckedWorld, how: str) -> None:
     """Let the runs of the command, which take two seconds, come to nothing that is known."""
     for node in "ab":
         if how == "stopped":

@@ -3,11 +3,11 @@
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.engine.protocol.requests import AttributeRequest, MoveTo, StartUnits
 from synod.engine.status import cluster as status
 from synod.model.spec import UnitSpec
-from synod.sim.world import World
 from tests.scenarios.helpers import (
     MSEC,
     SEC,
@@ -26,7 +26,7 @@ from tests.scenarios.helpers import (
 )
 
 
-def running(*specs: UnitSpec) -> World:
+def running(*specs: UnitSpec) -> CheckedWorld:
     """A cluster with three voters in which db runs."""
     world = cluster(*specs)
     world.run(3 * SEC)
@@ -35,7 +35,7 @@ def running(*specs: UnitSpec) -> World:
     return world
 
 
-def crash(world: World, name: str = "db") -> None:
+def crash(world: CheckedWorld, name: str = "db") -> None:
     world[where(world, name)].services.crash(u(name))
 
 
@@ -372,7 +372,7 @@ def test_a_crash_hides_from_nobody_that_the_lease_stopped_the_unit() -> None:
     becomes(world, lambda: where(world, "db") == "a", "the unit is up again")
 
 
-def stop_takes_a_start_along() -> World:
+def stop_takes_a_start_along() -> CheckedWorld:
     """Return a cluster in which PID 1 canceled a start with the mirror, and reported that late."""
     world = cluster(on("db", "a", failure_limit=0), on("web", "b", requires="db", after="db"))
     world.run(3 * SEC)

@@ -8,32 +8,32 @@ from collections.abc import Callable
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.ids import NodeName, UnitName
 from synod.base.messages import MessageId
 from synod.engine.protocol.requests import MoveTo, StopUnits
-from synod.sim.world import World
 from tests.scenarios.helpers import SEC, behave, cluster, on, said, synodctl, systemctl, u, where
 
 
-def fail(world: World) -> None:
+def fail(world: CheckedWorld) -> None:
     behave(world, "db", failures=1000)
     world["b"].services.crash(u("db"))
 
 
-def mask(world: World) -> None:
+def mask(world: CheckedWorld) -> None:
     world["b"].mask(u("db"))
     assert world["b"].agent is not None
     world["b"].agent.load_specs()
     systemctl(world, "b", "stop", "db")
 
 
-def stop_without_agent(world: World) -> None:
+def stop_without_agent(world: CheckedWorld) -> None:
     world["b"].stop_agent()
     world.run(3 * SEC)
     systemctl(world, "b", "stop", "db")
 
 
-FATES: dict[str, Callable[[World], object]] = {
+FATES: dict[str, Callable[[CheckedWorld], object]] = {
     "up": lambda _: None,
     "stopped on its node": lambda w: systemctl(w, "b", "stop", "db"),
     "stopped everywhere": lambda w: synodctl(w, "a", StopUnits(unit=u("db"), is_waiting=True)),
@@ -44,7 +44,7 @@ FATES: dict[str, Callable[[World], object]] = {
     "without agent": lambda w: w["b"].stop_agent(),
     "stopped without agent": stop_without_agent,
 }
-BLOWS: dict[str, tuple[Callable[[World], object], str, int]] = {
+BLOWS: dict[str, tuple[Callable[[CheckedWorld], object], str, int]] = {
     "power loss": (lambda w: w["c"].power_cut(), "a", 8 * SEC),
     "crash": (lambda w: w["c"].services.crash(u("web")), "c", SEC),
     "move": (lambda w: w.synodctl("a", MoveTo(unit=u("web"), node=NodeName("a"))), "a", SEC),

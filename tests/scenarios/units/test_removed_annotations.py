@@ -3,9 +3,9 @@
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.engine.protocol.events import DevicesLoaded
 from synod.sim.machine.machine import Machine
-from synod.sim.world import World
 from tests.scenarios.helpers import (
     BOUND_WEB,
     MSEC,
@@ -23,13 +23,13 @@ from tests.scenarios.helpers import (
 )
 
 
-def forget(world: World, node: str, name: str) -> None:
+def forget(world: CheckedWorld, node: str, name: str) -> None:
     """Take an annotation away on one node and run daemon-reload."""
     world[node].reload({unit: one for unit, one in world[node].specs.items() if unit != u(name)})
     world.run(3 * SEC)
 
 
-def is_armed(world: World, node: str) -> bool:
+def is_armed(world: CheckedWorld, node: str) -> bool:
     return world[node].watchdog.is_armed
 
 
@@ -39,13 +39,13 @@ def report_devices(machine: Machine) -> None:
     machine.agent.step(DevicesLoaded(targets=tuple(machine.devices)))
 
 
-def cut_off(world: World, node: str) -> None:
+def cut_off(world: CheckedWorld, node: str) -> None:
     """Cut a node off, and check that its units are taken over; the checkers count the instances."""
     world.network.isolate(lambda name: name == node, tuple(world.machines))
     becomes(world, lambda: where(world, "db") not in ("", node), "db is taken over")
 
 
-def runs_forgotten() -> tuple[World, str]:
+def runs_forgotten() -> tuple[CheckedWorld, str]:
     """Return a cluster whose db is not annotated any more where it runs, and that node."""
     world = cluster(spec("db"))
     systemctl(world, "c", "start", "db")

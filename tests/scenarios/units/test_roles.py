@@ -3,10 +3,10 @@
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.engine.protocol.requests import AttributeRequest, Drain, MoveTo, StartUnits, StopUnits
 from synod.model.spec import UnitSpec
-from synod.sim.world import World
 from tests.scenarios.helpers import (
     MSEC,
     SEC,
@@ -30,7 +30,7 @@ of_both_kinds = pytest.mark.parametrize("db", [PER_NODE, THREE], ids=["all", "th
 both_ties = pytest.mark.parametrize("primary", [PRIMARY, BOUND], ids=["requires", "bound"])
 
 
-def measure(world: World, **values: int) -> None:
+def measure(world: CheckedWorld, **values: int) -> None:
     """Set the attribute that a monitor would set."""
     asker = next(name for name, machine in world.machines.items() if machine.agent is not None)
     for node, value in values.items():
@@ -38,7 +38,7 @@ def measure(world: World, **values: int) -> None:
         assert synodctl(world, asker, request).status == 0
 
 
-def stage(db: UnitSpec, primary: UnitSpec = PRIMARY, nodes: str = "abc") -> World:
+def stage(db: UnitSpec, primary: UnitSpec = PRIMARY, nodes: str = "abc") -> CheckedWorld:
     """Start a database on all nodes, and promote the one on b."""
     world = cluster(db, primary, nodes=nodes)
     measure(world, a=10, b=30, c=20)

@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.engine.protocol.events import DevicesLoaded, SpecsLoaded
@@ -12,7 +13,6 @@ from synod.engine.protocol.requests import Adopt, ConfirmOff, Drain, Leave, Star
 from synod.engine.status import cluster as status
 from synod.model.commands import NodeState
 from synod.sim.machine.unit_files import GRANT
-from synod.sim.world import World
 from tests.scenarios.helpers import (
     MSEC,
     SEC,
@@ -185,7 +185,7 @@ def test_a_copy_is_not_forgotten_whose_grant_goes_while_its_annotation_is_on_the
 # Instances on unreachable nodes
 
 
-def limit_while_away(world: World, node: str) -> None:
+def limit_while_away(world: CheckedWorld, node: str) -> None:
     """Let the number of db be limited by all nodes but one, which is unreachable."""
     for name in world.machines:
         if name != node:
@@ -438,7 +438,7 @@ def test_a_lost_holder_keeps_its_limit_until_it_is_proved_to_be_off(instances: i
     assert not world["c"].services.show(u("db")).is_populated or not world["c"].is_on
 
 
-def half_rolled_out() -> World:
+def half_rolled_out() -> CheckedWorld:
     """Return a cluster in which c runs the one db, of which a and b allow any number by now."""
     one = spec("db", prefer="c:10")
     world = cluster(one)

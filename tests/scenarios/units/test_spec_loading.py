@@ -3,8 +3,8 @@
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.engine.protocol.requests import RestartUnits, StartUnits
-from synod.sim.world import World
 from tests.scenarios.helpers import (
     SEC,
     Order,
@@ -23,7 +23,7 @@ READING_USEC = 30 * SEC
 """Longer than the watchdog's timeout, a mirror's linger time, and the agent's stop timeout."""
 
 
-def running(key: str = "requires", home: str = "b") -> World:
+def running(key: str = "requires", home: str = "b") -> CheckedWorld:
     """Return a cluster in which db runs on a, and web, which names it by this key."""
     world = cluster(on("db", "a"), on("web", home, after="db", **{key: "db"}))
     systemctl(world, "a", "start", "db")
@@ -32,7 +32,7 @@ def running(key: str = "requires", home: str = "b") -> World:
     return world
 
 
-def kill_agents(world: World, nodes: str) -> None:
+def kill_agents(world: CheckedWorld, nodes: str) -> None:
     """Go on until the next ones are members."""
     for node in nodes:
         world[node].files.reading_usec = READING_USEC

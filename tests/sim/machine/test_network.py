@@ -6,7 +6,7 @@ from synod.base.streams import StreamKind
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
 from synod.log.protocol.effects import Persist
 from synod.log.protocol.entries import Entry, HardState
-from synod.sim.core.clock import Clock, Rng
+from synod.sim.clock import Clock, Rng
 from synod.sim.machine.disk import Disk
 from synod.sim.machine.network import HEARTBEAT_TIMEOUT_USEC, Network
 

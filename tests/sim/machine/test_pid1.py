@@ -5,7 +5,7 @@ import pytest
 
 from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
-from synod.sim.core.clock import Clock
+from synod.sim.clock import Clock
 from synod.sim.machine.pid1 import ServiceManager
 from synod.sim.machine.pid1_state import Waiter
 from synod.sim.machine.unit_files import Behaviour, UnitFile, UnitFiles

@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 
+from simtest.fuzz import draw_specs
 from synod.base.ids import NodeName
 from synod.base.usec import Usec
 from synod.engine.protocol.requests import AttributeRequest, Drain, MoveTo, PauseAll, StartUnits
@@ -12,8 +13,7 @@ from synod.model.inhibitors import AddInhibitor
 from synod.model.placement import Share
 from synod.model.snapshot import decode_state, encode_state
 from synod.model.tickets import Ticket
-from synod.sim.core.clock import Rng
-from synod.sim.fuzz import draw_specs
+from synod.sim.clock import Rng
 from synod.sim.predict.model import ClusterModel
 from synod.sim.predict.outcome import FailureKind, Outcome, Result, predict, settle
 from synod.sim.world import World

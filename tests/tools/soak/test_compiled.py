@@ -60,7 +60,7 @@ def trees(tmp_path_factory: pytest.TempPathFactory) -> Path:
     package.mkdir(parents=True)
     for name, text in ("__init__", ""), ("names", "FIRST = 1\n"), ("records", RECORDS):
         (package / f"{name}.py").write_text(text)
-    assert compile_modules(MODULES, folder / "source", folder / "copy"), (folder / "copy/log").read_text()
+    assert compile_modules(MODULES, [package], folder / "copy"), (folder / "copy/log").read_text()
     return folder
 
 
@@ -93,14 +93,14 @@ def test_only_changes_are_compiled_and_need_a_compiler(
     shutil.copytree(trees, tmp_path, dirs_exist_ok=True)
     source, copy = tmp_path / "source", tmp_path / "copy"
     monkeypatch.setenv("CC", "false")
-    assert compile_modules(MODULES, source, copy)
+    assert compile_modules(MODULES, [source / "synod"], copy)
     (source / "synod/names.py").write_text("FIRST = 2\n")
     for _ in range(2):  # what failed is not taken for done
-        assert not compile_modules(MODULES, source, copy)
+        assert not compile_modules(MODULES, [source / "synod"], copy)
 
 
 def test_the_classes_and_functions_that_the_rewriting_names_exist() -> None:
     """A stale name would only make the compiled copy slower, or make the soak run fall back to Python."""
     classes = [name for names in IMPLEMENTATIONS.values() for name in names]
     for name in (*IMPLEMENTATIONS, *classes, *REMEMBERED):
-        assert pkgutil.resolve_name(f"synod.{name}")
+        assert pkgutil.resolve_name(name)

@@ -10,10 +10,10 @@ from concurrent.futures import Executor, Future
 
 import pytest
 
+from simtest.core import linearizability
+from simtest.log import fuzz
 from soak import soak as tool
 from soak.soak import CHUNK, Played, Progress, chunks, follow, is_same, judge, play_chunk
-from synod.sim.core import linearizability
-from synod.sim.log import fuzz
 
 pytestmark = pytest.mark.slow
 
@@ -43,7 +43,7 @@ def test_some_seeds() -> None:
 
 def test_the_first_failure_ends_it() -> None:
     out = io.StringIO()
-    why = "I1 copies: two of them\nplay it again: python3 -m synod.sim 22 3,5"
+    why = "I1 copies: two of them\nplay it again: python3 -m simtest 22 3,5"
     results = iter([Played(20, 1000), Played(3, 90, 22, why), Played(20, 1000)])
     assert follow(results, Progress(60, out), out) == 1
     assert f"{why}\nseed 22 failed" in out.getvalue()
@@ -72,9 +72,9 @@ def test_an_undecided_seed_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
     played = play_chunk(range(3, 5))
     assert (played.seeds, played.failed) == (2, None)
     assert [text.partition(" is undecided: ")[0] for text in played.undecided] == ["seed 3", "seed 4"]
-    again = "play it again: PYTHONPATH=src /usr/bin/python3 -B -m"
-    assert f"{again} synod.sim 3" in played.undecided[0], "this seed has a history of locks"
-    assert f"{again} synod.sim.log 4" in played.undecided[1]
+    again = "play it again: PYTHONPATH=src:tools /usr/bin/python3 -B -m"
+    assert f"{again} simtest 3" in played.undecided[0], "this seed has a history of locks"
+    assert f"{again} simtest.log 4" in played.undecided[1]
 
 
 def test_a_defect_is_told_with_its_seed(monkeypatch: pytest.MonkeyPatch) -> None:

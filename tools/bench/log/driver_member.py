@@ -12,9 +12,9 @@ from typing import Final
 import uvloop
 
 from bench.log import workload
+from logdriver.embedded import Peer, RaftExecutor, open_log
 from synod.base.errors import SynodError
 from synod.base.ids import NodeName
-from synod.log.runtime.embedded import Peer, RaftExecutor, open_log
 from synod.log.runtime.writer import create_log
 from synod.log.wal.frames import Identity
 from synod.net.authority import fingerprint

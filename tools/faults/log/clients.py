@@ -12,14 +12,14 @@ from itertools import count
 from typing import Final
 
 from faults.log.histories import HistoryWriter
+from logdriver.ordered import Entry, OrderedLog
+from simtest.core.history import Call, Value
+from simtest.log.clients import Registers, encode
 from synod.base.errors import SynodError
 from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_MSEC, Usec
 from synod.log.protocol.effects import Committed, Install
 from synod.log.protocol.entries import ReqId
-from synod.log.runtime.ordered import Entry, OrderedLog
-from synod.sim.core.history import Call, Value
-from synod.sim.log.clients import Registers, encode
 
 KEYS: Final = 6
 """Registers of a run: few enough that clients meet, enough that the search for an order stays short."""

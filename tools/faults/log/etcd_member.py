@@ -9,8 +9,8 @@ from pathlib import Path
 
 from bench.log import etcd_proposer
 from faults.log.member import Addresses, main
-from synod.log.runtime.driver import Driver
-from synod.log.runtime.etcd import EtcdExecutor, open_log
+from logdriver.driver import Driver
+from logdriver.etcd import EtcdExecutor, open_log
 from synod.log.runtime.etcd_gateway import Endpoint
 from synod.net.keys import TlsIdentity
 

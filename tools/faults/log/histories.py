@@ -11,10 +11,10 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
+from simtest.core import history
+from simtest.core.history import Call, Operation, Value, specify
+from simtest.core.linearizability import UndecidedError, check
 from synod.loop.clock import now
-from synod.sim.core import history
-from synod.sim.core.history import Call, Operation, Value, specify
-from synod.sim.core.linearizability import UndecidedError, check
 
 
 class HistoryWriter:

@@ -15,10 +15,10 @@ from typing import Final
 from bench.log.workload import arguments
 from faults.log.clients import Clients, Copy
 from faults.log.histories import HistoryWriter
+from logdriver.driver import Driver
+from logdriver.embedded import Peer, RaftExecutor, open_log
 from synod.base.errors import NotQuorateError
 from synod.base.ids import NodeName
-from synod.log.runtime.driver import Driver
-from synod.log.runtime.embedded import Peer, RaftExecutor, open_log
 from synod.log.runtime.writer import create_log
 from synod.log.wal.frames import Identity
 from synod.log.wal.wal import FILE

@@ -21,10 +21,10 @@ from faults.log import disk
 from faults.log.disk import Disk
 from faults.log.histories import Sum, collect
 from harness.cluster import NODES
+from simtest.core.history import Operation
 from synod.base.errors import TimedOutError
 from synod.lab import remains
 from synod.lab.process import wait_until
-from synod.sim.core.history import Operation
 
 _LABS: Final = "fl"
 _NOTICED_SEC: Final = 10.0

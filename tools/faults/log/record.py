@@ -8,7 +8,7 @@ from dataclasses import asdict, dataclass
 
 from harness import results
 from harness.witness import silence
-from synod.sim.core.history import Operation
+from simtest.core.history import Operation
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -30,7 +30,7 @@ from synod.log.protocol.effects import Ask, CancelRequests, Persist
 from synod.model.commands import FENCE_TIMEOUT_USEC, RequestedRole
 from synod.model.spec import UnitSpec
 from synod.model.unit_state import mirror_of
-from synod.sim.core.clock import Alarm, Rng, Timekeeper
+from synod.sim.clock import Alarm, Rng, Timekeeper
 from synod.sim.machine.bus import REFRESH_USEC, Bus
 from synod.sim.machine.disk import Disk
 from synod.sim.machine.gossip import GOSSIP_PREFIX, GossipService
@@ -84,7 +84,7 @@ class Machine(Protocol):
         """The annotations in effect."""
 
     def step(self, agent: "Agent", event: events.Event) -> tuple[effects.Effect, ...]:
-        """Pass an event to the agent's node, under the observation of the checkers."""
+        """Pass an event to the agent's node, and notify the observers."""
 
     def note(self, report: effects.Report) -> None:
         """Write a journal record."""

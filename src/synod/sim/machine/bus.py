@@ -27,7 +27,7 @@ from synod.model.unit_state import (
     unclear,
     with_parts,
 )
-from synod.sim.core.clock import Rng, Timekeeper
+from synod.sim.clock import Rng, Timekeeper
 from synod.sim.machine.pid1 import ServiceManager
 from synod.sim.machine.unit_files import UnitFiles
 

@@ -10,7 +10,7 @@ from synod.base.usec import USEC_PER_MSEC
 from synod.log.protocol.effects import Persist
 from synod.log.protocol.snapshot import Snapshot
 from synod.log.protocol.stored import Stored
-from synod.sim.core.clock import Rng, Timekeeper
+from synod.sim.clock import Rng, Timekeeper
 
 Answer = Callable[[int, str], None]
 """Called with a write's sequence number and its error, which is empty if the write is durable."""

@@ -12,7 +12,7 @@ from synod.gossip import effects, events
 from synod.gossip.codec import decode_gossip, encode_gossip
 from synod.gossip.machine import Gossip
 from synod.gossip.timing import Timing
-from synod.sim.core.clock import Alarm, Later, Rng, Timekeeper
+from synod.sim.clock import Alarm, Later, Rng, Timekeeper
 from synod.sim.machine.network import Network
 
 SET_BACK_CHANCE: Final = 0.05

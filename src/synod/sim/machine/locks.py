@@ -9,7 +9,7 @@ from synod.base.usec import USEC_PER_MSEC
 from synod.engine.protocol.events import Event, LockClosed, LockOpened
 from synod.model.local_locks import LocalLock, LockState
 from synod.model.locks import LockRequest
-from synod.sim.core.clock import Clock
+from synod.sim.clock import Clock
 
 KILL_USEC: Final = 200 * USEC_PER_MSEC
 """The time that synod-lock-holders.service takes."""

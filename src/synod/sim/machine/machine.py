@@ -19,7 +19,7 @@ from synod.log.raft.machine import Raft
 from synod.model.commands import Origin, RequestedRole
 from synod.model.rows import LEASE_USEC
 from synod.model.spec import UnitSpec
-from synod.sim.core.clock import Clock, DriftingClock, Rng, Timekeeper
+from synod.sim.clock import Clock, DriftingClock, Rng, Timekeeper
 from synod.sim.machine.agent import Agent
 from synod.sim.machine.disk import Disk
 from synod.sim.machine.locks import LockClients
@@ -50,10 +50,10 @@ MakeNode = Callable[..., Node]
 
 
 class Watch(Protocol):
-    """The observer that checks the machines' behaviour; implemented by World."""
+    """Receives everything that happens on a machine; implemented by World."""
 
     def step(self, machine: "Machine", event: events.Event) -> tuple[effects.Effect, ...]:
-        """Pass an event to the machine's node, and check the result."""
+        """Pass an event to the machine's node, and return the effects."""
 
     def moved(self, machine: "Machine", unit: UnitName, old: str, new: str) -> None:
         """Check a change of a unit's ActiveState."""
@@ -391,7 +391,7 @@ class Machine:
     # The interface for the agent and PID 1
 
     def step(self, agent: Agent, event: events.Event) -> tuple[effects.Effect, ...]:
-        """Pass an event to the node, under the observation of the checkers."""
+        """Pass an event to the node, and notify the observers."""
         assert agent is self.agent
         return self._watch.step(self, event)
 
@@ -419,17 +419,17 @@ class Machine:
             self.agent.bus.job_removed(unit, result)
 
     def moved(self, unit: UnitName, old: str, new: str) -> None:
-        """Forward a change of ActiveState to the checkers."""
+        """Forward a change of ActiveState to the observers."""
         self._watch.moved(self, unit, old, new)
 
     def populated(self, unit: UnitName, *, is_populated: bool) -> None:
-        """Notify the checkers that a unit's first process has started or its last process has ended."""
+        """Notify the observers that a unit's first process has started or its last process has ended."""
         self._watch.populated(self, unit, is_populated=is_populated)
 
     # The watchdog
 
     def set_watchdog(self, until: Usec | None) -> None:
-        """Write the watchdog's deadline, under the observation of the checkers."""
+        """Write the watchdog's deadline, and notify the observers."""
         self.watchdog.set_deadline(until)
         if until is None:
             self._watch.disarmed(self)
@@ -487,7 +487,7 @@ class Machine:
         self.clock.after(delay, lambda: None if self.is_on else self.power_on())
 
     def opened(self, unit: UnitName) -> None:
-        """Notify the checkers that a gate was opened."""
+        """Notify the observers that a gate was opened."""
         self._watch.opened(self, unit)
 
     # Waiters

@@ -20,7 +20,7 @@ from synod.base.ids import NodeName
 from synod.base.streams import StreamKind
 from synod.base.usec import USEC_PER_MSEC
 from synod.model.commands import RequestedRole
-from synod.sim.core.clock import Clock, Rng
+from synod.sim.clock import Clock, Rng
 
 SLOWEST: Final = 4
 """The longest delay of a datagram, as a multiple of the longest delay on a stream."""

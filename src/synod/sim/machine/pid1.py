@@ -12,7 +12,7 @@ from typing import Final
 
 from synod.base.ids import UnitName
 from synod.model.unit_state import DOWN_STATES, DRAIN, LocalUnit
-from synod.sim.core.clock import Timekeeper
+from synod.sim.clock import Timekeeper
 from synod.sim.machine.pid1_jobs import Job, Listener, blockers, is_conflicting, merge, outcome, transaction
 from synod.sim.machine.pid1_state import Environment, Unit, Waiter
 from synod.sim.machine.unit_files import Behaviour, UnitFile, UnitFiles, is_helper

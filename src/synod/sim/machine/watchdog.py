@@ -5,7 +5,7 @@ from collections.abc import Callable
 from typing import Final
 
 from synod.base.usec import USEC_PER_MSEC, Usec
-from synod.sim.core.clock import Rng, Timekeeper
+from synod.sim.clock import Rng, Timekeeper
 
 RESET_USEC: Final = 350 * USEC_PER_MSEC
 """The longest time from the deadline to the end of the machine's last process."""

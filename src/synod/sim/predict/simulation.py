@@ -31,11 +31,10 @@ from synod.model.snapshot import decode_state, encode_state
 from synod.model.state import ClusterState
 from synod.model.tickets import Ticket
 from synod.model.unit_state import bound_of, hold_of, mirror_of
-from synod.sim.checks.base import Checker
 from synod.sim.machine.machine import Machine
 from synod.sim.machine.unit_files import GRANT, UP, Behaviour, is_helper, put_saved_state
 from synod.sim.predict.model import JOB_USEC, ClusterModel, Placement
-from synod.sim.world import World
+from synod.sim.world import Observer, World
 
 QUIET_USEC: Final = 1 * USEC_PER_SEC
 """The time without a change after which a cluster has settled: several reports, plans and commits."""
@@ -56,7 +55,7 @@ class Transition:
     is_active: bool
 
 
-class Recorder(Checker):
+class Recorder(Observer):
     """Records the transitions of each unit."""
 
     def __init__(self) -> None:
@@ -104,9 +103,10 @@ class Simulation:
     def __init__(self, model: ClusterModel) -> None:
         self._model = model
         self.recorder = Recorder()
-        self.world = World("predict", sorted(model.state.nodes), make_node=self._make_node)
+        self.world = World(
+            "predict", sorted(model.state.nodes), make_node=self._make_node, observers=[self.recorder]
+        )
         self.world.is_traced = False
-        self.world.replace_checkers(self.recorder)
         self.world.network.datagrams.loss_chance = 0.0
         self.world.network.roles = {
             name: row.role for name, row in model.state.nodes.items() if row.state is not NodeState.LEFT

@@ -7,14 +7,14 @@ from typing import Any
 
 from prometheus_client import generate_latest
 
+from simtest.sites.world import SiteWorld
+from simtest.world import CheckedWorld
 from synod.cli.verbs.metrics.families import HELP, PREFIX, Scrape
 from synod.engine.protocol.requests import PauseAll, ResetFailures
 from synod.engine.status.cluster import status
 from synod.engine.status.measurements import describe_measurements
 from synod.model.sites.operations import CreateTicket, GrantTicket
 from synod.model.sites.registry import Settings
-from synod.sim.sites.world import SiteWorld
-from synod.sim.world import World
 from tests.paths import ROOT
 from tests.scenarios.helpers import SEC, becomes, cluster, node_of, spec, synodctl, systemctl, u, where
 from tests.test_man import bold, section, terms
@@ -23,13 +23,13 @@ ALERTS = ROOT / "packaging/tree/usr/share/synod/prometheus/alerts.yml"
 FENCINGS = 'fencings_total{node="b",proof="lease"}'
 
 
-def reply(world: World, name: str) -> dict[str, Any]:
+def reply(world: CheckedWorld, name: str) -> dict[str, Any]:
     node = node_of(world, name)
     host = {"version": "1", "log": "embedded", "certificate_expires": SEC, "watchdog": node.watchdog_state}
     return json.loads(json.dumps(status(node) | host | describe_measurements(node, node.view.now)))
 
 
-def samples(world: World, name: str, start: str = "") -> dict[str, float]:
+def samples(world: CheckedWorld, name: str, start: str = "") -> dict[str, float]:
     text = generate_latest(Scrape(reply(world, name))).decode()
     return {key: float(value) for key, value in re.findall(rf"^{PREFIX}({start}\S*) (\S+)$", text, re.M)}
 
@@ -38,7 +38,7 @@ def described(title: str) -> set[str]:
     return {name.removeprefix(PREFIX) for name in bold(" ".join(terms(section("synod-exporter.8", title))))}
 
 
-def db_on_b() -> World:
+def db_on_b() -> CheckedWorld:
     world = cluster(spec("db", prefer="b:100 c:10"))
     world.run(3 * SEC)
     assert systemctl(world, "a", "start", "db").status == 0

@@ -9,7 +9,7 @@ from faults.log.histories import HistoryWriter, Sum, collect, dump, faults
 from faults.log.kinds import KINDS
 from faults.log.record import Run, longest_gap, result, table
 from faults.log.recorder import drawn
-from synod.sim.core.history import Operation
+from simtest.core.history import Operation
 
 RUN = Run(
     number=1,

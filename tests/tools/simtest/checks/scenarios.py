@@ -1,0 +1,267 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Scenarios in which a mutated engine breaks an invariant."""
+
+from collections.abc import Callable
+
+import pytest
+
+from simtest.faults import Fault
+from simtest.fuzz import make_fuzz_run, play
+from simtest.maintenance import maintain_network
+from simtest.world import CheckedWorld
+from synod.base.ids import NodeName
+from synod.engine.protocol.events import DevicesLoaded
+from synod.engine.protocol.requests import Drain, StartUnits, StopUnits
+from synod.model.commands import Desired
+from synod.model.placement import Share
+from tests.scenarios.helpers import MSEC, SEC, behave, cluster, on, row, spec, systemctl, u, where
+
+Patch = pytest.MonkeyPatch
+
+
+def web_on_b_and_db_on_a(key: str = "requires", seed: int = 0) -> CheckedWorld:
+    db = on("db", "a", failure_limit=0)
+    world = cluster(db, on("web", "b", **{key: "db", "after": "db"}), seed=seed)
+    world.run(3 * SEC)
+    return world
+
+
+def start_and_stop() -> None:
+    world = web_on_b_and_db_on_a()
+    behave(world, "db", start_usec=300 * MSEC)
+    systemctl(world, "c", "start", "web")
+    systemctl(world, "a", "stop", "db")
+
+
+def two_that_are_only_ordered() -> CheckedWorld:
+    world = cluster(on("db", "a"), on("web", "b", after="db"))
+    behave(world, "db", start_usec=SEC)
+    behave(world, "web", stop_usec=SEC)
+    world.run(3 * SEC)
+    return world
+
+
+def start_while_an_earlier_one_starts() -> None:
+    world = two_that_are_only_ordered()
+    world.systemctl("a", "start", u("db"))
+    world.run(400 * MSEC)
+    systemctl(world, "b", "start", "web")
+
+
+def stop_while_a_later_one_restarts() -> None:
+    world = two_that_are_only_ordered()
+    systemctl(world, "a", "start", "db")
+    systemctl(world, "b", "start", "web")
+    world.systemctl("b", "restart", u("web"))
+    world.run(400 * MSEC)
+    systemctl(world, "a", "stop", "db")
+
+
+def stop_of_what_moves_by_starting_first() -> None:
+    """Nothing has crashed: that it may have a second copy at times excuses nothing."""
+    world = cluster(on("db", "a", starts_first=True), on("web", "b", requires="db", after="db"))
+    systemctl(world, "c", "start", "web")
+    systemctl(world, "a", "stop", "db")
+
+
+def one_after_the_other() -> None:
+    world = cluster(on("db", "a"), on("web", "b", conflicts="db"))
+    behave(world, "db", stop_usec=SEC)
+    systemctl(world, "c", "start", "db")
+    systemctl(world, "c", "start", "web")
+
+
+def stop_while_the_agent_starts() -> Desired:
+    """The hold asks in the milliseconds before the agent knows the cluster: return what is wanted then."""
+    world = web_on_b_and_db_on_a()
+    systemctl(world, "c", "start", "web")
+    home = world["a"]
+    home.kill_agent()
+    world.run_until(lambda: home.agent is not None, "the agent is back")
+    systemctl(world, "a", "stop", "db")
+    return row(world, "db").desired
+
+
+def stop_with_processes_left() -> None:
+    world = cluster(spec("db"))
+    behave(world, "db", linger_usec=3 * SEC)
+    systemctl(world, "a", "start", "db")
+    world.synodctl("b", Drain(node=NodeName(where(world, "db")), is_drained=True))
+    world.run(10 * SEC)
+
+
+def start_after_a_crash() -> None:
+    """The mirror of a crashed provider stays up: only the gate is left to hold a dependent back."""
+    world = web_on_b_and_db_on_a()
+    behave(world, "db", start_usec=300 * MSEC)
+    systemctl(world, "c", "start", "web")
+    world["a"].services.crash(u("db"))
+    world.run(15 * SEC)
+    world["b"].services.crash(u("web"))
+    world.run(SEC)
+    systemctl(world, "b", "start", "web")
+
+
+def reboots_of_a_node_that_lost_its_unit() -> None:
+    for seed in range(8):
+        reboot_of_a_node_that_lost_its_unit(seed)
+
+
+def reboot_of_a_node_that_lost_its_unit(seed: int) -> None:
+    world = cluster(spec("db"), seed=seed)
+    world.run(3 * SEC)
+    systemctl(world, "a", "start", "db")
+    home = where(world, "db")
+    world[home].enabled = [u("db")]
+    world[home].power_cut()
+    world.synodctl("b" if home != "b" else "c", Drain(node=NodeName(home), is_drained=True))
+    world.run(5 * SEC)
+    world[home].power_on()
+    world.run(10 * SEC)
+
+
+def a_holder_whose_agent_is_frozen() -> None:
+    """The node's units run until its watchdog resets it; all peers suspect it long before."""
+    for seed in range(6):
+        world = cluster(spec("db"), seed=seed)
+        world.run(3 * SEC)
+        systemctl(world, "a", "start", "db")
+        world[where(world, "db")].freeze_agent(9 * SEC)
+        world.run(15 * SEC)
+
+
+def crash_of_a_provider() -> None:
+    world = web_on_b_and_db_on_a("binds_to")
+    systemctl(world, "c", "start", "web")
+    world["a"].services.crash(u("db"))
+    world.run(30 * SEC)
+
+
+def start_without_a_provider_that_it_requires() -> None:
+    world = cluster(on("db", "a", failure_limit=0), on("web", "b", requires="db"))
+    behave(world, "db", start_usec=300 * MSEC)
+    systemctl(world, "c", "start", "web")
+
+
+def two_that_take_turns() -> None:
+    world = cluster(on("db", "a"), on("web", "b", wants="db", serialize="db"))
+    for name in ("db", "web"):
+        behave(world, name, start_usec=SEC)
+    systemctl(world, "c", "start", "web")
+
+
+def start_and_stop_with_a_choice() -> None:
+    web = on("web", "b", requires_any="db gone", after="db")
+    world = cluster(on("db", "a"), on("gone", "nowhere"), web)
+    behave(world, "db", start_usec=300 * MSEC)
+    behave(world, "web", stop_usec=300 * MSEC)
+    systemctl(world, "c", "start", "web")
+    systemctl(world, "a", "stop", "db")
+
+
+def start_that_needs_two_instances() -> None:
+    web = on("web", "c", requires="db", after="db", shares=(Share(unit=u("db"), count=2),))
+    world = cluster(on("db", "a", "b", instances=2), web)
+    behave(world, "db", "b", start_usec=SEC)
+    systemctl(world, "c", "start", "web")
+
+
+def holder_is_cut_off() -> CheckedWorld:
+    world = cluster(spec("db"), nodes="abcde")
+    world.run(5 * SEC)
+    systemctl(world, "a", "start", "db")
+    home = where(world, "db")
+    world.network.isolate(lambda name: name == home, tuple(world.machines))
+    world.run(10 * SEC)
+    return world
+
+
+def holder_is_cut_off_while_it_stops_slowly() -> None:
+    world = cluster(spec("db"))
+    world.run(3 * SEC)
+    behave(world, "db", stop_usec=30 * SEC, has_stop_command=True)
+    systemctl(world, "a", "start", "db")
+    home = where(world, "db")
+    world.network.isolate(lambda name: name == home, tuple(world.machines))
+    world.run(15 * SEC)
+
+
+def leader_stands_still() -> None:
+    world = cluster(spec("db"))
+    world.run(3 * SEC)
+    leader = world.leader()
+    assert leader is not None
+    leader.freeze_agent(4 * SEC)
+    world.run(10 * SEC)
+
+
+def device_fails() -> None:
+    world = cluster(on("db", "b", "c"))
+    world.run(3 * SEC)
+    for name in "ac":
+        agent = world[name].agent
+        assert agent is not None
+        world[name].devices[NodeName("b")] = "fails"
+        agent.step(DevicesLoaded(targets=(NodeName("b"),)))
+    world.run(2 * SEC)
+    systemctl(world, "a", "start", "db")
+    assert where(world, "db") == "b"
+    world.network.isolate(lambda name: name == "b", tuple(world.machines))
+    world.run(20 * SEC)
+
+
+def stop_without_a_quorum_that_others_overtake() -> None:
+    world = cluster(on("db", "a", "c"))
+    world.run(3 * SEC)
+    systemctl(world, "c", "start", "db")
+    world.network.isolate(lambda name: name == "a", tuple(world.machines))
+    world.run(300 * MSEC)
+    world.wait(world.systemctl("a", "stop", u("db")))
+    world.wait(world.synodctl("c", StopUnits(unit=u("db"), is_waiting=False)))
+    world.wait(world.synodctl("c", StartUnits(unit=u("db"), is_waiting=False)))
+    world.network.heal_all()
+    world.run(5 * SEC)
+
+
+def boot_after_a_stop() -> None:
+    world = cluster(spec("db"))
+    systemctl(world, "a", "start", "db")
+    home = where(world, "db")
+    systemctl(world, home, "stop", "db")
+    world["b"].enabled = [u("db")]
+    world["b"].power_cut()
+    world.run(SEC)
+    world["b"].power_on()
+    world.run(10 * SEC)
+
+
+def request_in_a_minority() -> None:
+    world = cluster(spec("db"))
+    world.run(3 * SEC)
+    leader = world.leader()
+    assert leader is not None
+    world.network.isolate(lambda name: name == leader.name, tuple(world.machines))
+    world.synodctl(leader.name, StartUnits(unit=u("db"), is_waiting=False))
+    world.run(3 * SEC)
+
+
+def power_loss_of_a_provider() -> None:
+    world = web_on_b_and_db_on_a("binds_to")
+    systemctl(world, "c", "start", "web")
+    world["a"].power_cut()
+    world.run(30 * SEC)
+
+
+def fuzz_runs(*seeds: int) -> Callable[[], None]:
+    def run() -> None:
+        for seed in seeds:
+            play(make_fuzz_run(seed))
+
+    return run
+
+
+def holder_is_cut_off_in_a_pause() -> None:
+    world = cluster(on("db", "a"))
+    world.run(3 * SEC)
+    systemctl(world, "a", "start", "db")
+    maintain_network(world, [Fault(10 * SEC, "cutoff", world["a"].name, u("db"), world["b"].name, amount=1)])

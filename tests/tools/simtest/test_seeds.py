@@ -1,0 +1,35 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Fuzz runs with random faults and user commands. A failure names the command that replays its seed."""
+
+import os
+
+import pytest
+
+from simtest.fuzz import make_fuzz_run, play
+
+SEEDS = int(os.environ.get("SYNOD_SEEDS", "1000"))
+FIRST = int(os.environ.get("SYNOD_FIRST_SEED", "0"))
+PER_TEST = 20
+
+
+@pytest.mark.sweep(keep=5)
+@pytest.mark.parametrize("first", range(FIRST, FIRST + SEEDS, PER_TEST))
+def test_no_schedule_breaks_an_invariant_and_all_comes_to_rest(first: int) -> None:
+    for seed in range(first, min(first + PER_TEST, FIRST + SEEDS)):
+        play(make_fuzz_run(seed))
+
+
+def test_the_schedules_do_something() -> None:
+    fuzz_runs = [make_fuzz_run(seed) for seed in range(0, 300, 10)]
+    faults = {fault.name for fuzz_run in fuzz_runs for fault in fuzz_run.faults}
+    assert len(faults) >= 18
+    worlds = [play(fuzz_run) for fuzz_run in fuzz_runs[:8]]
+    commands = [call for world in worlds for call in world.calls]
+    assert sum(call.status == 0 for call in commands) > len(commands) // 3
+    assert any(call.status not in (0, None) for call in commands)
+    assert any(world.log.installed for world in worlds), "no node ever needed a snapshot"
+
+
+@pytest.mark.parametrize("seed", [1147, 2270, 2720, 36832, 92893, 94087, 94667, 94810, 96828])
+def test_schedules_that_once_broke_something(seed: int) -> None:
+    play(make_fuzz_run(seed))

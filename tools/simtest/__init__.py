@@ -1,0 +1,16 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Tests the engine and the log in the simulator (``synod.sim``). No package contains this code.
+
+- world: a simulated cluster with all checkers, and the commands that tests run on it. Start reading here.
+- checks/: the invariants, which are checked after every step.
+- fuzz: draws units, faults and operations from a seed, and plays them.
+- faults: the faults and operations.
+- convergence: what must hold once the faults have ended.
+- maintenance: faults of the network under ``synodctl pause``, which must disturb no unit.
+- core/: schedules of faults and their shrinking, histories and their linearizability, the command line.
+- log/: fuzz runs of the log alone.
+- sites/: fuzz runs of several clusters that share tickets.
+- scale/: hundreds of nodes.
+
+``python3 -m simtest SEED`` replays a fuzz run, and so do ``simtest.log`` and ``simtest.sites``.
+"""

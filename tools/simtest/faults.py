@@ -1,0 +1,443 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The faults and user operations that a fuzz run can inject into a cluster, one function each."""
+
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from typing import Final
+
+from simtest.checks.base import is_active
+from simtest.world import CheckedWorld
+from synod.base.ids import NodeName, UnitName
+from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
+from synod.engine.protocol.events import DevicesLoaded
+from synod.engine.protocol.requests import (
+    ConfirmOff,
+    Drain,
+    FenceNode,
+    MoveTo,
+    PauseAll,
+    PowerOffAll,
+    PropertyRequest,
+    RestartUnits,
+    RoleRequest,
+    StartUnits,
+    StopUnits,
+    TicketRequest,
+)
+from synod.log.protocol.two_node import PAIR
+from synod.model.attributes import FENCE_LOST, PROPERTIES, STRATEGY, VOTER_REPLACE, VOTERS_MIN
+from synod.model.commands import RequestedRole, TicketVerb
+from synod.model.locks import LockRequest
+from synod.model.unit_state import AUTO_RESTART
+from synod.sim.clock import Rng
+from synod.sim.machine.machine import Machine
+
+TICKET: Final = "north"
+"""The ticket that some generated units need."""
+
+
+@dataclass(frozen=True, slots=True)
+class Fault:
+    """A fault or user operation in a schedule."""
+
+    after_usec: int
+    """Time since the previous fault."""
+    name: str
+    node: NodeName
+    unit: UnitName
+    other: NodeName
+    amount: int
+
+
+def do(world: CheckedWorld, fault: Fault) -> None:
+    """Inject one fault; skip it if it does not apply at this moment."""
+    machine = world.machines[fault.node]
+    _INJECTORS[fault.name](world, machine, fault)
+
+
+_Injector = Callable[[CheckedWorld, Machine, Fault], None]
+
+
+def _systemctl(verb: str) -> _Injector:
+    return lambda world, machine, fault: (world.systemctl(machine.name, verb, fault.unit), None)[1]
+
+
+def _crash(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    for other in world.machines.values():
+        if is_active(other, fault.unit):
+            return other.services.crash(fault.unit)
+    return None
+
+
+def _kill(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    leader = world.leader()
+    (leader if leader is not None and fault.amount < 300 else machine).kill_agent()
+
+
+def _cut(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    if fault.node != fault.other:
+        world.network.cut(fault.node, fault.other)
+
+
+def _isolate(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    side = [name for place, name in enumerate(world.machines) if fault.amount >> place & 1]
+    world.network.isolate(lambda name: name in side, tuple(world.machines))
+
+
+def _power(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    machine.power_cut()
+
+
+def _power_cut_of_holder(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    for other in world.machines.values():
+        if is_active(other, fault.unit):
+            return other.power_cut()
+    return None
+
+
+def _power_cut_of_leader(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    leader = world.leader()
+    if leader is not None:
+        leader.power_cut()
+
+
+def _power_cut_of_both(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    _power_cut_of_holder(world, machine, fault)
+    _power_cut_of_leader(world, machine, fault)
+
+
+def _blackout(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    for other in world.machines.values():
+        other.power_cut()
+        if fault.amount < 500:
+            other.power_on_later(fault.amount * USEC_PER_MSEC)
+
+
+def _clone(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    """Replace a machine with its copy, if the original cannot form a quorum when it is cut off."""
+    victim = next((one for one in world.machines.values() if is_active(one, fault.unit)), machine)
+    agent = victim.agent
+    has_peers = agent is not None and len(agent.node.log_core.voters) > PAIR
+    if has_peers and world.originals.running(victim.name) is None:
+        world.clone(victim.name)
+
+
+def _cut_off(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    """Cut a machine off, either by a loss of carrier that its kernel reports, or silently."""
+    if fault.amount % 3 == 0:
+        world.network.unplug(fault.node, tuple(world.machines))
+    else:
+        world.network.isolate(lambda name: name == fault.node, tuple(world.machines))
+
+
+def _cut_one_way(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    others = [fault.other] if fault.amount < 600 else [name for name in world.machines if name != fault.node]
+    for other in others:
+        if other != fault.node:
+            world.network.cut_one_way(fault.node, other)
+
+
+def _freeze(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    leader = world.leader()
+    victim = leader if leader is not None and fault.amount % 3 == 0 else machine
+    span = (300, 1500, 3000, 4500, 6000, 9000, 30_000)[fault.amount % 7] * USEC_PER_MSEC
+    # Without a hardware watchdog, a hung kernel is a known limit (docs/safety.md, section 8).
+    if victim.hardware_watchdog_usec and fault.amount % 4:
+        victim.hang_kernel(span)
+    else:
+        victim.freeze_agent(span)
+
+
+def _crash_loop(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    """Kill the agent repeatedly for some seconds, each time shortly after its start."""
+    until = world.clock.now + 2 * USEC_PER_SEC + fault.amount * 8 * USEC_PER_MSEC
+
+    def again() -> None:
+        if machine.is_on and not machine.is_going_down:
+            machine.kill_agent()
+        machine.is_crash_looping = world.clock.now < until and machine.is_crash_looping
+        if machine.is_crash_looping:
+            world.clock.after((300 + fault.amount % 5 * 150) * USEC_PER_MSEC, again)
+
+    machine.is_crash_looping = True
+    again()
+
+
+def _change_device(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    """Change a fence device's behaviour silently, or add or remove a device and notify the agent."""
+    if fault.node == fault.other:
+        return
+    if fault.other in machine.devices and fault.amount < 600:
+        machine.devices[fault.other] = ("works", "fails", "hangs")[fault.amount % 3]
+        return
+    if fault.other in machine.devices:
+        del machine.devices[fault.other]
+    elif any(other.devices for other in world.machines.values()):
+        machine.devices[fault.other] = "works"
+    if machine.agent is not None:
+        machine.agent.step(DevicesLoaded(targets=tuple(machine.devices)))
+
+
+def _slow_down(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    machine.behaviours[fault.unit].stop_usec = 8 * USEC_PER_SEC
+
+
+def _boot(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    for other in world.machines.values():
+        if not other.is_on:
+            return other.power_on()
+        if other.agent is None and not other.is_agent_wanted:
+            other.is_agent_wanted = True
+            return other.start_agent_later(0)
+    return None
+
+
+def _reboot(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    if machine.is_agent_wanted:  # without an agent the drain and the holds wait for minutes
+        machine.shut_down(is_reboot=fault.amount < 700)
+
+
+def _power_off_all(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    world.synodctl(machine.name, PowerOffAll(is_forced=fault.amount < 500))
+
+
+def _drain(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    world.synodctl(machine.name, Drain(node=fault.other, is_drained=True))
+
+
+def _undrain(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    world.synodctl(machine.name, Drain(node=fault.other, is_drained=False))
+
+
+def _move(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    world.synodctl(machine.name, MoveTo(unit=fault.unit, node=fault.other))
+
+
+def _start_everywhere(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    world.synodctl(machine.name, StartUnits(unit=fault.unit, is_waiting=fault.amount < 500))
+
+
+def _stop_everywhere(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    world.synodctl(machine.name, StopUnits(unit=fault.unit, is_waiting=fault.amount < 500))
+
+
+def _restart_everywhere(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    world.synodctl(machine.name, RestartUnits(unit=fault.unit))
+
+
+def _reload_unit(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    for other in world.machines.values():
+        if is_active(other, fault.unit):
+            world.systemctl(other.name, "reload", fault.unit)
+
+
+def _cancel(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    if (busy := _with_job(world, fault)) is not None:
+        world.systemctl(busy.name, "cancel", fault.unit)
+
+
+def _time_out(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    if (busy := _with_job(world, fault)) is not None:
+        world.grants.desired_states.cut_short[fault.unit] = None
+        busy.services.time_out(fault.unit)
+
+
+def _with_job(world: CheckedWorld, fault: Fault) -> Machine | None:
+    """Return a machine on which the unit has a job, except for jobs of a shutdown or of Restart=.
+
+    If the job of Restart= is removed, PID 1 leaves the unit in auto-restart forever, even without a cluster.
+    """
+    machines = (one for one in world.machines.values() if one.is_on and not one.is_going_down)
+    shown = ((one, one.services.show(fault.unit)) for one in machines)
+    busy = [one for one, seen in shown if seen.job and seen.sub != AUTO_RESTART]
+    return busy[fault.amount % len(busy)] if busy else None
+
+
+def _stop_agent(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    if not machine.is_going_down:  # else its drain would wait for minutes
+        machine.stop_agent()
+
+
+def _fault_rates(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    world.network.reset_chance = (0.0, 0.0, 0.01, 0.05)[fault.amount % 4]
+    world.network.datagrams.loss_chance = (0.01, 0.01, 0.1, 0.4)[fault.amount % 4]
+    machine.disk.delay_usec = (2, 20, 300, 2000)[fault.amount // 4 % 4] * USEC_PER_MSEC
+
+
+def _reload(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    machine.reload(machine.specs)
+
+
+def _reexecute(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    if machine.is_on and not machine.is_going_down:
+        machine.reexecute((20 + fault.amount * 480 // 1000) * USEC_PER_MSEC)
+
+
+def _drift(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    """Change an annotation on a single node. In a third of the cases, restore the common annotation."""
+    spec = world.specs[fault.unit]
+    instances = (spec.instances, 1, 2, None)[fault.amount // 3 % 4]
+    changed = (
+        spec if fault.amount % 3 == 0 else replace(spec, priority=fault.amount % 5, instances=instances)
+    )
+    machine.reload({**machine.specs, fault.unit: changed})
+
+
+def _forget(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    """Remove an annotation on a single node, or restore it."""
+    specs = dict(machine.specs)
+    if specs.pop(fault.unit, None) is None:
+        specs[fault.unit] = world.specs[fault.unit]
+    elif machine.services.job_of(fault.unit) and (machine.agent is None or machine.agent.is_frozen):
+        world.grants.desired_states.cut_short[fault.unit] = None
+    machine.reload(specs)
+
+
+def _confirm_off(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    """Run ``synodctl confirm-off`` for every machine that is off."""
+    for other in world.machines.values():
+        if not other.is_on and world.originals.running(other.name) is None:
+            world.synodctl(machine.name, ConfirmOff(node=other.name))
+
+
+def _fence(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    """Run ``synodctl fence``, but not for a copy, whose devices switch the original (docs/safety.md, 8)."""
+    if world.originals.running(fault.other) is None:
+        action, is_forced = ("", "off", "reboot")[fault.amount % 3], fault.amount >= 800
+        world.synodctl(machine.name, FenceNode(node=fault.other, action=action, is_forced=is_forced))
+
+
+def _fence_always(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    world.synodctl(machine.name, PropertyRequest(name=FENCE_LOST, value="always"))
+
+
+def _ask_for_lock(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    """Start a program that takes a lock. Some ignore its loss, and some cannot even be killed."""
+    rng = Rng("lock", fault.amount)
+    request = LockRequest(
+        id=0,
+        name=rng.pick(("x", "x", "y", "z")),
+        is_shared=rng.chance(0.3),
+        is_advisory=rng.chance(0.2),
+        may_wait=rng.chance(0.8),
+    )
+    if machine.agent is not None:
+        machine.locks.ask(
+            request,
+            hold_usec=rng.pick((1, 100, 1000, 3000, 15_000)) * USEC_PER_MSEC,
+            reaction_usec=rng.pick((0, 500 * USEC_PER_MSEC, None)),
+            is_killable=rng.chance(0.7),
+        )
+
+
+def _set_ticket(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    verb = tuple(TicketVerb)[fault.amount % len(TicketVerb)]
+    world.synodctl(machine.name, TicketRequest(ticket=TICKET, verb=verb))
+
+
+def _pause(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    world.synodctl(machine.name, PauseAll(is_paused=fault.amount < 400))
+
+
+def _choose_strategy(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    words = PROPERTIES[STRATEGY]
+    world.synodctl(machine.name, PropertyRequest(name=STRATEGY, value=words[fault.amount % len(words)]))
+
+
+def _break_disk(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    machine.disk.is_broken = True
+
+
+def _fail_parent(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    """Break the parent of a node, preferably of a child that runs the unit, in one of six ways."""
+    running = [one for one in world.machines.values() if is_active(one, fault.unit)]
+    views = [one.agent.node.view for one in [*running, machine] if one.agent is not None]
+    view = next((view for view in views if view.parent is not None), None)
+    if view is None or view.parent is None or (agent := world[view.parent].agent) is None:
+        return
+    parent, way = world[view.parent], fault.amount % 6
+    if way == 0:
+        parent.power_cut()
+    elif way == 1:
+        parent.kill_agent()
+    elif way == 2:
+        agent.set_relaying(is_relaying=False)
+    else:
+        groups = [[view.me], [agent.node.log_core.leader or view.me], list(view.state.mesh)]
+        for peer in groups[way - 3]:
+            if peer != parent.name:
+                world.network.cut(parent.name, peer)
+
+
+def _allow_fewer_voters(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    """Let absent voters lose their votes after a second, down to three voters or to one."""
+    by = world.leader() or machine
+    world.synodctl(by.name, PropertyRequest(name=VOTER_REPLACE, value="1s"))
+    world.synodctl(by.name, PropertyRequest(name=VOTERS_MIN, value="3" if fault.amount < 300 else "1"))
+
+
+def _change_voters(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    """Set the role of a node that may vote, or have absent voters replaced within seconds."""
+    by = world.leader() or machine
+    roles = (RequestedRole.VOTER, RequestedRole.SATELLITE, RequestedRole.AUTOMATIC)
+    names = [name for name, role in world.network.roles.items() if role.may_administer]
+    if fault.amount < 300:
+        world.synodctl(by.name, PropertyRequest(name=VOTER_REPLACE, value="2s"))
+    else:
+        world.synodctl(
+            by.name, RoleRequest(node=names[fault.amount // 3 % len(names)], role=roles[fault.amount % 3])
+        )
+
+
+_INJECTORS: Final[dict[str, _Injector]] = {
+    "start": _systemctl("start"),
+    "stop": _systemctl("stop"),
+    "restart": _systemctl("restart"),
+    "crash": _crash,
+    "kill": _kill,
+    "cut": _cut,
+    "isolate": _isolate,
+    "heal": lambda world, machine, fault: world.network.heal_all(),
+    "reset": lambda world, machine, fault: world.network.reset(fault.node, fault.other),
+    "power": _power,
+    "boot": _boot,
+    "reboot": _reboot,
+    "poweroff": _power_off_all,
+    "drain": _drain,
+    "undrain": _undrain,
+    "move": _move,
+    "startd": _start_everywhere,
+    "stopd": _stop_everywhere,
+    "restartd": _restart_everywhere,
+    "reloadunit": _reload_unit,
+    "cancel": _cancel,
+    "timeout": _time_out,
+    "agent": _stop_agent,
+    "fault rates": _fault_rates,
+    "reload": _reload,
+    "reexec": _reexecute,
+    "disk": _break_disk,
+    "freeze": _freeze,
+    "crashloop": _crash_loop,
+    "holder": _power_cut_of_holder,
+    "leader": _power_cut_of_leader,
+    "both": _power_cut_of_both,
+    "cutoff": _cut_off,
+    "oneway": _cut_one_way,
+    "blackout": _blackout,
+    "clone": _clone,
+    "device": _change_device,
+    "slow": _slow_down,
+    "drift": _drift,
+    "forget": _forget,
+    "confirm": _confirm_off,
+    "fence": _fence,
+    "fence always": _fence_always,
+    "lock": _ask_for_lock,
+    "ticket": _set_ticket,
+    "pause": _pause,
+    "strategy": _choose_strategy,
+    "parent": _fail_parent,
+    "voters": _change_voters,
+    "fewer-voters": _allow_fewer_voters,
+}
