@@ -101,6 +101,9 @@ class FakeSystemd:
     calls: list[tuple[str, list[Any]]] = field(default_factory=list)
     silent: set[str] = field(default_factory=set)
     """Methods that are never answered."""
+    unanswered: list[Message] = field(default_factory=list)
+    errors: dict[str, str] = field(default_factory=dict)
+    """Methods that are refused, with the name of the error."""
     is_crowded: bool = False
     """The message bus takes no more calls that keep units loaded."""
     removes_first: bool = False
@@ -195,7 +198,10 @@ class FakeSystemd:
             return None
         member, body = message.member, list(message.body)
         self.calls.append((member, body))
+        if member in self.errors:
+            return self.refuse(message, self.errors[member], "it failed")
         if member in self.silent:
+            self.unanswered.append(message)
             return True  # handled, as far as the library can tell
         if message.interface == MANAGER and member in ("StartUnit", "StopUnit", "RestartUnit", "ReloadUnit"):
             return self.run_job(message, body[0], member.removesuffix("Unit").lower())

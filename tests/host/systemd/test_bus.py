@@ -14,6 +14,7 @@ from synod.host.systemd.bus import (
     CallError,
     NoSuchUnitError,
     NotConnectedError,
+    NotDeliveredError,
     OverloadedError,
     Signal,
 )
@@ -81,9 +82,9 @@ async def test_error_names_have_types(bus, systemd, name, kind):
 
 
 async def test_a_name_without_owner_is_a_definite_error(bus):
-    with pytest.raises(CallError) as caught:
+    with pytest.raises(NotDeliveredError, match=NAME) as caught:
         await ask(bus, "Echo", "x")
-    assert caught.value.name == "org.freedesktop.DBus.Error.ServiceUnknown"
+    assert caught.value.is_definite
     assert await bus.name_owner(NAME) is None
 
 

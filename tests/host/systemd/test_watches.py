@@ -116,13 +116,12 @@ async def test_watching_again_starts_over(watches, host):
     assert host.reports == [("a.service", "new")]
 
 
-async def test_an_unknown_outcome_is_read_again_and_a_refusal_is_not(watches, host):
+async def test_a_failed_read_is_repeated_while_there_is_a_connection(watches, host):
     watches.add("a.service")
     await host.refuse(TimedOutError("slow"))
     await host.answer("one")
     watches.changed(unit_path("a.service"))
     await host.refuse(CallError("no", "org.example.No"))
-    watches.changed(unit_path("a.service"))
     await host.refuse(NotConnectedError("gone"))
     assert host.reads.empty()
     assert host.reports == [("a.service", "one")]

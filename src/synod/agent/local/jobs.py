@@ -21,7 +21,7 @@ from synod.engine.protocol.effects import RefreshUnit, RunJob
 from synod.engine.protocol.events import Event, JobDone, StopPropagated, UnitObserved, UnitRefreshed
 from synod.host.paths import Paths
 from synod.host.systemd.bindings import find_ended_binding
-from synod.host.systemd.bus import NotConnectedError
+from synod.host.systemd.bus import NotDeliveredError, proves_absence
 from synod.host.systemd.cgroup import is_populated
 from synod.host.systemd.durations import durations
 from synod.host.systemd.jobs import JobMissedError
@@ -198,7 +198,7 @@ class JobRunner:
                 job = await calls[effect.verb](effect.unit, urgent=effect.unit.startswith(_URGENT))
         except JobMissedError as error:
             return "missed", str(error)
-        except (IndefiniteError, NotConnectedError) as error:
+        except (IndefiniteError, NotDeliveredError) as error:
             return "unknown", str(error)
         except SynodError as error:
             return "error", str(error)
@@ -212,6 +212,7 @@ class JobRunner:
         try:
             names = await self.parts.find(unit)
         except SynodError:
+            self._read_later(unit)  # the unit's own read has succeeded, so its watch does not repeat it
             return unclear(unit)
         if any(part.is_unclear for part in await asyncio.gather(*map(self._read_alone, names))):
             return unclear(unit)
@@ -227,10 +228,8 @@ class JobRunner:
     async def _read_alone(self, unit: UnitName) -> LocalUnit:
         try:
             seen = local_unit(await self._manager.fresh_state(unit))
-        except (IndefiniteError, NotConnectedError):
-            return unclear(unit)
-        except SynodError:
-            return LocalUnit(unit=unit, load="not-found")
+        except SynodError as error:
+            return LocalUnit(unit=unit, load="not-found") if proves_absence(error) else unclear(unit)
         self.linger(seen)
         return seen
 
@@ -245,7 +244,7 @@ class JobRunner:
         while True:
             try:
                 return from_monotonic(await self._manager.active_exit(unit))
-            except (IndefiniteError, NotConnectedError):
+            except (IndefiniteError, NotDeliveredError):
                 await asyncio.sleep(RECHECK_SEC)
             except SynodError:
                 return None
@@ -321,9 +320,13 @@ class JobRunner:
 
     def linger(self, unit: LocalUnit) -> None:
         """If a unit is down but still has processes, poll it until they have exited."""
-        if unit.is_populated and unit.unit not in self._lingering:
-            self._lingering[unit.unit] = None
-            spawn(self._linger(unit.unit))
+        if unit.is_populated:
+            self._read_later(unit.unit)
+
+    def _read_later(self, unit: UnitName) -> None:
+        if unit not in self._lingering:
+            self._lingering[unit] = None
+            spawn(self._linger(unit))
 
     async def _linger(self, unit: UnitName) -> None:
         await asyncio.sleep(RECHECK_SEC)

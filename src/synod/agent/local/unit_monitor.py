@@ -29,7 +29,7 @@ from synod.host.generated import Check, FallbackChange, Generated
 from synod.host.journal import Journal, Priority
 from synod.host.runtime_files import GateFiles
 from synod.host.systemd.activation import Activation
-from synod.host.systemd.bus import Bus, NotConnectedError
+from synod.host.systemd.bus import Bus, NotDeliveredError
 from synod.host.systemd.jobs import JobResult
 from synod.host.systemd.manager import Manager
 from synod.host.systemd.unitstate import UnitState
@@ -107,7 +107,7 @@ class UnitMonitor:
             try:
                 await self.manager.start_unit(POWEROFF, "replace-irreversibly", urgent=True)
                 break
-            except (IndefiniteError, NotConnectedError):  # a repeated job is merged with the first
+            except (IndefiniteError, NotDeliveredError):  # a repeated job is merged with the first
                 await asyncio.sleep(1)
             except SynodError as error:
                 _logger.error("Cannot power off this machine: %s", error)

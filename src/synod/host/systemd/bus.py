@@ -31,7 +31,10 @@ from synod.host.systemd.shim import AuthError, Connection, InvalidAddressError, 
 from synod.loop.tasks import reported
 
 CALLS_IN_FLIGHT_MAX: Final = 32
-"""Calls sent and not answered; dbus-daemon allows 128 per connection, and 32 already keep PID 1 busy."""
+"""Calls sent and not answered; dbus-daemon allows 128 per connection, and 32 already keep PID 1 busy.
+
+A call counts until its reply arrives, even if the caller has given up, because the bus counts it too.
+"""
 
 CALLS_QUEUED_MAX: Final = 16384
 """The limit of calls that wait to be sent. More indicate a bug in the caller, and are refused."""
@@ -79,11 +82,15 @@ class DeniedError(NotPermittedError, CallError):
     """Definite: the bus or the peer denied permission for the call."""
 
 
-class NotConnectedError(SynodError):
+class NotDeliveredError(SynodError):
+    """Definite: the call has not reached its destination, so it says nothing about any unit."""
+
+
+class NotConnectedError(NotDeliveredError):
     """Definite: there was no connection, so the call was never sent."""
 
 
-class OverloadedError(SynodError):
+class OverloadedError(NotDeliveredError):
     """Definite: the queue was full, or the call timed out in the queue. It was never sent."""
 
 
@@ -231,6 +238,7 @@ class Bus:
         self._connected.clear()
         pending, self._pending = self._pending, {}
         for future in pending.values():
+            self._slots.release()
             if not future.done():
                 future.set_exception(
                     IndefiniteError("the message bus closed the connection before the reply arrived")
@@ -250,9 +258,10 @@ class Bus:
             with reported():  # the libraries only log a handler's error
                 for listener in self._listeners:
                     listener.received(signal)
-        elif message.message_type is not MessageType.METHOD_CALL:
-            future = self._pending.pop(message.reply_serial, None)
-            if future is not None and not future.done():
+        elif message.message_type is not MessageType.METHOD_CALL and message.reply_serial in self._pending:
+            future = self._pending.pop(message.reply_serial)
+            self._slots.release()
+            if not future.done():
                 future.set_result(message)
 
     async def name_owner(self, name: str) -> str | None:
@@ -287,8 +296,8 @@ class Bus:
     ) -> Reply:
         """Call a method and return its reply.
 
-        Calls are sent in the order in which they are made. Raises CallError or a subclass,
-        NotConnectedError and OverloadedError (definite), TimedOutError and IndefiniteError (unknown).
+        Calls are sent in the order in which they are made. Raises CallError and NotDeliveredError with
+        their subclasses (definite), and TimedOutError and IndefiniteError (unknown).
         """
         connection = self._connection
         if connection is None:
@@ -308,7 +317,7 @@ class Bus:
         call = _Call(connection, message, asyncio.get_running_loop().create_future())
         self._queued += 1
         try:
-            async with asyncio.timeout(timeout / USEC_PER_SEC), self._slots:
+            async with asyncio.timeout(timeout / USEC_PER_SEC):
                 answer = await self._exchange(call)
         except TimeoutError:
             if call.was_sent:
@@ -318,10 +327,11 @@ class Bus:
         finally:
             self._queued -= 1
         if answer.message_type is MessageType.ERROR:
-            raise _as_error(answer, member)
+            raise _as_error(answer, message)
         return Reply(body=answer.body, unix_fds=answer.unix_fds)
 
     async def _exchange(self, call: _Call) -> Message:
+        await self._slots.acquire()
         try:
             # Send one message at a time, so that a call that times out in the queue was never sent.
             async with self._sending:
@@ -329,24 +339,33 @@ class Bus:
                     raise NotConnectedError(
                         f"cannot call {call.message.member}: the message bus closed the connection"
                     )
+                written = call.connection.send(call.message)
                 self._pending[call.message.serial] = call.answered
                 call.was_sent = True
-                written = call.connection.send(call.message)
                 if not written.done():
                     await asyncio.wait((written, call.answered), return_when=asyncio.FIRST_COMPLETED)
             return await call.answered
         finally:
-            self._pending.pop(call.message.serial, None)
+            call.answered.cancel()  # nobody would retrieve a later result
+            if not call.was_sent:
+                self._slots.release()
 
 
-def _as_error(answer: Message, member: str) -> SynodError:
+def proves_absence(error: SynodError) -> bool:
+    """Whether the error of a unit's read is PID 1's reply that no unit has, or can have, that name."""
+    return isinstance(error, CallError) and error.name in {*_NO_SUCH_UNIT, _ERROR + "InvalidArgs"}
+
+
+def _as_error(answer: Message, call: Message) -> SynodError:
     name = str(answer.error_name or "")
     first = answer.body[0] if answer.body else ""
-    text = first if isinstance(first, str) and first else f"{member} failed with {name}"
+    text = first if isinstance(first, str) and first else f"{call.member} failed with {name}"
     if name in _UNKNOWN_OUTCOME:
         return IndefiniteError(text)
-    if name in _NO_SUCH_UNIT:
-        return NoSuchUnitError(text, name)
     if name in _DENIED:
         return DeniedError(text, name)
+    if answer.sender == DAEMON_NAME != call.destination:
+        return NotDeliveredError(text)
+    if name in _NO_SUCH_UNIT:
+        return NoSuchUnitError(text, name)
     return CallError(text, name)

@@ -17,7 +17,7 @@ from typing import Final
 
 from synod.base.errors import SynodError
 from synod.base.ids import UnitName
-from synod.host.systemd.bus import CallError, NotConnectedError
+from synod.host.systemd.bus import NotConnectedError, proves_absence
 from synod.host.systemd.unitstate import UnitState, unit_path
 from synod.model.unit_state import DOWN_STATES, Tally
 
@@ -25,6 +25,8 @@ READERS: Final = 8
 """The number of concurrent reads. PID 1 serves them sequentially, so more would only delay jobs."""
 START_SEC: Final = 0.1
 """How long the read of a starting unit is deferred. Most starts end sooner, and a read delays them."""
+RETRY_SEC: Final = 0.5
+"""The pause after a failed read. A refusal comes at once, so the readers would otherwise spin."""
 
 _logger = logging.getLogger(__name__)
 
@@ -40,6 +42,8 @@ class _Watch:
     last: UnitState | None = None
     is_told: bool = False
     """Whether the observer's latest information about the unit is ``last``."""
+    has_failed: bool = False
+    """Whether the last read has failed. Only the first failure of a series is logged."""
     askers: list[asyncio.Future[None]] = field(default_factory=list)
     """The callers of fresh() that wait for a read that has not begun."""
     later: asyncio.TimerHandle | None = None
@@ -146,8 +150,12 @@ class Watches:
     def _stir(self, watch: _Watch) -> None:
         if not watch.is_starting:
             self._enqueue(watch)
-        elif watch.later is None:
-            watch.later = asyncio.get_running_loop().call_later(START_SEC, self._enqueue, watch)
+        else:
+            self._defer(watch, START_SEC)
+
+    def _defer(self, watch: _Watch, delay_sec: float) -> None:
+        if watch.later is None:
+            watch.later = asyncio.get_running_loop().call_later(delay_sec, self._enqueue, watch)
 
     def _enqueue(self, watch: _Watch) -> None:
         if watch.later is not None:
@@ -177,7 +185,7 @@ class Watches:
                 self._failed(watch, error)
             finally:
                 _answer(askers, failure)
-                watch.is_read = False
+                watch.is_read, watch.has_failed = False, failure is not None
                 if watch.is_queued:
                     self._queue.put_nowait(watch)
 
@@ -185,11 +193,12 @@ class Watches:
         watch.is_told = False  # callers got an error, so report the next state even if unchanged
         if isinstance(error, NotConnectedError):
             return  # resync() follows
-        if isinstance(error, CallError):
+        if proves_absence(error):
             _logger.warning("Cannot read the state of '%s', ignoring: %s", watch.unit, error)
-        else:
+            return
+        if not watch.has_failed:
             _logger.warning("Cannot read the state of '%s', retrying: %s", watch.unit, error)
-            watch.is_queued = True
+        self._defer(watch, RETRY_SEC)
 
     async def _refresh(self, watch: _Watch) -> None:
         if self._watches.get(watch.unit) is not watch:
