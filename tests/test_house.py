@@ -61,6 +61,11 @@ def test_mypy() -> None:
     run(BIN / "mypy")
 
 
+def test_mypy_on_the_watchdog(tmp_path: Path) -> None:
+    """The watchdog is a single file outside the package, so that it can restart during any upgrade."""
+    run(BIN / "mypy", "--cache-dir", tmp_path, "libexec/synod-watchdog")
+
+
 def test_import_contracts() -> None:
     run(BIN / "lint-imports", "--no-cache", PYTHONPATH="src:tools")
 

@@ -134,3 +134,36 @@ def test_a_deadline_that_passed_long_ago_during_a_stop_is_ignored(host: Host) ->
     host.await_heartbeat(0)
     host.arm(0.3)
     assert has_fired(child)
+
+
+def opens_sysrq(root: Path, *wrapper: str) -> bool:
+    """Whether the program would reset through sysrq. An ordinary file takes the place of the trigger."""
+    (root / "trigger").touch()
+    code = "import runpy, sys; print(runpy.run_path(sys.argv[1])['open_sysrq'](*sys.argv[2:]))"
+    argv = (*wrapper, sys.executable, "-ISc", code, PROGRAM, root / "trigger", root / "container")
+    return subprocess.check_output(argv, text=True, timeout=TIMEOUT_SEC) != "None\n"
+
+
+@pytest.mark.root
+def test_sysrq_is_used_exactly_where_the_kernels_threads_are_visible(tmp_path: Path) -> None:
+    second = Path("/proc/2/comm")
+    assert opens_sysrq(tmp_path) == (second.exists() and second.read_text() == "kthreadd\n")
+
+
+@pytest.mark.root
+@pytest.mark.parametrize(
+    "wrapper",
+    [
+        ("unshare", "--pid", "--fork"),
+        ("unshare", "--pid", "--fork", "--mount-proc"),
+        ("unshare", "--mount", "sh", "-c", 'mount -t tmpfs none /proc && exec "$0" "$@"'),
+    ],
+    ids=["container with the host's /proc", "container", "unknown"],
+)
+def test_sysrq_needs_proof_that_there_is_no_container(tmp_path: Path, wrapper: tuple[str, ...]) -> None:
+    assert not opens_sysrq(tmp_path, *wrapper)
+
+
+def test_sysrq_is_not_used_where_systemd_has_detected_a_container(tmp_path: Path) -> None:
+    (tmp_path / "container").touch()
+    assert not opens_sysrq(tmp_path)
