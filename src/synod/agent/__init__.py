@@ -3,4 +3,7 @@
 
 Start reading at daemon.py. api/ handles the requests of local clients, member/ has the log, the streams and
 gossip, and local/ deals with PID 1 and the rest of this machine.
+
+history/ keeps past events, recovery/ has backups and ``synodctl recover``, and sites/ the links to other
+clusters.
 """

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Parses configuration files into immutable values: unit annotations, synod.conf and fence devices.
+"""Parses configuration files into immutable values: unit annotations and synod.conf.
 
 Start reading at load.py, which reads a unit's files, and annotation.py, which turns their [X-Synod] sections
-into a UnitSpec. settings.py reads synod.conf, fence.py reads fence devices, and verify/ is the linter.
+into a UnitSpec. settings.py reads synod.conf, and verify/ is the linter.
 """
