@@ -210,7 +210,11 @@ def claims(row: Row, nodes: Nodes, specs: SpecIndex) -> list[NodeName]:
 
 
 def conflict(row: Row, nodes: Nodes, specs: SpecIndex) -> str:
-    """Describe the conflict that blocks starts and stops of a unit, and how to resolve it; "" if none."""
+    """Describe the conflict that blocks starts and stops of a unit, and how to resolve it; "" if none.
+
+    This text is a format, with that of the obstacle in it: apply() ends an alarm whose stored text differs
+    (model/alarms.py). Another wording needs a feature level, or replicas would diverge during an upgrade.
+    """
     if not row.found and len(row.grants) <= 1:  # the usual case; Instances= is at least 1
         return ""
     most = limit(row, nodes, specs)

@@ -26,7 +26,10 @@ COMMAND_BYTES_MAX: Final = 1 << 20
 FENCE_TIMEOUT_USEC: Final = Usec(20 * USEC_PER_SEC)
 """The TimeoutSec= of a fence device that states none, and whose agent needs no more (synod.fence(5))."""
 FINISHED_NORMALLY: Final = "it finished normally"
-"""The reason of a Release after a run that ended by itself and with success."""
+"""The reason of a Release after a run that ended by itself and with success.
+
+This text is a format: the log and snapshots store it, and the planner compares it.
+"""
 
 
 class Desired(StrEnum):

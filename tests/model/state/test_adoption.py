@@ -4,6 +4,7 @@
 import pytest
 
 from synod.base.ids import NodeName
+from synod.model.adoption import conflict
 from synod.model.commands import (
     AdoptSpec,
     Desired,
@@ -211,3 +212,12 @@ def test_a_oneshot_result_counts_for_its_request_and_its_boot_only(log: Log) -> 
     assert [is_done_after(revision) for revision in (earlier, row.revision, None)] == [False, True, True]
     log.add(SetNode(node=B, state=NodeState.ONLINE, boot="anew"))
     assert not is_done_after(None)
+
+
+def test_the_text_of_a_conflict_is_a_format(log: Log) -> None:
+    """apply() compares it with the text of an alarm, which another version may have written."""
+    found_by(log, A, B)
+    assert conflict(log.state.rows[DB], log.state.nodes, log.state.specs) == (
+        "conflict: db.service runs on a, b, Instances=1: nothing is started or stopped until this is "
+        "resolved; run 'systemctl stop db.service' on all but 1 of a, b"
+    )

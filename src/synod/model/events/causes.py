@@ -7,6 +7,7 @@ remembered. A new agent learns those again from the entries after its snapshot. 
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
+from enum import Enum
 from typing import Final
 
 from synod.base.ids import NodeName, UnitName
@@ -22,6 +23,27 @@ REQUEST_FAILED: Final = "request-failed"
 """The kinds that only the history has."""
 _PROVIDERS_MAX: Final = 32
 """The most providers that are examined for an event, which bounds the time to apply an entry."""
+
+
+class CauseKind(Enum):
+    """The kinds of cause that name an earlier event, by the words with which they begin.
+
+    These words are a format. The nodes store causes and copy them from each other, and synod-analyze(7)
+    finds the named event by them, also in the records of an earlier version.
+    """
+
+    LOSS = "loss of"
+    TICKET_GRANT = "grant of the ticket"
+    REQUEST = "request to"
+
+    def encode(self, *subject: str) -> str:
+        """Return the cause for a node, for a ticket, or for a verb and its unit."""
+        return " ".join((self.value, *subject))
+
+    @staticmethod
+    def decode(cause: str) -> "CauseKind | None":
+        """Return the kind of a stored cause, or None if it names no event."""
+        return next((one for one in CauseKind if cause.startswith(one.encode(""))), None)
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,10 +118,10 @@ class Causes:
         elif isinstance(command, commands.SetDesired):
             verb = "start" if command.desired is Desired.STARTED else "stop"
             own = _request_cause(command)
-            request = _Dated(state.applied, Cause(f"request to {verb} {command.unit}", own.requester))
+            cause = Cause(CauseKind.REQUEST.encode(verb, command.unit), own.requester)
             for unit in change.units:
                 if unit in state.rows and state.rows[unit].revision == state.applied:
-                    self._requests[unit] = request
+                    self._requests[unit] = _Dated(state.applied, cause)
             yield Event(kind=REQUEST, unit=command.unit, reason=verb, text=f"{verb} {command.unit}"), own
 
     def _cause(self, state: ClusterState, command: Command, event: Event) -> Cause:
@@ -124,7 +146,7 @@ class Causes:
 
     def _stop_cause(self, state: ClusterState, row: Row, event: Event) -> Cause:
         if event.reason == "fenced":
-            return Cause(f"loss of {event.node}", node=event.node)
+            return Cause(CauseKind.LOSS.encode(event.node), node=event.node)
         own = self._decision(state, row, NodeName(event.node))
         if own is not None:
             return own
@@ -152,7 +174,7 @@ class Causes:
         if node is None or row.spec is None:
             return None
         if node.state in (NodeState.LOST, NodeState.FENCED):
-            return Cause(f"loss of {name}", node=name)
+            return Cause(CauseKind.LOSS.encode(name), node=name)
         if node.state is NodeState.LEAVING:
             return Cause(f"{'shutdown' if node.is_going_off else 'departure'} of {name}", node=name)
         if node.is_drained and not row.is_per_node and name not in row.staying_on:
@@ -177,7 +199,7 @@ class Causes:
         if provider := stop.cause.provider:
             return self._starts.get(provider) or Cause(f"{provider} is available again")
         if ticket := stop.cause.ticket:
-            return Cause(f"grant of the ticket {ticket}", self._requesters.get(("ticket", ticket), ""))
+            return Cause(CauseKind.TICKET_GRANT.encode(ticket), self._requesters.get(("ticket", ticket), ""))
         if stop.cause.node == event.node:
             return Cause(f"{event.node} is available again")
         return stop.cause if row.revision < stop.index else Cause()

@@ -13,10 +13,11 @@ from synod.cli.common.client import BAD_REPLY, BadReplyError
 from synod.cli.common.journals import NodeJournal, read_journal
 from synod.cli.common.options import Session
 from synod.cli.verbs.analyze.graph import ORDERINGS, Graph
-from synod.cli.verbs.analyze.incident import ORIGINS, Incident, PastEvent, find_incident
+from synod.cli.verbs.analyze.incident import Incident, PastEvent, find_incident
 from synod.cli.verbs.analyze.timeline import REPORT_USEC, Timeline, build_timeline
 from synod.cli.verbs.history.listing import read_history
 from synod.cli.verbs.unit import objects
+from synod.model.events.causes import CauseKind
 from synod.model.events.records import EventKind
 
 PAGES_MAX: Final = 10
@@ -91,7 +92,7 @@ class _Reader:
             incident = find_incident(history, start)
             if incident.is_complete:
                 return incident
-        if start.cause.startswith(ORIGINS):
+        if CauseKind.decode(start.cause) is not None:
             self.warnings.append(f"The {start.cause} is too far back in the history, so it is not shown.")
         return incident
 

@@ -6,13 +6,11 @@ from dataclasses import dataclass, fields
 from typing import Any, Final
 
 from synod.base.usec import USEC_PER_SEC
-from synod.model.events.causes import REQUEST
+from synod.model.events.causes import REQUEST, CauseKind
 from synod.model.events.records import EventKind
 
 RESTART_USEC: Final = 900 * USEC_PER_SEC
 """A stop and a start without a known cause count as one restart if they are at most this far apart."""
-ORIGINS: Final = ("loss of ", "grant of ", "request to ")
-"""The beginnings of the causes that name an event of the history."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -93,9 +91,9 @@ def find_incident(history: Sequence[PastEvent], start: PastEvent) -> Incident:
 
 
 def _as_cause(event: PastEvent) -> str | None:
-    """Return how model/events/causes.py names an event as a cause."""
+    """Return the cause that names an event, or None if no cause can."""
     if event.kind in (EventKind.NODE_LOST, EventKind.NODE_FENCED):
-        return f"loss of {event.node}"
+        return CauseKind.LOSS.encode(event.node)
     if event.kind == EventKind.TICKET_CHANGED:
-        return f"grant of the ticket {event.ticket}"
-    return f"request to {event.text}" if event.kind == REQUEST else None
+        return CauseKind.TICKET_GRANT.encode(event.ticket)
+    return CauseKind.REQUEST.encode(event.reason, event.unit) if event.kind == REQUEST else None
