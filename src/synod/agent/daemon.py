@@ -68,7 +68,7 @@ from synod.host.paths import Paths
 from synod.host.runtime_files import GateFiles
 from synod.host.systemd.bus import Bus
 from synod.host.watchdog import HardwareWatchdog, WatchdogFiles
-from synod.log.wal.replay import REJOIN_HINT
+from synod.log.wal.replay import RejoinRequiredError
 from synod.model.commands import RequestedRole
 from synod.model.unit_state import DRAIN
 from synod.net.authority import fingerprint
@@ -219,7 +219,7 @@ class Daemon:
             await self._require_runtime(membership)
             await self._start(membership)
         except NotConfiguredError:
-            raise LostError(f"the keys in '{self.files.keys}' are missing; {REJOIN_HINT}") from None
+            raise RejoinRequiredError(f"the keys in '{self.files.keys}' are missing") from None
         self.require_member().discovery.check_own_address()
         if text := contradiction(self._settings, membership):
             _logger.warning("%s", text)

@@ -27,7 +27,7 @@ from synod.log.raft.machine import Raft
 from synod.log.runtime.etcd_gateway import Endpoint, Gateway
 from synod.log.runtime.writer import LogWriter, create_log
 from synod.log.wal.files import reporting
-from synod.log.wal.replay import REJOIN_HINT
+from synod.log.wal.replay import RejoinRequiredError
 from synod.loop.clock import SystemEntropy
 from synod.net.sockets import explain
 
@@ -206,7 +206,7 @@ def _open_cache(
         try:
             return opened()
         except StorageError as error:
-            fault = str(error).removesuffix(f"; {REJOIN_HINT}")
+            fault = error.fault if isinstance(error, RejoinRequiredError) else error
             _logger.warning("Discarding the local cache of the etcd log: %s", fault)
     try:
         with reporting(f"recreating '{files.record}'"):

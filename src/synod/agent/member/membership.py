@@ -13,12 +13,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from synod.base.errors import LostError, NotConfiguredError, SupersededError
+from synod.base.errors import NotConfiguredError, SupersededError
 from synod.base.ids import NodeName, is_node_name
 from synod.config.schema import EMBEDDED
 from synod.host.paths import Paths
 from synod.log.wal.frames import Identity
-from synod.log.wal.replay import REJOIN_HINT
+from synod.log.wal.replay import RejoinRequiredError
 from synod.model.commands import RequestedRole
 from synod.model.rows import NodeRow
 from synod.net.files import read_file, remove_file, write_file
@@ -114,13 +114,11 @@ class MembershipFiles:
             )
             membership = Membership(members=members, **data)
         except (ValueError, TypeError, KeyError, AttributeError) as error:
-            raise LostError(f"'{self._facts}' is damaged ({error}); {REJOIN_HINT}") from None
+            raise RejoinRequiredError(f"'{self._facts}' is damaged ({error})") from None
         except NotConfiguredError:
-            raise LostError(f"'{self._facts}' is missing; {REJOIN_HINT}") from None
+            raise RejoinRequiredError(f"'{self._facts}' is missing") from None
         if not is_node_name(membership.node):
-            raise LostError(
-                f"'{self._facts}' is damaged: '{membership.node}' is not a node name; {REJOIN_HINT}"
-            )
+            raise RejoinRequiredError(f"'{self._facts}' is damaged: '{membership.node}' is not a node name")
         return membership
 
     def save(self, membership: Membership) -> None:

@@ -13,7 +13,7 @@ from synod.cli.common.options import Session, json_option, no_pager_option, pass
 from synod.cli.verbs.migrate import migrate
 from synod.host.paths import Paths
 from synod.log.wal import inspect
-from synod.log.wal.replay import REJOIN_HINT
+from synod.log.wal.replay import RejoinRequiredError
 from synod.log.wal.wal import FILE
 
 file_argument = click.argument("file", required=False, metavar="[FILE]", type=click.Path(path_type=Path))
@@ -66,11 +66,10 @@ def _log_file(file: Path | None) -> Iterator[Path]:
     own = Paths.from_environment().log / FILE
     try:
         yield file or own
-    except LostError as error:
+    except RejoinRequiredError as error:
         if file is None or file.resolve() == own.resolve():
             raise
-        hint = "to inspect this node's own log, omit FILE"
-        raise LostError(str(error).replace(REJOIN_HINT, hint)) from None
+        raise LostError(f"{error.fault}; to inspect this node's own log, omit FILE") from None
 
 
 def _fields(path: Path, found: inspect.Summary) -> tuple[tuple[str, object], ...]:

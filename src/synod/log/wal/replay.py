@@ -30,6 +30,16 @@ REJOIN_HINT: Final = (
     "this node must not vote: run 'synodctl leave --force' on it and 'synodctl remove' "
     "on another node, then let it join again"
 )
+
+
+class RejoinRequiredError(LostError):
+    """A loss of data after which this node must join again. ``fault`` is the text without that advice."""
+
+    def __init__(self, fault: str) -> None:
+        super().__init__(f"{fault}; {REJOIN_HINT}")
+        self.fault = fault
+
+
 """The hint for a log that has lost data, and so may have lost a vote or an acknowledged entry."""
 
 
@@ -61,17 +71,18 @@ class Replay:
 
 def unusable(path: Path, error: ValueError) -> LostError:
     """Return the error for an unusable file, with the reason and a hint."""
-    is_newer = isinstance(error, UnknownFormatError)
-    hint = "install the version of Synod that wrote it" if is_newer else REJOIN_HINT
-    return LostError(f"'{path}' cannot be used: {error}; {hint}")
+    fault = f"'{path}' cannot be used: {error}"
+    if isinstance(error, UnknownFormatError):
+        return LostError(f"{fault}; install the version of Synod that wrote it")
+    return RejoinRequiredError(fault)
 
 
 def require_owner(path: Path, owner: Identity, identity: Identity) -> None:
     """Raise LostError if the file belongs to another node or cluster."""
     if owner != identity:
-        raise LostError(
+        raise RejoinRequiredError(
             f"'{path}' belongs to node '{owner.node}' of cluster '{owner.cluster}', "
-            f"not to '{identity.node}' of '{identity.cluster}'; {REJOIN_HINT}"
+            f"not to '{identity.node}' of '{identity.cluster}'"
         )
 
 
@@ -111,7 +122,7 @@ def _follow(replay: Replay, stream: BinaryIO) -> Iterator[Frame]:
             replay.apply(frame)
         except FormatError as error:
             where = f"'{replay.path}' is damaged at offset {replay.end}"
-            raise LostError(f"{where}: {error}; {REJOIN_HINT}") from error
+            raise RejoinRequiredError(f"{where}: {error}") from error
         replay.end += FRAME_HEADER_BYTES + len(body)
         yield frame
 

@@ -17,12 +17,12 @@ from pathlib import Path
 from typing import Final
 
 from synod.base.codec import MalformedError
-from synod.base.errors import LostError, StorageError
+from synod.base.errors import StorageError
 from synod.base.ids import Index, Term
 from synod.log.protocol.snapshot import Snapshot, decode_snapshot, encode_snapshot
 from synod.log.wal import files
 from synod.log.wal.frames import FormatError, Identity, decode_head, encode_head
-from synod.log.wal.replay import REJOIN_HINT, require_owner, unusable
+from synod.log.wal.replay import RejoinRequiredError, require_owner, unusable
 
 FORMAT: Final = 1
 """The version of the format. Increase it with any change that an older program would misread."""
@@ -74,14 +74,14 @@ def followed(log: Path, identity: Identity, base: tuple[Index, Term]) -> Snapsho
     found, path = read(log), snapshot_of(log)
     if found is None:
         if base[0]:
-            raise LostError(f"'{log}' begins after entry {base[0]}, but '{path}' is missing; {REJOIN_HINT}")
+            raise RejoinRequiredError(f"'{log}' begins after entry {base[0]}, but '{path}' is missing")
         return None
     owner, snapshot = found
     require_owner(path, owner, identity)
     if snapshot.index <= base[0] and (snapshot.index, snapshot.term) != base:
-        raise LostError(
+        raise RejoinRequiredError(
             f"'{log}' begins after entry {base[0]}, but '{path}' ends with entry "
-            f"{snapshot.index}: one of the files is an old copy; {REJOIN_HINT}"
+            f"{snapshot.index}: one of the files is an old copy"
         )
     return snapshot
 

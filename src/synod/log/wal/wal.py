@@ -22,13 +22,13 @@ from pathlib import Path
 from types import TracebackType
 from typing import Final
 
-from synod.base.errors import LostError, StorageError
+from synod.base.errors import StorageError
 from synod.log.protocol.effects import Persist
 from synod.log.protocol.entries import Durable
 from synod.log.protocol.snapshot import Snapshot
 from synod.log.wal import archive, files, snapshots
 from synod.log.wal.frames import BODY_BYTES_MAX, Identity, encode_frame, encode_header, encode_writes
-from synod.log.wal.replay import REJOIN_HINT, Replay, read_log, require_owner
+from synod.log.wal.replay import RejoinRequiredError, Replay, read_log, require_owner
 from synod.log.wal.times import times_of
 
 FILE: Final = "wal"
@@ -84,7 +84,7 @@ class Wal:
             try:
                 descriptor = os.open(path, os.O_RDWR | os.O_APPEND | os.O_CLOEXEC | os.O_NOFOLLOW)
             except FileNotFoundError:
-                raise LostError(f"'{path}' is missing; {REJOIN_HINT}") from None
+                raise RejoinRequiredError(f"'{path}' is missing") from None
         try:
             with files.reporting(f"reading '{path}'"):
                 _lock(path, descriptor)
