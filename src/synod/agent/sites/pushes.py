@@ -34,7 +34,6 @@ REPLY_BYTES_MAX: Final = 4 << 20
 WATCH_SEC: Final = 2.0
 """The interval between checks for something new to push. It also merges the steps of one change."""
 _ERROR_PREFIX: Final = "synodctl: "
-_UNKNOWN: Final = (ExitStatus.OUTCOME_UNKNOWN, ExitStatus.TIMEOUT)
 
 _logger: Final = logging.getLogger(__name__)
 
@@ -72,7 +71,7 @@ class PushReceiver:
         line = ended.stderr.strip().rpartition("\n")[2]
         reason = line.removeprefix(_ERROR_PREFIX) or f"its check has ended with status {ended.status}"
         _logger.warning("A push of %s has failed: %s", publisher, reason)
-        if ended.status in _UNKNOWN or not line.startswith(_ERROR_PREFIX):
+        if ended.status != ExitStatus.REFUSED:  # only this status says that nothing was changed
             raise IndefiniteError(f"{me} has not completed the push: {reason}")
         raise RefusedError(f"{me} refuses the push: {reason}")
 

@@ -1,6 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """``synodctl site push`` and ``diff``, from the publisher's files to the receiver's."""
 
+import os
+import subprocess
+import sys
+from base64 import b64encode
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -8,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from synod.base.errors import RefusedError
+from synod.base.exits import ExitStatus
 from synod.base.ids import UnitName
 from synod.cli.verbs.sites.push_message import Push, decode_push, encode_push
 from synod.cli.verbs.sites.push_tree import staged
@@ -18,6 +23,7 @@ from synod.model.sites.registry import Registry, Site
 from synod.model.snapshot import encode_state
 from tests.cli.scripted_agent import Ran, Synodctl
 from tests.cli.verbs.sites.push_sites import OneNodeSite
+from tests.paths import SRC
 
 pytestmark = pytest.mark.slow
 
@@ -260,3 +266,17 @@ def test_forged_pushes_are_refused(pair: Pair) -> None:
         with pytest.raises(RefusedError, match=reason):
             pair.south.receive("north", data)
     assert pair.south.files() == {}
+
+
+def test_the_receiver_has_one_status_for_definite_errors(pair: Pair) -> None:
+    """The agent takes every other status for an unknown outcome."""
+
+    def status(site: str, data: bytes) -> int:
+        argv = sys.executable, "-m", "synod", "site", "receive", site
+        environment = os.environ | {"PYTHONPATH": str(SRC), "SYNOD_ROOT": str(pair.south.paths.root)}
+        return subprocess.run(argv, input=data, env=environment, check=False, timeout=120).returncode
+
+    pair.run(pair.north, "diff")
+    push = b64encode(pair.north.sent[-1])
+    assert status("north", push) == ExitStatus.SUCCESS
+    assert status("west", push) == status("north", b"?") == ExitStatus.REFUSED

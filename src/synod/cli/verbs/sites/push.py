@@ -10,6 +10,7 @@ from synod.base.errors import UsageError
 from synod.base.exits import ExitStatus
 from synod.cli.common.names import Site, Ticket
 from synod.cli.common.options import Session, json_option, pass_session, request_options
+from synod.cli.common.program import INTERRUPTED, run_program
 
 _site = click.argument("site", type=Site(), metavar="SITE")
 _tickets = click.option(
@@ -84,8 +85,15 @@ def unsubscribe(session: Session, site: str) -> None:
 @click.command(hidden=True)
 @_site
 @pass_session
-def receive(session: Session, site: str) -> None:
+def receive(session: Session, site: str) -> int:
     """Take the push on standard input. Only the agent runs this."""
+    # Every definite error ends with REFUSED, because FAILURE is also the status of a crash of Python.
+    status = run_program("synodctl", lambda _: _receive(session, site), ())
+    is_unknown = status in (ExitStatus.OUTCOME_UNKNOWN, ExitStatus.TIMEOUT, INTERRUPTED)
+    return ExitStatus.REFUSED if status and not is_unknown else status
+
+
+def _receive(session: Session, site: str) -> None:
     from synod.cli.verbs.sites import push_receiver
 
     try:
