@@ -19,7 +19,6 @@ from synod.config.values import TIMEOUT_MAX, parse_boolean, parse_timeout
 SECTION: Final = "X-OCF"
 TEMPLATE: Final = "synod-ocf@.service"
 _ROLE_PREFIX: Final = "synod-ocf-promoted@"
-NO_AGENT: Final = "no resource agent is set"
 
 _LISTS: Final = ("Parameter", "Credential", "Meta")
 _SWITCHES: Final = ("Promotable", "Notify")
@@ -91,11 +90,14 @@ def resource_of(role: str) -> str:
     return role.replace(_ROLE_PREFIX, "synod-ocf@", 1)
 
 
-def parse_resource(unit: str, files: Sequence[IniFile]) -> tuple[Resource | None, list[Finding]]:
+def parse_resource(
+    unit: str, files: Sequence[IniFile], *, needs_agent: bool = True
+) -> tuple[Resource | None, list[Finding]]:
     """Parse a unit's files, given in the order in which they apply. Return the resource, or the errors.
 
     An unknown key is an error too: without a misspelled Parameter= line, the resource agent would act on
-    its default, such as another data directory.
+    its default, such as another data directory. Without ``needs_agent``, files that lack Agent= give
+    neither a resource nor an error.
     """
     found: dict[str, dict[str, Setting]] = {key: {} for key in KEYS}
     errors: list[Finding] = []
@@ -120,8 +122,10 @@ def parse_resource(unit: str, files: Sequence[IniFile]) -> tuple[Resource | None
         errors += (
             finding("bad-resource", text, file=file.path, line=at, unit=unit) for at, text in problems
         )
-    if errors or not found["Agent"]:
-        return None, errors or [_no_agent(unit, files)]
+    if errors:
+        return None, errors
+    if not found["Agent"]:
+        return None, [_no_agent(unit, files)] if needs_agent else []
     values = {key: settings[""].value for key, settings in found.items() if "" in settings}
     resource = Resource(
         agent=found["Agent"][""],
@@ -155,7 +159,7 @@ def _no_agent(unit: str, files: Sequence[IniFile]) -> Finding:
     headers = ((file.path, head.line) for file in files for head in file.headers if head.name == SECTION)
     path, line = next(headers, ("", 0))
     hint = f"write Agent=ocf:PROVIDER:TYPE in the section [{SECTION}] of a drop-in"
-    return finding("bad-resource", NO_AGENT, file=path, line=line, unit=unit, hint=hint)
+    return finding("bad-resource", "no resource agent is set", file=path, line=line, unit=unit, hint=hint)
 
 
 def _parse_line(key: str, text: str) -> tuple[str, str]:

@@ -47,8 +47,12 @@ _PREFIX: Final = re.compile(r"\d{4}-\d\d-\d\d [\d:,]+ [A-Z]+: |(?:ERROR|WARNING)
 _NO_REASON: Final = "Please use '-h' for usage"
 _ALREADY_OFF: Final = "Already OFF"
 """The library prints this if it has not switched anything."""
-_QUOTED: Final = re.compile(r"(?:exited with|died of signal) \d+(?=: )")
-"""What _how() writes before an agent's output."""
+_EXITED, _SIGNALED, _QUOTE = "exited with", "died of signal", ": "
+_QUOTED: Final = re.compile(rf"(?:{re.escape(_EXITED)}|{re.escape(_SIGNALED)}) \d+(?={re.escape(_QUOTE)})")
+"""The mark before an agent's output, built from the parts that _how() writes.
+
+It is a format: a message may be embedded in others, and without_output() must still find the output.
+"""
 
 _Outcome = Ended | Killed | str
 """The result of running an agent. A string is the reason why it could not be started."""
@@ -173,10 +177,10 @@ def _how(outcome: Ended | Killed, timeout: Usec, secrets: Iterable[str]) -> str:
         rest = "killed" if outcome.is_gone else "killed, but is stuck in the kernel"
         limit = format_span(timeout)
         return f"did not end within {limit} and was {rest}; check that the device is reachable"
-    how = f"exited with {outcome.status}" if outcome.status >= 0 else f"died of signal {-outcome.status}"
+    how = f"{_EXITED} {outcome.status}" if outcome.status >= 0 else f"{_SIGNALED} {-outcome.status}"
     forms = sorted({form for secret in secrets for form in _forms(secret) if form}, key=len, reverse=True)
     said = _last_line(outcome.stderr, forms) or _last_line(outcome.stdout, forms)
-    return f"{how}: {said}" if said else how
+    return f"{how}{_QUOTE}{said}" if said else how
 
 
 def without_output(message: str, node: NodeName) -> str:

@@ -7,7 +7,7 @@ or a hold waits goes to the journal of its unit, where ``systemctl status`` show
 
 import asyncio
 from collections.abc import Callable
-from typing import Final
+from typing import Final, NamedTuple
 
 from synod.agent.local.control_socket import Client
 from synod.host.journal import Journal
@@ -18,6 +18,11 @@ INTERVAL_SEC: Final = 4.0
 NO_QUORUM: Final = "no quorum: this node cannot reach a majority of the voters"
 
 
+class _Reason(NamedTuple):
+    text: str
+    lacks_quorum: bool
+
+
 class LongWaits:
     """Checks each waiting client every INTERVAL_SEC, and reports the reason when it has changed."""
 
@@ -25,17 +30,21 @@ class LongWaits:
         self._journal = journal
         self._lacks_quorum = lacks_quorum
 
-    def watch(self, client: Client, unit: str = "", last: str = "") -> None:
-        """Watch a client until its reply. ``unit`` is a waiter's unit, ``last`` the last reported reason."""
+    def watch(self, client: Client, unit: str = "") -> None:
+        """Watch a client until its reply. ``unit`` is a waiter's unit."""
+        self._check_later(client, unit, _Reason("", lacks_quorum=False))
+
+    def _check_later(self, client: Client, unit: str, last: _Reason) -> None:
         if client.is_waiting:
             asyncio.get_running_loop().call_later(INTERVAL_SEC, self._check, client, unit, last)
 
-    def _check(self, client: Client, unit: str, last: str) -> None:
+    def _check(self, client: Client, unit: str, last: _Reason) -> None:
         with reported():
-            text = NO_QUORUM if self._lacks_quorum() else client.last_status
-            if client.is_waiting and text != last:
-                if NO_QUORUM in (text, last):
-                    client.send_status(text)
-                if unit and text:
-                    self._journal().send(f"Still waiting: {text}", unit=unit)
-            self.watch(client, unit, text)
+            lacks_quorum = self._lacks_quorum()
+            reason = _Reason(NO_QUORUM if lacks_quorum else client.last_status, lacks_quorum)
+            if client.is_waiting and reason != last:
+                if lacks_quorum != last.lacks_quorum:  # the client has received every other status
+                    client.send_status(reason.text)
+                if unit and reason.text:
+                    self._journal().send(f"Still waiting: {reason.text}", unit=unit)
+            self._check_later(client, unit, reason)

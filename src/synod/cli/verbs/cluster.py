@@ -182,7 +182,7 @@ def fence(session: Session, node: str, action: str | None, force: bool, yes: boo
         raise RefusedError(f"this {risk}; nothing was switched; to confirm, repeat this command with --yes")
     proof = session.long_change("fence", {"node": node, "action": action, "force": force}).text
     if proof:
-        session.output.line(re.sub(r"(?<= at )@(\d{1,11})\b", _as_date, proof, count=1))
+        session.output.line(re.sub(r"(?<= )@(\d{1,11})\b", _as_date, proof, count=1))
 
 
 def _as_date(seconds: re.Match[str]) -> str:

@@ -8,7 +8,7 @@ from typing import Final
 from synod.base.ids import UnitName
 from synod.config.finding import Finding, finding
 from synod.config.load import LoadedUnit
-from synod.config.ocf import NO_AGENT, SECTION, is_resource, is_role, parse_resource, resource_of
+from synod.config.ocf import SECTION, is_resource, is_role, parse_resource, resource_of
 from synod.config.verify.files import DROPIN
 from synod.config.verify.view import View, at_assignment
 
@@ -27,8 +27,7 @@ def resource(view: View, unit: LoadedUnit) -> Iterator[Finding]:
             for line in (head.line for head in file.headers if head.name == SECTION):
                 yield finding("no-effect", message, file=file.path, line=line, unit=unit.name)
     elif not unit.is_masked:
-        errors = parse_resource(unit.name, unit.files)[1]
-        yield from (one for one in errors if one.message != NO_AGENT or _is_configured(view, unit))
+        yield from parse_resource(unit.name, unit.files, needs_agent=_is_configured(view, unit))[1]
     spec = view.spec(unit.name)
     if (is_resource(unit.name) or is_role(unit.name)) and spec is not None and spec.is_exclusive:
         for key, hint in _FORGETFUL_KEYS.items():

@@ -77,8 +77,9 @@ class Eligibility:
             return False
         placed = self._placed(self._relevant(row.unit))
         return any(
-            [one.text for one in obstacles(state, row, node, placed)] == [barred(spec, node)]
+            barred(spec, node)
             and not barred(replace(spec, where=()), node)
+            and len(list(obstacles(state, row, node, placed))) == 1
             for node in state.nodes.values()
         )
 

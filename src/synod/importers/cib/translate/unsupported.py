@@ -57,13 +57,14 @@ def drop_leftovers(configuration: Element, result: Translation) -> None:
     for element, owner in _owned(configuration, ""):
         if element.tag in _COUNTED and id(element) not in result.used:
             name = element.get("name") or element.id
+            is_monitor = (element.tag, name) == ("op", "monitor")
             if element.tag != "nvpair":
                 name = f"{_SHOWN.get(element.tag, element.tag)} {name}"
             elif owner in _HARMLESS:
                 if name in _INFORMATIVE:
                     continue
                 name = f"{name}={element.get('value')}"
-            hint = "see HealthCheck= in synod-unit(5)" if name == "operation monitor" else ""
+            hint = "see HealthCheck= in synod-unit(5)" if is_monitor else ""
             result.drop(element, f"{owner}: {name}" if owner else name, hint)
 
 
