@@ -17,7 +17,7 @@ import socket
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
-from typing import Final, Protocol, cast
+from typing import Final, Protocol
 
 from synod.base.errors import PeerError
 from synod.base.ids import NodeName
@@ -220,14 +220,13 @@ class StreamServer:
 
     async def _welcome(self, connection: socket.socket, address: str) -> None:
         """Run the handshake of a connection and, for a joining node, the whole join."""
-        inbound = _Inbound(self)  # kept here, because uvloop returns its own protocol instead
         is_child, turn = self.admission.is_known(address) and not self._acceptor.is_urgent(address), None
         try:
             if is_child:
                 turn = await self._take_turn(connection)
             tune(connection, self._settings.user_timeout_usec)
-            await asyncio.get_running_loop().connect_accepted_socket(
-                lambda: inbound,
+            _, inbound = await asyncio.get_running_loop().connect_accepted_socket(
+                lambda: _Inbound(self),
                 connection,
                 ssl=self._context,
                 ssl_handshake_timeout=self._settings.handshake_usec / USEC_PER_SEC,
@@ -283,12 +282,12 @@ class _Inbound(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         # Switch protocols here, not after the await in _welcome: data that arrives in between would be lost.
-        stream = cast(asyncio.Transport, transport)  # uvloop's transport is not a subclass
+        assert isinstance(transport, asyncio.Transport)
         try:
-            self.exchange = self._server.take(stream)
+            self.exchange = self._server.take(transport)
         except PeerError as error:
             self.refusal = str(error)
-            stream.abort()
+            transport.abort()
 
 
 def _as_streams(stream: asyncio.Transport) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:

@@ -7,7 +7,7 @@ import math
 import secrets
 import ssl
 from collections.abc import Awaitable, Callable
-from typing import Final, cast
+from typing import Final
 
 from synod.base.errors import PeerError
 from synod.base.usec import USEC_PER_SEC, Usec
@@ -58,12 +58,12 @@ class _Outbound(asyncio.Protocol):
         self._take = take
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        stream = cast(asyncio.Transport, transport)  # uvloop's transport is not a subclass
+        assert isinstance(transport, asyncio.Transport)
         try:
-            stream.set_protocol(self._take(stream))
+            transport.set_protocol(self._take(transport))
         except PeerError as error:
             self.refusal = str(error)
-            stream.abort()
+            transport.abort()
 
 
 class Dialer:
