@@ -10,7 +10,9 @@ from pathlib import Path
 
 import pytest
 
+from synod.api.replies import NodeInfo, TicketInfo, UnitInfo
 from synod.cli.main import GROUPS
+from tests.api import examples
 from tests.cli.scripted_agent import ScriptedAgent, final
 from tests.paths import ROOT
 
@@ -79,17 +81,23 @@ def test_options_and_their_values_are_offered(complete: Complete) -> None:
 
 def test_units_and_nodes_are_those_of_the_cluster(complete: Complete, agent: ScriptedAgent) -> None:
     names = ("db.service", "job@b.service", "job@a.service", "bad name\nplain,x")
-    agent.answers(final(data=[{"unit": name} for name in names]))
+    agent.answers(final(data=examples.complete(list[UnitInfo], [{"unit": name} for name in names])))
     assert complete("synodctl start d") == ["db.service"]
     assert complete("synodctl start ") == ["db.service", "job@b.service", "job@a.service"]
     assert complete("synodctl start job@a") == ["job@a.service"]
-    agent.answers(final(data=[{"name": "node1"}, {"name": "node2"}]))
+    agent.answers(final(data=examples.complete(list[NodeInfo], [{"name": "node1"}, {"name": "node2"}])))
     assert complete("synodctl move db.service ") == ["node1", "node2"]
     assert complete("synodctl drain node2") == ["node2"]
-    agent.answers(final(data=[{"ticket": "north"}, {"ticket": "booth:south"}, {"ticket": "a b"}]))
+    agent.answers(
+        final(
+            data=complete(
+                list[TicketInfo], [{"ticket": "north"}, {"ticket": "booth:south"}, {"ticket": "a b"}]
+            )
+        )
+    )
     assert complete("synodctl ticket revoke ") == ["north", "booth:south"]
     assert complete("synodctl ticket st") == ["standby"]
-    agent.answers(final(data=[{"name": "node1"}, {"name": "node2"}]))
+    agent.answers(final(data=examples.complete(list[NodeInfo], [{"name": "node1"}, {"name": "node2"}])))
     assert complete("synodctl adopt db --from ") == ["node1", "node2"]
 
 

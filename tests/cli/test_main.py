@@ -13,12 +13,14 @@ import click
 import pytest
 
 from synod import __version__
+from synod.api.replies import Explanation, Founded, Joined, NodeInfo, Quorum, Status, UnitDetails, UnitInfo
 from synod.base.exits import ExitStatus
 from synod.cli import main
 from synod.cli.main import GROUPS, LATER, run
 from synod.cli.main import synodctl as verbs
 from synod.model.snapshot import encode_state
 from synod.model.state import ClusterState
+from tests.api.examples import complete
 from tests.cli.scripted_agent import ScriptedAgent, Synodctl, final
 
 CHANGES = {
@@ -88,15 +90,35 @@ QUERIES = {
     ("list-locks",): ("list-locks", {}, []),
     ("list-sites",): ("list-sites", {}, []),
     ("list-tickets",): ("list-tickets", {}, []),
-    ("quorum",): ("quorum", {}, {"quorate": True, "voters": []}),
-    ("status",): ("status", {}, {"member": True, "quorate": True, "nodes": [], "units": [], "alarms": []}),
-    ("status", "db"): ("show", {"unit": "db.service"}, {"instances": [{"node": "n", "state": "active"}]}),
-    ("inventory",): ("status", {}, {"member": True, "is_current": True, "nodes": [], "units": []}),
-    ("show", "db"): ("show", {"unit": "db.service"}, {}),
-    ("get-attribute", "n"): ("list-nodes", {}, [{"name": "n", "attributes": {"rack": "r1"}}]),
-    ("check-attribute", "!a=1"): ("status", {}, {"node": "n", "nodes": [{"name": "n", "attributes": {}}]}),
+    ("quorum",): ("quorum", {}, complete(Quorum, {"quorate": True, "voters": []})),
+    ("status",): (
+        "status",
+        {},
+        complete(Status, {"member": True, "quorate": True, "nodes": [], "units": [], "alarms": []}),
+    ),
+    ("status", "db"): (
+        "show",
+        {"unit": "db.service"},
+        complete(UnitDetails, {"instances": [{"node": "n", "state": "active"}]}),
+    ),
+    ("inventory",): (
+        "status",
+        {},
+        complete(Status, {"member": True, "is_current": True, "nodes": [], "units": []}),
+    ),
+    ("show", "db"): ("show", {"unit": "db.service"}, complete(UnitDetails, {})),
+    ("get-attribute", "n"): (
+        "list-nodes",
+        {},
+        complete(list[NodeInfo], [{"name": "n", "attributes": {"rack": "r1"}}]),
+    ),
+    ("check-attribute", "!a=1"): (
+        "status",
+        {},
+        complete(Status, {"node": "n", "nodes": [{"name": "n", "attributes": {}}]}),
+    ),
     ("plan",): ("state", {"units": []}, {"node": "n", "active": [], "image": IMAGE}),
-    ("why", "db"): ("why", {"unit": "db.service"}, {"text": "because", "nodes": {}}),
+    ("why", "db"): ("why", {"unit": "db.service"}, complete(Explanation, {"text": "because", "nodes": {}})),
 }
 
 
@@ -113,7 +135,7 @@ QUERIES = {
 )
 def test_check_attribute(agent: ScriptedAgent, synodctl: Synodctl, words: str, status: int) -> None:
     nodes = [{"name": f"n{number}", "attributes": {"up": str(number)}} for number in range(3)]
-    agent.answers(final(data={"node": "n1", "nodes": nodes}))
+    agent.answers(final(data=complete(Status, {"node": "n1", "nodes": nodes})))
     assert synodctl("check-attribute", *words.split()).status == status
 
 
@@ -121,7 +143,7 @@ def test_check_attribute(agent: ScriptedAgent, synodctl: Synodctl, words: str, s
 def test_every_change_asks_for_it_and_ends_with_0(
     agent: ScriptedAgent, synodctl: Synodctl, words: tuple[str, ...]
 ) -> None:
-    agent.answers(final(data={}))
+    agent.answers(final(data=complete(Founded, {}) | complete(Joined, {})))
     assert synodctl(*words).status == 0
     method, params = CHANGES[words]
     assert agent.heard == [{"method": method, "params": params}]
@@ -273,7 +295,7 @@ def test_an_answer_cannot_take_over_the_terminal(agent: ScriptedAgent, synodctl:
 
 def test_init_again_says_so_and_prints_the_command_alone(agent: ScriptedAgent, synodctl: Synodctl) -> None:
     command = "synodctl join 192.0.2.1:8470 --token T"
-    agent.answers(final(data={"token": "T", "join": command, "already": True}))
+    agent.answers(final(data=complete(Founded, {"token": "T", "join": command, "already": True})))
     ran = synodctl("init", "--name", "demo")
     assert ran.out == f"{command}\n"
     assert "already a member of the cluster 'demo'" in ran.err
@@ -283,7 +305,7 @@ def test_init_again_says_so_and_prints_the_command_alone(agent: ScriptedAgent, s
 def test_join_says_which_cluster_it_is(
     agent: ScriptedAgent, synodctl: Synodctl, already: bool, is_what: str
 ) -> None:
-    agent.answers(final(data={"cluster": "demo", "already": already}))
+    agent.answers(final(data=complete(Joined, {"cluster": "demo", "already": already})))
     ran = synodctl("join", "node1", "--token", "T")
     assert (ran.out, ran.err) == ("", f"This node {is_what} a member of the cluster 'demo'.\n")
 
@@ -375,7 +397,7 @@ def test_interrupt_is_130_and_quiet(agent: ScriptedAgent) -> None:
 
 
 def test_a_reader_that_leaves_ends_it_quietly(agent: ScriptedAgent) -> None:
-    agent.answers(final(data=[{"unit": f"u{n}.service"} for n in range(50_000)]))
+    agent.answers(final(data=complete(list[UnitInfo], [{"unit": f"u{n}.service"} for n in range(50_000)])))
     process = program("list-units", stdout=subprocess.PIPE)
     assert process.stdout is not None
     process.stdout.close()
@@ -396,7 +418,7 @@ def test_a_full_disk_is_one_line(agent: ScriptedAgent, words: tuple[str, ...]) -
 
 
 def test_colours_on_a_terminal_only(agent: ScriptedAgent) -> None:
-    agent.answers(final(data=[{"name": "node1", "state": "lost"}]))
+    agent.answers(final(data=complete(list[NodeInfo], [{"name": "node1", "state": "lost"}])))
     ours, theirs = pty.openpty()
     try:
         process = program("list-nodes", "--no-legend", stdout=theirs)

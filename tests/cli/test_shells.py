@@ -9,6 +9,8 @@ from pathlib import Path
 import pexpect
 import pytest
 
+from synod.api.replies import NodeInfo, UnitInfo
+from tests.api.examples import complete
 from tests.cli.scripted_agent import ScriptedAgent, final
 from tests.paths import ROOT
 
@@ -65,10 +67,10 @@ def test_verbs_options_and_values(enter: Enter) -> None:
 
 def test_names_from_the_agent(enter: Enter, agent: ScriptedAgent) -> None:
     names = ("job@a.service", "ip@fd00::1.service", r"srv-a\x2db.mount")
-    agent.answers(final(data=[{"unit": name} for name in names]))
+    agent.answers(final(data=complete(list[UnitInfo], [{"unit": name} for name in names])))
     assert enter("start job@a\tip@fd00::\tsrv\t") == f"start {' '.join(names)}"
     assert enter("start srv-a\\\\x\t") == f"start {names[2]}"
-    agent.answers(final(data=[{"name": "node1"}]))
+    agent.answers(final(data=complete(list[NodeInfo], [{"name": "node1"}])))
     assert enter("move db \t") == "move db node1"
 
 

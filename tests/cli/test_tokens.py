@@ -6,13 +6,15 @@ from pathlib import Path
 
 import pytest
 
+from synod.api.replies import Joined, Status
 from synod.base.exits import ExitStatus
+from tests.api.examples import complete
 from tests.cli.scripted_agent import ScriptedAgent, Synodctl, final
 
 
 def test_a_token_is_read_from_a_file(agent: ScriptedAgent, synodctl: Synodctl, tmp_path: Path) -> None:
     (tmp_path / "token").write_text("T\nignored\n")
-    agent.answers(final(data={}))
+    agent.answers(final(data=complete(Joined, {})))
     assert synodctl("join", "node1", "--token-file", str(tmp_path / "token")).status == 0
     assert agent.heard[0]["params"]["token"] == "T"
 
@@ -21,7 +23,7 @@ def test_a_token_is_read_from_standard_input(
     agent: ScriptedAgent, synodctl: Synodctl, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(b"T\n")))
-    agent.answers(final(data={}))
+    agent.answers(final(data=complete(Joined, {})))
     assert synodctl("join", "node1", "--token-file=-").status == 0
     assert agent.heard[0]["params"]["token"] == "T"
 
@@ -50,5 +52,11 @@ def test_tokens_are_listed(agent: ScriptedAgent, synodctl: Synodctl) -> None:
 
 def test_the_status_counts_refusals(agent: ScriptedAgent, synodctl: Synodctl) -> None:
     counts = {"connections": 0, "joins": 3, "messages": 1}
-    agent.answers(final(data={"member": True, "quorate": True, "nodes": [], "units": [], "refused": counts}))
+    agent.answers(
+        final(
+            data=complete(
+                Status, {"member": True, "quorate": True, "nodes": [], "units": [], "refused": counts}
+            )
+        )
+    )
     assert "Refused: joins 3, messages 1\n" in synodctl("status").out

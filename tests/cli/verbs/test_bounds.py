@@ -3,6 +3,8 @@
 
 import pytest
 
+from synod.api.replies import UnitBounds
+from tests.api.examples import complete
 from tests.cli.scripted_agent import ScriptedAgent, Synodctl, final
 
 ROW = {
@@ -23,5 +25,5 @@ ROW = {
 def test_a_wait_is_named_if_a_printed_time_includes_it(
     agent: ScriptedAgent, synodctl: Synodctl, bound: int | None, reason: str
 ) -> None:
-    agent.answers(final(data=[ROW | {"lease_usec": bound}]))
+    agent.answers(final(data=complete(list[UnitBounds], [ROW | {"lease_usec": bound}])))
     assert synodctl("bounds", "--no-legend").out.partition(" any ")[2].strip() == reason

@@ -5,6 +5,8 @@ import json
 
 import pytest
 
+from synod.api.replies import NonMemberStatus, Status
+from tests.api.examples import complete
 from tests.cli.scripted_agent import ScriptedAgent, Synodctl, final
 
 
@@ -20,7 +22,7 @@ def status(*nodes: dict[str, object], **places: list[str]) -> dict[str, object]:
 
 def test_groups_and_variables(agent: ScriptedAgent, synodctl: Synodctl) -> None:
     nodes = node("a", rack="r-1"), node("b", "lost", rack="r-1"), node("c", "left", rack="r2")
-    agent.answers(final(data=status(*nodes, db=["b"], web=["a", "b", "c"], idle=[])))
+    agent.answers(final(data=complete(Status, status(*nodes, db=["b"], web=["a", "b", "c"], idle=[]))))
     groups = json.loads(synodctl("inventory", "--list").out)
     assert groups.pop("_meta")["hostvars"]["a"]["synod_node"] == {
         "address": "192.0.2.1",
@@ -43,14 +45,14 @@ def test_groups_and_variables(agent: ScriptedAgent, synodctl: Synodctl) -> None:
 
 
 def test_an_ambiguous_group_is_omitted(agent: ScriptedAgent, synodctl: Synodctl) -> None:
-    agent.answers(final(data=status(node("a", lag="+1"), node("b", lag="-1"))))
+    agent.answers(final(data=complete(Status, status(node("a", lag="+1"), node("b", lag="-1")))))
     ran = synodctl("inventory")
     assert (ran.status, "synod_attribute" in ran.out) == (0, False)
     assert "attribute lag=+1 or attribute lag=-1" in ran.err
 
 
 def test_a_reported_value_is_no_template(agent: ScriptedAgent, synodctl: Synodctl) -> None:
-    agent.answers(final(data=status(node("a", rack="{{ 1 }}"))))
+    agent.answers(final(data=complete(Status, status(node("a", rack="{{ 1 }}")))))
     assert '"rack": {"__ansible_unsafe": "{{ 1 }}"}' in synodctl("inventory").out
 
 
@@ -58,6 +60,7 @@ def test_a_reported_value_is_no_template(agent: ScriptedAgent, synodctl: Synodct
 def test_old_data_are_not_printed(
     agent: ScriptedAgent, synodctl: Synodctl, lacking: str, exit_status: int
 ) -> None:
-    agent.answers(final(exit_status, data=status(node("a")) | {lacking: False}))
+    data = complete(NonMemberStatus if lacking == "member" else Status, {lacking: False})
+    agent.answers(final(exit_status, "", data))
     ran = synodctl("inventory")
     assert (ran.status, ran.out, ran.err.count("\n")) == (exit_status, "", 1)

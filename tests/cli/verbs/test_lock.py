@@ -7,8 +7,10 @@ import sys
 
 import pytest
 
+from synod.api.replies import LockClaim
 from synod.cli.common.options import with_json_mode
 from synod.cli.main import run
+from tests.api.examples import complete
 from tests.cli.scripted_agent import ScriptedAgent, Synodctl, final
 from tests.paths import ROOT
 
@@ -85,5 +87,7 @@ def test_the_loss_of_an_advisory_lock_is_reported_while_the_command_runs() -> No
 
 
 def test_the_list_names_a_lost_holder(agent: ScriptedAgent, synodctl: Synodctl) -> None:
-    agent.answers(final(data=[{"name": "x", "node": "b", "token": 1, "node_state": "lost"}]))
+    agent.answers(
+        final(data=complete(list[LockClaim], [{"name": "x", "node": "b", "token": 1, "node_state": "lost"}]))
+    )
     assert "'b' is lost and cannot release its locks" in synodctl("list-locks").err

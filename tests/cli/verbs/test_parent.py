@@ -3,6 +3,8 @@
 
 import pytest
 
+from synod.api.replies import NodeInfo, Status
+from tests.api.examples import complete
 from tests.cli.scripted_agent import ScriptedAgent, Synodctl, final
 
 
@@ -11,7 +13,13 @@ def child(name: str, parent: str, state: str = "online") -> dict[str, object]:
 
 
 def test_it_waits_for_the_children_that_are_online(agent: ScriptedAgent, synodctl: Synodctl) -> None:
-    agent.answers(final(), *(final(data=[child("x", parent), child("y", "", "off")]) for parent in "ab"))
+    agent.answers(
+        final(),
+        *(
+            final(data=complete(list[NodeInfo], [child("x", parent), child("y", "", "off")]))
+            for parent in "ab"
+        ),
+    )
     ran = synodctl("set-parent", "x", "y", "b")
     assert agent.heard[0] == {"method": "set-parent", "params": {"nodes": ["x", "y"], "parent": "b"}}
     assert ran.status == 0
@@ -19,7 +27,10 @@ def test_it_waits_for_the_children_that_are_online(agent: ScriptedAgent, synodct
 
 
 def test_avoid_waits_for_the_new_parents(agent: ScriptedAgent, synodctl: Synodctl) -> None:
-    first, *later = (final(data=[child("x", parent), child("y", "c")]) for parent in ("a", "a", "", "b"))
+    first, *later = (
+        final(data=complete(list[NodeInfo], [child("x", parent), child("y", "c")]))
+        for parent in ("a", "a", "", "b")
+    )
     agent.answers(first, final(), *later)
     assert synodctl("set-parent", "--avoid", "a").err.splitlines() == [
         "Attached to b: x.",
@@ -28,7 +39,7 @@ def test_avoid_waits_for_the_new_parents(agent: ScriptedAgent, synodctl: Synodct
 
 
 def test_a_child_that_stays_is_named(agent: ScriptedAgent, synodctl: Synodctl) -> None:
-    agent.answers(final(), final(data=[child("x", "a")]))
+    agent.answers(final(), final(data=complete(list[NodeInfo], [child("x", "a")])))
     ran = synodctl("set-parent", "x", "b", "--timeout=1s")
     assert ran.status == 124
     assert "x did not move in time; the preference remains set" in ran.err
@@ -41,7 +52,13 @@ def test_a_wrong_form_changes_nothing(agent: ScriptedAgent, synodctl: Synodctl, 
 
 
 def test_list_nodes_shows_parents_and_preferences(agent: ScriptedAgent, synodctl: Synodctl) -> None:
-    agent.answers(final(data=[{"name": "a", "avoided": True}, child("x", "b") | {"preferred_parent": "c"}]))
+    agent.answers(
+        final(
+            data=complete(
+                list[NodeInfo], [{"name": "a", "avoided": True}, child("x", "b") | {"preferred_parent": "c"}]
+            )
+        )
+    )
     ends = [line.split()[-2:] for line in synodctl("list-nodes").out.splitlines()[:3]]
     assert ends == [["PARENT", "PREFERENCE"], ["-", "avoided"], ["b", "c"]]
 
@@ -57,7 +74,13 @@ def test_the_status_of_a_thousand_nodes_fits_on_a_screen(agent: ScriptedAgent, s
         "instances": [{"node": name, "state": "unknown" if name in down else "active"} for name in names],
     }
     own = {"member": True, "quorate": True, "node": "n7", "lease": "not-needed"}
-    agent.answers(final(data=own | {"nodes": [{"name": "a", "state": "online"}, *nodes], "units": [unit]}))
+    agent.answers(
+        final(
+            data=complete(
+                Status, own | {"nodes": [{"name": "a", "state": "online"}, *nodes], "units": [unit]}
+            )
+        )
+    )
     lines = [line.strip() for line in synodctl("status").out.splitlines()]
     assert len(lines) < 45
     assert max(map(len, lines)) < 120

@@ -11,11 +11,14 @@ from pathlib import Path
 import pytest
 
 from synod.api.reasons import without_subject
+from synod.api.replies import Status, UnitDetails, UnitInfo
 from synod.cli.common.options import with_json_mode
+from tests.api.examples import complete
 from tests.cli.scripted_agent import TIMEOUT_SEC, ScriptedAgent, Synodctl, final
 from tests.paths import SRC
 
 WELL = {"member": True, "quorate": True, "nodes": [], "units": [], "alarms": []}
+OUTSIDER = {"member": False, "version": "1"}
 FAILED = {
     "unit": "db.service",
     "desired": "started",
@@ -29,7 +32,7 @@ ILL = WELL | {"units": [FAILED], "alarms": [ALARM], "nodes": [{"name": "c", "sta
 
 
 def test_problems_come_first(agent: ScriptedAgent, synodctl: Synodctl) -> None:
-    agent.answers(final(data=ILL))
+    agent.answers(final(data=complete(Status, ILL)))
     assert synodctl("status").out.splitlines()[:3] == [
         "Critical: db.service failed on b",
         "Warning: c is lost",
@@ -40,14 +43,14 @@ def test_problems_come_first(agent: ScriptedAgent, synodctl: Synodctl) -> None:
 def test_the_nodes_without_a_hardware_watchdog_are_named(agent: ScriptedAgent, synodctl: Synodctl) -> None:
     nodes = [{"name": "a", "hardware_watchdog_usec": 10_000_000}, {"name": "w", "role": "witness"}]
     nodes += [{"name": name} for name in "bcdefghijk"]
-    agent.answers(final(data=WELL | {"nodes": nodes, "hardware_watchdog": "inactive"}))
-    (line,) = (line for line in synodctl("status").out.splitlines() if line.startswith("Hardware: "))
+    agent.answers(final(data=complete(Status, WELL | {"nodes": nodes, "hardware_watchdog": "inactive"})))
+    (line,) = (line for line in synodctl("status").out.splitlines() if "Hardware: " in line)
     assert "watchdog of 10s on a; no watchdog on b, c, d, e, f, g, h, i and 2 more;" in line
     assert "set RuntimeWatchdogSec=" in line
 
 
 def test_problems_are_red(agent: ScriptedAgent, synodctl: Synodctl, monkeypatch: pytest.MonkeyPatch) -> None:
-    agent.answers(final(data=ILL))
+    agent.answers(final(data=complete(Status, ILL)))
     monkeypatch.setenv("SYSTEMD_COLORS", "1")
     assert synodctl("status").out.startswith("\x1b[31m")
 
@@ -61,12 +64,12 @@ def test_problems_are_red(agent: ScriptedAgent, synodctl: Synodctl, monkeypatch:
         (WELL | {"paused": True}, 1, "SYNOD WARNING: paused"),
         (ILL, 2, "SYNOD CRITICAL: db.service failed on b (and 2 more)"),
         (WELL | {"quorate": False}, 2, "SYNOD CRITICAL: no quorum"),
-        ({"member": False}, 2, "SYNOD CRITICAL: this node is not a member"),
+        (OUTSIDER, 2, "SYNOD CRITICAL: this node is not a member"),
         ([], 2, "SYNOD CRITICAL: cannot parse"),
     ],
 )
 def test_is_healthy(agent: ScriptedAgent, synodctl: Synodctl, data: object, status: int, line: str) -> None:
-    agent.answers(final(data=data))
+    agent.answers(final(data=data if data == OUTSIDER else complete(Status, data)))
     ran, quiet = synodctl("is-healthy"), synodctl("is-healthy", "-q")
     assert (ran.status, ran.out[: len(line)], ran.err) == (status, line, "")
     assert (quiet.status, quiet.out) == (status, "")
@@ -77,15 +80,15 @@ def test_a_missing_agent_is_critical(root: Path, synodctl: Synodctl) -> None:
 
 
 def test_failed_units_as_json_without_a_mode(agent: ScriptedAgent, synodctl: Synodctl) -> None:
-    agent.answers(final(data=[FAILED, {"unit": "web.service", "failed": False}]))
+    agent.answers(final(data=complete(list[UnitInfo], [FAILED, {"unit": "web.service", "failed": False}])))
     for words in ("--json list-units", "list-units --json", "list-units --json pretty"):
-        assert json.loads(synodctl(*words.split(), "--failed").out) == [FAILED]
+        assert json.loads(synodctl(*words.split(), "--failed").out) == [complete(UnitInfo, FAILED)]
     assert with_json_mode(["lab", "exec", "node1", "lsblk", "--json"])[-1] == "--json"
 
 
 @pytest.mark.parametrize(("health", "status"), [("critical", 3), ("unknown", 8)])
 def test_status_of_a_unit(agent: ScriptedAgent, synodctl: Synodctl, health: str, status: int) -> None:
-    agent.answers(final(data=FAILED | {"health": health}))
+    agent.answers(final(data=complete(UnitDetails, FAILED | {"health": health})))
     ran = synodctl("status", "db")
     assert (ran.status, ran.out.splitlines()[-1].split()[:2]) == (status, ["b", "failed"])
 
@@ -114,7 +117,13 @@ def test_a_reason_repeats_no_name(reason: str, shown: str) -> None:
 
 @pytest.mark.slow
 def test_watch_prints_changes_and_outlasts_the_agent(agent: ScriptedAgent, synodctl: Synodctl) -> None:
-    agent.answers(final(data=WELL), final(data=WELL), b"", final(data=ILL), final(1, "the end"))
+    agent.answers(
+        final(data=complete(Status, WELL)),
+        final(data=complete(Status, WELL)),
+        b"",
+        final(data=complete(Status, ILL)),
+        final(1, "the end"),
+    )
     lines = synodctl("status", "--watch", "--json").out.splitlines()
     assert [len(json.loads(line)["problems"]) for line in lines] == [0, 1, 3]
 

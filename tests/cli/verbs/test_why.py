@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from synod.api.replies import Status
 from synod.base.ids import Index, NodeName, Term, UnitName
 from synod.log.protocol.effects import Persist
 from synod.log.protocol.entries import Entry, HardState, ReqId
@@ -31,6 +32,7 @@ from synod.model.snapshot import encode_state
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.planner.whatif import counterfactual
+from tests.api.examples import complete
 from tests.cli.scripted_agent import ScriptedAgent, Synodctl, final
 
 NODE, DB = NodeName("node1"), UnitName("db.service")
@@ -173,11 +175,11 @@ def test_where_it_was_at_another_time(synodctl: Synodctl, when: str, said: str) 
 def test_only_the_agent_knows_whether_the_last_entry_counts(
     agent: ScriptedAgent, synodctl: Synodctl
 ) -> None:
-    agent.answers(final(data={}))
+    agent.answers(final(data=complete(Status, {})))
     ran = synodctl("why", "db", "--at=-1s")
     assert (ran.status, ran.err) == (5, "synodctl: the local log has the state at entries 0 to 5, not 6\n")
     for applied, blocked in ((5, ""), (6, "the node is drained")):
-        agent.answers(final(data={"applied_index": applied}))
+        agent.answers(final(data=complete(Status, {"applied_index": applied})))
         found = json.loads(synodctl("why", "db", "--at=-1s", "--json=short").out)
         assert (found["entry"], found["nodes"]["node1"]["blocked"]) == (applied, blocked)
 

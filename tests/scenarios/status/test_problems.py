@@ -7,11 +7,10 @@ from typing import Any
 import pytest
 
 from simtest.world import CheckedWorld
-from synod.api.problems import worst
+from synod.api.problems import list_problems, worst
 from synod.base.exits import ExitStatus
 from synod.base.health import Health
 from synod.base.ids import NodeName, UnitName
-from synod.cli.verbs.status.problems import find_problems
 from synod.engine.protocol.events import Forged
 from synod.engine.protocol.requests import Acknowledge, Drain, PauseAll, ResetFailures, StartUnits
 from synod.engine.status import cluster as status
@@ -54,7 +53,7 @@ def crashed(*specs: UnitSpec) -> CheckedWorld:
 
 
 def report(world: CheckedWorld, node: str = "a") -> Any:
-    return status.status(node_of(world, node))
+    return status.status(node_of(world, node)) | {"watchdog": node_of(world, node).watchdog_state}
 
 
 def db(world: CheckedWorld, node: str = "a") -> Any:
@@ -62,7 +61,7 @@ def db(world: CheckedWorld, node: str = "a") -> Any:
 
 
 def health(world: CheckedWorld, node: str = "a") -> Health:
-    return worst(find_problems(report(world, node)))
+    return worst(list_problems(report(world, node)))
 
 
 def reset(world: CheckedWorld) -> None:
@@ -115,7 +114,7 @@ def test_a_lost_node_is_critical_until_the_takeover_and_a_warning_until_it_retur
     world["b"].power_cut()
     world.run_until(lambda: db(world)["health"] == "critical", "the loss is known")
     becomes(world, lambda: where(world, "db") == "c", "the takeover")
-    assert [problem.line for problem in find_problems(report(world))] == ["Warning: b is fenced"]
+    assert [problem.line for problem in list_problems(report(world))] == ["Warning: b is fenced"]
     world["b"].power_on()
     becomes(world, lambda: health(world) is Health.OK, "b is back")
 

@@ -13,14 +13,17 @@ from xml.etree import ElementTree
 
 import pytest
 
+from synod.api.replies import History, NodeInfo, UnitDependencies
 from synod.base.messages import STREAM_SILENCE
 from synod.host.unit_messages import stamp
+from tests.api.examples import complete
 from tests.cli.scripted_agent import ScriptedAgent, Synodctl, final
 from tests.paths import GOLDEN
 
 LAST_REPLY, NEXT_REPLY = 1798844964962257, 1798844967283918
 """The outage that the client saw."""
 PAGE_EVENTS = 4
+LISTS = {"list-nodes": list[NodeInfo], "list-dependencies": list[UnitDependencies]}
 
 
 class Recording:
@@ -44,13 +47,20 @@ class Recording:
     def _answer(self, connection: socket.socket) -> None:
         method, params = self.agent.heard[-1]["method"], self.agent.heard[-1]["params"]
         reply = {"journal": self._journal, "history": self._history}.get(method)
-        connection.sendall(reply(**params) if reply else final(data=self.data[method]))
+        connection.sendall(
+            reply(**params) if reply else final(data=complete(LISTS[method], self.data[method]))
+        )
 
-    def _history(self, before: int | None = None, since: int = 0, **_: object) -> bytes:
-        events = self.data["history"][:before]
+    def _history(self, before: list[int] | None = None, since: int = 0, **_: object) -> bytes:
+        events = self.data["history"][: before[0] if before else None]
         rest = max(len(events) - PAGE_EVENTS, 0)
         warnings = [text for end, text in self.gaps.items() if since < end]
-        return final(data={"events": events[rest:], "warnings": warnings, "before": rest or None})
+        return final(
+            data=complete(
+                History,
+                {"events": events[rest:], "warnings": warnings, "before": [rest, 0, 0] if rest else None},
+            )
+        )
 
     def _journal(self, node: str, since: int, until: int, **_: object) -> bytes:
         if node not in self.data:

@@ -9,12 +9,14 @@ from prometheus_client import generate_latest
 
 from simtest.sites.world import SiteWorld
 from simtest.world import CheckedWorld
+from synod.api.replies import AlarmInfo, Metrics
 from synod.cli.verbs.metrics.families import HELP, PREFIX, Scrape
 from synod.engine.protocol.requests import PauseAll, ResetFailures
 from synod.engine.status.cluster import status
 from synod.engine.status.measurements import describe_measurements
 from synod.model.sites.operations import CreateTicket, GrantTicket
 from synod.model.sites.registry import Settings
+from tests.api.examples import complete
 from tests.paths import ROOT
 from tests.scenarios.helpers import SEC, becomes, cluster, node_of, spec, synodctl, systemctl, u, where
 from tests.test_man import bold, section, terms
@@ -26,7 +28,8 @@ FENCINGS = 'fencings_total{node="b",proof="lease"}'
 def reply(world: CheckedWorld, name: str) -> dict[str, Any]:
     node = node_of(world, name)
     host = {"version": "1", "log": "embedded", "certificate_expires": SEC, "watchdog": node.watchdog_state}
-    return json.loads(json.dumps(status(node) | host | describe_measurements(node, node.view.now)))
+    data = status(node) | host | describe_measurements(node, node.view.now)
+    return complete(Metrics, json.loads(json.dumps(data)))
 
 
 def samples(world: CheckedWorld, name: str, start: str = "") -> dict[str, float]:
@@ -119,7 +122,7 @@ def test_an_isolated_site_names_no_holder_of_a_ticket() -> None:
 
 def test_acknowledged_alarms_are_not_counted() -> None:
     alarms = [{"kind": "rogue", "acknowledged": is_known} for is_known in (False, True, False)]
-    scrape = Scrape(reply(cluster(nodes="a"), "a") | {"alarms": alarms})
+    scrape = Scrape(reply(cluster(nodes="a"), "a") | {"alarms": complete(list[AlarmInfo], alarms)})
     assert scrape.get_sample_value("synod_alarms", {"kind": "rogue"}) == 2
 
 

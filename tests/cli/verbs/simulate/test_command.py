@@ -9,7 +9,9 @@ from typing import Any
 
 import pytest
 
+from synod.api.replies import Status, UnitTimes
 from synod.model.snapshot import encode_state
+from tests.api.examples import complete
 from tests.cli.scripted_agent import ScriptedAgent, Synodctl, final
 from tests.paths import ROOT
 from tests.scenarios.helpers import DB, SEC, cluster
@@ -147,12 +149,14 @@ def state_reply() -> bytes:
     return final(data={"node": "a", "image": image, "active": []})
 
 
-STATUS = {"voters": ["a", "b", "c"], "leader": "c", "log": "embedded"}
+STATUS = {"voters": ["a", "b", "c"], "leader": "c", "log": "embedded", "is_current": True}
 
 
 def test_the_running_cluster(synodctl: Synodctl, agent: ScriptedAgent, state_reply: bytes) -> None:
     times = {"db.service": {"start": {"usec": 3 * SEC, "is_measured": True}}}
-    agent.answers(final(data=STATUS), state_reply, final(data=times))
+    agent.answers(
+        final(data=complete(Status, STATUS)), state_reply, final(data=complete(dict[str, UnitTimes], times))
+    )
     report = simulate(synodctl, "--kill a")
     assert (report["leader"], report["nodes"]) == ("c", ["a", "b", "c"])
     assert report["failures"][0]["units"][0]["down_usec"] == pytest.approx(8.5 * SEC, abs=0.7 * SEC)
@@ -173,7 +177,7 @@ def test_the_running_cluster(synodctl: Synodctl, agent: ScriptedAgent, state_rep
 def test_refusals_for_the_running_cluster(
     synodctl: Synodctl, agent: ScriptedAgent, state_reply: bytes, words: str, status: Any, text: str
 ) -> None:
-    agent.answers(final(data=STATUS | status), state_reply, final(data={}))
+    agent.answers(final(data=complete(Status, STATUS | status)), state_reply, final(data={}))
     ran = synodctl("simulate", *words.split())
     assert (ran.status > 0, ran.out, ran.err.count("\n")) == (True, "", 1)
     assert text in ran.err
