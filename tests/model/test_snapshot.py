@@ -14,7 +14,7 @@ from synod.model import commands
 from synod.model.attributes import Condition, Operator, Preference
 from synod.model.commands import Command, Desired, NodeState, Proof, RequestedRole, StopReason, TicketVerb
 from synod.model.placement import Share
-from synod.model.rows import Grant, Row
+from synod.model.rows import Row
 from synod.model.snapshot import SnapshotEncoder, decode_state, encode_state
 from synod.model.spec import Reaction, UnitSpec
 from synod.model.state import ClusterState
@@ -308,15 +308,6 @@ def test_new_fields_of_a_row_go_last() -> None:
         "kept stopped_with causes start_locks may_fail_back lacks is_paused awaited oneshot_results "
         "done_for stopping"
     )
-
-
-@pytest.mark.parametrize("has_turn", [True, False])
-def test_a_turn_of_an_earlier_version_is_that_of_the_grants_with_its_epoch(has_turn: bool) -> None:
-    state = founded()
-    row = state.rows[UNITS[0]]
-    row.grants = {at: Grant(instance=at, node=NODES[at], epoch=Epoch(7 + at)) for at in (0, 1)}
-    row.start_locks = 7 if has_turn else None  # type: ignore[assignment]
-    assert decode_state(encode_state(state)).rows[row.unit].start_locks == ({"a": 7} if has_turn else {})
 
 
 def test_a_big_state_is_prepared_some_rows_at_a_time() -> None:

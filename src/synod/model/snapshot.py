@@ -288,7 +288,7 @@ def _conditions_in(values: Any) -> tuple[Condition, ...]:
 
 
 def _map_in(values: Any, text: Callable[[Any], str], node_set: Callable[[bytes], NodeSet]) -> NodeMap:
-    if isinstance(values, dict):  # an older format had an item for each node
+    if isinstance(values, dict):  # an item for each node, as in tests/golden/model/format-1.state
         return NodeMap({NodeName(node): text(value) for node, value in values.items()})
     return NodeMap.of_groups({text(value): node_set(bitmap) for value, bitmap in values})
 
@@ -311,8 +311,4 @@ def _row_in(values: Any, specs: list[tuple[str, UnitSpec]], node_set: Callable[[
         node: _make(OneshotResult, oneshot_result)
         for node, oneshot_result in named.get("oneshot_results", {}).items()
     }
-    if not isinstance(turn := named.get("start_locks"), dict):  # an older format had a single epoch, or None
-        named["start_locks"] = {
-            grant.node: turn for grant in named["grants"].values() if grant.epoch == turn
-        }
     return Row(**named)
