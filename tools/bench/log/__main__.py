@@ -1,9 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """``make bench-log``: the embedded log and etcd commit the same entries in turn, and lose their leader.
 
-The embedded log is timed twice. "synod" is the code path of the agent, and gives the ratios of the last
-line; "driver" is the log's asyncio driver. Without Debian's etcd, the tool prints a notice and times only
-these two.
+The embedded log is timed on the code path of the agent. Without Debian's etcd, the tool prints a notice and
+times only that.
 
 Prints a table and, as the last line, one JSON object; the chart goes to build/bench/. The exit status is 0,
 or as in synodctl(1) after a failure. The hosts are also removed on SIGTERM and Ctrl-C; after a SIGKILL, the
@@ -19,7 +18,7 @@ from typing import Final
 from bench.log import etcd
 from bench.log.figures import GAP, PAUSE, PROPOSERS, Figures, p50, p99, throughput
 from bench.log.hosts import make_hosts
-from bench.log.ours import Driver, Ours
+from bench.log.ours import Ours
 from bench.log.system import System
 from bench.log.workload import ENTRY_BYTES
 from harness import chart, command
@@ -45,10 +44,7 @@ def _measure(rounds: int, seconds: float, output: Path) -> int:
     begin, absence = time.monotonic(), ""
     figures = Figures()
     with ExitStack() as stack:
-        systems: list[System] = [
-            Ours(stack.enter_context(make_hosts("blo"))),
-            Driver(stack.enter_context(make_hosts("bld"))),
-        ]
+        systems: list[System] = [Ours(stack.enter_context(make_hosts("blo")))]
         try:
             server = etcd.program(output / "etcd")
             systems.append(etcd.Etcd(stack.enter_context(make_hosts("ble")), server))

@@ -7,8 +7,6 @@ from typing import Final
 from harness.results import OURS, Comparison, Measure, last_line
 
 PEER: Final = "etcd"
-DRIVER: Final = "driver"
-"""The embedded log behind its asyncio driver; "synod" is the same log as the agent runs it."""
 PROPOSERS: Final = (1, 8, 64)
 
 
@@ -47,8 +45,8 @@ class Figures(Comparison):
 
     title = "The ordered log: Synod's own and etcd on the same machine"
     measures = (*(make(count) for count in PROPOSERS for make in (throughput, p50, p99)), PAUSE, GAP)
-    systems = (OURS, DRIVER, PEER)
-    baseline, compared = PEER, (OURS, DRIVER)
+    systems = (OURS, PEER)
+    baseline, compared = PEER, (OURS,)
 
     @staticmethod
     def show(value: float) -> str:

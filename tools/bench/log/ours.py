@@ -1,9 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The embedded log with its defaults, on the agent's path and behind the asyncio driver."""
+"""The embedded log with its defaults, on the agent's path."""
 
 from typing import ClassVar
 
-from bench.log.figures import DRIVER
 from bench.log.system import System, agreed
 from harness.cluster import NODES
 from harness.results import OURS
@@ -16,20 +15,13 @@ class Ours(System):
     driven: ClassVar[str] = (
         "as the agent ships it: through the engine, the executor, the writer and the streams"
     )
-    module: ClassVar[str] = "bench.log.agent_member"
 
     def start_node(self, node: str) -> None:
         """Start the member."""
-        self.start_proposer(node, self.module, *(f"{one}={self.hosts.address(one)}" for one in NODES))
+        self.start_proposer(
+            node, "bench.log.agent_member", *(f"{one}={self.hosts.address(one)}" for one in NODES)
+        )
 
     def leader(self) -> str:
         """Return the leader that all members name."""
         return agreed([str(self.request(node, "leader")) for node in NODES])
-
-
-class Driver(Ours):
-    """The same log without the engine."""
-
-    name: ClassVar[str] = DRIVER
-    driven: ClassVar[str] = "by the log's asyncio driver on uvloop, which the agent does not use"
-    module: ClassVar[str] = "bench.log.driver_member"
