@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The file and the encoding of the gossip keys. tests/agent/member/keys tests their rotation."""
+"""The file and the encoding of the gossip keys. test_key_rotation.py tests their rotation."""
 
 import stat
 from pathlib import Path

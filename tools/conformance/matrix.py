@@ -95,7 +95,7 @@ RULES: Final = (
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Event:
-    """Something that happens: a ``verb`` of systemctl or of hands.py, done to a role or what is started."""
+    """A ``verb`` of systemctl or of node_helper.py, done to a role or what is started."""
 
     name: str
     verb: str

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Pushes between two sites of one node each. tests/cli/verbs/push has the other refusals."""
+"""Pushes between two sites of one node each. tests/cli/verbs/sites has the other refusals."""
 
 import os
 from collections.abc import Iterator

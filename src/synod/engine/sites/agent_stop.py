@@ -3,7 +3,7 @@
 
 Nothing will renew their ticket leases, and no entry in this cluster's log makes another site wait. So these
 units stop before the agent commits ``unmanaged``. Their grants are released after that entry. Meanwhile
-the node declines the tickets (leases.py), which tells departing voters that it needs renewals.
+the node declines the tickets (ticket_leases.py), which tells departing voters that it needs renewals.
 """
 
 from typing import Final
