@@ -14,9 +14,10 @@ from typing import Any
 import pytest
 
 from harness.fence_daemon import FenceDaemon
+from synod.api.wire import encode
 from synod.base.errors import IndefiniteError, RefusedError
 from synod.fenced.history import RECORDS_MAX, History, Record
-from synod.fenced.protocol import ask, boottime, encode
+from synod.fenced.protocol import ask, boottime
 from tests.fence.agents import ALWAYS_OFF, HONEST, Agents, until
 
 HELD = f"""[ $action = off ] && for _ in $(seq 400); do [ -e $0.go ] && break; sleep 0.05; done\n{HONEST}"""

@@ -8,9 +8,7 @@ one.
 """
 
 import contextlib
-import json
 import re
-import socket
 import subprocess
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -22,8 +20,12 @@ from typing import Any, Final, NoReturn, TypeVar
 
 from harness.witness import journal
 from harness.witness.copies import Event, Interval, Loss, intervals
-from synod.base.errors import SynodError, TimedOutError
+from synod.api import client
+from synod.api.client import AgentError, Question
+from synod.api.methods import METHODS
+from synod.base.errors import NoAgentError, NotPermittedError, SynodError, TimedOutError
 from synod.base.exits import ExitStatus
+from synod.base.usec import USEC_PER_SEC, Usec
 from synod.lab import cgroup, machine, network, process, remains
 from synod.lab.cluster import Lab
 from synod.lab.process import LabError
@@ -312,16 +314,22 @@ class Cluster:
     def ask(
         self, node: str, method: str, /, timeout: float | None = None, **params: object
     ) -> tuple[int, Any]:
-        """Send a request as synodctl does; return exit status and data, or NO_AGENT and None."""
-        with socket.socket(socket.AF_UNIX) as connection, contextlib.suppress(OSError, LabError):
-            connection.settimeout(timeout or self.ask_sec)
-            connection.connect(str(self.path(node, "/run/synod/agent.sock")))
-            connection.sendall(json.dumps({"method": method, "params": params}).encode() + b"\n")
-            with connection.makefile() as lines:
-                for reply in map(json.loads, lines):
-                    if "exit" in reply:
-                        return reply["exit"], reply["data"]
-        return ExitStatus.NO_AGENT, None
+        """Call a method of api/methods.py; return exit status and data, or NO_AGENT and None.
+
+        Raises UsageError for an invalid parameter, and BadReplyError for a reply of the wrong type.
+        """
+        declared, usec = METHODS[method], Usec(int((timeout or self.ask_sec) * USEC_PER_SEC))
+        question = Question(
+            method=declared, params=declared.validate(params), timeout_usec=usec, is_query=True
+        )
+        try:
+            with client.connect(self.path(node, "/run/synod/agent.sock"), usec) as connection:
+                status, _, data = client.ask(connection, question)
+        except AgentError as error:
+            return error.status, None
+        except (NoAgentError, NotPermittedError, TimedOutError, LabError, OSError):
+            return ExitStatus.NO_AGENT, None
+        return status, data
 
     def request(self, node: str, method: str, /, **params: object) -> Any:
         """Return the data of ``ask``; raise LabError if no agent answers."""

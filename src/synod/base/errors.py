@@ -5,7 +5,7 @@ A *definite* error means that the operation did not and will not happen. An *ind
 operation may have happened or may happen later. Its outcome is reported as unknown, never as failed.
 """
 
-from typing import ClassVar
+from typing import ClassVar, Final
 
 from synod.base.exits import ExitStatus
 
@@ -119,3 +119,26 @@ class DivergedError(ReplicaError):
 
 class PeerError(SynodError):
     """A peer violated the protocol. The code that handles the connection catches this error."""
+
+
+_BY_STATUS: Final[dict[int, type[SynodError]]] = {
+    kind.exit_status: kind
+    for kind in (
+        SynodError,
+        UsageError,
+        NotPermittedError,
+        NoSuchObjectError,
+        NotConfiguredError,
+        NoAgentError,
+        NotQuorateError,
+        UnsatisfiableError,
+        RefusedError,
+        IndefiniteError,
+        TimedOutError,
+    )
+}
+
+
+def from_status(status: int, text: str, default: type[SynodError] = SynodError) -> SynodError:
+    """Return the exception for the exit status in the reply of an agent; ``default`` if it has no class."""
+    return _BY_STATUS.get(status, default)(text)

@@ -8,10 +8,14 @@ from collections import defaultdict
 from collections.abc import Callable
 from typing import Any, Final
 
-from synod.base.errors import IndefiniteError, NoAgentError, SynodError
+from synod.api import methods
+from synod.api.async_client import AgentSocket
+from synod.api.methods import AnyMethod, Method, ReplyT
+from synod.api.parameters import MarkParams, NoParams
+from synod.api.validation import ParamsT
+from synod.api.wire import Reply
+from synod.base.errors import IndefiniteError, NoAgentError, SynodError, from_status
 from synod.base.exits import ExitStatus
-from synod.bus.agent_socket import AgentSocket, Reply
-from synod.client.errors import from_status
 
 ANSWER_SEC: Final = 8.0
 """An agent that takes longer counts as absent. It answers ``wait-change`` within five seconds."""
@@ -35,7 +39,7 @@ class _PacedReader:
     async def pause(self) -> None:
         await asyncio.sleep(max(0.0, self._next_at - time.monotonic()))
 
-    async def read(self, method: str, params: dict[str, Any]) -> Reply:
+    async def read(self, method: Method[ParamsT, ReplyT], params: ParamsT) -> Reply[ReplyT | None]:
         began = time.monotonic()
         try:
             return await self._agent.request(method, params, timeout_sec=ANSWER_SEC)
@@ -54,15 +58,15 @@ class Cache:
 
     def __init__(self, agent: AgentSocket) -> None:
         self._agent = agent
-        self.observers: list[Callable[[Reply], None]] = []
-        self._snapshot = Reply(status=ExitStatus.NO_AGENT, text="", data=None)
+        self.observers: list[Callable[[Reply[Any]], None]] = []
+        self._snapshot: Reply[Any] = Reply(status=ExitStatus.NO_AGENT, text="", data=None)
         self._requested_at = 0.0
         self._snapshots, self._refreshing = _PacedReader(agent), asyncio.Lock()
         self._queries, self._querying = _PacedReader(agent), asyncio.Lock()
         self._turns: dict[int, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._history, self._reading_history = _PacedReader(agent), asyncio.Lock()
         self._history_turns: dict[int, asyncio.Lock] = defaultdict(asyncio.Lock)
-        self._replies: dict[tuple[str, str], tuple[float, Reply]] = {}
+        self._replies: dict[tuple[AnyMethod, object], tuple[float, Reply[Any]]] = {}
 
     async def follow(self) -> None:
         """Refresh after each change, until cancelled."""
@@ -72,7 +76,7 @@ class Cache:
             else:
                 with contextlib.suppress(SynodError):  # the next snapshot reports the problem
                     mark = self._snapshot.data["mark"]
-                    await self._agent.ask("wait-change", {"mark": mark}, timeout_sec=ANSWER_SEC)
+                    await self._agent.ask(methods.WAIT_CHANGE, MarkParams(mark=mark), timeout_sec=ANSWER_SEC)
             await self.refresh()
 
     async def refresh(self) -> None:
@@ -83,7 +87,7 @@ class Cache:
                 return
             await self._snapshots.pause()
             requested_at = time.monotonic()
-            self._snapshot = await self._snapshots.read("snapshot", {})
+            self._snapshot = await self._snapshots.read(methods.SNAPSHOT, NoParams())
             self._requested_at = requested_at
             for observer in self.observers:
                 observer(self._snapshot)
@@ -96,9 +100,13 @@ class Cache:
             raise from_status(self._snapshot.status, self._snapshot.text)
         return self._snapshot.data
 
-    async def query(self, uid: int, method: str, params: dict[str, Any]) -> Reply:
+    async def query(
+        self, uid: int, method: Method[ParamsT, ReplyT], params: ParamsT
+    ) -> Reply[ReplyT | None]:
         """Return the reply to a query of synodctl. Users take turns at those that are not cached."""
-        if method == "history":  # it may wait for a lost node or a disk, and the other queries must not
+        if (
+            method is methods.HISTORY
+        ):  # it may wait for a lost node or a disk, and the other queries must not
             async with self._history_turns[uid], self._reading_history:
                 await self._history.pause()
                 return await self._history.read(method, params)

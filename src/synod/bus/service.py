@@ -3,7 +3,7 @@
 
 from collections.abc import Sequence
 
-from synod.bus.agent_socket import AgentSocket
+from synod.api.async_client import AgentSocket
 from synod.bus.cache import Cache
 from synod.bus.server import BaseInterface, Server
 from synod.client.connection import NAME, ROOT, BusConnection

@@ -12,8 +12,10 @@ import time
 from collections.abc import Mapping
 from typing import Any, Final
 
+from synod.api import methods
+from synod.api.parameters import NoParams
 from synod.base.errors import SynodError
-from synod.cli.common.client import QUERY_USEC, Question, ask
+from synod.cli.common.client import query
 from synod.cli.common.output import clean
 from synod.cli.verbs.unit import objects
 
@@ -56,8 +58,9 @@ def patch_for(node: Object, proofs: Proofs) -> Object | None:
 
 
 def _proofs() -> Proofs:
-    question = Question(method="list-nodes", params={}, timeout_usec=QUERY_USEC, is_query=True)
-    found = {str(row["name"]): row.get("proved_off") for row in objects(ask(question, lambda _: None).data)}
+    found = {
+        str(row["name"]): row.get("proved_off") for row in objects(query(methods.LIST_NODES, NoParams()))
+    }
     return {name: value if isinstance(value, bool) else None for name, value in found.items()}
 
 

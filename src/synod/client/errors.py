@@ -75,7 +75,7 @@ ERRORS: Final[dict[str, type[SynodError]]] = {
     OWN + "OutcomeUnknown": IndefiniteError,
     OWN + "TimedOut": TimedOutError,
 }
-"""The errors of org.synod1(5). Of several classes with the same exit status, the most general is first."""
+"""The errors of org.synod1(5)."""
 
 _OF_THE_BUS: Final[dict[str, type[SynodError]]] = {
     STANDARD + "NoReply": IndefiniteError,
@@ -99,8 +99,3 @@ def name_of(error: SynodError) -> str:
 def from_name(name: str, text: str) -> SynodError:
     """Return the exception for a D-Bus error."""
     return (ERRORS.get(name) or _OF_THE_BUS.get(name, SynodError))(text or name)
-
-
-def from_status(status: int, text: str) -> SynodError:
-    """Return the exception for the exit status of a request to the agent."""
-    return next((kind for kind in ERRORS.values() if kind.exit_status == status), SynodError)(text)

@@ -7,7 +7,6 @@ No reply has the value of an option. A fence agent's output is removed unless th
 
 import asyncio
 import contextlib
-import json
 import os
 import select
 import socket
@@ -18,6 +17,7 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Any, Final
 
+from synod.api import wire
 from synod.base.errors import RefusedError, SynodError, UsageError
 from synod.base.ids import NodeName, is_node_name
 from synod.config.finding import Severity
@@ -26,7 +26,7 @@ from synod.fence.core.results import Action
 from synod.fence.devices import FenceDevices
 from synod.fenced.files import DeviceFiles
 from synod.fenced.history import History
-from synod.fenced.protocol import GREETING, GREETING_SEC, boottime, encode
+from synod.fenced.protocol import GREETING, GREETING_SEC, boottime
 from synod.fenced.requests import Caller, Requests
 from synod.fenced.seen_on import SeenOn
 from synod.host.journal import Journal, Priority
@@ -108,7 +108,7 @@ class Daemon:
         self._used_at = time.monotonic()
         with contextlib.closing(writer):
             try:
-                writer.write(encode(GREETING))
+                writer.write(wire.encode(GREETING))
                 line = await asyncio.wait_for(reader.readuntil(), GREETING_SEC)
             except (OSError, EOFError, asyncio.LimitOverrunError):
                 return
@@ -116,7 +116,7 @@ class Daemon:
                 reply = {"data": await self._answer(line, reader, writer)}
             except SynodError as error:
                 reply = {"status": error.exit_status, "error": str(error)}
-            writer.write(encode(reply))
+            writer.write(wire.encode(reply))
 
     async def _answer(self, line: bytes, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> Any:
         method, params = self._parse(line)
@@ -144,10 +144,10 @@ class Daemon:
         return _filtered(data, host, () if method in ("Review", "Check") else ("digest", "digests"))
 
     def _parse(self, line: bytes) -> tuple[str, _Params]:
-        with contextlib.suppress(ValueError):
-            match json.loads(line):
-                case {"method": str(method), "params": dict(params)} if method in self._methods:
-                    return method, params
+        with contextlib.suppress(ValueError, UsageError):
+            method, params = wire.parse_request(wire.decode(line))
+            if method in self._methods:
+                return method, params
         raise UsageError("synod-fenced does not know this request; restart it after an upgrade")
 
     async def _ping(self, _: Caller, __: _Params) -> object:

@@ -4,18 +4,18 @@
 A connection carries three lines of JSON: the daemon's greeting, a request ``{"method", "params"}``, and the
 reply ``{"data"}`` or ``{"status", "error"}``. The client waits for the greeting, so that no request stays in
 the socket's queue for a later daemon. It withdraws its request by closing the connection. If it closes only
-its sending side, it still gets the reply.
+its sending side, it still gets the reply. api/wire.py frames the lines.
 """
 
 import asyncio
 import contextlib
-import json
 import time
 from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
+from synod.api import wire
 from synod.base.errors import (
     IndefiniteError,
     NoAgentError,
@@ -33,11 +33,6 @@ LINE_BYTES_MAX: Final = 16 << 20
 HINT: Final = "see: systemctl status synod-fenced.socket synod-fenced.service"
 
 _ERRORS: Final = {kind.exit_status: kind for kind in (UsageError, RefusedError, IndefiniteError)}
-
-
-def encode(value: object) -> bytes:
-    """Return a line of the protocol."""
-    return json.dumps(value).encode() + b"\n"
 
 
 def boottime() -> float:
@@ -66,14 +61,14 @@ async def ask(
         async with asyncio.timeout(timeout_sec):
             async with asyncio.timeout(greeting_sec):
                 reader, writer = await asyncio.open_unix_connection(socket, limit=LINE_BYTES_MAX)
-                if json.loads(await reader.readuntil()) != GREETING:
+                if wire.decode(await reader.readuntil()) != GREETING:
                     raise NoAgentError("synod-fenced has another version; restart it and this program")
             is_sent = True
             on_sent()
-            writer.write(encode({"method": method, "params": params}))
+            writer.write(wire.encode_request(method, params))
             if withdrawn is not None:
                 withdrawn.add_done_callback(partial(_end_sending, writer))
-            reply = json.loads(await reader.readuntil())
+            reply = wire.decode(await reader.readuntil())
     except (OSError, EOFError, ValueError, asyncio.LimitOverrunError) as error:
         if not is_sent:
             cause = getattr(error, "strerror", None) or "no answer"

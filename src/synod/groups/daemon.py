@@ -14,10 +14,12 @@ from base64 import b64decode, b64encode
 from collections.abc import Callable
 from typing import Final
 
+from synod.api import methods
+from synod.api.async_client import AgentSocket
+from synod.api.parameters import GroupCommandParams, NoParams
 from synod.base.errors import NoAgentError, NotConfiguredError, NotQuorateError, RefusedError, SynodError
-from synod.bus.agent_socket import AgentSocket
 from synod.bus.limits import UserLimit
-from synod.client.errors import LimitExceededError, from_status, name_of
+from synod.client.errors import LimitExceededError, name_of
 from synod.groups.core.machine import Phase
 from synod.groups.member_socket import MemoryLimit
 from synod.groups.session import Session, port_after
@@ -154,11 +156,9 @@ class Daemon:
 
     async def _read_updates(self) -> None:
         with contextlib.suppress(TimeoutError):
-            stream = contextlib.aclosing(self._agent.stream("group-view", {}))
+            stream = contextlib.aclosing(self._agent.stream(methods.GROUP_VIEW, NoParams()))
             async with asyncio.timeout(AGENT_SILENT_SEC) as timeout, stream as lines:
                 async for line in lines:
-                    if "exit" in line:
-                        raise from_status(line["exit"], line["text"])
                     if not timeout.expired():
                         timeout.reschedule(self._loop.time() + AGENT_SILENT_SEC)
                     if "update" in line:
@@ -190,7 +190,9 @@ class Daemon:
 
     async def _commit(self, command: GroupCommand) -> None:
         try:
-            await self._agent.ask("group-commit", {"command": b64encode(encode_command(command)).decode()})
+            await self._agent.ask(
+                methods.GROUP_COMMIT, GroupCommandParams(command=b64encode(encode_command(command)).decode())
+            )
         except SynodError as error:
             is_final = isinstance(command, AddGroupDaemon) and type(error) is RefusedError
             if is_final and self._proposal() == command:

@@ -9,8 +9,8 @@ import sys
 
 from pystemd.daemon import LISTEN_FDS_START, listen_fds
 
+from synod.api.async_client import AgentSocket
 from synod.base.usec import USEC_PER_SEC
-from synod.bus.agent_socket import AgentSocket
 from synod.bus.server import handle_error
 from synod.groups.daemon import Daemon
 from synod.host.notify import Notifier

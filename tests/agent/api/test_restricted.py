@@ -10,8 +10,10 @@ import pytest
 
 from synod.agent.api.restricted import BURST_SEC, TIME_SHARE, Restricted
 from synod.agent.local.control_socket import Client, ControlServer
+from synod.api import methods
+from synod.api.async_client import AgentSocket
+from synod.api.methods import METHODS
 from synod.base.errors import NotPermittedError
-from synod.bus.agent_socket import AgentSocket
 
 WORK_SEC = 0.01
 
@@ -51,7 +53,7 @@ async def path(tmp_path: Path) -> AsyncIterator[Path]:
 )
 async def test_the_methods_of_root_are_refused(path: Path, method: str) -> None:
     with pytest.raises(NotPermittedError):
-        await AgentSocket(path).ask(method, {})
+        await AgentSocket(path).ask(METHODS[method], {})
 
 
 async def test_the_requests_of_waiters_are_refused(path: Path) -> None:
@@ -74,5 +76,5 @@ async def test_input_after_the_request_ends_the_connection(tmp_path: Path) -> No
 async def test_a_flood_gets_only_its_share_of_the_time(path: Path) -> None:
     """A lower bound, which a slow machine cannot break. The last requests are charged after their turns."""
     began = time.monotonic()
-    await asyncio.gather(*(AgentSocket(path).ask("status", {}) for _ in range(30)))
+    await asyncio.gather(*(AgentSocket(path).ask(methods.PAUSE, {}) for _ in range(30)))
     assert time.monotonic() - began > (25 * WORK_SEC - BURST_SEC) / TIME_SHARE

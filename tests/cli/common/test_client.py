@@ -1,41 +1,46 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 import socket
 import threading
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from synod.api import client, methods
+from synod.api.client import AgentError, BadReplyError, Question, ask
+from synod.api.methods import Method
+from synod.api.wire import Reply
 from synod.base.errors import IndefiniteError, NoAgentError, NotPermittedError, TimedOutError
 from synod.base.exits import ExitStatus
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
-from synod.cli.common import client
-from synod.cli.common.client import AgentError, Answer, BadReplyError, Question, ask
+from synod.cli.common.client import open_connection, query
 from tests.cli.scripted_agent import ScriptedAgent, Synodctl, final
 
 NOT_RUNNING = "the agent of this node is not running; start it with: systemctl start synod.service"
 PATIENT = Usec(10 * USEC_PER_SEC)
+DO = Method("do", dict, object)
 
 
-def question(*, is_query: bool, timeout: Usec = PATIENT) -> Question:
-    return Question(method="do", params={"n": 1}, timeout_usec=timeout, is_query=is_query)
-
-
-def asked(*, is_query: bool, timeout: Usec = PATIENT) -> Answer:
-    return ask(question(is_query=is_query, timeout=timeout), lambda _: None)
+def asked(
+    *, is_query: bool, timeout: Usec = PATIENT, progress: Callable[[str], None] = str
+) -> Reply[object]:
+    question = Question(method=DO, params={"n": 1}, timeout_usec=timeout, is_query=is_query)
+    with open_connection(question) as connection:
+        return ask(connection, question, progress)
 
 
 def test_the_question_is_one_line_and_the_answer_carries_text_and_data(agent: ScriptedAgent) -> None:
     agent.answers(final(text="fine", data={"a": [1]}))
-    assert asked(is_query=True) == Answer(status=0, text="fine", data={"a": [1]})
+    assert asked(is_query=True) == Reply(status=0, text="fine", data={"a": [1]})
     assert agent.heard == [{"method": "do", "params": {"n": 1}}]
 
 
 def test_progress_is_handed_on_in_order(agent: ScriptedAgent) -> None:
     agent.answers(b'{"status": "one"}\n{"status": "two"}\n' + final())
     seen: list[str] = []
-    ask(question(is_query=False), seen.append)
+    asked(is_query=False, progress=seen.append)
     assert seen == ["one", "two"]
 
 
@@ -50,7 +55,7 @@ def test_every_exit_status_of_the_agent_is_passed_on(agent: ScriptedAgent, statu
 
 def test_bad_news_with_data_is_an_answer_to_a_query_only(agent: ScriptedAgent) -> None:
     agent.answers(final(8, "no majority", {"quorate": False}))
-    assert asked(is_query=True) == Answer(status=8, text="no majority", data={"quorate": False})
+    assert asked(is_query=True) == Reply(status=8, text="no majority", data={"quorate": False})
     with pytest.raises(AgentError):
         asked(is_query=False)
 
@@ -88,7 +93,7 @@ def test_a_socket_without_permission_is_exit_4(root: Path, monkeypatch: pytest.M
 
     monkeypatch.setattr(client.socket, "socket", Locked)
     with pytest.raises(NotPermittedError, match="only root may make this request; try: sudo"):
-        client.ask(client.Question(method="token", params={}, timeout_usec=client.QUERY_USEC), print)
+        query(methods.TOKEN, {})
 
 
 @pytest.mark.parametrize("script", [b"", b'{"status": "working"}\n', b'{"exit": 0, "text"'])
@@ -128,11 +133,11 @@ def test_garbage_is_no_answer(agent: ScriptedAgent, garbage: bytes) -> None:
 
 def test_status_lines_without_text_are_harmless(agent: ScriptedAgent) -> None:
     agent.answers(b'{"status": 7}\n{"exit": 0, "text": 7}\n')
-    assert asked(is_query=True) == Answer(status=0, text="", data=None)
+    assert asked(is_query=True) == Reply(status=0, text="", data=None)
 
 
 def test_an_endless_answer_is_cut_off(agent: ScriptedAgent, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(client, "ANSWER_BYTES_MAX", 1 << 20)
+    monkeypatch.setattr(client, "REPLY_BYTES_MAX", 1 << 20)
 
     def flood(connection: socket.socket) -> None:
         while True:  # ends when the client hangs up

@@ -12,7 +12,8 @@ import pytest
 
 from harness.builds import DPKG_INSTALL, copy_packages
 from harness.cluster import Cluster
-from synod.host.public_methods import QUERIES
+from synod.api.access import Access
+from synod.api.methods import METHODS
 from synod.model.snapshot import decode_state
 from tests.nodes.applications.conftest import ALICE, BOB
 from tests.nodes.conftest import deb
@@ -214,10 +215,11 @@ def test_synodctl_over_ssh(apps: Cluster) -> None:
         assert (done.returncode, "may have taken effect" in done.stderr) == (status, verb == "pause")
 
 
-QUERY = """import json, synod.cli.common.client as c, synod.host.public_methods as m
-for name in m.QUERIES:
+QUERIES = [name for name, method in METHODS.items() if method.access is Access.ANYONE]
+QUERY = """import json, sys, synod.cli.common.client as c, synod.api.methods as m
+for name in sys.argv[1:]:
     params = {"unit": "web.service"} if name in ("show", "why") else {}
-    print(json.dumps(c.ask(c.Question(method=name, params=params, timeout_usec=c.QUERY_USEC), str).data))
+    print(json.dumps(c.query(m.METHODS[name], params)))
 """
 
 
@@ -226,7 +228,7 @@ def test_reading_shows_no_secret_and_writes_nothing(apps: Cluster) -> None:
     content = base64.b64encode(b"[Service]\nExecStart=/bin/echo opensesame\n").decode()
     assert apps.ask("node1", "set-files", files={"secret.service": content})[0] == 0
     assert apps.run("node1", *BOB, "synodctl", "show", "many@1").returncode == 5
-    said = apps.ok("node1", *BOB, "python3", "-c", QUERY)
+    said = apps.ok("node1", *BOB, "python3", "-c", QUERY, *QUERIES)
     image = base64.b64decode(json.loads(said.splitlines()[QUERIES.index("why")])["state"])
     assert [one for one in (token, content, "opensesame") if one.encode() in said.encode() + image] == []
     assert "many@1.service" not in decode_state(image).rows

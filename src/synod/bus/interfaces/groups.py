@@ -6,9 +6,9 @@ import json
 import socket
 from typing import Final
 
+from synod.api.async_client import REQUEST_SEC
 from synod.base.codec import MalformedError
 from synod.base.errors import SynodError, UsageError
-from synod.bus.agent_socket import REQUEST_SEC
 from synod.bus.callers import Call
 from synod.bus.declarations import method
 from synod.bus.service import Interface

@@ -4,18 +4,19 @@
 import asyncio
 from collections.abc import Callable
 from contextlib import ExitStack
-from typing import Any, Final
+from typing import Final
 
-from synod.base.errors import SynodError
+from synod.api.methods import Method
+from synod.api.validation import ParamsT
+from synod.api.wire import Reply
+from synod.base.errors import SynodError, from_status
 from synod.base.exits import ExitStatus
-from synod.bus.agent_socket import Reply
 from synod.bus.callers import Call
 from synod.bus.changes import authorize
 from synod.bus.limits import UserLimit
 from synod.bus.server import printable
 from synod.bus.service import Interface, Service
 from synod.client.connection import ROOT
-from synod.client.errors import from_status
 from synod.loop.tasks import spawn
 
 JOBS_MAX: Final = 256
@@ -41,12 +42,18 @@ class Job(Interface):
         self._limit = UserLimit("jobs", JOBS_MAX)
         self._count = 0
 
-    async def enqueue(self, call: Call, method: str, **params: Any) -> str:
+    async def enqueue(self, call: Call, method: Method[ParamsT, None], params: ParamsT) -> str:
         """Return the path of a new job once the agent has the request. Raises an immediate refusal."""
         await authorize(self.service, call, method, params)
         self._count += 1
         path, subject = f"{ROOT}/job/{self._count}", params.get("unit") or params["node"]
-        values = {"Id": self._count, "JobType": method, "Subject": subject, "UID": call.uid, "Status": ""}
+        values = {
+            "Id": self._count,
+            "JobType": method.name,
+            "Subject": subject,
+            "UID": call.uid,
+            "Status": "",
+        }
         is_received = asyncio.Event()
 
         def progress(text: str) -> None:
@@ -57,7 +64,7 @@ class Job(Interface):
 
         with ExitStack() as stack:
             stack.enter_context(self._limit.held(call.uid))
-            request = spawn(self._request(method, params | {"wait": True, "uid": call.uid}, progress))
+            request = spawn(self._request(method, params, call.uid, progress))
             request.add_done_callback(lambda _: is_received.set())
             await is_received.wait()
             if request.done() and (reply := request.result()).status:
@@ -67,13 +74,17 @@ class Job(Interface):
             spawn(self._finish(path, request, stack.pop_all()))  # it begins after the method's reply
         return path
 
-    async def _request(self, method: str, params: dict[str, Any], progress: Callable[[str], None]) -> Reply:
+    async def _request(
+        self, method: Method[ParamsT, None], params: ParamsT, uid: int, progress: Callable[[str], None]
+    ) -> Reply[None]:
         try:  # the agent enforces DependencyTimeoutSec=, and PID 1 ends an agent that hangs
-            return await self.service.agent.request(method, params, timeout_sec=None, progress=progress)
+            return await self.service.agent.request(
+                method, params, uid=uid, timeout_sec=None, progress=progress
+            )
         except SynodError as error:
             return Reply(status=error.exit_status, text=str(error), data=None)
 
-    async def _finish(self, path: str, request: asyncio.Task[Reply], counted: ExitStack) -> None:
+    async def _finish(self, path: str, request: asyncio.Task[Reply[None]], counted: ExitStack) -> None:
         with counted:
             reply = await request
             await self.service.cache.refresh()

@@ -1,11 +1,13 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """org.synod1.Locks. The service only passes a descriptor on, so its restart affects no lock."""
 
-from dataclasses import asdict
 from typing import Any, Final
 
+from synod.api import methods
+from synod.api.parameters import HolderParams, LockParams, NoParams
 from synod.base.errors import RefusedError, UsageError
 from synod.bus.callers import Call
+from synod.bus.changes import authorize
 from synod.bus.declarations import method
 from synod.bus.limits import UserLimit
 from synod.bus.service import Interface, Service
@@ -31,7 +33,7 @@ class Locks(Interface):
         self, call: Call, name: str, is_shared: bool, is_advisory: bool, may_wait: bool, value: str
     ) -> int:
         """Queue a request, and return the descriptor on which its result arrives."""
-        request = LockRequest(
+        params = LockParams(
             id=0,
             name=name,
             is_shared=is_shared,
@@ -41,14 +43,12 @@ class Locks(Interface):
             pid=call.pid,
             value=value,
         )
-        if request.problem:
-            raise UsageError(request.problem)
-        action = "org.synod1.lock-advisory" if is_advisory else "org.synod1.lock"
-        details = {"lock": name, "mode": "shared" if is_shared else "exclusive"}
-        await self.service.polkit.require(call, action, details)
+        if problem := LockRequest(**params).problem:
+            raise UsageError(problem)
+        await authorize(self.service, call, methods.LOCK, params)
         with self._calls.held(call.uid):
             try:
-                return await self.service.agent.descriptor("lock", asdict(request))
+                return await self.service.agent.descriptor(methods.LOCK, params)
             except RefusedError as error:
                 raise LimitExceededError(str(error)) from None
 
@@ -56,7 +56,10 @@ class Locks(Interface):
     async def list_locks(self, call: Call) -> list[list[Any]]:
         """List the holders and the waiting requests."""
         with self._calls.held(call.uid):
-            return [[row[key] for key in _COLUMNS] for row in await self.service.agent.ask("list-locks", {})]
+            return [
+                [row[key] for key in _COLUMNS]
+                for row in await self.service.agent.ask(methods.LIST_LOCKS, NoParams())
+            ]
 
     @method("s name, t known", "t token, s node, s value")
     async def wait_for_holder(self, call: Call, name: str, known: int) -> tuple[int, str, str]:
@@ -64,5 +67,5 @@ class Locks(Interface):
         if problem := name_problem(name):
             raise UsageError(problem)
         with self._calls.held(call.uid):
-            row = await self.service.agent.ask("lock-holder", {"name": name, "token": known})
+            row = await self.service.agent.ask(methods.LOCK_HOLDER, HolderParams(name=name, token=known))
         return (row["token"], row["node"], row["value"]) if row else (0, "", "")

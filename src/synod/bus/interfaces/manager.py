@@ -6,9 +6,22 @@ from contextlib import aclosing, suppress
 from typing import Any, Final
 
 from synod import __version__
-from synod.base.errors import NoAgentError, NoSuchObjectError
+from synod.api import methods
+from synod.api.parameters import (
+    AlarmsParams,
+    AttributeParams,
+    CursorParams,
+    DrainParams,
+    JobParams,
+    MoveParams,
+    NodeParams,
+    NoParams,
+    TicketParams,
+    UnitsParams,
+)
+from synod.api.wire import Reply
+from synod.base.errors import NoSuchObjectError, SynodError
 from synod.base.exits import ExitStatus
-from synod.bus.agent_socket import Reply
 from synod.bus.cache import RETRY_SEC
 from synod.bus.callers import Call
 from synod.bus.changes import change
@@ -82,7 +95,7 @@ class Manager(Interface):
         await self.service.cache.refresh()
         spawn(self.service.cache.follow())
 
-    def _update(self, snapshot: Reply) -> None:
+    def _update(self, snapshot: Reply[Any]) -> None:
         data, lists = snapshot.data, (self._nodes, self._tickets, self._units)
         if snapshot.status == ExitStatus.NOT_CONFIGURED:
             self._applied = 0
@@ -104,11 +117,13 @@ class Manager(Interface):
         """Emit each event once, also across restarts of the agent."""
         cursor = ""
         while True:
-            with suppress(NoAgentError):
-                async with aclosing(self.service.agent.stream("events", {"cursor": cursor})) as lines:
+            with suppress(SynodError):
+                async with aclosing(
+                    self.service.agent.stream(methods.EVENTS, CursorParams(cursor=cursor))
+                ) as lines:
                     async for line in lines:
-                        cursor = line.get("cursor", cursor)
-                        await self._emit_events(printable(line.get("events", [])))
+                        cursor = line["cursor"]
+                        await self._emit_events(printable(line["events"]))
             await asyncio.sleep(RETRY_SEC)
 
     async def _emit_events(self, events: list[Row]) -> None:
@@ -164,85 +179,92 @@ class Manager(Interface):
     @method("s name", "o job")
     async def start_unit(self, call: Call, name: str) -> str:
         """See ``synodctl start --wait``."""
-        return await self._jobs.enqueue(call, "start", unit=name)
+        return await self._jobs.enqueue(call, methods.START, JobParams(unit=name, wait=True))
 
     @method("s name", "o job")
     async def stop_unit(self, call: Call, name: str) -> str:
         """See ``synodctl stop --wait``."""
-        return await self._jobs.enqueue(call, "stop", unit=name)
+        return await self._jobs.enqueue(call, methods.STOP, JobParams(unit=name, wait=True))
 
     @method("s name", "o job")
     async def restart_unit(self, call: Call, name: str) -> str:
         """See ``synodctl restart --wait``."""
-        return await self._jobs.enqueue(call, "restart", unit=name)
+        return await self._jobs.enqueue(call, methods.RESTART, JobParams(unit=name, wait=True))
 
     @method("s name, s node", "o job")
     async def move_unit(self, call: Call, name: str, node: str) -> str:
         """See ``synodctl move --wait``."""
-        return await self._jobs.enqueue(call, "move", unit=name, node=node or None)
+        return await self._jobs.enqueue(
+            call, methods.MOVE, MoveParams(unit=name, node=node or None, wait=True)
+        )
 
     @method("s name")
     async def reset_failed_unit(self, call: Call, name: str) -> None:
         """See ``synodctl reset-failed``."""
-        await change(self.service, call, "reset-failed", units=[name])
+        await change(self.service, call, methods.RESET_FAILED, UnitsParams(units=[name]))
 
     @method()
     async def reset_failed(self, call: Call) -> None:
         """Forget the failures of all units."""
-        await change(self.service, call, "reset-failed", units=[])
+        await change(self.service, call, methods.RESET_FAILED, UnitsParams(units=[]))
 
     @method("s name", "o job")
     async def drain_node(self, call: Call, name: str) -> str:
         """See ``synodctl drain --wait``."""
+        params = methods.DRAIN.validate(DrainParams(node=name, wait=True))
         await self._nodes.look_up(name)
-        return await self._jobs.enqueue(call, "drain", node=name)
+        return await self._jobs.enqueue(call, methods.DRAIN, params)
 
     @method("s name")
     async def undrain_node(self, call: Call, name: str) -> None:
         """See ``synodctl undrain``."""
+        params = methods.UNDRAIN.validate(NodeParams(node=name))
         await self._nodes.look_up(name)
-        await change(self.service, call, "undrain", node=name)
+        await change(self.service, call, methods.UNDRAIN, params)
 
     @method("s name, s key, s value, b runtime")
     async def set_node_attribute(self, call: Call, name: str, key: str, value: str, runtime: bool) -> None:
         """See ``synodctl set-attribute``."""
+        params = methods.SET_ATTRIBUTE.validate(
+            AttributeParams(node=name, name=key, value=value, runtime=runtime)
+        )
         await self._nodes.look_up(name)
-        await change(self.service, call, "set-attribute", node=name, name=key, value=value, runtime=runtime)
+        await change(self.service, call, methods.SET_ATTRIBUTE, params)
 
     @method("s name")
     async def grant_ticket(self, call: Call, name: str) -> None:
         """See ``synodctl ticket grant``."""
-        await change(self.service, call, "ticket", ticket=name, verb="grant")
+        await change(self.service, call, methods.TICKET, TicketParams(ticket=name, verb="grant"))
 
     @method("s name")
     async def revoke_ticket(self, call: Call, name: str) -> None:
         """See ``synodctl ticket revoke``."""
-        await change(self.service, call, "ticket", ticket=name, verb="revoke")
+        await change(self.service, call, methods.TICKET, TicketParams(ticket=name, verb="revoke"))
 
     @method("s name")
     async def standby_ticket(self, call: Call, name: str) -> None:
         """See ``synodctl ticket standby``."""
-        await change(self.service, call, "ticket", ticket=name, verb="standby")
+        await change(self.service, call, methods.TICKET, TicketParams(ticket=name, verb="standby"))
 
     @method("s name")
     async def activate_ticket(self, call: Call, name: str) -> None:
         """See ``synodctl ticket activate``."""
-        await change(self.service, call, "ticket", ticket=name, verb="activate")
+        await change(self.service, call, methods.TICKET, TicketParams(ticket=name, verb="activate"))
 
     @method()
     async def pause(self, call: Call) -> None:
         """See ``synodctl pause``."""
-        await change(self.service, call, "pause")
+        await change(self.service, call, methods.PAUSE, NoParams())
 
     @method()
     async def resume(self, call: Call) -> None:
         """See ``synodctl resume``."""
-        await change(self.service, call, "resume")
+        await change(self.service, call, methods.RESUME, NoParams())
 
     @method("t id")
     async def acknowledge_alarm(self, call: Call, number: int) -> None:
         """See ``synodctl acknowledge``."""
-        await change(self.service, call, "acknowledge", ids=[number])
+        await change(self.service, call, methods.ACKNOWLEDGE, AlarmsParams(ids=[number]))
 
 
 def _describe(status: Row) -> Row:

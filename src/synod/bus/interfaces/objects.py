@@ -7,6 +7,16 @@ from typing import Any, ClassVar, Final
 
 from pystemd.dbuslib import path_encode
 
+from synod.api import methods
+from synod.api.parameters import (
+    AttributeParams,
+    DrainParams,
+    JobParams,
+    MoveParams,
+    NodeParams,
+    TicketParams,
+    UnitsParams,
+)
 from synod.base.errors import NoSuchObjectError
 from synod.bus.callers import Call
 from synod.bus.changes import change
@@ -109,27 +119,29 @@ class Unit(Listed):
     @method("", "o job")
     async def start_(self, call: Call) -> str:  # start() belongs to Interface
         """See ``synodctl start --wait``."""
-        return await self._jobs.enqueue(call, "start", unit=self._name(call))
+        return await self._jobs.enqueue(call, methods.START, JobParams(unit=self._name(call), wait=True))
 
     @method("", "o job")
     async def stop(self, call: Call) -> str:
         """See ``synodctl stop --wait``."""
-        return await self._jobs.enqueue(call, "stop", unit=self._name(call))
+        return await self._jobs.enqueue(call, methods.STOP, JobParams(unit=self._name(call), wait=True))
 
     @method("", "o job")
     async def restart(self, call: Call) -> str:
         """See ``synodctl restart --wait``."""
-        return await self._jobs.enqueue(call, "restart", unit=self._name(call))
+        return await self._jobs.enqueue(call, methods.RESTART, JobParams(unit=self._name(call), wait=True))
 
     @method("s node", "o job")
     async def move(self, call: Call, node: str) -> str:
         """See ``synodctl move --wait``."""
-        return await self._jobs.enqueue(call, "move", unit=self._name(call), node=node or None)
+        return await self._jobs.enqueue(
+            call, methods.MOVE, MoveParams(unit=self._name(call), node=node or None, wait=True)
+        )
 
     @method()
     async def reset_failed(self, call: Call) -> None:
         """See ``synodctl reset-failed``."""
-        await change(self.service, call, "reset-failed", units=[self._name(call)])
+        await change(self.service, call, methods.RESET_FAILED, UnitsParams(units=[self._name(call)]))
 
 
 class Node(Listed):
@@ -158,18 +170,23 @@ class Node(Listed):
     @method("", "o job")
     async def drain(self, call: Call) -> str:
         """See ``synodctl drain --wait``."""
-        return await self._jobs.enqueue(call, "drain", node=self._name(call))
+        return await self._jobs.enqueue(call, methods.DRAIN, DrainParams(node=self._name(call), wait=True))
 
     @method()
     async def undrain(self, call: Call) -> None:
         """See ``synodctl undrain``."""
-        await change(self.service, call, "undrain", node=self._name(call))
+        await change(self.service, call, methods.UNDRAIN, NodeParams(node=self._name(call)))
 
     @method("s key, s value, b runtime")
     async def set_attribute(self, call: Call, key: str, value: str, runtime: bool) -> None:
         """See ``synodctl set-attribute``."""
         name = self._name(call)
-        await change(self.service, call, "set-attribute", node=name, name=key, value=value, runtime=runtime)
+        await change(
+            self.service,
+            call,
+            methods.SET_ATTRIBUTE,
+            AttributeParams(node=name, name=key, value=value, runtime=runtime),
+        )
 
 
 class Ticket(Listed):
@@ -194,24 +211,35 @@ class Ticket(Listed):
     @method("s site")
     async def move(self, call: Call, site: str) -> None:
         """See ``synodctl ticket move``."""
-        await change(self.service, call, "ticket", ticket=self._name(call), verb="move", site=site or None)
+        await change(
+            self.service,
+            call,
+            methods.TICKET,
+            TicketParams(ticket=self._name(call), verb="move", site=site or None),
+        )
 
     @method()
     async def grant(self, call: Call) -> None:
         """See ``synodctl ticket grant``."""
-        await change(self.service, call, "ticket", ticket=self._name(call), verb="grant")
+        await change(self.service, call, methods.TICKET, TicketParams(ticket=self._name(call), verb="grant"))
 
     @method()
     async def revoke(self, call: Call) -> None:
         """See ``synodctl ticket revoke``."""
-        await change(self.service, call, "ticket", ticket=self._name(call), verb="revoke")
+        await change(
+            self.service, call, methods.TICKET, TicketParams(ticket=self._name(call), verb="revoke")
+        )
 
     @method()
     async def standby(self, call: Call) -> None:
         """See ``synodctl ticket standby``."""
-        await change(self.service, call, "ticket", ticket=self._name(call), verb="standby")
+        await change(
+            self.service, call, methods.TICKET, TicketParams(ticket=self._name(call), verb="standby")
+        )
 
     @method()
     async def activate(self, call: Call) -> None:
         """See ``synodctl ticket activate``."""
-        await change(self.service, call, "ticket", ticket=self._name(call), verb="activate")
+        await change(
+            self.service, call, methods.TICKET, TicketParams(ticket=self._name(call), verb="activate")
+        )

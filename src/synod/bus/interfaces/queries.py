@@ -11,19 +11,21 @@ from collections import defaultdict
 from collections.abc import Callable
 from typing import Any, TypeVar
 
+from synod.api import methods
+from synod.api.methods import METHODS, Method, ReplyT
+from synod.api.parameters import HistoryParams, NoParams, UnitParams
 from synod.api.problems import as_data, list_problems
 from synod.api.reasons import condensed
-from synod.base.errors import NotQuorateError, RefusedError, UsageError
+from synod.api.validation import ParamsT, fields_of
+from synod.base.errors import NotQuorateError, RefusedError, UsageError, from_status
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName, UnitName
 from synod.bus.callers import Call
-from synod.bus.changes import validate
+from synod.bus.changes import authorize
 from synod.bus.declarations import method
 from synod.bus.server import printable
 from synod.bus.service import Interface, Service
-from synod.client.errors import from_status
 from synod.config.keys import LIST_KEYS
-from synod.host.public_methods import CHANGES
 from synod.model.commands import MoveUnit
 from synod.model.snapshot import decode_state
 from synod.model.spec import UNIT_LISTS
@@ -45,41 +47,41 @@ class Queries(Interface):
         self._turns: dict[tuple[int, str], asyncio.Lock] = defaultdict(asyncio.Lock)
         self._computing: dict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
 
-    async def _ask(self, call: Call, name: str, /, **params: Any) -> Any:
+    async def _ask(self, call: Call, query: Method[ParamsT, ReplyT], params: ParamsT) -> ReplyT:
         """Return the data of a query, or raise its error. ``status`` also has data without a quorum."""
-        reply = await self.service.cache.query(call.uid, name, params)
+        await authorize(self.service, call, query, params)
+        reply = await self.service.cache.query(call.uid, query, params)
         if reply.data is None or reply.status not in (ExitStatus.SUCCESS, ExitStatus.NOT_QUORATE):
             raise from_status(reply.status, reply.text)
         return reply.data
 
     async def _compute(
-        self, call: Call, work: Callable[[Any], _ResultT], name: str, **params: Any
+        self, call: Call, work: Callable[[ReplyT], _ResultT], query: Method[ParamsT, ReplyT], params: ParamsT
     ) -> _ResultT:
         """Pass the data of a query to ``work`` in a thread, so that calls about locks do not wait for it.
 
         Users take turns at each query. So few decoded states exist, and no plan waits for an explanation.
         """
-        async with self._turns[call.uid, name], self._computing[name]:
+        async with self._turns[call.uid, query.name], self._computing[query.name]:
             if call.gone.done():
                 raise RefusedError("the caller has disconnected")
-            return await asyncio.to_thread(work, await self._ask(call, name, **params))
+            return await asyncio.to_thread(work, await self._ask(call, query, params))
 
     @method("", "s json")
     async def describe(self, call: Call) -> str:
         """See ``synodctl status --json=short``."""
-        status = await self._ask(call, "status")
-        return json.dumps(status | as_data(list_problems(status)))
+        status = await self._ask(call, methods.STATUS, NoParams())
+        return json.dumps({**status, **as_data(list_problems(status))})
 
     @method("", "a(sss) dependencies")
     async def list_dependencies(self, call: Call) -> Table:
         """List the dependencies of the adopted annotations."""
-        return await self._compute(call, _dependencies, "public-state")
+        return await self._compute(call, _dependencies, methods.PUBLIC_STATE, NoParams())
 
     @method("s name", "s text, s suggestion, a(sibsa(is)) nodes")
     async def explain_unit(self, call: Call, name: str) -> list[Any]:
         """See ``synodctl why``."""
-        validate("why", {"unit": name}, ("unit",))
-        return await self._compute(call, _explanation, "why", unit=name)
+        return await self._compute(call, _explanation, methods.WHY, UnitParams(unit=name))
 
     @method("s operation, s subject, s node", "s target, a(ssasass) units")
     async def plan(self, call: Call, verb: str, subject: str, node: str) -> tuple[str, Table]:
@@ -88,18 +90,20 @@ class Queries(Interface):
             raise UsageError(f"{verb!r:.80} has no plan; use one of: {', '.join(Operation)}")
         if node and verb != Operation.MOVE:
             raise UsageError(f"'{verb}' takes no target node; pass an empty string")
-        _, allowed = CHANGES[verb]
-        validate(verb, {allowed[0]: subject} | ({"node": node} if node else {}), allowed)
+        key = "unit" if "unit" in fields_of(METHODS[verb].params) else "node"
+        METHODS[verb].validate({key: subject} | ({"node": node} if node else {}))
         return await self._compute(
-            call, lambda data: _plan(data, Operation(verb), subject, NodeName(node) or None), "public-state"
+            call,
+            lambda data: _plan(data, Operation(verb), subject, NodeName(node) or None),
+            methods.PUBLIC_STATE,
+            NoParams(),
         )
 
     @method("s name, t since, t until, u lines", "s json")
     async def read_history(self, call: Call, name: str, since: int, until: int, lines: int) -> str:
         """See ``synodctl history --json=short``."""
-        params = {"name": name, "since": since, "until": until, "lines": lines}
-        validate("history", params, tuple(params))
-        return json.dumps(await self._ask(call, "history", **params))
+        params = HistoryParams(name=name, since=since, until=until, lines=lines)
+        return json.dumps(await self._ask(call, methods.HISTORY, params))
 
 
 def _dependencies(data: Any) -> Table:

@@ -10,17 +10,21 @@ import os
 import secrets
 from contextlib import aclosing, closing, suppress
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
+from synod.api import methods
+from synod.api.async_client import REQUEST_SEC
+from synod.api.parameters import CursorParams, FencingAcknowledgmentParams, InhibitParams
+from synod.api.replies import EventBatch, EventInfo
 from synod.base.errors import NoAgentError, RefusedError, StorageError
 from synod.base.usec import USEC_PER_SEC
-from synod.bus.agent_socket import REQUEST_SEC
 from synod.bus.callers import Call
+from synod.bus.changes import authorize
 from synod.bus.declarations import method
 from synod.bus.limits import UserLimit
 from synod.bus.server import printable
 from synod.bus.service import Interface, Service
-from synod.client.errors import LimitExceededError, from_status
+from synod.client.errors import LimitExceededError
 from synod.host.held_sockets import SocketFile, bind
 from synod.host.systemd.shim import Variant
 from synod.loop.tasks import spawn
@@ -47,16 +51,14 @@ class Recovery(Interface):
     async def read_events(self, call: Call, cursor: str, timeout_usec: int) -> _Batch:
         """Return the next events, or none after the timeout."""
         loop, origin = asyncio.get_running_loop(), parse_cursor(cursor).origin
-        line: dict[str, Any] = {}
+        line: EventBatch | None = None
         until = loop.time() + min(timeout_usec / USEC_PER_SEC, REQUEST_SEC)
-        stream = self.service.agent.stream("events", {"cursor": cursor})
+        stream = self.service.agent.stream(methods.EVENTS, CursorParams(cursor=cursor))
         with self._reads.held(call.uid), suppress(TimeoutError):
             async with aclosing(stream), asyncio.timeout(REQUEST_SEC) as limit:
                 watch: asyncio.Task[None] | None = None
                 try:
                     async for line in stream:
-                        if "exit" in line:
-                            raise from_status(line["exit"], line["text"])
                         # A new reader gets its cursor at once: repeating "now" after an error skips events.
                         is_new = parse_cursor(line["cursor"]).origin != origin
                         if line["events"] or is_new or call.gone.done():
@@ -67,7 +69,7 @@ class Recovery(Interface):
                 finally:
                     if watch is not None:
                         watch.cancel()
-        if not line:
+        if line is None:
             raise NoAgentError("the agent of this node does not answer; see: systemctl status synod.service")
         return list(map(_with_types, line["events"])), line["cursor"]
 
@@ -75,12 +77,12 @@ class Recovery(Interface):
     async def inhibit(self, call: Call, who: str, why: str, delay_usec: int) -> tuple[int, str, str]:
         """Add an inhibitor, which lasts until the descriptor is closed."""
         with self._changes.held(call.uid):
-            await self.service.polkit.require(call, "org.synod1.inhibit-recovery", {})
             name = secrets.token_hex(8)
+            params = InhibitParams(id=name, uid=call.uid, who=who, why=why, delay_usec=delay_usec)
+            await authorize(self.service, call, methods.INHIBIT, params)
             held = _create_socket(self.service.paths.inhibitors / name)
-            params = {"id": name, "uid": call.uid, "who": who, "why": why, "delay_usec": delay_usec}
             try:
-                cursor = await self.service.agent.ask("inhibit", params)
+                cursor = await self.service.agent.ask(methods.INHIBIT, params)
                 return os.dup(held), name, cursor
             except RefusedError as error:
                 raise (LimitExceededError(error) if str(error).startswith(TOO_MANY) else error) from None
@@ -90,9 +92,9 @@ class Recovery(Interface):
     @method("s id, t index")
     async def acknowledge_fencing(self, call: Call, name: str, index: int) -> None:
         """Let the takeovers up to an event continue."""
-        params = {"id": name, "uid": call.uid, "index": index}
+        params = FencingAcknowledgmentParams(id=name, uid=call.uid, index=index)
         with self._changes.held(call.uid):
-            await self.service.agent.ask("acknowledge-fencing", params)
+            await self.service.agent.ask(methods.ACKNOWLEDGE_FENCING, params)
 
 
 async def _expire_when_gone(call: Call, limit: asyncio.Timeout) -> None:
@@ -102,7 +104,7 @@ async def _expire_when_gone(call: Call, limit: asyncio.Timeout) -> None:
         limit.reschedule(0)
 
 
-def _with_types(event: dict[str, Any]) -> dict[str, Variant]:
+def _with_types(event: EventInfo) -> dict[str, Variant]:
     return {
         name: Variant("s", printable(value)) if isinstance(value, str) else Variant("t", value)
         for name, value in event.items()

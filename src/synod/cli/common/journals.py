@@ -8,7 +8,12 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
-from synod.cli.common.client import BAD_REPLY, CHANGE_USEC, BadReplyError, Question, ask
+from synod.api import methods
+from synod.api.client import BAD_REPLY, BadReplyError
+from synod.api.methods import Method
+from synod.api.parameters import DiagnosticParams
+from synod.api.replies import Collected
+from synod.cli.common.client import CHANGE_USEC, query
 from synod.cli.common.options import Session
 
 EXPANDED_BYTES_MAX: Final = 128 << 20
@@ -28,18 +33,19 @@ class NodeJournal:
 
 def read_journal(session: Session, node: str, since: int, until: int, units: Sequence[str]) -> NodeJournal:
     """Return host.journal_reader.read_entries() of a node; the times are on its clock. Raises SynodError."""
-    data, offset, error = fetch(session, "journal", node=node, since=since, until=until, units=list(units))
+    params = DiagnosticParams(node=node, since=since, until=until, units=units)
+    data, offset, error = fetch(session, methods.JOURNAL, params)
     try:
         return NodeJournal([dict(json.loads(line)) for line in data.splitlines()], offset, error)
     except (ValueError, TypeError):
         raise BadReplyError(BAD_REPLY) from None
 
 
-def fetch(session: Session, method: str, **params: object) -> tuple[bytes, int, int]:
+def fetch(
+    session: Session, method: Method[DiagnosticParams, Collected], params: DiagnosticParams
+) -> tuple[bytes, int, int]:
     """Return the expanded data, the clock's offset and its error. Raises SynodError. Threads may call it."""
-    timeout = session.timeout_usec or CHANGE_USEC
-    question = Question(method=method, params=params, timeout_usec=timeout, is_query=True)
-    reply: Any = ask(question, lambda _: None).data
+    reply = query(method, params, session.timeout_usec or CHANGE_USEC)
     try:
         data = zlib.decompressobj(_ZLIB_OR_GZIP).decompress(b64decode(reply["data"]), EXPANDED_BYTES_MAX)
         return data, int(reply["offset_usec"]), int(reply["error_usec"])

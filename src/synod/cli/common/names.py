@@ -13,10 +13,13 @@ from typing import Final
 import click
 from click.shell_completion import CompletionItem
 
+from synod.api import methods
+from synod.api.methods import Method, ReplyT
+from synod.api.parameters import NoParams
 from synod.base.errors import SynodError
 from synod.base.ids import UNIT_TYPES, is_node_name, is_ticket_name, is_unit_name
 from synod.base.usec import USEC_PER_SEC, Usec, parse_span
-from synod.cli.common.client import Question, ask
+from synod.cli.common.client import query
 from synod.host.paths import Paths
 
 PORT_MAX: Final = 65535
@@ -54,7 +57,7 @@ class Unit(click.ParamType):
         self, ctx: click.Context, param: click.Parameter, incomplete: str
     ) -> list[CompletionItem]:
         """Offer the units of the cluster."""
-        return _offer("list-units", "unit", incomplete)
+        return _offer(methods.LIST_UNITS, "unit", incomplete)
 
 
 class Node(click.ParamType):
@@ -72,7 +75,7 @@ class Node(click.ParamType):
         self, ctx: click.Context, param: click.Parameter, incomplete: str
     ) -> list[CompletionItem]:
         """Offer the nodes of the cluster."""
-        return _offer("list-nodes", "name", incomplete)
+        return _offer(methods.LIST_NODES, "name", incomplete)
 
 
 class Ticket(click.ParamType):
@@ -90,7 +93,7 @@ class Ticket(click.ParamType):
         self, ctx: click.Context, param: click.Parameter, incomplete: str
     ) -> list[CompletionItem]:
         """Offer the tickets that are granted or needed."""
-        return _offer("list-tickets", "ticket", incomplete)
+        return _offer(methods.LIST_TICKETS, "ticket", incomplete)
 
 
 class Site(click.ParamType):
@@ -108,7 +111,7 @@ class Site(click.ParamType):
         self, ctx: click.Context, param: click.Parameter, incomplete: str
     ) -> list[CompletionItem]:
         """Offer the sites."""
-        return _offer("list-sites", "site", incomplete)
+        return _offer(methods.LIST_SITES, "site", incomplete)
 
 
 class Address(click.ParamType):
@@ -177,11 +180,10 @@ def _is_ip(text: str) -> bool:
     return True
 
 
-def _offer(method: str, field: str, incomplete: str) -> list[CompletionItem]:
+def _offer(method: Method[NoParams, ReplyT], field: str, incomplete: str) -> list[CompletionItem]:
     """Query the agent for names to complete. Errors yield no names, as completion cannot display them."""
-    question = Question(method=method, params={}, timeout_usec=COMPLETION_USEC, is_query=True)
     try:
-        data = ask(question, lambda _: None).data
+        data = query(method, NoParams(), COMPLETION_USEC)
     except SynodError:
         return []
     rows: Iterable[object] = data if isinstance(data, list) else ()

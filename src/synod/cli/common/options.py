@@ -6,14 +6,19 @@ implement their effects.
 """
 
 import sys
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final, TypeVar
+from typing import Any, Final, TypeVar, overload
 
 import click
 
+from synod.api.client import AgentError, Question, ask
+from synod.api.methods import Method, ReplyT
+from synod.api.parameters import NoParams
+from synod.api.validation import ParamsT
+from synod.api.wire import Reply
 from synod.base.usec import Usec
-from synod.cli.common.client import CHANGE_USEC, QUERY_USEC, UNITS_USEC, AgentError, Answer, Question, ask
+from synod.cli.common.client import CHANGE_USEC, QUERY_USEC, UNITS_USEC, open_connection
 from synod.cli.common.names import Span
 from synod.cli.common.output import JSON_MODES, Output
 
@@ -30,42 +35,65 @@ class Session:
     timeout_usec: Usec | None = None
     may_ask_password: bool = True
 
-    def query(self, method: str, params: Mapping[str, object] | None = None) -> object:
+    @overload
+    def query(self, method: Method[NoParams, ReplyT]) -> ReplyT: ...
+    @overload
+    def query(self, method: Method[ParamsT, ReplyT], params: ParamsT) -> ReplyT: ...
+    def query(self, method: Method[Any, ReplyT], params: object = None) -> ReplyT:
         """Send a query and return its data. Raises AgentError if the reply has a nonzero status."""
         answer = self.inquire(method, params)
         if answer.status:
-            raise AgentError(answer.text or f"the agent cannot answer '{method}'", answer.status)
+            raise AgentError(answer.text or f"the agent cannot answer '{method.name}'", answer.status)
         return answer.data
 
-    def inquire(self, method: str, params: Mapping[str, object] | None = None) -> Answer:
+    @overload
+    def inquire(self, method: Method[NoParams, ReplyT]) -> Reply[ReplyT]: ...
+    @overload
+    def inquire(self, method: Method[ParamsT, ReplyT], params: ParamsT) -> Reply[ReplyT]: ...
+    def inquire(self, method: Method[Any, ReplyT], params: object = None) -> Reply[ReplyT]:
         """Send a query and return the whole reply, which may have both data and a nonzero status."""
         return self._ask(method, params or {}, QUERY_USEC, is_query=True)
 
-    def check(self, method: str, params: Mapping[str, object]) -> object:
+    def check(self, method: Method[ParamsT, ReplyT], params: ParamsT) -> ReplyT:
         """Send a query that may take as long as a change, and return its data. Raises AgentError."""
         return self._ask(method, params, CHANGE_USEC, is_query=True).data
 
-    def change(self, method: str, params: Mapping[str, object], *, waits_for_units: bool = False) -> Answer:
+    @overload
+    def change(self, method: Method[NoParams, ReplyT]) -> Reply[ReplyT]: ...
+    @overload
+    def change(
+        self, method: Method[ParamsT, ReplyT], params: ParamsT, *, waits_for_units: bool = False
+    ) -> Reply[ReplyT]: ...
+    def change(
+        self, method: Method[Any, ReplyT], params: object = None, *, waits_for_units: bool = False
+    ) -> Reply[ReplyT]:
         """Request a change, and print the agent's message on standard error."""
         self.output.is_verbose = self.output.is_verbose or waits_for_units
-        answer = self._ask(method, params, UNITS_USEC if waits_for_units else CHANGE_USEC, is_query=False)
+        answer = self._ask(
+            method, params or {}, UNITS_USEC if waits_for_units else CHANGE_USEC, is_query=False
+        )
         self.output.note(answer.text)
         return answer
 
-    def long_change(self, method: str, params: Mapping[str, object]) -> Answer:
+    def long_change(self, method: Method[ParamsT, ReplyT], params: ParamsT) -> Reply[ReplyT]:
         """Request a change whose timeouts the agent enforces. The caller prints the agent's message."""
         return self._ask(method, params, UNITS_USEC, is_query=False)
 
-    def _ask(self, method: str, params: Mapping[str, object], timeout: Usec, *, is_query: bool) -> Answer:
+    def _ask(
+        self, method: Method[ParamsT, ReplyT], params: ParamsT, timeout: Usec, *, is_query: bool
+    ) -> Reply[ReplyT]:
         question = Question(
             method=method,
             params=params,
             timeout_usec=self.timeout_usec or timeout,
             is_query=is_query,
-            may_ask_password=self.may_ask_password and not is_query,
         )
-        waiting = self.output.waiting("the agent" if is_query else f"'{method}'")
-        return ask(question, self.output.progress, waiting)
+        with (
+            open_connection(question, may_ask_password=self.may_ask_password and not is_query) as connection,
+            # Its messages would disturb a password prompt, so it begins after that.
+            self.output.waiting("the agent" if is_query else f"'{method.name}'"),
+        ):
+            return ask(connection, question, self.output.progress)
 
 
 class OtherHost(Exception):  # noqa: N818 (not an error)

@@ -10,10 +10,10 @@ from typing import Any, Final, NoReturn
 
 import click
 
+from synod.api.client import AgentError
 from synod.base.errors import SynodError
 from synod.base.exits import ExitStatus
 from synod.cli.common import output
-from synod.cli.common.client import AgentError
 from synod.cli.common.options import with_json_mode
 
 INTERRUPTED: Final = 128 + signal.SIGINT

@@ -13,18 +13,19 @@ import subprocess
 from collections.abc import Sequence
 from typing import Final
 
+from synod.api.access import Access
+from synod.api.client import AgentError
+from synod.api.methods import METHODS
 from synod.base.errors import IndefiniteError, NoAgentError, SynodError, UsageError
 from synod.base.exits import ExitStatus
 from synod.base.health import Health
-from synod.cli.common.client import AgentError
-from synod.host.public_methods import QUERIES
 
 SSH_FAILED: Final = 255
 _HOST: Final = re.compile(r"(\w[\w.@$-]*@)?(?:(\w[\w.-]*)|\[([\w:][\w:.%-]*)\])(?::(\d{1,5}))?", re.ASCII)
 _READS_INPUT: Final = ("join", "site", "group", "lock", "lab")
 """For other verbs, ssh must not consume the input of the script that has called synodctl."""
 _CHANGES_NOTHING: Final = (
-    *QUERIES,
+    *(name for name, method in METHODS.items() if method.access is Access.ANYONE),
     "monitor",
     "get-attribute",
     "list-tokens",

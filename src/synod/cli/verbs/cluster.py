@@ -9,6 +9,18 @@ from typing import BinaryIO
 
 import click
 
+from synod.api import methods
+from synod.api.parameters import (
+    AttributeParams,
+    DrainParams,
+    FenceParams,
+    ForceParams,
+    InitParams,
+    JoinParams,
+    NodeParams,
+    RoleParams,
+    TokenParams,
+)
 from synod.base.errors import (
     NoSuchObjectError,
     RefusedError,
@@ -69,7 +81,7 @@ def _address_list(addresses: Addresses) -> tuple[str | None, int | None]:
 def init(session: Session, cluster: str, address: Addresses) -> None:
     """Create a cluster on this node, and print the command that adds another node."""
     host, port = _address_list(address)
-    data = an_object(session.change("init", {"cluster": cluster, "address": host, "port": port}).data)
+    data = an_object(session.change(methods.INIT, InitParams(cluster=cluster, address=host, port=port)).data)
     if session.output.is_json:
         session.output.data(data)
         return
@@ -104,8 +116,10 @@ def init(session: Session, cluster: str, address: Addresses) -> None:
 @pass_session
 def token(session: Session, role: str | None, ttl: int | None) -> None:
     """Print a new single-use token with which a node can join."""
-    limits = {name: value for name, value in (("role", role), ("ttl_usec", ttl)) if value is not None}
-    data = an_object(session.change("token", limits).data)
+    limits = TokenParams() if role is None else TokenParams(role=role)
+    if ttl is not None:
+        limits["ttl_usec"] = ttl
+    data = an_object(session.change(methods.TOKEN, limits).data)
     if session.output.is_json:
         session.output.data(data)
     else:
@@ -142,8 +156,8 @@ def join(
         raise UsageError("a node that joins listens on the default port; give --address without a port")
     data = an_object(
         session.change(
-            "join",
-            {"address": host, "port": port, "token": join_token, "role": role, "own_address": own_address},
+            methods.JOIN,
+            JoinParams(address=host, port=port, token=join_token, role=role, own_address=own_address),
         ).data
     )
     is_old = data.get("already") is True
@@ -160,7 +174,7 @@ def join(
 @pass_session
 def remove(session: Session, node: str) -> None:
     """Remove a node that has left, is off or was fenced; its certificate is no longer accepted."""
-    session.change("remove", {"node": node})
+    session.change(methods.REMOVE, NodeParams(node=node))
 
 
 @click.command()
@@ -180,7 +194,7 @@ def fence(session: Session, node: str, action: str | None, force: bool, yes: boo
     risk = f"cuts the power of '{node}' without a shutdown"
     if not (yes or (sys.stdin and sys.stdin.isatty() and click.confirm(f"This {risk}. Go on?", err=True))):
         raise RefusedError(f"this {risk}; nothing was switched; to confirm, repeat this command with --yes")
-    proof = session.long_change("fence", {"node": node, "action": action, "force": force}).text
+    proof = session.long_change(methods.FENCE, FenceParams(node=node, action=action, force=force)).text
     if proof:
         session.output.line(re.sub(r"(?<= )@(\d{1,11})\b", _as_date, proof, count=1))
 
@@ -201,7 +215,7 @@ def confirm_off(session: Session, node: str, yes: bool) -> None:
             f"if '{node}' is still running, its units will run twice; make sure that it is powered off, "
             "then repeat this command with --yes"
         )
-    session.change("confirm-off", {"node": node})
+    session.change(methods.CONFIRM_OFF, NodeParams(node=node))
 
 
 @click.command()
@@ -211,7 +225,7 @@ def confirm_off(session: Session, node: str, yes: bool) -> None:
 @pass_session
 def drain(session: Session, node: str, wait: bool) -> None:
     """Move the exclusive units off a node, and place no more there."""
-    session.change("drain", {"node": node, "wait": wait}, waits_for_units=wait)
+    session.change(methods.DRAIN, DrainParams(node=node, wait=wait), waits_for_units=wait)
 
 
 @click.command()
@@ -220,7 +234,7 @@ def drain(session: Session, node: str, wait: bool) -> None:
 @pass_session
 def undrain(session: Session, node: str) -> None:
     """Let a drained node run units again."""
-    session.change("undrain", {"node": node})
+    session.change(methods.UNDRAIN, NodeParams(node=node))
 
 
 @click.command()
@@ -229,7 +243,7 @@ def undrain(session: Session, node: str) -> None:
 def pause(session: Session) -> None:
     """Suspend automatic starts, stops, moves and recovery in the whole cluster."""
     session.output.is_verbose = True
-    session.change("pause", {})
+    session.change(methods.PAUSE)
 
 
 @click.command()
@@ -237,7 +251,7 @@ def pause(session: Session) -> None:
 @pass_session
 def resume(session: Session) -> None:
     """End a pause, and recover the units that went down during it."""
-    session.change("resume", {})
+    session.change(methods.RESUME)
 
 
 @click.command()
@@ -253,7 +267,7 @@ def poweroff(session: Session, is_all: bool, force: bool) -> None:
             "node with: systemctl poweroff"
         )
     session.output.is_verbose = True
-    session.change("poweroff", {"force": True} if force else {})
+    session.change(methods.POWEROFF, ForceParams(force=True) if force else ForceParams())
 
 
 @click.command("set-role")
@@ -267,7 +281,7 @@ def set_role(session: Session, node: str, role: str) -> None:
     The node keeps the rights and the keys with which it joined.
     """
     session.output.is_verbose = True
-    session.change("set-role", {"node": node, "role": role})
+    session.change(methods.SET_ROLE, RoleParams(node=node, role=role))
 
 
 @click.command("set-attribute")
@@ -279,8 +293,10 @@ def set_role(session: Session, node: str, role: str) -> None:
 @pass_session
 def set_attribute(session: Session, node: str, name: str, value: str, runtime: bool) -> None:
     """Set an attribute of a node, for use in placement; an empty VALUE removes it."""
-    lifetime = {"runtime": True} if runtime else {}
-    session.change("set-attribute", {"node": node, "name": name, "value": value, **lifetime})
+    params = AttributeParams(node=node, name=name, value=value)
+    if runtime:
+        params["runtime"] = True
+    session.change(methods.SET_ATTRIBUTE, params)
 
 
 @click.command("get-attribute")
@@ -291,7 +307,7 @@ def set_attribute(session: Session, node: str, name: str, value: str, runtime: b
 @pass_session
 def get_attribute(session: Session, node: str, name: str | None) -> None:
     """Print the value of one attribute of a node, or all of them as NAME=VALUE."""
-    rows = [row for row in objects(session.query("list-nodes")) if row.get("name") == node]
+    rows = [row for row in objects(session.query(methods.LIST_NODES)) if row.get("name") == node]
     if not rows:
         raise NoSuchObjectError(f"'{node}' is not a node of this cluster; see: synodctl list-nodes")
     attributes = an_object(rows[0].get("attributes", {}))
@@ -320,7 +336,7 @@ def check_attribute(session: Session, conditions: tuple[str, ...]) -> None:
         raise UsageError(f"invalid condition: {error}") from None
     if built_in := [one.attribute for one in parsed.values() if is_built_in(one.attribute)]:
         raise UsageError(f"the attribute '{built_in[0]}' is built in; use Where= or Ticket= instead")
-    status = an_object(session.query("status"))
+    status = an_object(session.query(methods.STATUS))
     own = next((row for row in objects(status.get("nodes", [])) if row.get("name") == status["node"]), {})
     values = {name: str(value) for name, value in an_object(own.get("attributes", {})).items()}
     for text, condition in parsed.items():
@@ -335,7 +351,7 @@ def check_attribute(session: Session, conditions: tuple[str, ...]) -> None:
 @pass_session
 def list_nodes(session: Session) -> None:
     """List the nodes of the cluster."""
-    data = session.query("list-nodes")
+    data = session.query(methods.LIST_NODES)
     if session.output.is_json:
         session.output.data(data)
     else:

@@ -9,9 +9,10 @@ from collections import defaultdict
 
 import click
 
+from synod.api import methods
+from synod.api.client import BAD_REPLY, AgentError, BadReplyError
 from synod.api.problems import NO_MEMBER, Data
 from synod.base.errors import NotConfiguredError, NotQuorateError
-from synod.cli.common.client import BAD_REPLY, AgentError, BadReplyError
 from synod.cli.common.options import Session, json_option, pass_session, request_options
 from synod.cli.verbs.unit import an_object, objects
 
@@ -23,7 +24,7 @@ from synod.cli.verbs.unit import an_object, objects
 @pass_session
 def inventory(session: Session) -> None:
     """Print the nodes as an Ansible inventory, grouped by attribute and by unit."""
-    answer = session.inquire("status")
+    answer = session.inquire(methods.STATUS)
     if answer.status and answer.data is None:
         raise AgentError(answer.text or "the agent cannot answer 'status'", answer.status)
     status = an_object(answer.data)

@@ -5,6 +5,8 @@ import sys
 
 import click
 
+from synod.api import methods
+from synod.api.parameters import ForceParams
 from synod.base.errors import RefusedError, SynodError
 from synod.cli.common.options import Session, pass_session, request_options
 from synod.host.boot_units import gated_boot_units
@@ -21,7 +23,9 @@ def leave(session: Session, force: bool, yes: bool, dry_run: bool) -> None:
     """Stop this node's exclusive units and leave the cluster."""
     units = _boot_units(session, is_required=dry_run or not yes)
     if (units or dry_run) and not force:
-        session.query("check-leave")  # do not prompt the user if the agent would refuse anyway
+        session.query(
+            methods.CHECK_LEAVE, ForceParams()
+        )  # do not prompt the user if the agent would refuse anyway
     if dry_run:
         for unit in units:
             session.output.line(unit)
@@ -29,7 +33,7 @@ def leave(session: Session, force: bool, yes: bool, dry_run: bool) -> None:
     risk = f"this machine will start {', '.join(units)} at its next boot, regardless of the cluster"
     if units and not yes:
         _confirm(risk)
-    session.change("leave", {"force": True} if force else {}, waits_for_units=True)
+    session.change(methods.LEAVE, ForceParams(force=True) if force else ForceParams(), waits_for_units=True)
     if units:
         session.output.note(f"Warning: {risk}; prevent that with 'systemctl disable'.")
 

@@ -13,6 +13,7 @@ from typing import Final
 
 import click
 
+from synod.api import methods
 from synod.base.errors import IndefiniteError, SynodError, UsageError
 from synod.base.usec import USEC_PER_SEC
 from synod.cli.common.names import Span
@@ -178,7 +179,7 @@ def _supervise(child: subprocess.Popen[bytes], held: Lock, *, is_advisory: bool)
 @pass_session
 def list_locks(session: Session) -> None:
     """List the holders of locks, and the requests that wait."""
-    data = session.query("list-locks")
+    data = session.query(methods.LIST_LOCKS)
     if session.output.is_json:
         session.output.data(data)
         return

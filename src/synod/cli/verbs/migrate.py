@@ -6,6 +6,7 @@ from typing import Final
 
 import click
 
+from synod.api import methods
 from synod.base.errors import IndefiniteError, SynodError
 from synod.cli.common.options import Session, pass_session, request_options
 from synod.cli.verbs.unit import an_object
@@ -24,7 +25,7 @@ def migrate(session: Session) -> None:
     First set Log= in synod.conf on all nodes. Units keep running during the migration.
     """
     before = _moves(session)
-    session.change("migrate-log", {})
+    session.change(methods.MIGRATE_LOG)
     deadline = time.monotonic() + MOVE_SEC
     with session.output.waiting("a quorum in the new log"):
         while _moves(session) in (before, None):
@@ -38,7 +39,7 @@ def migrate(session: Session) -> None:
 def _moves(session: Session) -> object:
     """Return the number of migrations so far, or None while the agent restarts or has no quorum."""
     try:
-        data = an_object(session.inquire("status").data)
+        data = an_object(session.inquire(methods.STATUS).data)
     except SynodError:
         return None
     return data.get("log_moves") if data.get("quorate") is True else None

@@ -7,6 +7,8 @@ from typing import Final
 
 import click
 
+from synod.api import methods
+from synod.api.parameters import ParentParams
 from synod.api.reasons import abridged
 from synod.base.errors import IndefiniteError, NoAgentError, TimedOutError, UsageError
 from synod.base.usec import USEC_PER_SEC, Usec
@@ -36,7 +38,7 @@ def set_parent(session: Session, names: tuple[str, ...], avoid: bool, reset: boo
     if (avoid and reset) or not (avoid or reset or len(names) > 1):
         raise UsageError("give either NODE... PARENT, or --avoid PARENT..., or --reset NODE...")
     if reset:
-        session.change("set-parent", {"nodes": names})
+        session.change(methods.SET_PARENT, ParentParams(nodes=names))
     elif avoid:
         _avoid(session, names)
     else:
@@ -45,7 +47,7 @@ def set_parent(session: Session, names: tuple[str, ...], avoid: bool, reset: boo
 
 def _avoid(session: Session, parents: tuple[str, ...]) -> None:
     before = {row.get("name") for row in _rows(session) if row.get("parent") in parents}
-    session.change("set-parent", {"nodes": parents, "avoid": True})
+    session.change(methods.SET_PARENT, ParentParams(nodes=parents, avoid=True))
 
     def is_pending(row: Mapping[str, object]) -> bool:
         return row.get("parent") in parents or (row.get("name") in before and not row.get("parent"))
@@ -56,13 +58,13 @@ def _avoid(session: Session, parents: tuple[str, ...]) -> None:
 
 
 def _prefer(session: Session, children: tuple[str, ...], parent: str) -> None:
-    session.change("set-parent", {"nodes": children, "parent": parent})
+    session.change(methods.SET_PARENT, ParentParams(nodes=children, parent=parent))
     rows = _wait(session, lambda row: row.get("name") in children and row.get("parent") != parent)
     _report(session, [row for row in rows if row.get("name") in children])
 
 
 def _rows(session: Session) -> Rows:
-    return objects(session.query("list-nodes"))
+    return objects(session.query(methods.LIST_NODES))
 
 
 def _wait(session: Session, is_pending: Callable[[Mapping[str, object]], bool]) -> Rows:

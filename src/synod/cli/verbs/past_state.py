@@ -9,6 +9,7 @@ import re
 from base64 import b64encode
 from pathlib import Path
 
+from synod.api import methods
 from synod.base.errors import NoSuchObjectError, SynodError, UsageError
 from synod.base.ids import Index, UnitName
 from synod.base.usec import USEC_PER_SEC
@@ -76,7 +77,7 @@ def parse_when(text: str) -> Index | float:
 def _agreed(session: Session) -> int:
     """Return the agent's applied index. Without an agent return 0, so the log's own commit index is used."""
     try:
-        applied = an_object(session.inquire("status").data).get("applied_index")
+        applied = an_object(session.inquire(methods.STATUS).data).get("applied_index")
     except SynodError:
         return 0
     return applied if isinstance(applied, int) else 0

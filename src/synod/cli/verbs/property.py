@@ -4,6 +4,8 @@
 import click
 from click.shell_completion import CompletionItem
 
+from synod.api import methods
+from synod.api.parameters import PropertyParams
 from synod.cli.common.options import Session, pass_session, request_options
 from synod.model.attributes import PROPERTIES, check_property
 
@@ -46,4 +48,4 @@ def set_property(session: Session, assignment: tuple[str, str]) -> None:
     An empty VALUE resets the property to its default.
     """
     name, value = assignment
-    session.change("set-property", {"name": name, "value": value})
+    session.change(methods.SET_PROPERTY, PropertyParams(name=name, value=value))

@@ -13,8 +13,12 @@ from typing import Final
 
 import click
 
+from synod.api import methods
+from synod.api.client import BAD_REPLY, BadReplyError
+from synod.api.methods import Method, ReplyT
+from synod.api.parameters import ConfirmationParams, RestoreParams
+from synod.api.validation import ParamsT
 from synod.base.errors import ConfigError, IndefiniteError, RefusedError, SynodError, UsageError
-from synod.cli.common.client import BAD_REPLY, BadReplyError
 from synod.cli.common.options import Session, pass_session, request_options
 from synod.cli.verbs.files import checks
 from synod.cli.verbs.files.apply import require_gates_kept
@@ -38,7 +42,7 @@ def backup(session: Session, file: Path) -> None:
     """Write the cluster's state to a file."""
     if not file.parent.is_dir() or file.is_symlink() or (file.exists() and not file.is_file()):
         raise UsageError(f"cannot write '{file}'; name a regular file in a directory that exists")
-    data = an_object(session.query("backup"))
+    data = an_object(session.query(methods.BACKUP))
     if not isinstance(text := data.get("backup"), str):
         raise BadReplyError(BAD_REPLY)
     write_file(file, b64decode(text))
@@ -55,16 +59,17 @@ def restore(session: Session, file: Path, yes: bool) -> None:
     """Return to the state of a backup, also after the loss of all nodes."""
     if not file.is_file():
         raise UsageError(f"'{file}' is not a regular file; name a file that 'synodctl backup' wrote")
-    session.inquire("status")  # fails with the usual advice without an agent or without root
+    session.inquire(methods.STATUS)  # fails with the usual advice without an agent or without root
     # A backup is too large for a request, and the agent's sandbox hides /tmp and /home.
     with tempfile.NamedTemporaryFile(dir=Paths.from_environment().state, prefix="restore.") as copy:
         shutil.copyfile(file, copy.name)
-        params = {"path": copy.name, "name": str(file)}
-        files = an_object(_describe(session, "restore", params).get("files", {}))
+        params = RestoreParams(path=copy.name, name=str(file))
+        files = an_object(_describe(session, methods.RESTORE, params).get("files", {}))
         _confirm(yes=yes)
         if files:  # check after the prompt, because a unit may start before the user answers
             _check_files(session, {name: b64decode(str(text)) for name, text in files.items()})
-        data = an_object(session.change("restore", {**params, "confirmed": True}).data)
+        params["confirmed"] = True
+        data = an_object(session.change(methods.RESTORE, params).data)
     if "generation" in data:
         _wait_for_generation(session, data)
     elif data.get("changes"):
@@ -79,15 +84,15 @@ def restore(session: Session, file: Path, yes: bool) -> None:
 def recover(session: Session, force: bool, yes: bool) -> None:
     """Continue with this node alone, after the majority of the voters is lost for good."""
     session.output.is_verbose = True
-    _describe(session, "recover", {})
+    _describe(session, methods.RECOVER, ConfirmationParams())
     if not force:
         raise RefusedError("nothing was changed; when those machines are off, run: synodctl recover --force")
     _confirm(yes=yes)
-    data = an_object(session.change("recover", {"confirmed": True}).data)
+    data = an_object(session.change(methods.RECOVER, ConfirmationParams(confirmed=True)).data)
     _wait_for_generation(session, data)
 
 
-def _describe(session: Session, method: str, params: Mapping[str, object]) -> Mapping[str, object]:
+def _describe(session: Session, method: Method[ParamsT, ReplyT], params: ParamsT) -> Mapping[str, object]:
     """Let the agent check a request, print what the request would do, and return the agent's reply."""
     reply = an_object(session.check(method, params))
     for line in _texts(reply.get("lines")):
@@ -120,7 +125,7 @@ def _wait_for_generation(session: Session, reply: Mapping[str, object]) -> None:
     with session.output.waiting("the agent to restart"):
         while time.monotonic() < deadline:
             with contextlib.suppress(SynodError):
-                data = an_object(session.inquire("status").data)
+                data = an_object(session.inquire(methods.STATUS).data)
                 if data.get("generation") == reply.get("generation") and data.get("quorate") is True:
                     session.output.note(
                         "The cluster has a quorum again, with only this node. To add a former member, run "

@@ -3,6 +3,8 @@
 
 import click
 
+from synod.api import methods
+from synod.api.parameters import RevocationParams
 from synod.base.usec import USEC_PER_SEC
 from synod.cli.common.options import Session, data_options, pass_session, request_options
 from synod.cli.common.output import NOTHING
@@ -18,7 +20,7 @@ COLUMNS = ("ID", "ROLE", "EXPIRES", "CREATED-ON")
 @pass_session
 def list_tokens(session: Session) -> None:
     """List the tokens with which a node can still join."""
-    data = session.query("list-tokens")
+    data = session.query(methods.LIST_TOKENS)
     if session.output.is_json:
         session.output.data(data)
         return
@@ -38,7 +40,7 @@ def list_tokens(session: Session) -> None:
 @pass_session
 def revoke_token(session: Session, token: str) -> None:
     """Make a token invalid before it is used."""
-    session.change("revoke-token", {"id": token.strip().lower().partition(".")[0]})
+    session.change(methods.REVOKE_TOKEN, RevocationParams(id=token.strip().lower().partition(".")[0]))
 
 
 @click.command("rotate-keys")
@@ -46,7 +48,7 @@ def revoke_token(session: Session, token: str) -> None:
 @pass_session
 def rotate_keys(session: Session) -> None:
     """Replace the key that encrypts gossip, without downtime."""
-    session.change("rotate-keys", {})
+    session.change(methods.ROTATE_KEYS)
 
 
 def _time(value: object) -> str:

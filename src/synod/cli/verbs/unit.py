@@ -8,10 +8,13 @@ from collections.abc import Callable, Iterator, Mapping
 
 import click
 
+from synod.api import methods
+from synod.api.client import BAD_REPLY, AgentError, BadReplyError
+from synod.api.methods import Method
+from synod.api.parameters import AdoptParams, JobParams, MoveParams, UnitParams
 from synod.api.reasons import NAMES_MAX, first_names, without_subject
 from synod.base.errors import IndefiniteError, NoAgentError, TimedOutError
 from synod.base.usec import Usec, format_span
-from synod.cli.common.client import BAD_REPLY, AgentError, BadReplyError
 from synod.cli.common.names import Node, Unit
 from synod.cli.common.options import Session, data_options, pass_session, request_options
 from synod.cli.common.output import NOTHING, Output
@@ -41,7 +44,7 @@ def list_units(session: Session, failed: bool) -> None:
         return [row for row in rows if not failed or row.get("failed") is True]
 
     with local_fallback(session.output, lambda output, rows: print_units(output, selected(rows))):
-        data = selected(objects(session.query("list-units")))
+        data = selected(objects(session.query(methods.LIST_UNITS)))
     if session.output.is_json:
         session.output.data(data)
     else:
@@ -62,7 +65,7 @@ def show(session: Session, unit: str) -> None:
                 output.properties(row)
 
     with local_fallback(session.output, print_local):
-        data = session.query("show", {"unit": unit})
+        data = session.query(methods.SHOW, UnitParams(unit=unit))
     if session.output.is_json:
         session.output.data(data)
     else:
@@ -76,7 +79,9 @@ def show(session: Session, unit: str) -> None:
 @pass_session
 def start(session: Session, units: tuple[str, ...], wait: bool) -> int:
     """Start units, and the units that they require, on the nodes that the cluster chooses."""
-    return _change_each(session, "start", units, {"wait": wait}, waits=wait)
+    return _change_each(
+        session, methods.START, [JobParams(unit=unit, wait=wait) for unit in units], waits=wait
+    )
 
 
 @click.command()
@@ -86,7 +91,9 @@ def start(session: Session, units: tuple[str, ...], wait: bool) -> int:
 @pass_session
 def stop(session: Session, units: tuple[str, ...], wait: bool) -> int:
     """Stop every instance of units, after the units that depend on them."""
-    return _change_each(session, "stop", units, {"wait": wait}, waits=wait)
+    return _change_each(
+        session, methods.STOP, [JobParams(unit=unit, wait=wait) for unit in units], waits=wait
+    )
 
 
 @click.command()
@@ -97,19 +104,19 @@ def stop(session: Session, units: tuple[str, ...], wait: bool) -> int:
 def restart(session: Session, units: tuple[str, ...], wait: bool) -> int:
     """Restart units on every node that runs them, or start them if they are not running."""
     del wait
-    return _change_each(session, "restart", units, {}, waits=True)
+    return _change_each(session, methods.RESTART, [JobParams(unit=unit) for unit in units], waits=True)
 
 
 def _change_each(
-    session: Session, method: str, units: tuple[str, ...], params: Mapping[str, object], *, waits: bool
+    session: Session, method: Method[JobParams, None], jobs: list[JobParams], *, waits: bool
 ) -> int:
     """Send a request for each unit in turn, also after a failure; return the status of the first failure."""
     status = 0
-    for unit in dict.fromkeys(units):
+    for unit, params in {job["unit"]: job for job in jobs}.items():
         try:
-            session.change(method, {"unit": unit, **params}, waits_for_units=waits)
+            session.change(method, params, waits_for_units=waits)
         except (AgentError, IndefiniteError, NoAgentError, TimedOutError) as error:
-            print_error(str(error) if len(units) == 1 or unit in str(error) else f"{unit}: {error}")
+            print_error(str(error) if len(jobs) == 1 or unit in str(error) else f"{unit}: {error}")
             status = status or (error.status if isinstance(error, AgentError) else error.exit_status)
     return status
 
@@ -126,7 +133,7 @@ def move(session: Session, unit: str, node: str | None, wait: bool) -> None:
     Without NODE, the cluster chooses the best other node. The units are not pinned there, and can
     still fail over.
     """
-    session.change("move", {"unit": unit, "node": node, "wait": wait}, waits_for_units=wait)
+    session.change(methods.MOVE, MoveParams(unit=unit, node=node, wait=wait), waits_for_units=wait)
 
 
 @click.command()
@@ -143,7 +150,7 @@ def move(session: Session, unit: str, node: str | None, wait: bool) -> None:
 @pass_session
 def adopt(session: Session, unit: str, node: str) -> None:
     """Apply one node's annotation of a unit to the whole cluster, if the nodes disagree."""
-    session.change("adopt", {"unit": unit, "node": node})
+    session.change(methods.ADOPT, AdoptParams(unit=unit, node=node))
 
 
 @click.command("bounds")
@@ -158,7 +165,7 @@ def list_bounds(session: Session) -> None:
     is "never", REASON explains why. The unit keeps running through a pause of machines of up to
     MAX-PAUSE, and through an outage of the whole network of up to MAX-OUTAGE.
     """
-    data = session.query("bounds")
+    data = session.query(methods.BOUNDS)
     if session.output.is_json:
         session.output.data(data)
         return
@@ -179,7 +186,7 @@ def list_bounds(session: Session) -> None:
 
 
 def _show_ticket_bounds(session: Session) -> None:
-    data, steps = session.query("list-tickets"), ("stop", "kill", "reset", "takeover")
+    data, steps = session.query(methods.LIST_TICKETS), ("stop", "kill", "reset", "takeover")
     rows = [
         (row["ticket"], *(span(an_object(row["bounds"])[f"{step}_usec"]) for step in steps))
         for row in map(an_object, data if isinstance(data, list) else [])

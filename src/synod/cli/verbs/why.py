@@ -10,11 +10,13 @@ from collections.abc import Mapping
 
 import click
 
+from synod.api import methods
+from synod.api.client import BAD_REPLY, BadReplyError
+from synod.api.parameters import UnitParams
 from synod.api.reasons import condensed
 from synod.base.codec import MalformedError
 from synod.base.errors import NoSuchObjectError, NotQuorateError
 from synod.base.ids import NodeName, UnitName
-from synod.cli.common.client import BAD_REPLY, BadReplyError
 from synod.cli.common.names import Node
 from synod.cli.common.options import Session, data_options, pass_session, request_options
 from synod.cli.verbs.past_state import recall
@@ -48,7 +50,7 @@ def why(session: Session, unit: str, node: str | None, when: str | None) -> None
     if when is not None:
         answer = recall(session, UnitName(unit), when)
     else:
-        answer = dict(an_object(session.query("why", {"unit": unit})))
+        answer = dict(an_object(session.query(methods.WHY, UnitParams(unit=unit))))
     if answer.get("quorate") is False:
         _print_without_quorum(session, unit, str(answer.get("text", "")))
         raise NotQuorateError("no quorum, so the placement is unknown; ask a node that has the quorum")

@@ -1,15 +1,17 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Fetches the dependency graph, the history and the journals through the local agent."""
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from itertools import islice
 from typing import Any, Final
 
+from synod.api import methods
+from synod.api.client import BAD_REPLY, BadReplyError
+from synod.api.parameters import HistoryParams
 from synod.base.errors import NoSuchObjectError, NotPermittedError, SynodError
 from synod.base.usec import USEC_PER_SEC
-from synod.cli.common.client import BAD_REPLY, BadReplyError
 from synod.cli.common.journals import NodeJournal, read_journal
 from synod.cli.common.options import Session
 from synod.cli.verbs.analyze.graph import ORDERINGS, Graph
@@ -33,7 +35,7 @@ _ABSENT: Final = ("lost", "fenced", "off", "left")
 
 def read_graph(session: Session) -> Graph:
     """Return the present graph. Raises SynodError."""
-    rows = objects(session.query("list-dependencies"))
+    rows = objects(session.query(methods.LIST_DEPENDENCIES))
     try:
         return Graph.from_data(rows)
     except (KeyError, TypeError, AttributeError):
@@ -57,13 +59,13 @@ class _Reader:
 
     def __init__(self, session: Session) -> None:
         self._session = session
-        self._nodes = {str(row.get("name")): row for row in objects(session.query("list-nodes"))}
+        self._nodes = {str(row.get("name")): row for row in objects(session.query(methods.LIST_NODES))}
         self.warnings: list[str] = []
 
-    def _pages(self, params: Mapping[str, object]) -> Iterator[list[PastEvent]]:
+    def _pages(self, params: HistoryParams) -> Iterator[list[PastEvent]]:
         """Return the pages of the history, the newest first."""
         while True:
-            data: Any = self._session.query("history", params)
+            data: Any = self._session.query(methods.HISTORY, params)
             try:
                 events = list(map(PastEvent.from_data, data["events"]))
                 params = {**params, "before": data["before"]}

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import click
 
+from synod.api import methods
 from synod.base.errors import RefusedError, StalePlanError, SynodError, UsageError
 from synod.base.exits import ExitStatus
 from synod.base.ids import UnitName
@@ -161,7 +162,7 @@ def _apply_here(
     if new and not is_dry:
         old = unit_files.replace(paths, contents)
         try:
-            session.change("daemon-reload", {})
+            session.change(methods.DAEMON_RELOAD)
         except SynodError as error:
             if error.is_definite:
                 unit_files.replace(paths, old)

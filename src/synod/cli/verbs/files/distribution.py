@@ -10,9 +10,12 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, astuple, dataclass
 from typing import Final
 
+from synod.api import methods
+from synod.api.client import BAD_REPLY, BadReplyError
+from synod.api.parameters import FilesParams, SetFilesParams
 from synod.base.errors import IndefiniteError, NoAgentError, RefusedError, SynodError, TimedOutError
 from synod.base.usec import USEC_PER_SEC
-from synod.cli.common.client import BAD_REPLY, CHANGE_USEC, BadReplyError
+from synod.cli.common.client import CHANGE_USEC
 from synod.cli.common.options import Session
 from synod.cli.verbs.unit import an_object
 from synod.host.paths import Paths
@@ -48,7 +51,7 @@ class Stored:
 
 def query(session: Session, *, names: Iterable[str] = (), stems: Iterable[str] = ()) -> Stored:
     """Query the agent for the files with these names, and for all files of the units in ``stems``."""
-    answer = an_object(session.query("files", {"names": list(names), "stems": list(stems)}))
+    answer = an_object(session.query(methods.FILES, FilesParams(names=list(names), stems=list(stems))))
     contents, nodes = an_object(answer.get("contents")), answer.get("nodes")
     if not isinstance(nodes, list):
         raise BadReplyError(BAD_REPLY)
@@ -69,7 +72,7 @@ def distribute(session: Session, files: Files, changed: Sequence[str]) -> None:
     """
     if changed:
         texts = {name: None if (one := files[name]) is None else b64encode(one).decode() for name in changed}
-        session.change("set-files", {"files": texts})
+        session.change(methods.SET_FILES, SetFilesParams(files=texts))
     stored = _wait(session, files, changed)
     if any(stored.contents.get(name) != data for name, data in files.items()):
         raise RefusedError("another command has changed the files again; see: synodctl cat UNIT")

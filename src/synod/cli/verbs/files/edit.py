@@ -13,6 +13,7 @@ from typing import Final
 
 import click
 
+from synod.api.client import AgentError
 from synod.base.errors import (
     NoAgentError,
     NoSuchObjectError,
@@ -21,7 +22,6 @@ from synod.base.errors import (
     SynodError,
     UsageError,
 )
-from synod.cli.common.client import AgentError
 from synod.cli.common.names import Unit
 from synod.cli.common.options import Session, no_pager_option, pass_session, request_options
 from synod.cli.verbs.files import distribution

@@ -10,11 +10,13 @@ from typing import Any, Final
 
 import click
 
+from synod.api import methods
+from synod.api.client import BAD_REPLY, BadReplyError
+from synod.api.parameters import UnitsParams
 from synod.base.codec import MalformedError
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC, Usec, format_span
-from synod.cli.common.client import BAD_REPLY, BadReplyError
 from synod.cli.common.options import Session, data_options, pass_session, request_options
 from synod.cli.verbs.files import checks
 from synod.cli.verbs.unit import an_object
@@ -58,7 +60,9 @@ def propose(
 
     ``Proposal.active`` covers the units of these files, and ``units``.
     """
-    answer = an_object(session.query("state", {"units": [*dict.fromkeys(map(subject, files)), *units]}))
+    answer = an_object(
+        session.query(methods.STATE, UnitsParams(units=[*dict.fromkeys(map(subject, files)), *units]))
+    )
     image, here, active = answer.get("image"), answer.get("node"), answer.get("active")
     if not isinstance(image, str) or not isinstance(here, str) or not isinstance(active, list):
         raise BadReplyError(BAD_REPLY)
@@ -103,7 +107,7 @@ def show(session: Session, found: Proposal, *, has_id: bool = True) -> list[Outc
 
 def query_times(session: Session, units: Sequence[UnitName]) -> Mapping[UnitName, Times]:
     """Query the stop and start durations of those of the units that this node has."""
-    answer = an_object(session.query("times", {"units": units})) if units else {}
+    answer = an_object(session.query(methods.TIMES, UnitsParams(units=units))) if units else {}
     known = {UnitName(unit): an_object(one) for unit, one in answer.items()}
     return {
         unit: Times(stop=_span(one.get("stop")), start=_span(one.get("start")))

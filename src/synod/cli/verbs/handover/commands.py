@@ -8,6 +8,8 @@ from contextlib import suppress
 
 import click
 
+from synod.api import methods
+from synod.api.parameters import AttributeParams, JobParams, NoParams
 from synod.base.errors import RefusedError, UsageError
 from synod.cli.common.options import Session, data_options, pass_session, request_options
 from synod.cli.verbs.handover import programs
@@ -51,11 +53,11 @@ def plan(session: Session, daemons: tuple[str, ...]) -> None:
 def prepare(session: Session, daemons: tuple[str, ...]) -> None:
     """Show the plan, and allow the units to adopt the resources of this node."""
     paths, named = Paths.from_environment(), _parse_daemons(daemons)
-    imported, status = _read(paths), an_object(session.query("status"))
+    imported, status = _read(paths), an_object(session.query(methods.STATUS))
 
     def set_attribute(name: str, value: str) -> None:
-        params = {"node": status["node"], "name": name, "value": value, "runtime": True}
-        session.long_change("set-attribute", params)
+        params = AttributeParams(node=str(status["node"]), name=name, value=value, runtime=True)
+        session.long_change(methods.SET_ATTRIBUTE, params)
 
     if not status["paused"]:
         raise RefusedError("Synod could stop or fence what Pacemaker runs; first run: synodctl pause")
@@ -85,7 +87,7 @@ def finish(session: Session, force: bool) -> None:
     if not paths.handover.exists():
         session.output.note("Nothing to do: no handover is in progress on this node.")
         return
-    imported, status = _read(paths), an_object(session.query("status"))
+    imported, status = _read(paths), an_object(session.query(methods.STATUS))
     if not force:
         _require_adopted(imported, status)
     if not programs.is_down(PACEMAKER) or programs.unit_property(PACEMAKER, "UnitFileState") == "enabled":
@@ -99,19 +101,19 @@ def finish(session: Session, force: bool) -> None:
             (paths.root / name).unlink(missing_ok=True)
             with suppress(OSError):
                 (paths.root / name).parent.rmdir()
-    session.long_change("daemon-reload", {})
+    session.long_change(methods.DAEMON_RELOAD, NoParams())
     paths.handover.unlink()
     session.output.note(f"{status['node']} has finished. When all nodes have, run: synodctl resume")
 
 
 def _restart(session: Session, entry: Entry) -> None:
     """Restart the local instance, and wait for the units that restart with it."""
-    running = {unit for unit, _ in _active(an_object(session.query("status")))}
+    running = {unit for unit, _ in _active(an_object(session.query(methods.STATUS)))}
     session.output.note(f"Restarting {entry.unit}, because its daemon is outside of the unit.")
     with session.output.waiting(f"the restart of {entry.unit}"):
         programs.run("systemctl", "try-restart", "--", entry.unit)
     for unit in (unit for unit in entry.dependents if unit in running):
-        session.long_change("start", {"unit": unit, "wait": True})
+        session.long_change(methods.START, JobParams(unit=unit, wait=True))
 
 
 def _active(status: Mapping[str, object]) -> set[tuple[object, object]]:

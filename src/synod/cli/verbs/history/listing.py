@@ -8,7 +8,9 @@ from typing import Any
 import click
 from click.shell_completion import CompletionItem
 
-from synod.cli.common.client import AgentError
+from synod.api import methods
+from synod.api.client import AgentError
+from synod.api.parameters import HistoryParams
 from synod.cli.common.names import Node, Unit
 from synod.cli.common.options import Session, data_options, pass_session, request_options
 from synod.cli.common.times import format_time, parse_period, period_options
@@ -56,19 +58,19 @@ def _resolve(session: Session, name: str) -> str:
 
 def _is_known(session: Session, name: str) -> bool:
     with suppress(AgentError):  # the query for the events reports the error
-        session.query("history", {"name": name, "before": [0, 0, 0]})  # selects no event
+        session.query(methods.HISTORY, HistoryParams(name=name, before=[0, 0, 0]))  # selects no event
         return True
     return False
 
 
 def read_history(session: Session, name: str, since: int, until: int, lines: int = 0) -> dict[str, Any]:
     """Return the JSON OUTPUT of synod-history(7). An empty or 0 argument is no limit. Raises SynodError."""
-    params = {"name": name, "since": since, "until": until, "lines": lines}
-    data: dict[str, Any] = dict(an_object(session.query("history", params)))
+    params = HistoryParams(name=name, since=since, until=until, lines=lines)
+    data: dict[str, Any] = dict(an_object(session.query(methods.HISTORY, params)))
     events, before = objects(data.get("events")), data.pop("before", None)
     while before and len(events) != lines:
-        rest = {"before": before, "lines": max(lines - len(events), 0)}
-        page = an_object(session.query("history", params | rest))
+        params |= {"before": before, "lines": max(lines - len(events), 0)}
+        page = session.query(methods.HISTORY, params)
         events[:0], before = objects(page.get("events")), page.get("before")
     return data | {"events": events}
 

@@ -12,11 +12,14 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from synod import __version__
+from synod.api import methods
+from synod.api.methods import Method
+from synod.api.parameters import NoParams
 from synod.base.errors import SynodError
-from synod.cli.common.client import QUERY_USEC, Question, ask
+from synod.cli.common.client import query
 from synod.cli.common.output import clean
 from synod.cli.common.times import format_time
 from synod.config import ini
@@ -27,7 +30,15 @@ from synod.host.paths import Paths
 
 OMITTED: Final = "(omitted)"
 PROGRAM_SEC: Final = 10.0
-_QUERIES: Final = ("status", "list-nodes", "list-units", "list-tickets", "list-sites", "quorum", "bounds")
+_QUERIES: Final[tuple[Method[NoParams, Any], ...]] = (
+    methods.STATUS,
+    methods.LIST_NODES,
+    methods.LIST_UNITS,
+    methods.LIST_TICKETS,
+    methods.LIST_SITES,
+    methods.QUORUM,
+    methods.BOUNDS,
+)
 _PROGRAMS: Final = {
     "systemd-version.txt": ("systemctl", "--version"),
     "jobs.txt": ("systemctl", "list-jobs"),
@@ -66,7 +77,7 @@ def collect(paths: Paths, since: int, until: int) -> dict[str, str]:
         "versions.txt": _versions,
         "synod.conf.txt": lambda: "".join(map(public_settings, settings_files(paths.root))),
         "units.txt": lambda: "".join(f"## {name}\n{text}\n" for name, text in units.items()),
-        **{f"{method}.json": partial(_query, method) for method in _QUERIES},
+        **{f"{method.name}.json": partial(_query, method) for method in _QUERIES},
         **{name: partial(_output, argv) for name, argv in _PROGRAMS.items()},
     }
     files, errors = {}, ""
@@ -124,9 +135,8 @@ def _versions() -> str:
     return f"Synod {__version__}\nPython {platform.python_version()}\nLinux {platform.release()}\n{system}\n"
 
 
-def _query(method: str) -> str:
-    question = Question(method=method, params={}, timeout_usec=QUERY_USEC, is_query=True)
-    return json.dumps(_masked(ask(question, lambda _: None).data), indent=1) + "\n"
+def _query(method: Method[NoParams, Any]) -> str:
+    return json.dumps(_masked(query(method, NoParams())), indent=1) + "\n"
 
 
 def _masked(value: object) -> object:

@@ -16,6 +16,9 @@ from typing import Final
 
 import click
 
+from synod.api import methods
+from synod.api.access import NEEDS_ROOT
+from synod.api.parameters import DiagnosticParams
 from synod.base.errors import NotPermittedError, SynodError, UsageError
 from synod.base.exits import ExitStatus
 from synod.base.usec import USEC_PER_MSEC, parse_span
@@ -27,7 +30,6 @@ from synod.cli.verbs.history.listing import format_event, read_history
 from synod.cli.verbs.history.node_report import collect, mask
 from synod.cli.verbs.unit import objects
 from synod.host.paths import Paths
-from synod.host.public_methods import NEEDS_ROOT
 
 DEFAULT_PERIOD_USEC: Final = parse_span("1d")
 NODES_AT_ONCE: Final = 8
@@ -52,7 +54,7 @@ def report(session: Session, file: str | None, since: str | None, until: str | N
     file = file or time.strftime(f"{FOLDER}-%Y%m%dT%H%M%SZ.tar.gz", time.gmtime())
     with _new_archive(file) as archive:
         try:
-            nodes = [] if local else objects(session.query("list-nodes"))
+            nodes = [] if local else objects(session.query(methods.LIST_NODES))
         except SynodError as error:
             nodes = []
             problems.append(f"The report has only this node: {error}")
@@ -91,7 +93,10 @@ def _add_nodes(
             group = nodes[first : first + NODES_AT_ONCE]
             session.output.progress(f"Collecting on {', '.join(group)}.")
             futures = [
-                pool.submit(fetch, session, "report", node=one, since=since, until=until) for one in group
+                pool.submit(
+                    fetch, session, methods.REPORT, DiagnosticParams(node=one, since=since, until=until)
+                )
+                for one in group
             ]
             for node, future in zip(group, futures, strict=True):
                 try:

@@ -12,9 +12,9 @@ from typing import Any, Final
 from prometheus_client import CollectorRegistry
 from prometheus_client.metrics_core import HistogramMetricFamily, Metric
 
+from synod.api.client import BAD_REPLY, BadReplyError
 from synod.api.problems import health_of, worst
 from synod.base.usec import USEC_PER_SEC
-from synod.cli.common.client import BAD_REPLY, BadReplyError
 from synod.cli.verbs.status.problems import find_problems
 
 PREFIX: Final = "synod_"

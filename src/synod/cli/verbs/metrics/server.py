@@ -16,9 +16,11 @@ from typing import Final, NoReturn
 
 from prometheus_client import MetricsHandler
 
+from synod.api import methods
+from synod.api.parameters import NoParams
 from synod.base.errors import SynodError
 from synod.base.usec import USEC_PER_SEC, Usec
-from synod.cli.common.client import Question, ask
+from synod.cli.common.client import query
 from synod.cli.verbs.metrics.families import Scrape
 from synod.cli.verbs.unit import an_object
 
@@ -74,9 +76,8 @@ class Server(BaseServer):
 
     def scrape(self) -> Scrape:
         """Return the present metrics; only ``synod_up 0`` if the agent does not provide them."""
-        question = Question(method="metrics", params={}, timeout_usec=AGENT_USEC, is_query=True)
         try:
-            scrape, problem = Scrape(an_object(ask(question, lambda _: None).data)), ""
+            scrape, problem = Scrape(an_object(query(methods.METRICS, NoParams(), AGENT_USEC))), ""
         except SynodError as error:
             scrape, problem = Scrape(None), str(error)
         if problem != self._problem:

@@ -3,9 +3,10 @@
 
 from collections.abc import Iterator
 
+from synod.api import methods
+from synod.api.client import BAD_REPLY, BadReplyError
 from synod.base.errors import NotQuorateError, RefusedError
 from synod.base.ids import NodeName
-from synod.cli.common.client import BAD_REPLY, BadReplyError
 from synod.cli.common.options import Session
 from synod.cli.verbs.files.plan import propose, query_times
 from synod.cli.verbs.unit import an_object
@@ -22,7 +23,7 @@ def read_cluster(session: Session) -> tuple[ClusterModel, list[str]]:
 
     Raises SynodError without an agent or a quorum, and if etcd keeps the log.
     """
-    status = an_object(session.inquire("status").data)
+    status = an_object(session.inquire(methods.STATUS).data)
     state = propose(session, {}, ()).state
     if status.get("is_current") is False:
         raise RefusedError("this node has not caught up with the log yet; try again, or ask another node")

@@ -3,6 +3,7 @@
 
 import click
 
+from synod.api import methods
 from synod.cli.common.options import Session, data_options, pass_session, request_options
 from synod.cli.common.output import Output
 from synod.cli.verbs.unit import UNKNOWN, Rows, objects
@@ -16,7 +17,7 @@ _CONTACT: dict[object, str] = {True: "online", False: "unreachable"}
 @pass_session
 def list_sites(session: Session) -> None:
     """List the sites, and the tickets that they hold."""
-    data = session.query("list-sites")
+    data = session.query(methods.LIST_SITES)
     if session.output.is_json:
         session.output.data(data)
     else:

@@ -7,8 +7,10 @@ from base64 import b64encode
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
+from synod.api import methods
+from synod.api.client import BAD_REPLY, BadReplyError
+from synod.api.parameters import PushSendParams
 from synod.base.errors import RefusedError, UsageError
-from synod.cli.common.client import BAD_REPLY, BadReplyError
 from synod.cli.common.options import Session
 from synod.cli.verbs.files.apply import require_administrator
 from synod.cli.verbs.files.plan import Proposal, propose
@@ -115,9 +117,9 @@ def _send(session: Session, push: Push, values: Mapping[str, str]) -> bool:
     if not push.is_dry:
         # Before the sending, because the reply may be lost. The entry also raises the next serial number.
         commit(session, replace(push.record, changes=()))
-    params = {"site": push.receiver, "data": b64encode(encode_push(push, authority)).decode()}
+    params = PushSendParams(site=push.receiver, data=b64encode(encode_push(push, authority)).decode())
     with session.output.waiting(f"the site '{push.receiver}'"):
-        reply = an_object(session.long_change("push-send", params).data)
+        reply = an_object(session.long_change(methods.PUSH_SEND, params).data)
     changes, warnings = reply.get("changes"), reply.get("warnings")
     if not isinstance(changes, list) or not isinstance(warnings, list):
         raise BadReplyError(BAD_REPLY)

@@ -7,6 +7,8 @@ from base64 import b64encode
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
+from synod.api import methods
+from synod.api.parameters import PushCommitParams
 from synod.base.codec import TooLargeError
 from synod.base.errors import IndefiniteError, NoSuchObjectError, RefusedError, SynodError, UsageError
 from synod.cli.common.options import Session
@@ -27,7 +29,9 @@ from synod.net.authority import fingerprint
 def commit(session: Session, command: PushCommand | RestoreDesired) -> None:
     """Commit a command to this site's log. Raises the errors of Session.change(), or UsageError."""
     try:
-        session.change("push-commit", {"data": b64encode(encode_command(command)).decode()})
+        session.change(
+            methods.PUSH_COMMIT, PushCommitParams(data=b64encode(encode_command(command)).decode())
+        )
     except TooLargeError:
         raise UsageError("the push is too large; push each ticket on its own, with --ticket") from None
 

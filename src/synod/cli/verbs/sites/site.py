@@ -5,6 +5,8 @@ from typing import BinaryIO
 
 import click
 
+from synod.api import methods
+from synod.api.parameters import ForceParams, LifetimeParams, SiteInitParams, SiteJoinParams, SiteParams
 from synod.cli.common.names import Address, Site, Span
 from synod.cli.common.options import Session, json_option, pass_session, request_options
 from synod.cli.verbs.cluster import read_token, token_file_option
@@ -27,7 +29,7 @@ def site() -> None:
 @pass_session
 def init(session: Session, name: str | None) -> None:
     """Make this cluster the first site."""
-    session.change("site-init", {"site": name})
+    session.change(methods.SITE_INIT, SiteInitParams(site=name))
     session.output.note("This cluster is a site. To add another one, run: synodctl site token")
 
 
@@ -38,7 +40,9 @@ def init(session: Session, name: str | None) -> None:
 @pass_session
 def token(session: Session, ttl: int | None) -> None:
     """Print a new single-use token for 'synodctl site join' in another cluster."""
-    data = an_object(session.change("site-token", {"ttl_usec": ttl} if ttl else {}).data)
+    data = an_object(
+        session.change(methods.SITE_TOKEN, LifetimeParams(ttl_usec=ttl) if ttl else LifetimeParams()).data
+    )
     if session.output.is_json:
         session.output.data(data)
     else:
@@ -63,14 +67,14 @@ def join(
 ) -> None:
     """Make this cluster a site, through the node at ADDR that has printed the token."""
     session.change(
-        "site-join",
-        {
-            "address": member[0],
-            "port": member[1],
-            "token": read_token(text, token_file, "site token"),
-            "site": name,
-            "arbitrator": arbitrator,
-        },
+        methods.SITE_JOIN,
+        SiteJoinParams(
+            address=member[0],
+            port=member[1],
+            token=read_token(text, token_file, "site token"),
+            site=name,
+            arbitrator=arbitrator,
+        ),
     )
     role = "an arbitrator" if arbitrator else "a site"
     session.output.note(f"This cluster is {role}. To see all sites, run: synodctl list-sites")
@@ -82,7 +86,7 @@ def join(
 @pass_session
 def leave(session: Session, force: bool) -> None:
     """Remove this cluster from the sites."""
-    session.change("site-leave", {"force": force})
+    session.change(methods.SITE_LEAVE, ForceParams(force=force))
 
 
 @site.command()
@@ -91,4 +95,4 @@ def leave(session: Session, force: bool) -> None:
 @pass_session
 def remove(session: Session, name: str) -> None:
     """Remove a site that holds no ticket; its nodes can no longer connect."""
-    session.change("site-remove", {"site": name})
+    session.change(methods.SITE_REMOVE, SiteParams(site=name))

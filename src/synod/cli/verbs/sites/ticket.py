@@ -2,9 +2,18 @@
 """Verbs for tickets, the rights that units with Ticket= need in order to run."""
 
 from collections.abc import Mapping
+from typing import Unpack
 
 import click
 
+from synod.api import methods
+from synod.api.parameters import (
+    CreateTicketParams,
+    SetTicketParams,
+    TicketNameParams,
+    TicketParams,
+    TicketSettings,
+)
 from synod.base.usec import USEC_PER_SEC
 from synod.cli.common.names import Site, Span, Ticket
 from synod.cli.common.options import Command, Session, data_options, pass_session, request_options
@@ -66,9 +75,9 @@ def ticket() -> None:
 @click.option("--manual", is_flag=True, help="The ticket never expires: only an administrator moves it.")
 @request_options
 @pass_session
-def create(session: Session, /, name: str, **settings: object) -> None:
+def create(session: Session, /, name: str, manual: bool, **settings: Unpack[TicketSettings]) -> None:
     """Create a ticket that all sites share. No site holds it until you grant it."""
-    session.change("create-ticket", {"ticket": name, **settings})
+    session.change(methods.CREATE_TICKET, CreateTicketParams(ticket=name, manual=manual, **settings))
 
 
 @ticket.command("set")
@@ -76,9 +85,9 @@ def create(session: Session, /, name: str, **settings: object) -> None:
 @_settings
 @request_options
 @pass_session
-def set_settings(session: Session, /, name: str, **settings: object) -> None:
+def set_settings(session: Session, /, name: str, **settings: Unpack[TicketSettings]) -> None:
     """Change the settings of a shared ticket. An empty value clears a list."""
-    session.change("set-ticket", {"ticket": name, **settings})
+    session.change(methods.SET_TICKET, SetTicketParams(ticket=name, **settings))
 
 
 @ticket.command()
@@ -87,7 +96,7 @@ def set_settings(session: Session, /, name: str, **settings: object) -> None:
 @pass_session
 def delete(session: Session, name: str) -> None:
     """Delete a shared ticket that no site holds."""
-    session.change("delete-ticket", {"ticket": name})
+    session.change(methods.DELETE_TICKET, TicketNameParams(ticket=name))
 
 
 @ticket.command()
@@ -98,8 +107,10 @@ def delete(session: Session, name: str) -> None:
 @pass_session
 def grant(session: Session, name: str, site: str | None, force: bool) -> None:
     """Grant a ticket to this cluster, or a shared ticket to SITE."""
-    params = {"ticket": name, "verb": "grant", **({"site": site} if site else {})}
-    session.change("force-ticket" if force else "ticket", params)
+    params = TicketParams(ticket=name, verb="grant")
+    if site:
+        params["site"] = site
+    session.change(methods.FORCE_TICKET if force else methods.TICKET, params)
 
 
 @ticket.command()
@@ -109,8 +120,8 @@ def grant(session: Session, name: str, site: str | None, force: bool) -> None:
 @pass_session
 def revoke(session: Session, name: str, force: bool) -> None:
     """Revoke a ticket, and stop the units that need it."""
-    method = "force-ticket" if force else "ticket"
-    session.change(method, {"ticket": name, "verb": "revoke"}, waits_for_units=True)
+    method = methods.FORCE_TICKET if force else methods.TICKET
+    session.change(method, TicketParams(ticket=name, verb="revoke"), waits_for_units=True)
 
 
 @ticket.command()
@@ -120,7 +131,9 @@ def revoke(session: Session, name: str, force: bool) -> None:
 @pass_session
 def move(session: Session, name: str, site: str | None) -> None:
     """Stop the units of a shared ticket, and then grant it to SITE or to the best other site."""
-    session.change("ticket", {"ticket": name, "verb": "move", "site": site or None}, waits_for_units=True)
+    session.change(
+        methods.TICKET, TicketParams(ticket=name, verb="move", site=site or None), waits_for_units=True
+    )
 
 
 @ticket.command()
@@ -129,7 +142,7 @@ def move(session: Session, name: str, site: str | None) -> None:
 @pass_session
 def standby(session: Session, name: str) -> None:
     """Stop the ticket's units in this cluster, but keep the ticket."""
-    session.change("ticket", {"ticket": name, "verb": "standby"})
+    session.change(methods.TICKET, TicketParams(ticket=name, verb="standby"))
 
 
 @ticket.command()
@@ -138,7 +151,7 @@ def standby(session: Session, name: str) -> None:
 @pass_session
 def activate(session: Session, name: str) -> None:
     """End the standby of a ticket in this cluster."""
-    session.change("ticket", {"ticket": name, "verb": "activate"})
+    session.change(methods.TICKET, TicketParams(ticket=name, verb="activate"))
 
 
 @click.command("list-tickets")
@@ -147,7 +160,7 @@ def activate(session: Session, name: str) -> None:
 @pass_session
 def list_tickets(session: Session) -> None:
     """List the tickets, and which units need them."""
-    data = session.query("list-tickets")
+    data = session.query(methods.LIST_TICKETS)
     if session.output.is_json:
         session.output.data(data)
     else:

@@ -3,6 +3,8 @@
 
 import click
 
+from synod.api import methods
+from synod.api.parameters import AlarmsParams, UnitsParams
 from synod.base.errors import UsageError
 from synod.cli.common.names import Unit
 from synod.cli.common.options import Session, pass_session, request_options
@@ -20,7 +22,7 @@ def acknowledge(session: Session, ids: tuple[int, ...], is_all: bool) -> None:
     """
     if bool(ids) == is_all:
         raise UsageError("give either the IDs of alarms or --all; 'synodctl status' shows the IDs")
-    session.change("acknowledge", {"ids": ids})
+    session.change(methods.ACKNOWLEDGE, AlarmsParams(ids=ids))
 
 
 @click.command("reset-failed")
@@ -32,4 +34,4 @@ def reset_failed(session: Session, units: tuple[str, ...]) -> None:
 
     Without UNIT, this applies to all units. A failed stop must be repaired on its node.
     """
-    session.change("reset-failed", {"units": units})
+    session.change(methods.RESET_FAILED, UnitsParams(units=units))

@@ -12,9 +12,12 @@ from typing import Final
 
 import click
 
+from synod.api import methods
+from synod.api.client import BAD_REPLY, AgentError, BadReplyError
+from synod.api.parameters import CursorParams
 from synod.base.errors import ConfigError, IndefiniteError, NoAgentError, NotPermittedError, UsageError
 from synod.base.exits import ExitStatus
-from synod.cli.common.client import BAD_REPLY, QUERY_USEC, AgentError, BadReplyError, Question, stream
+from synod.cli.common.client import QUERY_USEC, stream
 from synod.cli.common.options import Session, data_options, pass_session, request_options
 from synod.cli.common.output import Output
 from synod.cli.common.times import format_time
@@ -97,9 +100,8 @@ def _follow(session: Session, cursor: str, *, is_service: bool) -> Iterator[Batc
 
 def _batches(session: Session, cursor: str) -> Iterator[Batch]:
     timeout = session.timeout_usec or QUERY_USEC
-    question = Question(method="events", params={"cursor": cursor}, timeout_usec=timeout, is_query=True)
     try:
-        for line in stream(question):
+        for line in stream(methods.EVENTS, CursorParams(cursor=cursor), timeout):
             yield list(map(Event.from_data, objects(line["events"]))), str(line["cursor"]), str(line["node"])
     except KeyError:
         raise BadReplyError(BAD_REPLY) from None

@@ -3,6 +3,7 @@
 
 import click
 
+from synod.api import methods
 from synod.api.problems import Data, Problem, as_data, list_problems, worst
 from synod.api.reasons import abridged
 from synod.base.errors import SynodError
@@ -31,7 +32,9 @@ def is_healthy(session: Session) -> int:
     output, is_quiet = session.output, session.output.is_quiet
     output.is_quiet = True  # a monitoring system may merge both streams, and shows only the first line
     try:
-        problems = [one for one in find_problems(an_object(session.inquire("status").data)) if one.health]
+        problems = [
+            one for one in find_problems(an_object(session.inquire(methods.STATUS).data)) if one.health
+        ]
     except SynodError as error:
         problems = [Problem(Health.CRITICAL, str(error))]
     health = worst(problems)

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 
 import click
 
+from synod.api import methods
 from synod.api.problems import NO_QUORUM, Data
 from synod.base.errors import NotQuorateError
 from synod.cli.common.options import Session, data_options, pass_session, request_options
@@ -20,7 +21,7 @@ def quorum(session: Session) -> None:
 
     The exit status is 0 if this node has a quorum, and 8 if it has none.
     """
-    data = an_object(session.query("quorum"))
+    data = an_object(session.query(methods.QUORUM))
     if session.output.is_json:
         session.output.data(data)
     else:

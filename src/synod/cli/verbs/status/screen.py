@@ -9,13 +9,16 @@ from typing import Final
 
 import click
 
-from synod.api import problems
+from synod.api import methods, problems
+from synod.api.client import AgentError
+from synod.api.parameters import UnitParams
 from synod.api.problems import Data, Problem
 from synod.api.reasons import without_subject
+from synod.api.replies import Status
+from synod.api.wire import Reply
 from synod.base.errors import NotConfiguredError, NotQuorateError
 from synod.base.exits import ExitStatus
 from synod.base.usec import USEC_PER_SEC
-from synod.cli.common.client import AgentError, Answer
 from synod.cli.common.names import Unit
 from synod.cli.common.options import Session, data_options, pass_session, request_options
 from synod.cli.common.output import Output
@@ -57,10 +60,10 @@ def status(session: Session, unit: str | None, is_watching: bool) -> int:
     return ExitStatus.SUCCESS
 
 
-def _show_cluster(session: Session, *, is_brief: bool = False) -> Answer:
+def _show_cluster(session: Session, *, is_brief: bool = False) -> Reply[Status]:
     output = session.output
     with local_fallback(output, _print_local):
-        answer = session.inquire("status")
+        answer = session.inquire(methods.STATUS)
     data = an_object(answer.data)
     found = find_problems(data)
     if data.get("member") is not True:
@@ -86,7 +89,7 @@ def _show_unit(session: Session, unit: str) -> ExitStatus:
         _print_local(output, [row for row in rows if row["unit"] == unit])
 
     with local_fallback(session.output, print_local):
-        data = an_object(session.query("show", {"unit": unit}))
+        data = an_object(session.query(methods.SHOW, UnitParams(unit=unit)))
     states = {str(one.get("node")): one.get("state") for one in objects(data.get("instances"))}
     if session.output.is_json:
         session.output.data(data)
