@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from simtest.world import CheckedWorld
-from synod.agent.api.handlers import Handlers
+from synod.agent.api.dispatch import Dispatcher
 from synod.agent.api.restricted import Restricted
 from synod.agent.local.control_socket import ControlServer
 from synod.bus.interfaces.queries import Queries
@@ -18,7 +18,7 @@ from tests.scenarios.helpers import SEC, cluster, node_of, on, systemctl
 
 
 class SimulatedAgent:
-    """The part of handlers.Agent that queries of the replicated state need."""
+    """The part of calls.Agent that queries of the replicated state need."""
 
     degraded_mode = None
 
@@ -50,10 +50,10 @@ def world() -> CheckedWorld:
 
 @pytest.fixture
 async def client(serve: Serve, world: CheckedWorld, tmp_path: Path) -> AsyncIterator[Client]:
-    handlers, path = Handlers(SimulatedAgent(world)), Paths(root=tmp_path).api_socket
+    dispatcher, path = Dispatcher(SimulatedAgent(world)), Paths(root=tmp_path).api_socket
     path.parent.mkdir(parents=True)
-    server = ControlServer(tmp_path / "root", handlers.ask_waiter, handlers.ask_method, lambda _: None)
-    await server.start_restricted(path, Restricted(handlers.ask_method).ask)
+    server = ControlServer(tmp_path / "root", dispatcher.waiters.ask, dispatcher.ask, lambda _: None)
+    await server.start_restricted(path, Restricted(dispatcher.ask).ask)
     yield await serve(Queries)
     await server.stop()
 

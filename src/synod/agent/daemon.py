@@ -13,7 +13,7 @@ import sys
 from dataclasses import replace
 from typing import Final, NoReturn
 
-from synod.agent.api.handlers import Handlers
+from synod.agent.api.dispatch import Dispatcher
 from synod.agent.api.locks import LockService
 from synod.agent.api.recovery import RecoveryService
 from synod.agent.api.restricted import Restricted
@@ -107,7 +107,6 @@ class Daemon:
         self._generated = Generated(paths)
         self.files = MembershipFiles(paths)
         self._gate_files = GateFiles(paths)
-        self.locks = LockService(self._gate_files.locks)
         self._watchdog = WatchdogFiles(paths)
         self._hardware = HardwareWatchdog(paths, is_wanted=settings.wait_for_hardware_watchdog == "yes")
         self._bus = Bus()
@@ -122,10 +121,10 @@ class Daemon:
         self._installer = Installer(paths, self._unit_monitor, is_refusing=settings.accept_files == "no")
         self.member: RunningMember | None = None
         self.degraded_mode: DegradedMode | None = None
-        self.events = RecoveryService(paths, settings.history_usec)
-        self._answers = Handlers(self)
+        self._events = RecoveryService(paths, settings.history_usec)
+        self._dispatcher = Dispatcher(self, self._events, LockService(self._gate_files.locks))
         self.control = ControlServer(
-            paths.agent_socket, self._answers.ask_waiter, self._answers.ask_method, self._answers.gone
+            paths.agent_socket, self._dispatcher.waiters.ask, self._dispatcher.ask, self._dispatcher.gone
         )
         self._api_socket = paths.api_socket
         self._joiner = Joiner(self.files)
@@ -201,7 +200,7 @@ class Daemon:
         if not self.control.is_started:
             self._gate_files.prepare()
             await self.control.start()
-            await self.control.start_restricted(self._api_socket, Restricted(self._answers.ask_method).ask)
+            await self.control.start_restricted(self._api_socket, Restricted(self._dispatcher.ask).ask)
         if not self._startup.check():
             await self._stop()
             self._reexecute()
@@ -332,13 +331,13 @@ class Daemon:
                 unit_monitor=self._unit_monitor,
                 installer=self._installer,
                 journal=self._journal,
-                clients=self._answers,
+                clients=self._dispatcher,
                 left=self._has_left.set,
                 log=log,
                 migration=Migration(settings, files, membership, self._moved.put_nowait),
             )
             undo.pop_all()
-        self.events.attach(self.member)
+        self._events.attach(self.member)
         self.member.start(sockets[0], sockets[1], settings.address, self._exclusions.put_nowait)
         self._reserves.keep_for(has_log=membership.log == EMBEDDED)
         self._notifier.status(f"node '{membership.node}' of cluster '{membership.cluster}'")
@@ -560,7 +559,7 @@ class Daemon:
         while True:
             await self._has_left.wait()
             self._has_left.clear()
-            self._answers.refuse_starts()
+            self._dispatcher.waiters.refuse_starts()
             await asyncio.sleep(FLUSH_SEC)
             asked = list(self.clients.values())
             async with self._enrolling:
@@ -579,7 +578,7 @@ class Daemon:
             except SynodError as error:
                 _logger.warning("The daemon-reload failed; units stay gated until you repeat it: %s", error)
             for client in asked:
-                self._answers.dismiss(client)
+                self._dispatcher.dismiss(client)
 
 
 def _endpoint(membership: Membership) -> str:

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from synod.agent.local.control_socket import LINE_BYTES_MAX, Client, ControlServer, Json
+from synod.agent.local.control_socket import LINE_BYTES_MAX, Client, ControlServer
 from synod.base.usec import Usec
 
 
@@ -39,7 +39,7 @@ class Recorder:
                 client.answer(0, "up")
             asyncio.get_running_loop().call_later(0.02, client.answer, 0, "up")
 
-    async def method(self, client: Client, method: str, params: Mapping[str, Json]) -> None:
+    async def method(self, client: Client, method: str, params: Mapping[str, object]) -> None:
         client.status("one moment")
         client.answer(8, "not quorate", {"method": method, "params": params})
 

@@ -13,9 +13,9 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Final
 
-from synod.agent.local.control_socket import Client, Json
+from synod.agent.local.control_socket import Client
 from synod.api.replies import EventBatch, EventInfo
-from synod.base.errors import RefusedError, UsageError
+from synod.base.errors import RefusedError
 from synod.base.exits import ExitStatus
 from synod.base.usec import USEC_PER_SEC
 from synod.engine.status.event_history import EventHistory
@@ -51,10 +51,8 @@ class EventStreams:
             self._change.set()
             self._change = asyncio.Event()
 
-    def serve(self, client: Client, cursor: Json) -> None:
+    def serve(self, client: Client, cursor: str) -> None:
         """Begin a stream. Raises UsageError for an invalid cursor, and RefusedError at READERS_MAX."""
-        if not isinstance(cursor, str):
-            raise UsageError("'cursor' is not a string")
         if self._readers >= READERS_MAX:
             raise RefusedError(f"{READERS_MAX} programs already read this node's events; end one of them")
         spawn(self._serve(client, parse_cursor(cursor)))

@@ -5,12 +5,13 @@ Contents are in base64, because a unit file need not be valid UTF-8.
 """
 
 from base64 import b64decode, b64encode
-from collections.abc import Mapping, Set
+from collections.abc import Set
 
-from synod.agent.local.control_socket import Json
+from synod.agent.api.calls import Call, Pending, serves
+from synod.api import methods
+from synod.api.parameters import FilesParams, NoParams, SetFilesParams
 from synod.api.replies import FileProgress, Files
 from synod.base.errors import UsageError
-from synod.engine.node import Node
 from synod.engine.protocol.requests import Commit
 from synod.model.commands import NodeState
 from synod.model.files.names import stem_of
@@ -18,25 +19,34 @@ from synod.model.files.store import FileChange, FileStore, SetFiles, change_prob
 from synod.model.rows import NodeRow
 
 
-def request(params: Mapping[str, Json]) -> Commit:
-    """Build the request for ``{"files": {NAME: CONTENT or null}}``. Raises UsageError."""
-    given = params.get("files")
-    if not isinstance(given, dict) or not given:
+@serves(methods.DAEMON_RELOAD)
+async def daemon_reload(call: Call, _: NoParams) -> None:
+    """Put the files that synodctl has changed on this node into force."""
+    call.agent.require_member()
+    await call.agent.daemon_reload()
+
+
+@serves(methods.SET_FILES)
+async def set_files(call: Call, params: SetFilesParams) -> Pending:
+    """Store or remove files. Raises UsageError for an invalid name or content."""
+    if not (given := params["files"]):
         raise UsageError("'files' is missing")
     try:
         files = {name: None if one is None else b64decode(one, validate=True) for name, one in given.items()}
-    except (ValueError, TypeError):
+    except ValueError:
         raise UsageError("the content of a file is not in base64") from None
     if problem := change_problem(files):
         raise UsageError(problem)
     changes = tuple(FileChange(name=name, content=data) for name, data in files.items())
-    return Commit(command=SetFiles(changes=changes))
+    return call.submit(Commit(command=SetFiles(changes=changes)))
 
 
-def query(node: Node, params: Mapping[str, Json]) -> Files:
+@serves(methods.FILES)
+async def query(call: Call, params: FilesParams) -> Files:
     """Return the stored files with the given ``names`` or ``stems``, and which version each node has."""
-    store, rows = node.state.files, sorted(node.state.nodes.items())
-    names, stems = (_texts(params.get(key)) for key in ("names", "stems"))
+    state = call.member.node.state
+    store, rows = state.files, sorted(state.nodes.items())
+    names, stems = set(params.get("names", ())), set(params.get("stems", ()))
     names |= {name for name in store.contents if stem_of(name) in stems}
     return {
         "contents": {name: b64encode(one).decode() for name, one in store.contents.items() if name in names},
@@ -65,7 +75,3 @@ def progress(store: FileStore, row: NodeRow, names: Set[str]) -> FileProgress:
     else:
         files, state, reason = "new", "installed", ""
     return {"node": row.name, "files": files, "state": state, "reason": reason}
-
-
-def _texts(value: Json) -> set[str]:
-    return set(map(str, value)) if isinstance(value, list) else set()

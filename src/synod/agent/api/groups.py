@@ -8,11 +8,14 @@
 import asyncio
 import contextlib
 from base64 import b64decode, b64encode
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from typing import Final
 
-from synod.agent.local.control_socket import Client, Json
+from synod.agent.api.calls import PENDING, Call, Pending, serves
+from synod.agent.local.control_socket import Client
 from synod.agent.member.runtime import RunningMember
+from synod.api import methods
+from synod.api.parameters import GroupCommandParams, NoParams
 from synod.api.replies import GroupUpdate
 from synod.base.errors import RefusedError, UsageError
 from synod.base.usec import USEC_PER_SEC, Usec
@@ -31,7 +34,6 @@ from synod.model.groups import (
     ViewUpdate,
 )
 
-GROUP_METHODS: Final = ("group-view", "group-commit")
 COMMAND_LENGTH_MAX: Final = 1024
 """In base64. It fits the longest certificate."""
 REGISTRATIONS: Final = 10, 60
@@ -69,18 +71,24 @@ class GroupService:
         self._view: GroupView | None = None
         self._changed = asyncio.Event()
 
-    def serve(self, member: RunningMember, client: Client, method: str, params: Mapping[str, Json]) -> None:
-        """Serve one of GROUP_METHODS. Raises UsageError or RefusedError."""
-        if method == "group-commit":
-            command = parse_command(params.get("command"))
-            (self._registrations if isinstance(command, AddGroupDaemon) else self._others).take(now())
-            member.feed(RequestReceived(client=client.number, request=Commit(command=command)))
-            return
+    @serves(methods.GROUP_COMMIT)
+    async def group_commit(self, call: Call, params: GroupCommandParams) -> Pending:
+        """Commit a command of the daemon. Raises UsageError, or RefusedError above the permitted rate."""
+        member, command = call.member, parse_command(params["command"])
+        (self._registrations if isinstance(command, AddGroupDaemon) else self._others).take(now())
+        member.feed(RequestReceived(client=call.client.number, request=Commit(command=command)))
+        return PENDING
+
+    @serves(methods.GROUP_VIEW)
+    async def group_view(self, call: Call, _: NoParams) -> Pending:
+        """Begin the stream of views, and end that of an earlier daemon."""
+        member, client = call.member, call.client
         if member is not self._observed:
             self._observed = member
             member.observe(lambda: self._notice(member.node))
         self._reader = client
         spawn(self._stream(member, client))
+        return PENDING
 
     def _notice(self, node: Node) -> None:
         if _current_view(node) is not self._view:
@@ -101,9 +109,9 @@ class GroupService:
         client.disconnect()
 
 
-def parse_command(text: Json) -> GroupCommand:
+def parse_command(text: str) -> GroupCommand:
     """Decode the parameter of ``group-commit``. Raises UsageError for anything but a GroupCommand."""
-    if isinstance(text, str) and len(text) <= COMMAND_LENGTH_MAX:
+    if len(text) <= COMMAND_LENGTH_MAX:
         with contextlib.suppress(ValueError):
             if isinstance(command := decode_command(b64decode(text)), GroupCommand):
                 return command

@@ -3,13 +3,14 @@
 
 import asyncio
 import os
-from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import asdict
-from typing import Any, Final
+from dataclasses import replace
+from typing import Final
 
-from synod.agent.local.control_socket import Client, Json
+from synod.agent.api.calls import PENDING, Call, Pending, serves
 from synod.agent.member.runtime import RunningMember
+from synod.api import methods
+from synod.api.parameters import HolderParams, LockParams, NoParams
 from synod.api.replies import LockClaim
 from synod.base.errors import NotQuorateError, UsageError
 from synod.base.exits import ExitStatus
@@ -17,9 +18,8 @@ from synod.engine.protocol.events import LockOpened
 from synod.host.lock_files import LockFiles
 from synod.loop.clock import now
 from synod.model.local_locks import LocalLock
-from synod.model.locks import NODE_CLAIMS_MAX, Claim, LockRequest, limit_for
+from synod.model.locks import NODE_CLAIMS_MAX, Claim, LockRequest, limit_for, name_problem
 
-LOCK_METHODS: Final = ("lock", "list-locks", "lock-holder")
 USER_LOCKS_MAX: Final = 64
 """The descriptors of a user other than root. The agent counts them, as they outlive the bus service."""
 WAIT_SEC: Final = 15.0
@@ -27,33 +27,39 @@ WAIT_SEC: Final = 15.0
 
 
 class LockService:
-    """Handles LOCK_METHODS."""
+    """Opens the descriptors of locks, and reports their holders."""
 
     def __init__(self, files: LockFiles) -> None:
         self._files = files
         self._member: RunningMember | None = None
         self._last_id = 0
         self._seen = (0, False)
-        self._observers: dict[asyncio.Event, tuple[str, Json]] = {}
+        self._observers: dict[asyncio.Event, tuple[str, int]] = {}
         """The waiting calls of ``lock-holder``, each with its lock and the token that it knows."""
 
-    async def serve(
-        self, member: RunningMember, client: Client, method: str, params: Mapping[str, Json]
-    ) -> None:
-        """Reply to a request, or raise SynodError."""
-        if method == "lock":
-            self._open(member, client, params)
-        elif method == "list-locks":
-            claims = member.node.state.applications.locks.claims
-            client.answer(ExitStatus.SUCCESS, data=[_as_data(member, claim) for claim in claims])
-        else:
-            holder = await self._next_holder(member, str(params.get("name")), params.get("token"))
-            client.answer(ExitStatus.SUCCESS, data=None if holder is None else _as_data(member, holder))
+    @serves(methods.LIST_LOCKS)
+    async def list_locks(self, call: Call, _: NoParams) -> list[LockClaim]:
+        """List the holders and the waiting requests."""
+        member = call.member
+        return [_as_data(member, claim) for claim in member.node.state.applications.locks.claims]
 
-    def _open(self, member: RunningMember, client: Client, params: Mapping[str, Json]) -> None:
+    @serves(methods.LOCK_HOLDER)
+    async def lock_holder(self, call: Call, params: HolderParams) -> LockClaim | None:
+        """Return the exclusive holder when it is not the known one, or after WAIT_SEC."""
+        if problem := name_problem(params["name"]):
+            raise UsageError(problem)
+        member = call.member
+        holder = await self._next_holder(member, params["name"], params["token"])
+        return None if holder is None else _as_data(member, holder)
+
+    @serves(methods.LOCK)
+    async def lock(self, call: Call, params: LockParams) -> Pending:
         """Pass a descriptor to the client. REFUSED means that a limit is reached."""
         self._last_id = max(self._last_id + 1, now())
-        lock = LocalLock(request=_request({**params, "id": self._last_id}))
+        lock = LocalLock(request=replace(LockRequest(**params), id=self._last_id))
+        if lock.request.problem:  # a request that the log would refuse must not reach the engine
+            raise UsageError(lock.request.problem)
+        member, client = call.member, call.client
         self._files.forget_closed()  # a program may have released this lock just before it asked again
         uid, uids = lock.request.uid, [one.request.uid for one in self._files.open.values()]
         if uid and uids.count(uid) >= USER_LOCKS_MAX:
@@ -67,8 +73,9 @@ class LockService:
                 client.answer_with_descriptor(descriptor)
             finally:
                 os.close(descriptor)
+        return PENDING
 
-    async def _next_holder(self, member: RunningMember, name: str, token: Json) -> Claim | None:
+    async def _next_holder(self, member: RunningMember, name: str, token: int) -> Claim | None:
         if member is not self._member:
             self._member = member
             member.observe(lambda: self._wake(member))
@@ -96,21 +103,9 @@ def _holder(member: RunningMember, name: str) -> Claim | None:
     return None if holder is None or holder.request.is_shared else holder
 
 
-def _differs(member: RunningMember, name: str, token: Json) -> bool:
+def _differs(member: RunningMember, name: str, token: int) -> bool:
     holder = _holder(member, name)
     return member.node.view.is_registered and token != (holder.token if holder else 0)
-
-
-def _request(values: dict[str, Any]) -> LockRequest:
-    """Build a request from all its fields. One that the log would refuse must not reach the engine."""
-    types = {key: type(value) for key, value in asdict(LockRequest(id=0, name="")).items()}
-    is_typed = {key: type(value) for key, value in values.items()} == types
-    if not is_typed or not all(0 <= values[key] < 1 << 32 for key in ("uid", "pid")):
-        raise UsageError("malformed request for a lock")
-    request = LockRequest(**values)
-    if request.problem:
-        raise UsageError(request.problem)
-    return request
 
 
 def _as_data(member: RunningMember, claim: Claim) -> LockClaim:

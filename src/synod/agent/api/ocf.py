@@ -8,13 +8,15 @@
 import asyncio
 import contextlib
 from collections import defaultdict
-from collections.abc import Mapping
 from dataclasses import asdict, replace
 from typing import Final
 
+from synod.agent.api.calls import PENDING, Call, Pending, serves
 from synod.agent.api.ocf_programs import NOT_PERMITTED, Answer, Caller, run_program
-from synod.agent.local.control_socket import Client, Json
+from synod.agent.local.control_socket import Client
 from synod.agent.member.runtime import RunningMember
+from synod.api import methods
+from synod.api.parameters import OcfProgramParams, OcfReportParams
 from synod.base.errors import UsageError
 from synod.base.exits import ExitStatus
 from synod.base.ocf import Report, View, parse_report
@@ -23,12 +25,35 @@ from synod.loop.tasks import spawn
 from synod.model.encoding import decode_command, encode_command
 from synod.model.ocf import OcfCommand, ReportInstance, SetOcfAttribute
 
-OCF_METHODS: Final = ("ocf-report", "ocf-program")
 POLL_SEC: Final = 1.0
 """How soon a wait notices that its client has gone."""
 
 
 class OcfService:
+    """Serves both methods, and begins anew when this machine joins another cluster."""
+
+    def __init__(self) -> None:
+        self._resources: _Resources | None = None
+
+    @serves(methods.OCF_REPORT)
+    async def ocf_report(self, call: Call, params: OcfReportParams) -> Pending:
+        """Commit a report, and begin the stream of views. Raises UsageError."""
+        self._of(call.member).report(call.client, params)
+        return PENDING
+
+    @serves(methods.OCF_PROGRAM)
+    async def ocf_program(self, call: Call, params: OcfProgramParams) -> Pending:
+        """Answer the call of a program. synod-crm reads a single line, so no status may be sent."""
+        spawn(self._of(call.member).run(call.client, params))
+        return PENDING
+
+    def _of(self, member: RunningMember) -> "_Resources":
+        if self._resources is None or self._resources.member is not member:
+            self._resources = _Resources(member)
+        return self._resources
+
+
+class _Resources:
     """Serves the resources of one RunningMember."""
 
     def __init__(self, member: RunningMember) -> None:
@@ -41,25 +66,16 @@ class OcfService:
         self._changed = asyncio.Event()
         member.observe(self._notice)
 
-    def serve(self, client: Client, method: str, params: Mapping[str, Json]) -> None:
-        """Serve one of OCF_METHODS. Raises UsageError."""
-        resource, view = str(params.get("resource")), self._node.view
-        match method, params:
-            case "ocf-report", {"report": dict(fields)}:
-                try:
-                    command = ReportInstance(
-                        node=view.me, boot=view.boot, resource=resource, report=parse_report(fields)
-                    )
-                    decode_command(encode_command(command))  # checks the types of the fields
-                except (KeyError, TypeError, ValueError, OverflowError):
-                    raise UsageError("'report' is not the report of a runner") from None
-                self._reports[resource] = command.report
-                spawn(self._stream(client, command))
-            case "ocf-program", {"argv": [_, *_] as argv, "agent": str(agent), "is_ending": bool(is_ending)}:
-                caller = Caller(node=view.me, resource=resource, agent=agent)
-                spawn(self._run(client, caller, [str(word) for word in argv], is_ending=is_ending))
-            case _:
-                raise UsageError(f"a parameter of '{method}' is missing")
+    def report(self, client: Client, params: OcfReportParams) -> None:
+        resource, view = params["resource"], self._node.view
+        try:
+            report = parse_report(params["report"])
+            command = ReportInstance(node=view.me, boot=view.boot, resource=resource, report=report)
+            decode_command(encode_command(command))  # checks the types of the fields
+        except (KeyError, TypeError, ValueError, OverflowError):
+            raise UsageError("'report' is not the report of a runner") from None
+        self._reports[resource] = report
+        spawn(self._stream(client, command))
 
     @property
     def _is_current(self) -> bool:
@@ -121,11 +137,13 @@ class OcfService:
             await self._next_change()
         client.disconnect()
 
-    async def _run(self, client: Client, caller: Caller, argv: list[str], *, is_ending: bool) -> None:
+    async def run(self, client: Client, params: OcfProgramParams) -> None:
         """Resource agents read an error as "no such attribute", so wait for the replay and for the quorum.
 
         A demotion or a stop must not wait: it is what a node without a quorum has to do.
         """
+        caller = Caller(node=self._node.view.me, resource=params["resource"], agent=params["agent"])
+        argv, is_ending = list(params["argv"]), params["is_ending"]
         while not (is_ending or self._node.view.is_registered) and client.is_waiting:
             await self._next_change()
         has_own_writes = not self._turns[caller.resource].locked()

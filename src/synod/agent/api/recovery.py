@@ -1,16 +1,25 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Connects events, inhibitors and the history to the running member, and serves their methods."""
 
-from collections.abc import Mapping
-from typing import Final, TypeVar
+from typing import Final
 
+from synod.agent.api.calls import PENDING, Call, Pending, serves
 from synod.agent.api.events import EventStreams
 from synod.agent.api.inhibitors import HolderWatch
-from synod.agent.history.diagnostics import DIAGNOSTIC_METHODS, Diagnostics
+from synod.agent.history.diagnostics import Diagnostics
 from synod.agent.history.service import HistoryService
 from synod.agent.local.clock import wall_clock
-from synod.agent.local.control_socket import Client, Json
 from synod.agent.member.runtime import RunningMember
+from synod.api import methods
+from synod.api.parameters import (
+    CursorParams,
+    DiagnosticParams,
+    FencingAcknowledgmentParams,
+    HistoryParams,
+    InhibitParams,
+)
+from synod.api.replies import Collected, History
+from synod.api.wire import Reply
 from synod.base.errors import NoSuchObjectError, NotQuorateError, RefusedError, UsageError
 from synod.engine.protocol.requests import Commit
 from synod.engine.status.event_history import EventHistory
@@ -19,11 +28,8 @@ from synod.log.wal.wal import FILE
 from synod.model.events.records import NOW, Cursor
 from synod.model.inhibitors import AcknowledgeFencing, AddInhibitor
 
-RECOVERY_METHODS: Final = ("events", "inhibit", "acknowledge-fencing", "history", *DIAGNOSTIC_METHODS)
 CATCH_UP_SEC: Final = 10.0
 """How long a request waits for a new agent's replay. Enough for several elections."""
-
-_Value = TypeVar("_Value", int, str)
 
 
 class RecoveryService:
@@ -55,49 +61,69 @@ class RecoveryService:
             self._streams.notice()
             self._history.notice()
 
-    async def serve(self, client: Client, method: str, params: Mapping[str, Json]) -> None:
-        """Serve one of RECOVERY_METHODS for the attached member. Raises SynodError.
+    @serves(methods.EVENTS)
+    async def events(self, call: Call, params: CursorParams) -> Pending:
+        """Begin a stream of events."""
+        call.agent.require_member()
+        self._streams.serve(call.client, params.get("cursor", ""))
+        return PENDING
 
-        The reply to a change has the cursor from before that change.
-        """
-        if method == "events":
-            self._streams.serve(client, params.get("cursor", ""))
-        elif method == "history":
-            client.answer(0, data=await self._history.query(params))
-        elif method in DIAGNOSTIC_METHODS:
-            client.answer(0, data=await self._diagnostics.fetch(method, params))
-        else:
-            await self._change_inhibitors(client, method, params)
+    @serves(methods.HISTORY)
+    async def history(self, call: Call, params: HistoryParams) -> History:
+        """Return a page of past events."""
+        call.agent.require_member()
+        return await self._history.query(params)
 
-    async def _change_inhibitors(self, client: Client, method: str, params: Mapping[str, Json]) -> None:
-        member = self._member
-        if not await member.catch_up(CATCH_UP_SEC):
-            raise NotQuorateError("this node has not reached a majority of the voters; nothing was changed")
-        command = self._addition(params) if method == "inhibit" else self._acknowledgment(params)
+    @serves(methods.JOURNAL)
+    async def journal(self, call: Call, params: DiagnosticParams) -> Collected:
+        """Fetch entries from the journal of any node."""
+        call.agent.require_member()
+        return await self._diagnostics.fetch(methods.JOURNAL.name, params)
+
+    @serves(methods.REPORT)
+    async def report(self, call: Call, params: DiagnosticParams) -> Collected:
+        """Fetch the part of any node in ``synodctl report``."""
+        call.agent.require_member()
+        return await self._diagnostics.fetch(methods.REPORT.name, params)
+
+    @serves(methods.INHIBIT)
+    async def inhibit(self, call: Call, params: InhibitParams) -> Reply[str]:
+        """Add a recovery inhibitor."""
+        await _catch_up(call.member)
+        return await self._commit(self._addition(params))
+
+    @serves(methods.ACKNOWLEDGE_FENCING)
+    async def acknowledge_fencing(self, call: Call, params: FencingAcknowledgmentParams) -> Reply[str]:
+        """Let the takeovers that wait for an inhibitor continue."""
+        await _catch_up(call.member)
+        return await self._commit(self._acknowledgment(params))
+
+    async def _commit(self, command: AddInhibitor | AcknowledgeFencing | None) -> Reply[str]:
+        """Commit a change, and return the cursor from before it."""
         _, cursor = self._events.read(Cursor(NOW))
-        status, text = (0, "") if command is None else await member.ask(Commit(command=command))
-        client.answer(status, text, str(cursor))
+        status, text = (0, "") if command is None else await self._member.ask(Commit(command=command))
+        return Reply(status, text, str(cursor))
 
-    def _addition(self, params: Mapping[str, Json]) -> AddInhibitor:
+    def _addition(self, params: InhibitParams) -> AddInhibitor:
         view = self._member.node.view
         command = AddInhibitor(
             node=view.me,
             boot=view.boot,
-            id=_value(params, "id", str),
-            uid=_value(params, "uid", int),
-            who=_value(params, "who", str),
-            why=_value(params, "why", str),
-            delay_usec=_value(params, "delay_usec", int),
+            id=params["id"],
+            uid=params["uid"],
+            who=params["who"],
+            why=params["why"],
+            delay_usec=params["delay_usec"],
         )
         if refusal := view.state.applications.inhibitors.refusal(command, view.state.nodes):
             raise UsageError(refusal) if command.problem else RefusedError(refusal)
         return command
 
-    def _acknowledgment(self, params: Mapping[str, Json]) -> AcknowledgeFencing | None:
+    def _acknowledgment(self, params: FencingAcknowledgmentParams) -> AcknowledgeFencing | None:
         """Return the command, or None if no delay waits for it. So repeated calls add nothing to the log."""
-        view, name, index = self._member.node.view, _value(params, "id", str), _value(params, "index", int)
+        view, name, index = self._member.node.view, params["id"], params["index"]
         table = view.state.applications.inhibitors
-        inhibitor, uid = table.by_id.get(name), _value(params, "uid", int)
+        inhibitor, uid = table.by_id.get(name), params["uid"]
         if inhibitor is None or inhibitor.node != view.me or uid not in (0, inhibitor.uid):
             raise NoSuchObjectError(f"user {uid} has no inhibitor '{name:.40}' here; it may have ended")
         if index > view.state.applied:
@@ -106,10 +132,6 @@ class RecoveryService:
         return AcknowledgeFencing(node=view.me, id=name, index=index) if is_awaited else None
 
 
-def _value(params: Mapping[str, Json], name: str, kind: type[_Value]) -> _Value:
-    value = params.get(name)
-    if not isinstance(value, kind) or isinstance(value, bool) or not str(value).isprintable():
-        raise UsageError(f"'{name}' must be {'a number' if kind is int else 'printable text'}")
-    if isinstance(value, int) and not 0 <= value < 1 << 63:
-        raise UsageError(f"'{name}' is out of range")
-    return value
+async def _catch_up(member: RunningMember) -> None:
+    if not await member.catch_up(CATCH_UP_SEC):
+        raise NotQuorateError("this node has not reached a majority of the voters; nothing was changed")

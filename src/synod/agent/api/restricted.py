@@ -14,29 +14,13 @@ import types
 from collections.abc import Awaitable, Generator, Mapping
 from typing import Any, Final
 
-from synod.agent.api.groups import GROUP_METHODS
-from synod.agent.local.control_socket import AskMethod, Client, Json
+from synod.agent.local.control_socket import AskMethod, Client
+from synod.api.access import Access
+from synod.api.methods import METHODS
 from synod.base.exits import ExitStatus
-from synod.host.public_methods import CHANGES, QUERIES
 
-API_METHODS: Final = frozenset(
-    {
-        *QUERIES,
-        *CHANGES,
-        "snapshot",
-        "wait-change",
-        "public-state",
-        *GROUP_METHODS,
-        "lock",
-        "lock-holder",
-        "events",
-        "inhibit",
-        "acknowledge-fencing",
-    }
-)
-"""No method here may return a secret, run code of the caller's choice, or declare a node to be off."""
 API_USER: Final = "synod-api"
-"""The user of synod-bus.service. Others, such as the network-facing synod-groups, get only GROUP_METHODS."""
+"""The user of synod-bus.service. Others, such as the network-facing synod-groups, get only Access.GROUPS."""
 
 TIME_SHARE: Final = 0.2
 """The share of the agent's time that these requests may take in the long run."""
@@ -60,15 +44,18 @@ class Restricted:
         self._full_at = 0.0
         """The time of CLOCK_MONOTONIC at which the bucket is full again."""
 
-    async def ask(self, client: Client, method: str, params: Mapping[str, Json]) -> None:
+    async def ask(self, client: Client, method: str, params: Mapping[str, object]) -> None:
         """Handle a request, or refuse it with NO_PRIVILEGE."""
-        permitted = API_METHODS if client.uid() in self._api_uids else GROUP_METHODS
-        async with self._turn_of_groups if method in GROUP_METHODS else self._turn:
+        access = METHODS[method].access if method in METHODS else Access.ROOT
+        is_permitted = access is Access.GROUPS or (
+            access is not Access.ROOT and client.uid() in self._api_uids
+        )
+        async with self._turn_of_groups if access is Access.GROUPS else self._turn:
             await asyncio.sleep(max(0.0, self._full_at - BURST_SEC / TIME_SHARE - time.monotonic()))
         self._charge(OVERHEAD_SEC)
-        if method in permitted:
+        if is_permitted:
             await self._metered(self._ask(client, method, params))
-            if method in CHANGES and not client.last_status:
+            if access is Access.POLKIT and not client.last_status:
                 client.send_status("")  # the engine has the request, so no later request can overtake it
         else:
             client.answer(ExitStatus.NO_PRIVILEGE, f"this user may not call '{method:.80}'")

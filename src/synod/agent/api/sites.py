@@ -1,100 +1,155 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Turns the methods for sites and tickets into requests to the engine."""
 
-from collections.abc import Mapping
+from collections.abc import Sequence
 from dataclasses import replace
-from typing import Final
 
+from synod.agent.api.calls import Call, Pending, serves
+from synod.agent.api.membership import lifetime_of
 from synod.agent.local.clock import wall_clock
-from synod.agent.local.control_socket import Client, Json
-from synod.agent.member.runtime import RunningMember
 from synod.agent.sites import pushes
+from synod.api import methods
+from synod.api.parameters import (
+    CreateTicketParams,
+    ForceParams,
+    LifetimeParams,
+    NoParams,
+    PushCommitParams,
+    PushSendParams,
+    SetTicketParams,
+    SiteInitParams,
+    SiteJoinParams,
+    SiteParams,
+    TicketNameParams,
+    TicketParams,
+)
+from synod.api.replies import NewToken, PushResult, SiteInfo, TicketInfo
 from synod.base.errors import UsageError
-from synod.base.ids import is_node_name, is_ticket_name
 from synod.config.terms import parse_condition
 from synod.engine.protocol import requests
-from synod.engine.protocol.events import RequestReceived
+from synod.engine.status import cluster as views
 from synod.model.attributes import Condition
 from synod.model.commands import TicketVerb
 from synod.model.sites import operations
 from synod.model.sites.registry import Settings
 
-Params = Mapping[str, Json]
-
-SITE_METHODS: Final = (
-    "site-init",
-    "site-join",
-    "site-leave",
-    "site-remove",
-    "push-send",
-    "push-commit",
-    "ticket",
-    "force-ticket",
-    "create-ticket",
-    "set-ticket",
-    "delete-ticket",
-)
-"""``force-ticket`` is a method of its own, because only root may claim that another site runs nothing."""
+# Sites
 
 
-async def serve_sites(member: RunningMember, client: Client, method: str, params: Params) -> None:
-    """Serve one of SITE_METHODS. Raises SynodError unless the client gets a reply."""
-    name, sites = _site(params) or member.membership.cluster, member.sites
-    request: requests.Request | None
-    match method:
-        case "site-init":
-            request = requests.InitSites(site=sites.describe(name))
-        case "site-join":
-            site = sites.describe(name, is_arbitrator=params.get("arbitrator") is True)
-            port = _number(params, "port") or member.membership.port
-            address, token = str(params.get("address")), str(params.get("token"))
-            request = await sites.request_join(address, port, token, site)
-        case "push-send":
-            client.answer(0, data=await pushes.send(sites.call, params))
-            return
-        case "push-commit":
-            request = pushes.request(params)
-        case "site-leave":
-            request = requests.LeaveSites(is_forced=params.get("force") is True)
-        case "site-remove":
-            request = requests.RegistryRequest(operation=operations.RemoveSite(site=_site(params)))
-        case _:
-            request = ticket_request(method, params)
-    if request is None:
-        client.answer(0)
-    else:
-        member.feed(RequestReceived(client=client.number, request=request))
+@serves(methods.LIST_SITES)
+async def list_sites(call: Call, _: NoParams) -> list[SiteInfo]:
+    """Describe all sites."""
+    return views.list_sites(call.member.node)
 
 
-def ticket_request(method: str, params: Params) -> requests.Request:
-    """Return the request for a method that concerns a ticket. Raises UsageError."""
-    name, verb, site = str(params.get("ticket") or ""), str(params.get("verb")), _site(params)
-    if not is_ticket_name(name):
-        raise UsageError(f"'{name:.80}' is not a ticket name")
-    is_forced = method == "force-ticket"
+@serves(methods.SITE_INIT)
+async def site_init(call: Call, params: SiteInitParams) -> Pending:
+    """Make this cluster the first site."""
+    site = call.member.sites.describe(params.get("site") or call.member.membership.cluster)
+    return call.submit(requests.InitSites(site=site))
+
+
+@serves(methods.SITE_TOKEN)
+async def site_token(call: Call, params: LifetimeParams) -> NewToken:
+    """Create a token with which another cluster can become a site."""
+    return {"token": await call.member.sites.token(lifetime_of(params))}
+
+
+@serves(methods.SITE_JOIN)
+async def site_join(call: Call, params: SiteJoinParams) -> Pending | None:
+    """Make this cluster a site."""
+    sites, own = call.member.sites, call.member.membership
+    site = sites.describe(params.get("site") or own.cluster, is_arbitrator=params.get("arbitrator", False))
+    request = await sites.request_join(
+        params["address"], params.get("port") or own.port, params["token"], site
+    )
+    return None if request is None else call.submit(request)
+
+
+@serves(methods.SITE_LEAVE)
+async def site_leave(call: Call, params: ForceParams) -> Pending:
+    """Unlink this cluster from the other sites."""
+    return call.submit(requests.LeaveSites(is_forced=params.get("force", False)))
+
+
+@serves(methods.SITE_REMOVE)
+async def site_remove(call: Call, params: SiteParams) -> Pending:
+    """Remove another site."""
+    return call.submit(requests.RegistryRequest(operation=operations.RemoveSite(site=params["site"])))
+
+
+@serves(methods.PUSH_SEND)
+async def push_send(call: Call, params: PushSendParams) -> PushResult:
+    """Pass a push to another site, and return that site's reply."""
+    return await pushes.send(call.member.sites.call, params["site"], params["data"])
+
+
+@serves(methods.PUSH_COMMIT)
+async def push_commit(call: Call, params: PushCommitParams) -> Pending:
+    """Commit a command of a push to this site's log."""
+    return call.submit(pushes.request(params["data"]))
+
+
+# Tickets
+
+
+@serves(methods.LIST_TICKETS)
+async def list_tickets(call: Call, _: NoParams) -> list[TicketInfo]:
+    """Describe all tickets."""
+    return views.list_tickets(call.member.node)
+
+
+@serves(methods.TICKET)
+async def ticket(call: Call, params: TicketParams) -> Pending:
+    """Change who holds a ticket, or whether its units may run."""
+    return call.submit(_operation(params, is_forced=False))
+
+
+@serves(methods.FORCE_TICKET)
+async def force_ticket(call: Call, params: TicketParams) -> Pending:
+    """Grant or revoke a shared ticket without the confirmation of its holder."""
+    return call.submit(_operation(params, is_forced=True))
+
+
+@serves(methods.CREATE_TICKET)
+async def create_ticket(call: Call, params: CreateTicketParams) -> Pending:
+    """Create a shared ticket."""
+    operation = operations.CreateTicket(ticket=params["ticket"], settings=_settings(params))
+    return call.submit(requests.RegistryRequest(operation=operation))
+
+
+@serves(methods.SET_TICKET)
+async def set_ticket(call: Call, params: SetTicketParams) -> Pending:
+    """Change at least one setting of a shared ticket."""
+    if (operation := _change(params)) == operations.ChangeTicket(ticket=params["ticket"]):
+        raise UsageError("give --expiry, --acquire-after, --prefer or --condition")
+    return call.submit(requests.RegistryRequest(operation=operation))
+
+
+@serves(methods.DELETE_TICKET)
+async def delete_ticket(call: Call, params: TicketNameParams) -> Pending:
+    """Delete a shared ticket."""
+    return call.submit(requests.RegistryRequest(operation=operations.DeleteTicket(ticket=params["ticket"])))
+
+
+def _operation(params: TicketParams, *, is_forced: bool) -> requests.Request:
+    name, verb, site = params["ticket"], params["verb"], params.get("site") or ""
     operation: operations.Requested
-    if method == "create-ticket":
-        operation = operations.CreateTicket(ticket=name, settings=_settings(name, params))
-    elif method == "set-ticket":
-        if (operation := _change(name, params)) == operations.ChangeTicket(ticket=name):
-            raise UsageError("give --expiry, --acquire-after, --prefer or --condition")
-    elif method == "delete-ticket":
-        operation = operations.DeleteTicket(ticket=name)
-    elif verb == "move":
+    if verb == "move":
         operation = operations.MoveTicket(ticket=name, site=site)
-    elif verb == TicketVerb.GRANT and (site or is_forced):
+    elif verb == "grant" and (site or is_forced):
         operation = operations.GrantTicket(ticket=name, site=site, is_forced=is_forced)
-    elif verb == TicketVerb.REVOKE and is_forced:
+    elif verb == "revoke" and is_forced:
         operation = operations.RevokeTicket(ticket=name, is_forced=True)
-    elif verb in tuple(TicketVerb) and not site:  # the engine knows whether the ticket is shared
+    elif not site:  # the engine knows whether the ticket is shared
         return requests.TicketRequest(ticket=name, verb=TicketVerb(verb), at_usec=wall_clock())
     else:
-        raise UsageError(f"'{verb:.80}' is not a ticket operation{' with a site' if site else ''}")
+        raise UsageError(f"'{verb}' is not a ticket operation with a site")
     return requests.RegistryRequest(operation=operation)
 
 
-def _settings(name: str, params: Params) -> Settings:
-    given, is_manual = _change(name, params), params.get("manual") is True
+def _settings(params: CreateTicketParams) -> Settings:
+    given, is_manual = _change(params), params.get("manual", False)
     if is_manual and (given.expiry_usec or given.acquire_after_usec):
         raise UsageError("a manual ticket never expires; omit --expiry and --acquire-after")
     settings = Settings(
@@ -106,13 +161,13 @@ def _settings(name: str, params: Params) -> Settings:
     return settings if given.expiry_usec is None else replace(settings, expiry_usec=given.expiry_usec)
 
 
-def _change(name: str, params: Params) -> operations.ChangeTicket:
-    conditions = _words(params, "conditions")
+def _change(params: SetTicketParams) -> operations.ChangeTicket:
+    conditions = _words(params.get("conditions", ()))
     return operations.ChangeTicket(
-        ticket=name,
-        expiry_usec=_number(params, "expiry_usec"),
-        acquire_after_usec=_number(params, "acquire_after_usec"),
-        preferred=_words(params, "preferred"),
+        ticket=params["ticket"],
+        expiry_usec=params.get("expiry_usec"),
+        acquire_after_usec=params.get("acquire_after_usec"),
+        preferred=_words(params.get("preferred", ())),
         conditions=None if conditions is None else tuple(map(_condition, conditions)),
     )
 
@@ -124,21 +179,6 @@ def _condition(text: str) -> Condition:
         raise UsageError(f"'{text:.80}' is not a condition: {error}") from None
 
 
-def _words(params: Params, name: str) -> tuple[str, ...] | None:
+def _words(values: Sequence[str]) -> tuple[str, ...] | None:
     """Return None for an option that was not given, and no words if its only value is empty."""
-    values = params.get(name)
-    return tuple(str(value) for value in values if value) if isinstance(values, list) and values else None
-
-
-def _number(params: Params, name: str) -> int | None:
-    value = params.get(name)
-    if value is None or (type(value) is int and 0 <= value < 1 << 63):
-        return value
-    raise UsageError(f"'{name}' is not a valid number")
-
-
-def _site(params: Params) -> str:
-    text = str(params.get("site") or "")
-    if text and not is_node_name(text):
-        raise UsageError(f"'{text:.80}' is not a site name")
-    return text
+    return tuple(filter(None, values)) if values else None

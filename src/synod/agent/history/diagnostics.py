@@ -8,15 +8,13 @@ cluster may ask another node (synod-security(7)).
 import asyncio
 import zlib
 from base64 import b64encode
-from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
-from synod.agent.history.service import parse_number
-from synod.agent.local.control_socket import Json
 from synod.agent.member.calls import CALL_SEC, DATA_BYTES_MAX, Answer, Calls
 from synod.agent.member.membership import Member
+from synod.api.parameters import DiagnosticParams
 from synod.api.replies import Collected
 from synod.base.codec import Codec
 from synod.base.errors import RefusedError, UsageError
@@ -24,7 +22,6 @@ from synod.base.ids import NodeName, is_unit_name
 from synod.base.usec import USEC_PER_SEC
 from synod.host.journal_reader import read_entries, run_at_low_priority
 
-DIAGNOSTIC_METHODS: Final = ("journal", "report")
 REPORT_SEC: Final = CALL_SEC - 2
 """Leaves time to tell the caller about a timeout."""
 
@@ -42,22 +39,18 @@ SELECTIONS: Final = Codec({1: Selection}, max_bytes=DATA_BYTES_MAX)
 
 
 class Diagnostics:
-    """Serves DIAGNOSTIC_METHODS to root and to other nodes."""
+    """Serves both methods to root and to other nodes."""
 
     def __init__(self, node: NodeName, calls: Calls) -> None:
         self._me, self._calls = node, calls
         self._turn = asyncio.Lock()
-        for method in DIAGNOSTIC_METHODS:
+        for method in ("journal", "report"):
             calls.handlers[method] = partial(self._serve_peer, method)
 
-    async def fetch(self, method: str, params: Mapping[str, Json]) -> Collected:
+    async def fetch(self, method: str, params: DiagnosticParams) -> Collected:
         """Return ``data`` in base64, and ``offset_usec`` and ``error_usec`` as in Answer; or SynodError."""
-        node, units = NodeName(str(params.get("node"))), params.get("units")
-        selection = Selection(
-            since=parse_number(params.get("since"), "since"),
-            until=parse_number(params.get("until"), "until"),
-            units=tuple(map(str, units)) if isinstance(units, list) else (),
-        )
+        node, units = NodeName(params["node"]), tuple(params.get("units", ()))
+        selection = Selection(since=params.get("since", 0), until=params.get("until", 0), units=units)
         if node == self._me:
             answer = Answer(await self._collect(method, selection))
         else:

@@ -1,53 +1,33 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Records in the log who has asked for a change, and whether the request has failed (synod-history(7)).
 
-A record follows its request, and never delays or prevents it. A start or a stop needs no record, because
-SetDesired has the user.
+A record follows its request, and never delays or prevents it. api/methods.py has the texts.
 """
 
 import contextlib
-from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from synod.agent.local.control_socket import Client, Json
+from synod.agent.local.control_socket import Client
 from synod.agent.member.runtime import RunningMember
+from synod.api.methods import Method, ReplyT
+from synod.api.validation import ParamsT
 from synod.engine.protocol.requests import Commit
 from synod.model.commands import RecordRequest
 
-RECORDED: Final[dict[str, tuple[str, ...]]] = {
-    "restart": ("restart", "unit"),
-    "move": ("move", "unit", "node"),
-    "adopt": ("adopt", "unit", "node"),
-    "reset-failed": ("reset-failed", "units"),
-    "acknowledge": ("acknowledge", "ids"),
-    "set-files": ("change the files", "files"),
-    "set-attribute": ("set-attribute", "node", "name", "value"),
-    "set-property": ("set-property", "name", "value"),
-    "set-parent": ("set-parent", "nodes", "parent"),
-    "set-role": ("set-role", "node", "role"),
-    "revoke-token": ("revoke-token", "id"),
-    "ticket": ("ticket", "verb", "ticket", "site"),
-    "force-ticket": ("ticket --force", "verb", "ticket", "site"),
-    **{f"{verb}-ticket": (f"ticket {verb}", "ticket") for verb in ("create", "set", "delete")},
-    **{f"site-{verb}": (f"site {verb}", "site") for verb in ("init", "token", "join", "leave", "remove")},
-    **{verb: (verb, "node") for verb in ("drain", "undrain", "fence", "confirm-off", "remove")},
-    **{verb: (verb,) for verb in ("pause", "resume", "poweroff", "token", "rotate-keys")},
-}
-"""For each method, the beginning of its text, and the parameters that follow. None of them is secret."""
 _NO_LOGIN: Final = 0xFFFFFFFF
 
 
-def user_of(client: Client, params: Mapping[str, Json]) -> str:
+def user_of(client: Client, named_uid: object) -> str:
     """Return who has sent a request. For root that is the login user, who is unchanged by sudo(8).
 
+    ``named_uid`` is the caller of synod-bus.service, and counts only on the restricted socket.
     A user that is not in /etc/passwd is a number, because a name service could block the agent.
     """
     pid, uid = client.credentials() or (0, 0)
     if client.is_restricted:
-        given = params.get("uid")
-        uid = given if isinstance(given, int) else uid
+        uid = named_uid if isinstance(named_uid, int) else uid
     else:
         with contextlib.suppress(OSError, ValueError):
             login = int(Path(f"/proc/{pid}/loginuid").read_text())
@@ -59,19 +39,21 @@ def user_of(client: Client, params: Mapping[str, Json]) -> str:
     return str(uid)
 
 
-def record(member: RunningMember, client: Client, method: str, params: Mapping[str, Json]) -> None:
-    """Record a request of RECORDED by ``params["user"]``, unless it has failed or has --runtime."""
+def record(
+    member: RunningMember, client: Client, user: str, method: Method[ParamsT, ReplyT], params: ParamsT
+) -> None:
+    """Record a request, unless it has failed already or has --runtime."""
     if client.failure or params.get("runtime"):
         return
-    verb, *names = RECORDED[method]
-    words = [verb]
-    for value in filter(None, map(params.get, names)):
-        words += map(str, value if isinstance(value, list | dict) else [value])
-    subject = next((str(params[key]) for key in ("unit", "ticket", "node") if key in names), "")
+    words: list[str] = []
+    for word in method.record.split():
+        if value := params.get(word.strip("{}")) if word.startswith("{") else word:
+            words += map(str, value if isinstance(value, list | dict) else [value])
+    subject = next((str(params[key]) for key in ("unit", "ticket", "node") if key in params), "")
     command = RecordRequest(
         node=member.membership.node,
-        user=str(params["user"]),
-        verb=method,
+        user=user,
+        verb=method.name,
         subject=subject,
         text=_short(" ".join(words)),
     )

@@ -8,7 +8,7 @@ from each other after changes. A child copies only when it is queried, which kee
 import asyncio
 import contextlib
 import logging
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Final, TypeVar
@@ -25,12 +25,12 @@ from synod.agent.history.store import (
     Store,
 )
 from synod.agent.local.clock import wall_clock
-from synod.agent.local.control_socket import Json
 from synod.agent.member.calls import DATA_BYTES_MAX, Calls
 from synod.agent.member.membership import Member
+from synod.api.parameters import HistoryParams
 from synod.api.replies import History, HistoryEvent
 from synod.base.codec import Codec, MalformedError
-from synod.base.errors import NoSuchObjectError, StorageError, SynodError, UsageError
+from synod.base.errors import NoSuchObjectError, StorageError, SynodError
 from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_SEC
 from synod.engine.node import Node
@@ -87,9 +87,9 @@ class HistoryService:
             for task in (copying, *self._copies.values()):
                 task.cancel()
 
-    async def query(self, params: Mapping[str, Json]) -> History:
+    async def query(self, params: HistoryParams) -> History:
         """Return the data of synod-history(7), JSON OUTPUT. Raises SynodError."""
-        query, state = _parse_query(params), self._node.state
+        query, state = _as_query(params), self._node.state
         await self._save()
         warnings = [] if params.get("before") else await self._copy_and_warn()
         found = await self._in_thread(lambda: self._store.find(query))
@@ -205,24 +205,9 @@ class HistoryService:
         return asyncio.get_running_loop().run_in_executor(self._thread, work)
 
 
-def parse_number(value: Json, name: str) -> int:
-    """Return a parameter from 0 to below TIME_MAX, or 0 if it is absent. Raises UsageError."""
-    if value is not None and not (type(value) is int and 0 <= value < TIME_MAX):
-        raise UsageError(f"'{name}' is not a valid number")
-    return value if isinstance(value, int) else 0
-
-
-def _parse_query(params: Mapping[str, Json]) -> Query:
-    since, until, lines = (parse_number(params.get(key), key) for key in ("since", "until", "lines"))
-    name, before = params.get("name") or "", params.get("before") or [(until or TIME_MAX - 2) + 1, 0, 0]
-    if (
-        not isinstance(name, str)
-        or not name.isprintable()
-        or not isinstance(before, list)
-        or len(before) != 3
-    ):
-        raise UsageError("'name' or 'before' is invalid; see synod-history(7)")
-    time, entry, place = (parse_number(part, "before") for part in before)
+def _as_query(params: HistoryParams) -> Query:
+    name, since, lines = params.get("name", ""), params.get("since", 0), params.get("lines", 0)
+    time, entry, place = params.get("before") or [(params.get("until") or TIME_MAX - 2) + 1, 0, 0]
     return Query(
         name=name, since=since, before=(time, entry, place), lines=min(lines, PAGE_RECORDS) or PAGE_RECORDS
     )

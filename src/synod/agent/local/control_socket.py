@@ -2,8 +2,8 @@
 """The agent's local socket, for synodctl and for waiters: the programs that Synod's own units run.
 
 A waiter sends one line ``VERB UNIT``, and reads the lines ``status TEXT``, ``extend USEC``, and finally
-``exit CODE TEXT``. libexec/synod-wait is the client. synodctl sends one line of JSON, and reads lines of
-JSON: ``{"status": ...}``, and finally ``{"exit": ..., "text": ..., "data": ...}``. Only root may connect.
+``exit CODE TEXT``. libexec/synod-wait is the client. All other clients call the methods of api/methods.py,
+with the lines of api/wire.py. Only root may connect.
 
 The agent creates the socket, unless a socket unit passes it: see synodd(8) and sd_listen_fds(3).
 
@@ -12,20 +12,21 @@ The restricted socket has the same JSON protocol, and also admits its group: see
 
 import asyncio
 import contextlib
-import json
 import logging
 import os
 import socket
 import stat
 import struct
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from pathlib import Path
 from typing import Final
 
 from pystemd.daemon import LISTEN_FDS_START, listen_fds
 
-from synod.base.errors import ConfigError, StorageError
+from synod.api import wire
+from synod.api.wire import Reply
+from synod.base.errors import ConfigError, StorageError, UsageError
 from synod.base.exits import ExitStatus
 from synod.base.usec import Usec
 from synod.log.wal.files import reporting
@@ -46,8 +47,6 @@ DEFER_STATUS_SEC: Final = 1.0
 
 The waiter forwards each line to PID 1, which signals all its subscribers. Most starts complete sooner.
 """
-
-Json = None | bool | int | str | Sequence["Json"] | Mapping[str, "Json"]
 
 _UCRED: Final = struct.Struct("iII")
 """The pid, uid and gid of SO_PEERCRED; see unix(7)."""
@@ -97,11 +96,11 @@ class Client:
     def _speak(self) -> None:
         kept, self._kept = self._kept or {}, None
         for line in kept.values():
-            self._write(line)
+            self._write(line.encode())
 
     def _tell(self, kind: str, text: str) -> None:
         if self._kept is None:
-            self._write(f"{kind} {text}\n")
+            self._write(f"{kind} {text}\n".encode())
         else:
             self._kept[kind] = f"{kind} {text}\n"
 
@@ -115,11 +114,11 @@ class Client:
         if self.is_waiter:
             self._tell("status", _line(text))
         else:
-            self._write(json.dumps({"status": text}) + "\n")
+            self._write(wire.encode_status(text))
 
     def send(self, message: Mapping[str, object]) -> None:
         """Send a line of a streaming method. The caller bounds the unsent data with drain()."""
-        self._write(json.dumps(message) + "\n")
+        self._write(wire.encode(message))
 
     async def drain(self, seconds: float) -> bool:
         """Wait until the client has read most of its lines; return False if it is gone or takes too long."""
@@ -146,17 +145,17 @@ class Client:
             return
         self.failure = (text or f"exit status {status}") if status else ""
         if self.is_waiter:
-            self._write(f"exit {status} {_line(text)}\n")
+            self._write(f"exit {status} {_line(text)}\n".encode())
         else:
-            self._write(json.dumps({"exit": status, "text": text, "data": data}) + "\n")
+            self._write(wire.encode_reply(Reply(status, text, data)))
         self.is_answered = True
         self._writer.close()
 
     def answer_with_descriptor(self, descriptor: int) -> None:
         """Reply with success and a copy of a descriptor. Nothing may have been sent before."""
-        line = json.dumps({"exit": ExitStatus.SUCCESS, "text": "", "data": None}) + "\n"
+        line = wire.encode_reply(Reply(ExitStatus.SUCCESS, "", None))
         with contextlib.suppress(OSError), self._writer.get_extra_info("socket").dup() as connection:
-            socket.send_fds(connection, [line.encode()], [descriptor])
+            socket.send_fds(connection, [line], [descriptor])
         self.is_answered = True
         self._writer.close()
 
@@ -164,9 +163,9 @@ class Client:
         """Close the connection without a reply, as if the agent had ended. A waiter repeats its request."""
         self._writer.close()
 
-    def _write(self, text: str) -> None:
+    def _write(self, line: bytes) -> None:
         if self.is_waiting:
-            self._writer.write(text.encode())
+            self._writer.write(line)
 
 
 def _line(text: str) -> str:
@@ -206,7 +205,7 @@ def _is_private_listener(passed: socket.socket, path: Path) -> bool:
 
 
 AskWaiter = Callable[[Client, str, str], Awaitable[None]]
-AskMethod = Callable[[Client, str, Mapping[str, Json]], Awaitable[None]]
+AskMethod = Callable[[Client, str, Mapping[str, object]], Awaitable[None]]
 
 
 class ControlServer:
@@ -295,8 +294,8 @@ class ControlServer:
         try:
             async with asyncio.timeout(FIRST_LINE_SEC):
                 text = (await reader.readuntil(b"\n")).decode("utf-8", "strict").strip()
-            request = json.loads(text) if text.startswith("{") else None
-        except (OSError, ValueError, RecursionError, EOFError, asyncio.LimitOverrunError):
+            request = wire.decode(text) if text.startswith("{") else None
+        except (OSError, ValueError, EOFError, asyncio.LimitOverrunError):
             return  # a client that disconnects or sends a malformed line gets no reply
         if request is not None or client.is_restricted:
             client.is_waiter = False
@@ -309,10 +308,11 @@ class ControlServer:
         with contextlib.suppress(OSError):
             await reader.read(1 if client.is_restricted else -1)
 
-    async def _ask_method(self, client: Client, request: Mapping[str, Json], ask: AskMethod) -> None:
-        method, params = request.get("method"), request.get("params", {})
-        if not isinstance(method, str) or not isinstance(params, dict):
-            client.answer(ExitStatus.USAGE, "malformed request")
+    async def _ask_method(self, client: Client, request: Mapping[str, object], ask: AskMethod) -> None:
+        try:
+            method, params = wire.parse_request(request)
+        except UsageError as error:
+            client.answer(error.exit_status, str(error))
             return
         try:
             await ask(client, method, params)

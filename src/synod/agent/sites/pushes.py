@@ -10,10 +10,10 @@ import json
 import logging
 import os
 from base64 import b64decode, b64encode
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable
 from typing import Final
 
-from synod.agent.local.control_socket import LINE_BYTES_MAX, Json
+from synod.agent.local.control_socket import LINE_BYTES_MAX
 from synod.api.replies import PushResult
 from synod.api.shapes import checked
 from synod.base.errors import IndefiniteError, RefusedError, UsageError
@@ -76,22 +76,19 @@ class PushReceiver:
         raise RefusedError(f"{me} refuses the push: {reason}")
 
 
-async def send(
-    call: Callable[[str, str, bytes], Awaitable[bytes]], params: Mapping[str, Json]
-) -> PushResult:
+async def send(call: Callable[[str, str, bytes], Awaitable[bytes]], site: str, data: str) -> PushResult:
     """Serve ``push-send``: pass ``data`` to ``site``, and return its reply. Raises SynodError."""
-    site = str(params.get("site"))
-    reply = await call(site, "push", _data(params))
+    reply = await call(site, "push", _decode(data))
     try:
         return checked(PushResult, json.loads(reply))
     except (ValueError, RecursionError):
         raise IndefiniteError(f"cannot parse the reply of {site}; see: synodctl site diff {site}") from None
 
 
-def request(params: Mapping[str, Json]) -> Commit:
+def request(data: str) -> Commit:
     """Build the request for ``push-commit``, whose ``data`` is an encoded command. Raises UsageError."""
     try:
-        command = decode_command(_data(params))
+        command = decode_command(_decode(data))
     except ValueError:
         command = None
     if not isinstance(command, PushCommand | RestoreDesired):
@@ -99,9 +96,9 @@ def request(params: Mapping[str, Json]) -> Commit:
     return Commit(command=command)
 
 
-def _data(params: Mapping[str, Json]) -> bytes:
+def _decode(data: str) -> bytes:
     try:
-        return b64decode(str(params.get("data")), validate=True)
+        return b64decode(data, validate=True)
     except ValueError:
         raise UsageError("'data' is not in base64") from None
 

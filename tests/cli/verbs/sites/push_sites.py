@@ -95,5 +95,5 @@ class OneNodeSite:
         if method == "push-send":
             self.sent.append(b64decode(params["data"]))
             return self.sites[params["site"]].receive(self.name, self.sent[-1])
-        self.commit(request(params).command)
+        self.commit(request(params["data"]).command)
         return None

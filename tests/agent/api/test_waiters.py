@@ -7,10 +7,9 @@ from itertools import pairwise
 
 import pytest
 
+from synod.agent.api.dispatch import Dispatcher
 from synod.agent.api.gate_first import GATES_SEC, GateFirst
-from synod.agent.api.handlers import Handlers, _request
 from synod.agent.local.control_socket import Client
-from synod.base.errors import UsageError
 from synod.base.ids import UnitName
 from synod.engine.protocol.events import RequestReceived
 from synod.host.systemd.bus import NotConnectedError
@@ -73,10 +72,10 @@ async def turns(count: int) -> None:
 @pytest.mark.parametrize("early", [0, 1, 100])
 async def test_awaits_come_after_their_gate_and_one_at_a_time(early: int) -> None:
     agent, counts = Agent(), [0]
-    answers = Handlers(agent)
+    answers = Dispatcher(agent)
     questions = [(client(number), "want", f"db{number}.service") for number in range(1, 101)]
     questions.insert(early, (client(0), "place", WEB))
-    asked = asyncio.gather(*(answers.ask_waiter(*one) for one in questions))
+    asked = asyncio.gather(*(answers.waiters.ask(*one) for one in questions))
     async with asyncio.timeout(SOON_SEC):
         while not asked.done():
             await turns(1)
@@ -89,7 +88,7 @@ async def test_awaits_come_after_their_gate_and_one_at_a_time(early: int) -> Non
 async def test_a_mirror_is_looked_at_when_its_await_asks() -> None:
     agent = Agent()
     agent.gates = []
-    await Handlers(agent).ask_waiter(client(1), "want", "db.service")
+    await Dispatcher(agent).waiters.ask(client(1), "want", "db.service")
     assert (agent.looks, agent.clients) == (["synod-mirror@db.service.target"], [1])
 
 
@@ -114,8 +113,3 @@ async def test_an_await_goes_on_without_a_message_bus() -> None:
         raise NotConnectedError("no message bus")
 
     await asyncio.wait_for(GateFirst(gated).give_way(), SOON_SEC)
-
-
-def test_an_empty_key_of_an_attribute_is_called_a_key() -> None:
-    with pytest.raises(UsageError, match="the attribute's key is missing"):
-        _request("set-attribute", {"node": "a", "name": ""})

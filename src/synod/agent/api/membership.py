@@ -1,0 +1,106 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The methods for joining and leaving, and for the tokens and keys that admit a node."""
+
+from typing import Final
+
+from synod.agent.api.calls import PENDING, Call, Pending, serves
+from synod.agent.api.nodes import parse_role
+from synod.agent.member.enrollment import wall_clock_usec
+from synod.api import methods
+from synod.api.parameters import (
+    ForceParams,
+    InitParams,
+    JoinParams,
+    LifetimeParams,
+    NodeParams,
+    NoParams,
+    RevocationParams,
+    TokenParams,
+)
+from synod.api.replies import Founded, Joined, NewToken, TokenInfo
+from synod.api.wire import Reply
+from synod.base.errors import NotConfiguredError, UsageError
+from synod.base.ids import SITE_TOKEN_PREFIX, NodeName
+from synod.base.usec import format_span
+from synod.engine.protocol import requests
+from synod.engine.status import cluster as views
+from synod.net.tokens import LIFETIME_USEC, LIFETIME_USEC_MAX, is_token_id
+
+
+class MembershipService:
+    """Serves these methods, and remembers who waits for this node to leave."""
+
+    def __init__(self) -> None:
+        self.leaving: Final[set[int]] = set()
+        """The clients of ``leave``. Their success is reported only after the membership was deleted."""
+
+    @serves(methods.INIT)
+    async def init(self, call: Call, params: InitParams) -> Founded:
+        """Create a cluster."""
+        return await call.agent.init(params["cluster"], params.get("address") or None, params.get("port"))
+
+    @serves(methods.JOIN)
+    async def join(self, call: Call, params: JoinParams) -> Joined:
+        """Join a cluster."""
+        role, own_address = params.get("role") or "automatic", params.get("own_address") or None
+        return await call.agent.join(
+            params["address"], params.get("port"), params["token"], role, own_address
+        )
+
+    @serves(methods.CHECK_LEAVE)
+    async def check_leave(self, call: Call, params: ForceParams) -> Pending:
+        """Ask the engine whether this node may leave."""
+        return call.submit(requests.Leave(is_forced=params.get("force", False), is_trial=True))
+
+    @serves(methods.LEAVE, in_degraded_mode=True)
+    async def leave(self, call: Call, params: ForceParams) -> Pending:
+        """Leave the cluster. In degraded mode that needs ``force``, and the cluster is not told."""
+        agent, is_forced = call.agent, params.get("force", False)
+        if agent.degraded_mode is None:
+            agent.require_member()
+            self.leaving.add(call.client.number)
+            return call.submit(requests.Leave(is_forced=is_forced, is_trial=False))
+        if not is_forced:
+            raise NotConfiguredError(agent.degraded_mode.reason)
+        await agent.degraded_mode.clear()
+        self.leaving.add(call.client.number)
+        agent.forget()
+        return PENDING
+
+    @serves(methods.REMOVE)
+    async def remove(self, call: Call, params: NodeParams) -> Pending:
+        """Remove a node that runs nothing."""
+        return call.submit(requests.Remove(node=NodeName(params["node"])))
+
+    @serves(methods.TOKEN)
+    async def token(self, call: Call, params: TokenParams) -> NewToken:
+        """Create a token with which one node can join."""
+        role = parse_role(params.get("role") or "automatic")
+        return {"token": await call.agent.token(role, lifetime_of(params))}
+
+    @serves(methods.LIST_TOKENS)
+    async def list_tokens(self, call: Call, _: NoParams) -> list[TokenInfo]:
+        """List the valid tokens, without their secrets."""
+        return views.list_tokens(call.member.node, wall_clock_usec())
+
+    @serves(methods.REVOKE_TOKEN)
+    async def revoke_token(self, call: Call, params: RevocationParams) -> Pending:
+        """Revoke the token of a node or of a site."""
+        text = params["id"]
+        if not is_token_id(text.removeprefix(SITE_TOKEN_PREFIX)):
+            raise UsageError(f"'{text:.80}' is not the ID of a token; see: synodctl list-tokens")
+        return call.submit(requests.DropToken(token=text))
+
+    @serves(methods.ROTATE_KEYS)
+    async def rotate_keys(self, call: Call, _: NoParams) -> Reply[None]:
+        """Replace the key of the gossip."""
+        status, text = await call.member.keys.rotate(call.member.ask)
+        return Reply(status, text, None)
+
+
+def lifetime_of(params: LifetimeParams) -> int:
+    """Return the lifetime of a new token in microseconds. Raises UsageError."""
+    lifetime = params.get("ttl_usec", LIFETIME_USEC)
+    if not 0 < lifetime <= LIFETIME_USEC_MAX:
+        raise UsageError(f"a token needs a lifetime above 0 and up to {format_span(LIFETIME_USEC_MAX)}")
+    return lifetime

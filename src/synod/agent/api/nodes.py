@@ -1,0 +1,87 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The methods that concern single nodes."""
+
+from synod.agent.api.calls import Call, Pending, serves
+from synod.api import methods
+from synod.api.parameters import (
+    AttributeParams,
+    DrainParams,
+    FenceParams,
+    NodeParams,
+    NoParams,
+    ParentParams,
+    RoleParams,
+)
+from synod.api.replies import NodeInfo
+from synod.base.errors import UsageError
+from synod.base.ids import NodeName
+from synod.engine.protocol import requests
+from synod.engine.status import cluster as views
+from synod.model.commands import PreferParent, RequestedRole
+
+
+@serves(methods.LIST_NODES)
+async def list_nodes(call: Call, _: NoParams) -> list[NodeInfo]:
+    """Describe all nodes."""
+    return views.list_nodes(call.member.node)
+
+
+@serves(methods.DRAIN)
+async def drain(call: Call, params: DrainParams) -> Pending:
+    """Move the units off a node, and keep them off."""
+    node = NodeName(params["node"])
+    return call.submit(requests.Drain(node=node, is_drained=True, is_waiting=params.get("wait", False)))
+
+
+@serves(methods.UNDRAIN)
+async def undrain(call: Call, params: NodeParams) -> Pending:
+    """Let a node run units again."""
+    return call.submit(requests.Drain(node=NodeName(params["node"]), is_drained=False, is_waiting=False))
+
+
+@serves(methods.SET_ATTRIBUTE)
+async def set_attribute(call: Call, params: AttributeParams) -> Pending:
+    """Set or remove an attribute."""
+    request = requests.AttributeRequest(
+        node=NodeName(params["node"]),
+        name=params["name"],
+        value=params.get("value", ""),
+        is_runtime=params.get("runtime", False),
+    )
+    return call.submit(request)
+
+
+@serves(methods.SET_ROLE)
+async def set_role(call: Call, params: RoleParams) -> Pending:
+    """Change whether a node votes."""
+    return call.submit(requests.RoleRequest(node=NodeName(params["node"]), role=parse_role(params["role"])))
+
+
+@serves(methods.SET_PARENT)
+async def set_parent(call: Call, params: ParentParams) -> Pending:
+    """Change the parent that some children prefer."""
+    nodes, parent = tuple(map(NodeName, params["nodes"])), params.get("parent", "")
+    command = PreferParent(nodes=nodes, parent=parent, is_avoided=params.get("avoid", False))
+    return call.submit(requests.Commit(command=command))
+
+
+@serves(methods.FENCE)
+async def fence(call: Call, params: FenceParams) -> Pending:
+    """Have a device power a node off. The text of the reply describes the proof."""
+    node, action = NodeName(params["node"]), params.get("action") or ""
+    return call.submit(
+        requests.FenceNode(node=node, action=action[:80], is_forced=params.get("force", False))
+    )
+
+
+@serves(methods.CONFIRM_OFF)
+async def confirm_off(call: Call, params: NodeParams) -> Pending:
+    """Accept the administrator's word that a node is off."""
+    return call.submit(requests.ConfirmOff(node=NodeName(params["node"])))
+
+
+def parse_role(role: str) -> RequestedRole:
+    """Return the role of a name. Raises UsageError."""
+    if role not in tuple(RequestedRole):
+        raise UsageError(f"'{role}' is not a role; use voter, satellite or witness")
+    return RequestedRole(role)

@@ -1,0 +1,144 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The methods that concern units."""
+
+from synod.agent.api.calls import Call, Pending, serves
+from synod.agent.api.plans import public_image
+from synod.agent.api.unit_list import describe_units
+from synod.agent.local.health import check_settings
+from synod.api import methods
+from synod.api.parameters import (
+    AdoptParams,
+    BusyMountParams,
+    FailedCheckParams,
+    JobParams,
+    MoveParams,
+    NoParams,
+    UnitParams,
+    UnitsParams,
+)
+from synod.api.replies import Explanation, HealthCheck, UnitBounds, UnitDependencies, UnitDetails, UnitInfo
+from synod.base.errors import NoSuchObjectError
+from synod.base.ids import NodeName, UnitName
+from synod.engine.protocol import requests
+from synod.engine.status import cluster as views
+
+
+async def _introduced(call: Call, params: UnitParams) -> UnitName:
+    """Return the unit, after the cluster has learned of it if it is a new instance of a template."""
+    unit = UnitName(params["unit"])
+    await call.member.unit_names.introduce([unit])
+    return unit
+
+
+async def _queried(call: Call, params: UnitParams) -> UnitName:
+    """Return the unit of a query. Introducing it adds a row to the log, which not every user may cause."""
+    return UnitName(params["unit"]) if call.client.is_restricted else await _introduced(call, params)
+
+
+# Queries
+
+
+@serves(methods.LIST_UNITS)
+async def list_units(call: Call, _: NoParams) -> list[UnitInfo]:
+    """Describe all units."""
+    return await describe_units(call.member.node)
+
+
+@serves(methods.LIST_DEPENDENCIES)
+async def list_dependencies(call: Call, _: NoParams) -> list[UnitDependencies]:
+    """Describe all units with their dependencies."""
+    return views.list_dependencies(call.member.node)
+
+
+@serves(methods.BOUNDS)
+async def bounds(call: Call, _: NoParams) -> list[UnitBounds]:
+    """Return how long each exclusive unit may be down."""
+    return views.list_bounds(call.member.node)
+
+
+@serves(methods.SHOW)
+async def show(call: Call, params: UnitParams) -> UnitDetails:
+    """Describe a unit. Raises NoSuchObjectError."""
+    unit, node = await _queried(call, params), call.member.node
+    if (details := views.show(node, unit)) is None:
+        raise NoSuchObjectError(node.state.absence(unit))
+    return details
+
+
+@serves(methods.WHY)
+async def why(call: Call, params: UnitParams) -> Explanation:
+    """Explain the placement of a unit. Raises NoSuchObjectError."""
+    unit, node = await _queried(call, params), call.member.node
+    if (explanation := views.why(node, unit)) is None:
+        raise NoSuchObjectError(node.state.absence(unit))
+    explanation["state"] = public_image(node.state)
+    return explanation
+
+
+# Changes
+
+
+@serves(methods.START)
+async def start(call: Call, params: JobParams) -> Pending:
+    """Start a unit, which PID 1 need not have loaded yet."""
+    unit = await _introduced(call, params)
+    await call.agent.know(unit)
+    return call.submit(requests.StartUnits(unit=unit, is_waiting=params.get("wait", False), user=call.user))
+
+
+@serves(methods.STOP)
+async def stop(call: Call, params: JobParams) -> Pending:
+    """Stop every instance of a unit."""
+    unit = await _introduced(call, params)
+    return call.submit(requests.StopUnits(unit=unit, is_waiting=params.get("wait", False), user=call.user))
+
+
+@serves(methods.RESTART)
+async def restart(call: Call, params: JobParams) -> Pending:
+    """Restart every instance of a unit."""
+    return call.submit(requests.RestartUnits(unit=await _introduced(call, params), user=call.user))
+
+
+@serves(methods.MOVE)
+async def move(call: Call, params: MoveParams) -> Pending:
+    """Move a unit, and those that are colocated with it."""
+    unit, name = await _introduced(call, params), params.get("node")
+    node = None if name is None else NodeName(name)
+    return call.submit(requests.MoveTo(unit=unit, node=node, is_waiting=params.get("wait", False)))
+
+
+@serves(methods.RESET_FAILED)
+async def reset_failed(call: Call, params: UnitsParams) -> Pending:
+    """Forget the failures of some units, or of all."""
+    units = tuple(map(UnitName, params.get("units", ())))
+    await call.member.unit_names.introduce(units)
+    return call.submit(requests.ResetFailures(units=units))
+
+
+@serves(methods.ADOPT)
+async def adopt(call: Call, params: AdoptParams) -> Pending:
+    """Put one node's annotation of a unit into force."""
+    return call.submit(requests.Adopt(unit=await _introduced(call, params), node=NodeName(params["node"])))
+
+
+# For the programs in libexec/
+
+
+@serves(methods.HEALTH_CHECK)
+async def health_check(call: Call, params: UnitParams) -> HealthCheck | None:
+    """Return the settings of a unit's check, from this node's own annotation."""
+    unit = await _introduced(call, params)
+    return check_settings(call.member.node.view.specs.get(unit))
+
+
+@serves(methods.HEALTH_CHECK_FAILED)
+async def health_check_failed(call: Call, params: FailedCheckParams) -> Pending:
+    """Have the engine recover a unit."""
+    unit = await _introduced(call, params)
+    return call.submit(requests.HealthCheckFailed(unit=unit, reason=params["reason"][:80]))
+
+
+@serves(methods.MOUNT_BUSY)
+async def mount_busy(call: Call, params: BusyMountParams) -> Pending:
+    """Ask the engine whether the users of a mount may be ended."""
+    return call.submit(requests.MountBusy(unit=await _introduced(call, params), users=params["users"]))
