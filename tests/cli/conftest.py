@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from synod.api.methods import METHODS
 from synod.cli.main import run
 from tests.cli.scripted_agent import Ran, ScriptedAgent, Synodctl
 
@@ -28,6 +29,9 @@ def agent(root: Path) -> Iterator[ScriptedAgent]:
         yield made
     finally:
         made.close()
+    for request in made.heard:  # a real agent must accept what the verb has sent
+        if request["method"] in METHODS:
+            METHODS[request["method"]].validate(request["params"])
 
 
 @pytest.fixture

@@ -11,8 +11,10 @@ import pytest
 from synod.agent.api.restricted import BURST_SEC, TIME_SHARE, Restricted
 from synod.agent.local.control_socket import Client, ControlServer
 from synod.api import methods
+from synod.api.access import Access
 from synod.api.async_client import AgentSocket
-from synod.api.methods import METHODS
+from synod.api.methods import METHODS, Method
+from synod.api.parameters import NoParams
 from synod.base.errors import NotPermittedError
 
 WORK_SEC = 0.01
@@ -34,26 +36,11 @@ async def path(tmp_path: Path) -> AsyncIterator[Path]:
     await server.stop()
 
 
-@pytest.mark.parametrize(
-    "method",
-    [
-        "token",
-        "list-tokens",
-        "set-files",
-        "files",
-        "state",
-        "backup",
-        "leave",
-        "recover",
-        "confirm-off",
-        "fence",
-        "adopt",
-        "poweroff",
-    ],
-)
-async def test_the_methods_of_root_are_refused(path: Path, method: str) -> None:
-    with pytest.raises(NotPermittedError):
-        await AgentSocket(path).ask(METHODS[method], {})
+async def test_the_methods_of_root_and_unknown_methods_are_refused(path: Path) -> None:
+    for method in (*METHODS.values(), Method("unknown", NoParams, None)):
+        if method.access is Access.ROOT:
+            with pytest.raises(NotPermittedError):
+                await AgentSocket(path).ask(method, {})
 
 
 async def test_the_requests_of_waiters_are_refused(path: Path) -> None:
