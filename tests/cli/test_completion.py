@@ -90,7 +90,7 @@ def test_units_and_nodes_are_those_of_the_cluster(complete: Complete, agent: Scr
     assert complete("synodctl drain node2") == ["node2"]
     agent.answers(
         final(
-            data=complete(
+            data=examples.complete(
                 list[TicketInfo], [{"ticket": "north"}, {"ticket": "booth:south"}, {"ticket": "a b"}]
             )
         )
