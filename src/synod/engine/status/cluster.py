@@ -33,9 +33,9 @@ from synod.engine.cluster.link_status import LinkStatus
 from synod.engine.cluster.suspicion import KERNEL, KEY_GENERATION, OS, VERSION
 from synod.engine.fencing.takeover_time import bounds, hardware_part, inhibited, is_survived, tolerances
 from synod.engine.node import Node
+from synod.engine.sites.status import describe_ticket, site_warnings
+from synod.engine.sites.status import list_sites as describe_sites
 from synod.engine.sites.ticket_timing import tolerance
-from synod.engine.status.sites import describe_ticket, site_warnings
-from synod.engine.status.sites import list_sites as describe_sites
 from synod.engine.status.tiers import describe_tier, lease_state, tier_warnings
 from synod.engine.status.units import describe_unit
 from synod.log.protocol.effects import Role
