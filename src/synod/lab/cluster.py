@@ -45,6 +45,8 @@ class Lab:
         self.name = state.check_name(name)
         self._directory = directory
         self._owner: Identity | None = None
+        self._leaders: dict[str, Identity | None] = {}
+        """The last known init of each node. A search reads all of the node's control groups."""
         self._is_ours = False
         """Whether this object's up() created the lab. Only then does leaving the context remove it."""
 
@@ -78,13 +80,15 @@ class Lab:
         deb: Path | None = None,
         on_reset: str = "stay",
         networks: int = 1,
+        setup: str = "",
     ) -> None:
         """Create ``node1`` to ``nodeN``, and wait until all have booted. On failure, the lab is removed.
 
         ``packages`` are additional Debian packages for the nodes, and ``deb`` is the file of the package
         synod, or of synod-fence for nodes without the agent; see ``rootfs.package_files()``.
         ``on_reset`` is ``boot`` if a node that resets itself boots again, or ``stay`` if it stays off. An
-        orphaned lab of the same name is removed first. ``networks`` is 1 or 2.
+        orphaned lab of the same name is removed first. ``networks`` is 1 or 2. ``setup`` is a shell script
+        that runs in a chroot on each node's disk before its first boot, with the node's name as $1.
         """
         if not 1 <= nodes <= state.NODES_MAX:
             raise UsageError(f"a lab has 1 to {state.NODES_MAX} nodes, not {nodes}")
@@ -107,7 +111,7 @@ class Lab:
         )
         self._is_ours = True
         try:
-            self._build()
+            self._build(setup)
         except BaseException:
             self.down()
             raise
@@ -241,7 +245,7 @@ class Lab:
         """Remove the lab, regardless of its state. It is no error if the lab does not exist."""
         remains.remove(self.name, self._directory)
 
-    def _build(self) -> None:
+    def _build(self, setup: str) -> None:
         made = self.state
         limits.make_room(len(made.nodes))
         network.make_lan(self.name, made.networks)
@@ -250,6 +254,9 @@ class Lab:
             if number >= _BOOTING_MAX:
                 self.wait_booted(made.nodes[number - _BOOTING_MAX])
             machine.format_disk(made, node)
+            if setup:
+                argv, disk = ("chroot", ".", "sh", "-ec", setup, "sh", node), machine.disk(made, node)
+                rootfs.in_overlay(made.layers, disk, argv, what=f"set up {node}", timeout=_WRITE_SEC)
             network.plug(made, node)
             machine.start_runner(made, node)
         for node in made.nodes[-_BOOTING_MAX:]:
@@ -264,7 +271,12 @@ class Lab:
 
     def _leader(self, node: str) -> int | None:
         self._check(node)
-        return machine.leader(self.name, node)
+        known = self._leaders.get(node)
+        if known is not None and known.is_alive() and machine.is_init(known.pid):
+            return known.pid
+        pid = machine.leader(self.name, node)
+        self._leaders[node] = None if pid is None else Identity.of(pid)
+        return pid
 
     def _check(self, node: str) -> None:
         if node not in (nodes := self.state.nodes):

@@ -164,13 +164,15 @@ def start_runner(state: LabState, node: str) -> None:
 
 def leader(lab: str, node: str) -> int | None:
     """Return the host PID of the node's init process, or None if the node is off or has no init yet."""
-    for pid in cgroup.members(f"{group(lab, node)}/machine"):
-        try:
-            status = Path(f"/proc/{pid}/status").read_text(encoding="utf-8", errors="replace")
-            program = Path(f"/proc/{pid}/exe").readlink().name
-        except OSError:
-            continue
-        # Until it executes the node's init, the process is systemd-nspawn and sees the host's files.
-        if re.search(r"^NSpid:\t\d+\t1$", status, re.MULTILINE) and program != "systemd-nspawn":
-            return pid
-    return None
+    return next(filter(is_init, cgroup.members(f"{group(lab, node)}/machine")), None)
+
+
+def is_init(pid: int) -> bool:
+    """Return whether a process of the host is the init of a node, and is not exiting."""
+    try:
+        status = Path(f"/proc/{pid}/status").read_text(encoding="utf-8", errors="replace")
+        program = Path(f"/proc/{pid}/exe").readlink().name
+    except OSError:
+        return False
+    # Until it executes the node's init, the process is systemd-nspawn and sees the host's files.
+    return bool(re.search(r"^NSpid:\t\d+\t1$", status, re.MULTILINE)) and program != "systemd-nspawn"
