@@ -11,6 +11,7 @@ import contextlib
 import re
 import subprocess
 import time
+from base64 import b64decode
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
@@ -29,6 +30,8 @@ from synod.base.usec import USEC_PER_SEC, Usec
 from synod.lab import cgroup, machine, network, process, remains
 from synod.lab.cluster import Lab
 from synod.lab.process import LabError
+from synod.model.snapshot import decode_state
+from synod.model.state import ClusterState
 
 NODES: Final = ("node1", "node2", "node3")
 UNIT_DIRECTORY: Final = "/etc/systemd/system"
@@ -84,7 +87,7 @@ class Cluster:
     wait_sec: float = 20.0
     """Default timeout of ``wait``."""
     dirty: list[tuple[str, str]] = field(default_factory=list)
-    """(node, path) of the files that ``wash`` removes."""
+    """(node, path) of the files that ``remove_test_files`` removes."""
     losses: list[Loss] = field(default_factory=list)
     """Every ``cut_power`` so far."""
 
@@ -202,13 +205,6 @@ class Cluster:
                 stack.callback(cgroup.freeze, group, is_frozen=False)
             time.sleep(seconds)
 
-    def use_dbus_broker(self, node: str) -> None:
-        """Replace Debian's default message bus, which takes a reboot."""
-        self.ok(node, "systemctl", "enable", "dbus-broker.service")
-        self.lab.kill(node)
-        self.lab.boot(node)
-        self.ok(node, "pidof", "dbus-broker")
-
     def bus(self, node: str) -> str:
         """Return the process id of the message bus, whichever implementation runs."""
         (pid,) = self.ok(node, "pidof", "dbus-daemon", "dbus-broker").split()
@@ -218,7 +214,9 @@ class Cluster:
 
     def active(self, unit: str) -> list[str]:
         """Return the members on which a unit is active."""
-        return [node for node in self.on() if self.systemctl(node, "is-active", "-q", unit) == 0]
+        nodes = self.on()
+        statuses = at_once(lambda node: self.systemctl(node, "is-active", "-q", unit), nodes)
+        return [node for node, status in zip(nodes, statuses, strict=True) if status == 0]
 
     def armed(self) -> list[str]:
         """Return the members whose watchdog is armed."""
@@ -353,6 +351,13 @@ class Cluster:
     def rows(self, node: str = "node3") -> dict[str, dict[str, Any]]:
         """Return the rows of ``synodctl list-units`` by unit; empty without an answer."""
         return {row["unit"]: row for row in self.ask(node, "list-units")[1] or []}
+
+    def state(self, node: str = "node3") -> ClusterState:
+        """Return a node's copy of the replicated state; raise LabError if it has none to show."""
+        status, data = self.ask(node, "state")
+        if status != 0:
+            raise LabError(f"{node}: the request for the state ended with status {status}")
+        return decode_state(b64decode(data["image"]))
 
     def is_quorate(self, node: str) -> bool:
         """Return whether a node's agent answers and has a quorum."""
@@ -497,8 +502,8 @@ def join_all(cluster: Cluster, *, is_fast: bool = True) -> None:
         set_lease(cluster)
     first, *others = cluster.members
     cluster.ok(first, "synodctl", "init", "--name", "test", "--address", cluster.lab.state.address(first))
-    for node in others:
-        cluster.ok(node, "synodctl", "join", first, "--token", cluster.ok(first, "synodctl", "token"))
+    tokens = {node: cluster.request(first, "token")["token"] for node in others}
+    at_once(lambda node: cluster.ok(node, "synodctl", "join", first, "--token", tokens[node]), others)
     cluster.wait(
         lambda: len(cluster.status(first).get("voters", ())) == len(cluster.members), "all nodes vote"
     )

@@ -1,21 +1,40 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Lists of Debian 13 packages that several labs share, because each distinct list needs an image."""
+"""Lists of Debian packages that several labs share, because each distinct list needs an image."""
 
 from typing import Final
 
-RESOURCE_AGENTS: Final = (
-    "resource-agents",
+ACCESS: Final = ("libglib2.0-bin", "openssh-server", "polkitd")
+"""For users without privileges and remote users. The other lists are for Debian 13 only."""
+SERVICES: Final = (
+    *ACCESS,
+    "etcd-server",
+    # Resource agents, the examples, and their daemons
     "apache2",
     "curl",
+    "haproxy",
     "kmod",
     "libpam-systemd",
+    "mariadb-server",
     "nginx",
+    "podman",
     "postgresql",
     "psmisc",
     "redis-server",
+    "resource-agents",
     "rsync",
+    # Cockpit, Ansible and Prometheus
+    "cockpit-bridge",
+    "cockpit-system",
+    "cockpit-ws",
+    "python3-apt",
+    "python3-prometheus-client",
+    "sudo",
+    # Fence devices
+    "fence-agents-ipmilan",
+    "fence-agents-redfish",
+    "ipmitool",
 )
-"""OCF resource agents and their daemons, without any program of Pacemaker."""
+"""All that the tests run on nodes, but no program of Pacemaker: resource agents must work without those."""
 PACEMAKER_AND_POSTGRESQL: Final = (
     "corosync",
     "pacemaker",
@@ -28,18 +47,6 @@ PACEMAKER_AND_POSTGRESQL: Final = (
     "postgresql",
     "psmisc",
 )
-MANAGEMENT: Final = (
-    "cockpit-bridge",
-    "cockpit-system",
-    "cockpit-ws",
-    "libpam-systemd",
-    "openssh-server",
-    "polkitd",
-    "python3-apt",
-    "python3-prometheus-client",
-    "sudo",
-)
-"""What Cockpit, Ansible and Prometheus need on a node."""
 PACEMAKER_AND_PCS: Final = (
     "corosync",
     "pacemaker",

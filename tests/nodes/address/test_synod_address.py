@@ -4,14 +4,20 @@
 import os
 import subprocess
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 
 import pytest
 
+from harness.cluster import Cluster
 from synod.lab.cluster import Lab
-from tests.paths import ROOT
+from tests.nodes.labs import BOTH_RELEASES, needs
 
-pytestmark = [pytest.mark.system, pytest.mark.skipif(os.geteuid() != 0, reason="needs root")]
+pytestmark = [
+    pytest.mark.system,
+    pytest.mark.skipif(os.geteuid() != 0, reason="needs root"),
+    needs(nodes=2),
+    BOTH_RELEASES,
+]
 
 V4, V6 = "10.77.0.100-24", "2001:db8:77::100-64"
 MACS = {"node1": "02:00:0a:4d:00:01", "node2": "02:00:0a:4d:00:02"}
@@ -64,18 +70,10 @@ def unit(instance: str) -> str:
     return f"synod-address@{instance}.service"
 
 
-@pytest.fixture(scope="module", params=["bookworm", "trixie"])
-def booted(request: pytest.FixtureRequest) -> Iterator[Lab]:
-    subprocess.run((ROOT / "packaging/build-deb", ROOT / "build"), check=True, timeout=300)
-    (deb,) = (ROOT / "build").glob("synod_*_all.deb")
-    with Lab(f"addr{request.param[0]}") as lab:
-        lab.up(nodes=2, release=request.param, deb=deb)
-        yield lab
-
-
 @pytest.fixture
-def lab(booted: Lab) -> Lab:
+def lab(module_lab: Cluster) -> Lab:
     """Two nodes that are on, without virtual addresses."""
+    booted = module_lab.lab
     for node in booted.state.nodes:
         booted.boot(node)
         for instance in (V4, V6):

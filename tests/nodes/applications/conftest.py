@@ -1,15 +1,13 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """A cluster of three nodes with polkitd, gdbus, sshd and two unprivileged users. node2 has dbus-broker."""
 
-import os
-from collections.abc import Iterator
-
 import pytest
 
-from harness.cluster import Cluster, boot, join_all
-from tests.nodes.conftest import RELEASES, deb
+from harness.cluster import Cluster, join_all
+from tests.nodes.labs import needs
 
-PACKAGES = ("polkitd", "libglib2.0-bin", "openssh-server")
+APPS = needs(image="access", daemons=("ssh",), has_broker=True, has_fast_lease=True)
+"""The marker of the modules that use ``apps``."""
 ALICE = ("setpriv", "--reuid=alice", "--regid=alice", "--init-groups", "--reset-env")
 """Runs a command as a user to whom polkit grants every action of org.synod1."""
 BOB = ("setpriv", "--reuid=bob", "--regid=bob", "--init-groups", "--reset-env")
@@ -28,16 +26,12 @@ chmod 644 /etc/polkit-1/rules.d/50-alice.rules
 """
 
 
-@pytest.fixture(scope="module", params=RELEASES)
-def apps_lab(request: pytest.FixtureRequest) -> Iterator[Cluster]:
-    with boot(f"app{os.getpid()}", release=request.param, deb=deb(), packages=PACKAGES) as cluster:
-        cluster.everywhere("sh", "-c", SETUP)
-        cluster.use_dbus_broker("node2")
-        join_all(cluster)
-        yield cluster
-        for node in cluster.on():
-            said = cluster.ok(node, "journalctl", "-u", "synod*.service", "-o", "cat", "--no-pager")
-            assert "Traceback" not in said, said
+@pytest.fixture(scope="module")
+def apps_lab(module_lab: Cluster) -> Cluster:
+    cluster = module_lab
+    cluster.everywhere("sh", "-c", SETUP)
+    join_all(cluster, is_fast=False)
+    return cluster
 
 
 @pytest.fixture

@@ -15,10 +15,10 @@ from harness.cluster import Cluster
 from synod.api.access import Access
 from synod.api.methods import METHODS
 from synod.model.snapshot import decode_state
-from tests.nodes.applications.conftest import ALICE, BOB
-from tests.nodes.conftest import deb
+from tests.nodes.applications.conftest import ALICE, APPS, BOB
+from tests.nodes.labs import BOTH_RELEASES, deb, needs
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, APPS, BOTH_RELEASES, needs(in_order=True)]
 
 MANAGER = ("org.synod1", "/org/synod1", "org.synod1.Manager")
 BOTH_BUSES = pytest.mark.parametrize("node", ["node1", "node2"])

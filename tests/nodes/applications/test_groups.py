@@ -2,7 +2,6 @@
 """Process groups on real nodes: synodctl, bad input, the example, and histories under faults."""
 
 import json
-import os
 import re
 import subprocess
 import time
@@ -12,14 +11,14 @@ from pathlib import Path
 
 import pytest
 
-from harness.cluster import NODES, Cluster, boot
+from harness.cluster import NODES, Cluster
 from synod.base.exits import ExitStatus
 from tests.groups.histories import History, check_histories
-from tests.nodes.applications.conftest import ALICE, BOB
-from tests.nodes.conftest import RELEASES, deb
+from tests.nodes.applications.conftest import ALICE, APPS, BOB
+from tests.nodes.labs import BOTH_RELEASES, needs
 from tests.paths import ROOT
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, APPS]
 
 MEMBER = Path(__file__).with_name("group_member.py").read_text()
 FLOOD = (ROOT / "tools/bench/groups/client.py").read_text()
@@ -108,6 +107,7 @@ def programs(tmp_path: Path) -> Iterator[Programs]:
         program.process.wait(10)
 
 
+@BOTH_RELEASES
 def test_synodctl_and_bad_input(apps: Cluster, programs: Programs) -> None:
     send, listen = ("synodctl", "group", "send"), ("synodctl", "group", "listen", "chat")
     events = programs.start(apps, "node1", *listen, "--json")
@@ -141,6 +141,7 @@ for method in sys.argv[1:]:
 """
 
 
+@BOTH_RELEASES
 def test_the_daemon_may_call_only_the_methods_for_groups(apps: Cluster) -> None:
     apps.ok("node1", "synodctl", "group", "send", "chat", stdin="one\n")
     user = apps.ok("node1", "ps", "-o", "user:20=", apps.property("node1", "synod-groups", "MainPID"))
@@ -240,29 +241,30 @@ def test_full_speed_costs_no_lease_no_failover_and_no_log_entry(apps: Cluster, p
         assert before == {node: apps.invocation(node, f"on-{node}.service") for node in before}
 
 
-def test_a_satellite_takes_part_and_a_lost_link_ends_no_membership(programs: Programs) -> None:
-    with boot(f"grp{os.getpid()}", nodes=2, release=RELEASES[-1], deb=deb(), networks=2) as cluster:
-        for node in cluster.members:
-            addresses = " ".join(cluster.lab.state.address(node, link) for link in (0, 1))
-            cluster.lab.write(node, "/etc/synod/synod.conf", f"[Cluster]\nAddress={addresses}\n")
-        cluster.everywhere("systemctl", "restart", "synod.service")
-        assert cluster.run("node1", "synodctl", "group", "send", "g").returncode == ExitStatus.NOT_CONFIGURED
-        cluster.ok("node1", "synodctl", "init", "--name", "test")
-        token = cluster.ok("node1", "synodctl", "token", "--role", "satellite")
-        cluster.ok("node2", "synodctl", "join", "node1", "--token", token)
-        members = [programs.member(cluster, node) for node in cluster.members]
-        for link in (0, 1):
-            cluster.lab.heal()
-            cluster.wait(lambda: cluster.ask("node2", "status")[0] == 0, "a quorum")
-            cluster.lab.cut("node1", "node2", only=link)
-            members[1].expect_own_message()
-        programs.check(cluster, members)
+@needs(nodes=2, networks=2, image="plain", has_broker=False, has_fast_lease=False)
+def test_a_satellite_takes_part_and_a_lost_link_ends_no_membership(
+    programs: Programs, new_lab: Cluster
+) -> None:
+    cluster = new_lab
+    for node in cluster.members:
+        addresses = " ".join(cluster.lab.state.address(node, link) for link in (0, 1))
+        cluster.lab.write(node, "/etc/synod/synod.conf", f"[Cluster]\nAddress={addresses}\n")
+    cluster.everywhere("systemctl", "restart", "synod.service")
+    assert cluster.run("node1", "synodctl", "group", "send", "g").returncode == ExitStatus.NOT_CONFIGURED
+    cluster.ok("node1", "synodctl", "init", "--name", "test")
+    token = cluster.ok("node1", "synodctl", "token", "--role", "satellite")
+    cluster.ok("node2", "synodctl", "join", "node1", "--token", token)
+    members = [programs.member(cluster, node) for node in cluster.members]
+    for link in (0, 1):
         cluster.lab.heal()
-        cluster.ok("node2", "synodctl", "leave", "--yes")
-        assert members[1].process.wait(20) == 1
-        members[0].expect("node-lost")
-        members[0].kill()
-        members[0].process.wait(10)
-        cluster.wait(lambda: not cluster.active("synod-groups.service"), "idle daemons exit", 75, poll=2)
-        for node in cluster.members:
-            assert "Traceback" not in cluster.journal(node, "-u", "synod*.service")
+        cluster.wait(lambda: cluster.ask("node2", "status")[0] == 0, "a quorum")
+        cluster.lab.cut("node1", "node2", only=link)
+        members[1].expect_own_message()
+    programs.check(cluster, members)
+    cluster.lab.heal()
+    cluster.ok("node2", "synodctl", "leave", "--yes")
+    assert members[1].process.wait(20) == 1
+    members[0].expect("node-lost")
+    members[0].kill()
+    members[0].process.wait(10)
+    cluster.wait(lambda: not cluster.active("synod-groups.service"), "idle daemons exit", 75, poll=2)

@@ -10,9 +10,9 @@ import pytest
 from harness.cluster import Cluster
 from synod.agent.daemon import PORT_DEFAULT
 from synod.base.exits import ExitStatus
-from tests.nodes.conftest import ONE_RELEASE
+from tests.nodes.labs import BOTH_RELEASES, FAST_LEASE
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, FAST_LEASE]
 
 NODE = "node2"
 WEB = "web.service"
@@ -125,6 +125,7 @@ def recovers(cluster: Cluster) -> None:
     cluster.wait(lambda: cluster.active(WEB) == [NODE], "web runs again")
 
 
+@BOTH_RELEASES
 def test_no_user_gets_the_port_at_a_crash_and_a_busy_port_is_waited_for(armed: Cluster) -> None:
     def said() -> list[str]:
         return armed.journal(NODE, "-u", "taker.service").splitlines()
@@ -145,7 +146,6 @@ def test_no_user_gets_the_port_at_a_crash_and_a_busy_port_is_waited_for(armed: C
     assert armed.invocation(NODE, WEB) == before
 
 
-@ONE_RELEASE
 def test_an_invalid_synod_conf_stops_no_unit(armed: Cluster) -> None:
     before = armed.invocation(NODE, WEB)
     armed.lab.write(NODE, SETTINGS, "[Cluster]\nLeaseSec=soon\n")
@@ -161,6 +161,7 @@ def test_an_invalid_synod_conf_stops_no_unit(armed: Cluster) -> None:
     assert armed.invocation(NODE, WEB) == before
 
 
+@BOTH_RELEASES
 def test_a_restart_does_not_wait_for_a_slow_service(armed: Cluster) -> None:
     before = armed.invocation(NODE, WEB)
     slow = "[Service]\nType=oneshot\nExecStart=/bin/sleep infinity\n"
@@ -171,7 +172,6 @@ def test_a_restart_does_not_wait_for_a_slow_service(armed: Cluster) -> None:
     assert armed.invocation(NODE, WEB) == before
 
 
-@ONE_RELEASE
 def test_a_full_run_uses_the_reserve_and_then_costs_only_units(armed: Cluster) -> None:
     armed.stop(WEB)
     with small_file_system(armed, "/run/synod"):  # not all of /run, which PID 1 and journald need as well
@@ -189,7 +189,6 @@ def test_a_full_run_uses_the_reserve_and_then_costs_only_units(armed: Cluster) -
         armed.stop(WEB)
 
 
-@ONE_RELEASE
 def test_an_agent_in_a_crash_loop_stops_its_units_and_tries_again(armed: Cluster) -> None:
     armed.lab.write(NODE, "/run/failing.py", FAILING_AGENT)
     service = "[Service]\nExecStart=\nExecStart=/usr/bin/python3 /run/failing.py\n"
@@ -233,6 +232,7 @@ asyncio.run(main())
 """
 
 
+@BOTH_RELEASES
 @pytest.mark.parametrize("node", ["node1", "node2"])
 def test_the_bus_delivers_no_signal_of_another_user(cluster: Cluster, node: str) -> None:
     """On Debian 13, node2 has dbus-broker."""
@@ -241,7 +241,6 @@ def test_the_bus_delivers_no_signal_of_another_user(cluster: Cluster, node: str)
     assert cluster.ok(node, "python3", "-c", LISTENER) == "root"
 
 
-@ONE_RELEASE
 def test_a_running_unit_whose_annotation_becomes_unusable_stays_the_only_copy(cluster: Cluster) -> None:
     name, drop_in = "single.service", "single.service.d/large.conf"
     lists = "".join(f"{key}={'x' * 200}{n}.service\n" for key in LISTS for n in range(1000))

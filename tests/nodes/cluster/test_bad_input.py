@@ -13,10 +13,9 @@ from harness.cluster import NODES, Cluster
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
 from synod.net.authority import create_authority, create_key, create_request, issue
-from tests.nodes.conftest import ONE_RELEASE
+from tests.nodes.labs import WITH_SPARES
 
-# None of this depends on the release of systemd.
-pytestmark = [pytest.mark.system, ONE_RELEASE]
+pytestmark = [pytest.mark.system, WITH_SPARES]
 
 SERVICE = "[Service]\nExecStart=/bin/sleep infinity\n"
 LOG = "/var/lib/synod/log"
@@ -36,7 +35,6 @@ def refused(cluster: Cluster, node: str, status: ExitStatus, *argv: str) -> str:
 # Unit files
 
 
-@pytest.mark.smoke
 def test_a_malformed_annotation_is_named_and_the_unit_is_not_placed(cluster: Cluster) -> None:
     text = f"[X-Synod]\nInstances=many\nRequires=no unit\n{SERVICE}"
     path = "/etc/systemd/system/odd.service"
@@ -203,17 +201,17 @@ def test_addresses_where_no_member_is(cluster: Cluster, tmp_path: Path) -> None:
 # Who may ask, and whom
 
 
-def test_without_an_agent_and_without_privilege(booted: Cluster) -> None:
-    denied = booted.run("node4", "runuser", "-u", "nobody", "--", "synodctl", "token")
+def test_without_an_agent_and_without_privilege(cluster: Cluster) -> None:
+    denied = cluster.run("node4", "runuser", "-u", "nobody", "--", "synodctl", "token")
     assert (denied.returncode, denied.stdout, denied.stderr.count("\n")) == (ExitStatus.NO_PRIVILEGE, "", 1)
-    refused(booted, "node4", ExitStatus.NOT_CONFIGURED, "status")
-    refused(booted, "node4", ExitStatus.NOT_CONFIGURED, "start", "db.service")
-    booted.ok("node4", "systemctl", "stop", "synod.service")
+    refused(cluster, "node4", ExitStatus.NOT_CONFIGURED, "status")
+    refused(cluster, "node4", ExitStatus.NOT_CONFIGURED, "start", "db.service")
+    cluster.ok("node4", "systemctl", "stop", "synod.service")
     try:
-        line = refused(booted, "node4", ExitStatus.NO_AGENT, "status")
+        line = refused(cluster, "node4", ExitStatus.NO_AGENT, "status")
         assert "systemctl start synod.service" in line
     finally:
-        booted.ok("node4", "systemctl", "start", "synod.service")
+        cluster.ok("node4", "systemctl", "start", "synod.service")
 
 
 # Disks

@@ -2,17 +2,15 @@
 """Members whose certificates have expired renew them while their units run, and admit new nodes again."""
 
 import datetime
-import os
 import time
 from dataclasses import replace
 
 import pytest
 
-from harness.cluster import Cluster, boot
+from harness.cluster import Cluster
 from synod.base.usec import USEC_PER_SEC
 from synod.net.authority import NODE_DAYS, renew, renewal_due, validity
 from synod.net.keys import load_authority, load_identity, save_identity
-from tests.nodes.conftest import LABS, RELEASES, deb
 
 pytestmark = pytest.mark.system
 
@@ -30,26 +28,26 @@ def is_renewed(cluster: Cluster, node: str) -> bool:
     return bool(status.get("certificate_expires", 0) > time.time() * USEC_PER_SEC)
 
 
-def test_a_voter_and_a_satellite_renew_expired_certificates() -> None:
-    with boot(f"{LABS}c{os.getpid()}", release=RELEASES[-1], deb=deb()) as cluster:
-        cluster.members = pair = ("node1", "node2")
-        cluster.ok("node1", "synodctl", "init", "--name", "old", "--address", "10.77.0.1")
-        join(cluster, "node2", "--role", "satellite")
-        cluster.write_units({"db.service": DB}, pair)
-        cluster.ok("node2", "systemctl", "start", "db.service")
-        invocation = cluster.invocation("node2", "db.service")
-        authority = load_authority(cluster.path("node1", KEYS))
-        assert authority is not None
-        assert load_authority(cluster.path("node2", KEYS)) is None
-        now = datetime.datetime.now(datetime.UTC)
-        for node in pair:
-            identity = load_identity(cluster.path(node, KEYS))
-            expired = renew(authority, identity.certificate_pem, now - datetime.timedelta(NODE_DAYS + 9))
-            save_identity(cluster.path(node, KEYS), replace(identity, certificate_pem=expired))
-            cluster.ok(node, "systemctl", "restart", "synod.service")
-            cluster.wait(lambda node=node: is_renewed(cluster, node), f"{node} has renewed", 30)
-            saved = load_identity(cluster.path(node, KEYS)).certificate_pem
-            assert not renewal_due(saved, now)
-            assert f"valid until {validity(saved)[1]:%F}" in cluster.ok(node, "synodctl", "status")
-        join(cluster, "node3")
-        assert cluster.invocation("node2", "db.service") == invocation
+def test_a_voter_and_a_satellite_renew_expired_certificates(new_lab: Cluster) -> None:
+    cluster = new_lab
+    cluster.members = pair = ("node1", "node2")
+    cluster.ok("node1", "synodctl", "init", "--name", "old", "--address", "10.77.0.1")
+    join(cluster, "node2", "--role", "satellite")
+    cluster.write_units({"db.service": DB}, pair)
+    cluster.ok("node2", "systemctl", "start", "db.service")
+    invocation = cluster.invocation("node2", "db.service")
+    authority = load_authority(cluster.path("node1", KEYS))
+    assert authority is not None
+    assert load_authority(cluster.path("node2", KEYS)) is None
+    now = datetime.datetime.now(datetime.UTC)
+    for node in pair:
+        identity = load_identity(cluster.path(node, KEYS))
+        expired = renew(authority, identity.certificate_pem, now - datetime.timedelta(NODE_DAYS + 9))
+        save_identity(cluster.path(node, KEYS), replace(identity, certificate_pem=expired))
+        cluster.ok(node, "systemctl", "restart", "synod.service")
+        cluster.wait(lambda node=node: is_renewed(cluster, node), f"{node} has renewed", 30)
+        saved = load_identity(cluster.path(node, KEYS)).certificate_pem
+        assert not renewal_due(saved, now)
+        assert f"valid until {validity(saved)[1]:%F}" in cluster.ok(node, "synodctl", "status")
+    join(cluster, "node3")
+    assert cluster.invocation("node2", "db.service") == invocation

@@ -7,9 +7,9 @@ import pytest
 
 from harness.cluster import NODES, Cluster
 from synod.host.unit_messages import STARTED, STOPPED, STOPPING
-from tests.nodes.conftest import ONE_RELEASE
+from tests.nodes.labs import BOTH_RELEASES, FAST_LEASE
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, FAST_LEASE]
 
 SLOW_START = "[Service]\nExecStartPre=/bin/sleep 1.5\n"
 SLOW_STOP = "[Service]\nExecStop=/bin/sleep 1.5\n"
@@ -44,7 +44,7 @@ def check_stop_and_start(cluster: Cluster) -> None:
 # Agents
 
 
-@pytest.mark.smoke
+@BOTH_RELEASES
 def test_agents_killed_one_by_one_touch_no_unit(running: Cluster) -> None:
     before = lives(running)
     for node in NODES:
@@ -54,7 +54,6 @@ def test_agents_killed_one_by_one_touch_no_unit(running: Cluster) -> None:
     check_stop_and_start(running)
 
 
-@ONE_RELEASE
 def test_all_agents_killed_at_once_touch_no_unit(running: Cluster) -> None:
     with running.units({"bound.service": BOUND}):
         running.ok("node3", "systemctl", "start", "bound.service")
@@ -74,7 +73,6 @@ def test_all_agents_killed_at_once_touch_no_unit(running: Cluster) -> None:
         check_stop_and_start(running)
 
 
-@ONE_RELEASE
 def test_the_leader_is_killed_and_the_next_start_works(cluster: Cluster) -> None:
     leader = cluster.leader()
     asking = next(node for node in NODES if node != leader)
@@ -85,6 +83,7 @@ def test_the_leader_is_killed_and_the_next_start_works(cluster: Cluster) -> None
     assert (cluster.active("db.service"), cluster.active("web.service")) == (["node1"], ["node2"])
 
 
+@BOTH_RELEASES
 @pytest.mark.parametrize("victim", NODES)
 def test_an_agent_is_killed_while_a_gate_waits(cluster: Cluster, victim: str) -> None:
     with cluster.drop_in("node1", "db.service", SLOW_START):
@@ -98,7 +97,6 @@ def test_an_agent_is_killed_while_a_gate_waits(cluster: Cluster, victim: str) ->
     assert cluster.last("node1", "db.service", STARTED) <= cluster.last("node2", "web.service", STARTED)
 
 
-@ONE_RELEASE
 @pytest.mark.parametrize("signal", ["-KILL", "-TERM"])
 def test_a_start_is_stopped_while_its_gate_has_lost_the_agent(cluster: Cluster, signal: str) -> None:
     with cluster.drop_in("node1", "db.service", SLOW_START):
@@ -113,7 +111,6 @@ def test_a_start_is_stopped_while_its_gate_has_lost_the_agent(cluster: Cluster, 
         assert cluster.active("web.service") == []
 
 
-@ONE_RELEASE
 def test_a_start_is_stopped_right_after_its_provider_was(running: Cluster) -> None:
     with running.drop_in("node1", "db.service", SLOW_START):
         running.ok("node1", "systemctl", "stop", "db.service")
@@ -126,7 +123,6 @@ def test_a_start_is_stopped_right_after_its_provider_was(running: Cluster) -> No
         assert (running.show("web.service")["desired"], running.active("web.service")) == ("stopped", [])
 
 
-@ONE_RELEASE
 @pytest.mark.parametrize(("first", "second"), [("start", "stop"), ("stop", "start")])
 def test_of_two_commands_that_wait_for_the_log_the_later_counts(
     cluster: Cluster, first: str, second: str
@@ -152,7 +148,6 @@ def test_of_two_commands_that_wait_for_the_log_the_later_counts(
     cluster.wait(is_over, f"the {second} counts")
 
 
-@ONE_RELEASE
 def test_a_gate_that_asks_a_new_agent_does_not_undo_a_stop(cluster: Cluster) -> None:
     with cluster.drop_in("node1", "db.service", SLOW_START):
         start = cluster.begin("node2", "systemctl", "start", "web.service")
@@ -166,7 +161,6 @@ def test_a_gate_that_asks_a_new_agent_does_not_undo_a_stop(cluster: Cluster) -> 
         assert cluster.show("db.service")["desired"] == "stopped"
 
 
-@ONE_RELEASE
 def test_a_stop_in_a_start_is_not_lost_with_the_agent(cluster: Cluster) -> None:
     """The hold, which would wait for the next agent, is not up yet."""
     with cluster.drop_in("node1", "db.service", SLOW_START):
@@ -180,6 +174,7 @@ def test_a_stop_in_a_start_is_not_lost_with_the_agent(cluster: Cluster) -> None:
         assert cluster.active("db.service") == []
 
 
+@BOTH_RELEASES
 def test_a_start_that_is_skipped_before_a_new_agent_watches_is_made_again(cluster: Cluster) -> None:
     """A new agent has no lease at first; here it is taken away behind the back of the old one."""
     with cluster.units({"disk.service": DISK, "late.service": LATE}):
@@ -198,6 +193,7 @@ def test_a_start_that_is_skipped_before_a_new_agent_watches_is_made_again(cluste
         cluster.wait(lambda: cluster.active("late.service") == ["node1"], "it is started again")
 
 
+@BOTH_RELEASES
 def test_a_job_of_a_gate_that_is_no_start_has_the_provider_loaded_and_nothing_else(cluster: Cluster) -> None:
     """The signal of a job does not tell its type (docs/safety.md, 6.1)."""
     first = "[X-Synod]\nNodes=node1\n[Service]\nExecStart=/bin/sleep infinity\n"
@@ -214,6 +210,7 @@ def test_a_job_of_a_gate_that_is_no_start_has_the_provider_loaded_and_nothing_el
         assert cluster.active("first.service") == cluster.active("second.service") == []
 
 
+@BOTH_RELEASES
 @pytest.mark.parametrize("victim", NODES[:2])
 def test_an_agent_is_killed_in_the_middle_of_a_barrier(running: Cluster, victim: str) -> None:
     with running.drop_in("node2", "web.service", SLOW_STOP):
@@ -233,6 +230,7 @@ def test_an_agent_is_killed_in_the_middle_of_a_barrier(running: Cluster, victim:
     running.wait(lambda: running.active("web.service") == ["node2"], "web is back")
 
 
+@BOTH_RELEASES
 def test_a_hung_agent_is_restarted_and_touches_no_unit(running: Cluster) -> None:
     with running.drop_in("node2", "synod.service", "[Service]\nWatchdogSec=1\n"):
         running.ok("node2", "systemctl", "restart", "synod.service")
@@ -246,6 +244,7 @@ def test_a_hung_agent_is_restarted_and_touches_no_unit(running: Cluster) -> None
     running.ok("node2", "systemctl", "restart", "synod.service")
 
 
+@BOTH_RELEASES
 @pytest.mark.parametrize(("verb", "desired"), [("stop", "stopped"), ("restart", "started")])
 def test_what_was_typed_counts_though_the_lease_ran_out_while_the_agent_hung(
     running: Cluster, verb: str, desired: str
@@ -264,6 +263,7 @@ def test_what_was_typed_counts_though_the_lease_ran_out_while_the_agent_hung(
     assert running.active("web.service") == ([] if verb == "stop" else ["node2"])
 
 
+@BOTH_RELEASES
 def test_a_stopped_agent_is_unmanaged_and_its_units_run_on(running: Cluster) -> None:
     before = lives(running)
     running.ok("node2", "systemctl", "stop", "synod.service")
@@ -279,6 +279,7 @@ def test_a_stopped_agent_is_unmanaged_and_its_units_run_on(running: Cluster) -> 
 # PID 1
 
 
+@BOTH_RELEASES
 @pytest.mark.parametrize("verb", ["daemon-reload", "daemon-reexec"])
 def test_the_manager_reloads_with_everything_up(running: Cluster, verb: str) -> None:
     before = lives(running)
@@ -290,6 +291,7 @@ def test_the_manager_reloads_with_everything_up(running: Cluster, verb: str) -> 
     check_stop_and_start(running)
 
 
+@BOTH_RELEASES
 @pytest.mark.parametrize("verb", ["daemon-reload", "daemon-reexec"])
 def test_the_manager_reloads_while_a_start_waits(cluster: Cluster, verb: str) -> None:
     with cluster.drop_in("node1", "db.service", SLOW_START):
@@ -310,7 +312,6 @@ def test_the_manager_reloads_while_a_start_waits(cluster: Cluster, verb: str) ->
 # Links and power
 
 
-@ONE_RELEASE
 @pytest.mark.parametrize("leader", NODES)
 def test_a_cut_link_is_gone_around(running: Cluster, leader: str) -> None:
     running.elect(leader)
@@ -330,7 +331,6 @@ def test_a_cut_link_is_gone_around(running: Cluster, leader: str) -> None:
     check_stop_and_start(running)
 
 
-@ONE_RELEASE
 def test_power_loss_of_the_dependent_bounds_the_stop_of_its_provider(running: Cluster) -> None:
     limit = f"[Service]\nTimeoutStopSec={HOLD_LIMIT_SEC}\n"
     with running.drop_in("node1", "synod-hold@db.service.service", limit):
@@ -363,7 +363,6 @@ def isolate(cluster: Cluster, node: str) -> None:
     cluster.wait(lambda: not cluster.is_quorate(node), f"{node} has no quorum", timeout=10)
 
 
-@ONE_RELEASE
 def test_a_minority_starts_nothing_and_says_why(running: Cluster) -> None:
     boot = running.ok("node1", "cat", "/proc/sys/kernel/random/boot_id")
     with running.units({"solo.service": SOLO}):
@@ -388,7 +387,6 @@ def test_a_minority_starts_nothing_and_says_why(running: Cluster) -> None:
     assert running.ok("node1", "cat", "/proc/sys/kernel/random/boot_id") == boot
 
 
-@ONE_RELEASE
 def test_two_dead_nodes_leave_the_third_without_a_word_to_say(running: Cluster) -> None:
     for node in NODES[1:]:
         running.lab.kill(node)
@@ -401,7 +399,6 @@ def test_two_dead_nodes_leave_the_third_without_a_word_to_say(running: Cluster) 
     running.wait(lambda: running.active("web.service") == ["node2"], "web is back after its node's reboot")
 
 
-@ONE_RELEASE
 def test_the_stop_of_a_provider_without_power_stops_what_requires_it(running: Cluster) -> None:
     running.lab.kill("node1")
     running.wait(lambda: running.states()["node1"] != "online", "node1 is missed")
@@ -412,7 +409,6 @@ def test_the_stop_of_a_provider_without_power_stops_what_requires_it(running: Cl
     running.wait(lambda: running.active("web.service") == ["node2"], "web is back with db")
 
 
-@ONE_RELEASE
 def test_a_stop_without_quorum_is_local_and_takes_effect_when_healed(cluster: Cluster) -> None:
     with cluster.units({"solo.service": SOLO}):
         cluster.ok("node1", "systemctl", "start", "solo.service")
@@ -428,7 +424,6 @@ def test_a_stop_without_quorum_is_local_and_takes_effect_when_healed(cluster: Cl
         assert cluster.active("solo.service") == []
 
 
-@ONE_RELEASE
 def test_a_start_counts_after_a_stop_that_its_node_has_missed(cluster: Cluster) -> None:
     patient = SOLO.replace("DependencyTimeoutSec=2", "DependencyTimeoutSec=60")
     with cluster.units({"solo.service": patient}):
@@ -445,7 +440,6 @@ def test_a_start_counts_after_a_stop_that_its_node_has_missed(cluster: Cluster) 
         assert cluster.active("solo.service") == ["node1"]
 
 
-@ONE_RELEASE
 def test_a_stop_without_quorum_gives_way_to_a_later_request(cluster: Cluster) -> None:
     with cluster.units({"solo.service": SOLO}):
         cluster.ok("node1", "systemctl", "start", "solo.service")

@@ -14,9 +14,9 @@ import pytest
 
 from harness.cluster import NODES, Cluster
 from synod.base.exits import ExitStatus
-from tests.nodes.conftest import ONE_RELEASE
+from tests.nodes.labs import BOTH_RELEASES, FAST_LEASE, WITH_SPARES
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, FAST_LEASE]
 
 SEAT = "[X-Synod]\nNodes=node1 node2\nPrefer=node1:100\n[Service]\nExecStart=/bin/sleep infinity\n"
 SAFE_SEC = 15.0
@@ -44,7 +44,7 @@ def incarnation(cluster: Cluster, node: str) -> str:
 # Two holders
 
 
-@pytest.mark.smoke
+@BOTH_RELEASES
 def test_a_forged_grant_is_removed_and_its_copy_stopped(seat: Cluster) -> None:
     before = seat.invocation("node1", "seat.service")
     text = f"epoch=99\\ninstance=0\\nincarnation={incarnation(seat, 'node2')}\\n"
@@ -65,6 +65,7 @@ def is_removed(cluster: Cluster) -> bool:
     return cluster.run("node2", "test", "-e", "/run/synod/grant/seat.service").returncode != 0
 
 
+@BOTH_RELEASES
 def test_a_copy_past_the_gate_is_stopped_or_only_told(seat: Cluster) -> None:
     before = seat.invocation("node1", "seat.service")
     with seat.drop_in("node2", "seat.service", "[Unit]\nConditionPathExists=\n"):
@@ -84,7 +85,6 @@ def test_a_copy_past_the_gate_is_stopped_or_only_told(seat: Cluster) -> None:
     assert seat.invocation("node1", "seat.service") == before
 
 
-@ONE_RELEASE
 @pytest.mark.parametrize("is_running", [True, False], ids=["agent running", "agent stopped"])
 def test_the_files_of_another_node_are_no_rights(seat: Cluster, is_running: bool) -> None:
     before = seat.invocation("node1", "seat.service")
@@ -129,7 +129,7 @@ def refusal(cluster: Cluster, node: str, *argv: str) -> str:
     return done.stderr
 
 
-@ONE_RELEASE
+@WITH_SPARES
 def test_a_satellite_runs_units_and_does_not_administer(satellite: Cluster) -> None:
     assert {row["name"]: row["joined_as"] for row in satellite.status()["nodes"]}["node4"] == "satellite"
     assert satellite.run("node4", "test", "-e", "/var/lib/synod/tls/authority.key").returncode == 1
@@ -168,7 +168,7 @@ Streams.send = _send
 """Appended to the module of the streams, it makes the agent send four messages that it may not send."""
 
 
-@ONE_RELEASE
+@WITH_SPARES
 def test_a_modified_satellite_proves_nothing(satellite: Cluster) -> None:
     leader, before = satellite.leader(), satellite.invocation("node1", "seat.service")
     first, cursor = satellite.status(leader), satellite.cursor(leader)
@@ -188,7 +188,7 @@ def test_a_modified_satellite_proves_nothing(satellite: Cluster) -> None:
     assert "Refused Fenced from 'node4': 'node4' is not the leader." in satellite.since(leader, cursor)
 
 
-@ONE_RELEASE
+@WITH_SPARES
 def test_a_join_without_a_valid_token_writes_nothing(cluster: Cluster) -> None:
     # The brief token comes last, because a new token drops those that have expired.
     revoked, brief = (cluster.ok("node1", "synodctl", "token", "--ttl", ttl) for ttl in ("1d", "1s"))
@@ -278,7 +278,6 @@ def set_clock(cluster: Cluster, node: str, step: int) -> None:
     cluster.ok(node, "sh", "-c", f"echo {step} > /run/step.new && mv /run/step.new /run/step")
 
 
-@ONE_RELEASE
 def test_a_wall_clock_that_is_set_back_or_forth_moves_nothing(stepped: Cluster) -> None:
     with stepped.units({"seat.service": SEAT}):
         stepped.ok("node3", "systemctl", "start", "seat.service")
@@ -311,7 +310,6 @@ def test_a_wall_clock_that_is_set_back_or_forth_moves_nothing(stepped: Cluster) 
 # Addresses
 
 
-@ONE_RELEASE
 def test_an_address_that_somebody_has_is_given_up_with_the_reason(cluster: Cluster) -> None:
     taken = cluster.lab.state.address("outside")
     unit = f"synod-address@{taken}-24.service"

@@ -6,9 +6,9 @@ import time
 import pytest
 
 from harness.cluster import NODES, Cluster
-from tests.nodes.conftest import ONE_RELEASE
+from tests.nodes.labs import FAST_LEASE, WITH_SPARES
 
-pytestmark = [pytest.mark.system, ONE_RELEASE]
+pytestmark = [pytest.mark.system, FAST_LEASE]
 
 SUSPICION_SEC = 8
 """Silence (1 s), a period and a half of gossip (1 s each), and a loaded machine; below WatchdogSec=10."""
@@ -40,7 +40,6 @@ def lives(cluster: Cluster) -> tuple[str, str]:
     return cluster.invocation("node1", "db.service"), cluster.invocation("node2", "web.service")
 
 
-@pytest.mark.smoke
 def test_everybody_knows_what_each_node_says_of_itself(cluster: Cluster) -> None:
     kernel, os = cluster.ok("node1", "uname", "-r").strip(), "debian 13"
     for by in NODES:
@@ -125,6 +124,7 @@ def test_a_node_whose_own_link_is_down_accuses_nobody(cluster: Cluster) -> None:
     cluster.settle()
 
 
+@WITH_SPARES
 def test_all_members_have_one_key_and_a_removed_one_has_an_old_one(cluster: Cluster) -> None:
     before = key(cluster, "node1")
     token = cluster.ok("node1", "synodctl", "token")

@@ -2,21 +2,19 @@
 """Six nodes in two tiers: joins through any member, rotations of the gossip key, and a child's renewal."""
 
 import datetime
-import os
-from collections.abc import Iterator
 from dataclasses import replace
 
 import pytest
 
-from harness.cluster import Cluster, at_once, boot
+from harness.cluster import Cluster, at_once
 from synod.base.exits import ExitStatus
 from synod.net.authority import NODE_DAYS, renew
 from synod.net.keychain import Stage, load_ring
 from synod.net.keys import load_authority, load_identity, save_identity
 from tests.nodes.cluster.test_certificates import KEYS, is_renewed
-from tests.nodes.conftest import LABS, RELEASES, deb
+from tests.nodes.labs import needs
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, needs(nodes=6)]
 
 MEMBERS = tuple(f"node{number}" for number in range(1, 7))
 WITNESS, SATELLITE = "node2", "node3"
@@ -31,25 +29,25 @@ JOINS = {
 
 
 @pytest.fixture(scope="module")
-def six() -> Iterator[Cluster]:
-    with boot(f"{LABS}k{os.getpid()}", len(MEMBERS), release=RELEASES[-1], deb=deb()) as cluster:
+def six(module_lab: Cluster) -> Cluster:
+    cluster = module_lab
 
-        def join(node: str) -> None:
-            (member, role), token = JOINS[node], cluster.request("node1", "token")["token"]
-            cluster.ok(node, "synodctl", "join", member, "--token", token, "--role", role)
+    def join(node: str) -> None:
+        (member, role), token = JOINS[node], cluster.request("node1", "token")["token"]
+        cluster.ok(node, "synodctl", "join", member, "--token", token, "--role", role)
 
-        cluster.members = MEMBERS
-        cluster.ok("node1", "synodctl", "init", "--name", "keys", "--address", "10.77.0.1")
-        join(WITNESS)
-        join(SATELLITE)
-        at_once(join, MEMBERS[3:])
-        cluster.settle()
-        cluster.wait(lambda: len(cluster.status("node1")["voters"]) == 3, "three nodes vote")
-        cluster.wait(
-            lambda: sum(bool(row["parent"]) for row in cluster.request("node1", "list-nodes")) == 3,
-            "the other nodes are children",
-        )
-        yield cluster
+    cluster.members = MEMBERS
+    cluster.ok("node1", "synodctl", "init", "--name", "keys", "--address", "10.77.0.1")
+    join(WITNESS)
+    join(SATELLITE)
+    at_once(join, MEMBERS[3:])
+    cluster.settle()
+    cluster.wait(lambda: len(cluster.status("node1")["voters"]) == 3, "three nodes vote")
+    cluster.wait(
+        lambda: sum(bool(row["parent"]) for row in cluster.request("node1", "list-nodes")) == 3,
+        "the other nodes are children",
+    )
+    return cluster
 
 
 def generation(cluster: Cluster) -> int:

@@ -10,7 +10,7 @@ import pytest
 from harness.builds import DPKG_INSTALL, copy_packages
 from harness.cluster import NODES, Cluster
 from synod.host.unit_messages import STARTED, STOPPED, STOPPING
-from tests.nodes.conftest import ONE_RELEASE, deb
+from tests.nodes.labs import BOTH_RELEASES, WITH_SPARES, deb
 
 pytestmark = pytest.mark.system
 
@@ -39,6 +39,8 @@ def boot(cluster: Cluster, *nodes: str) -> None:
 # Power
 
 
+@pytest.mark.smoke
+@BOTH_RELEASES
 def test_poweroff_of_the_provider_stops_the_dependent_first(running: Cluster) -> None:
     power_off(running, "node1")
     assert running.active("web.service") == []
@@ -56,7 +58,6 @@ def test_poweroff_of_the_provider_stops_the_dependent_first(running: Cluster) ->
     assert running.last("node1", "db.service", STARTED) <= running.last("node2", "web.service", STARTED)
 
 
-@ONE_RELEASE
 def test_reboot_of_the_dependent_leaves_the_provider_alone(running: Cluster) -> None:
     before = running.invocation("node1", "db.service")
     power_off(running, "node2", verb="reboot")
@@ -84,6 +85,7 @@ def test_a_unit_waits_for_its_node_to_reboot(cluster: Cluster) -> None:
         boot(cluster, "node1")
 
 
+@BOTH_RELEASES
 def test_all_nodes_go_down_and_come_up_at_once(running: Cluster) -> None:
     """With a unit that only comes after db, and is the slowest to stop."""
     later = f"[X-Synod]\nNodes=node3\nAfter=db.service\n{SERVICE}ExecStop=/bin/sleep 1.5\n"
@@ -99,6 +101,8 @@ def test_all_nodes_go_down_and_come_up_at_once(running: Cluster) -> None:
     assert running.last("node1", "db.service", STARTED) <= running.last("node2", "web.service", STARTED)
 
 
+@pytest.mark.smoke
+@BOTH_RELEASES
 def test_a_node_alone_boots_and_starts_its_units_when_the_others_are_back(cluster: Cluster) -> None:
     with cluster.units({"early.service": f"[X-Synod]\nNodes=node1\n{SERVICE}{INSTALL}"}):
         cluster.ok("node1", "systemctl", "enable", "early.service")
@@ -121,7 +125,6 @@ def test_a_node_alone_boots_and_starts_its_units_when_the_others_are_back(cluste
         assert cluster.active("early.service") == []
 
 
-@ONE_RELEASE
 def test_a_boot_without_an_agent_ends_and_starts_nothing(cluster: Cluster) -> None:
     with cluster.units({"early.service": f"[X-Synod]\nNodes=node2\n{SERVICE}{INSTALL}"}):
         cluster.ok("node2", "systemctl", "enable", "early.service")
@@ -151,7 +154,7 @@ def where(cluster: Cluster, unit: str) -> list[str]:
     return list(cluster.show(unit)["placed_on"])
 
 
-@ONE_RELEASE
+@pytest.mark.smoke
 def test_drain_and_move(cluster: Cluster) -> None:
     with cluster.units({"roam.service": f"[X-Synod]\nNodes=node1 node2\n{SERVICE}"}):
         cluster.ok("node3", "systemctl", "start", "roam.service")
@@ -173,7 +176,6 @@ def test_drain_and_move(cluster: Cluster) -> None:
         assert refused.stderr == "synodctl: 'node9' is not a node of this cluster\n"
 
 
-@ONE_RELEASE
 def test_two_instances_and_instances_everywhere(cluster: Cluster) -> None:
     units = {
         "pair.service": f"[X-Synod]\nInstances=2\n{SERVICE}",
@@ -204,7 +206,6 @@ def test_two_instances_and_instances_everywhere(cluster: Cluster) -> None:
         assert cluster.active("each.service") == []
 
 
-@ONE_RELEASE
 def test_together_and_apart(cluster: Cluster) -> None:
     units = {
         "base.service": f"[X-Synod]\nNodes=node2 node3\n{SERVICE}",
@@ -253,7 +254,7 @@ def drop_ins(cluster: Cluster, node: str) -> str:
     return cluster.ok(node, "sh", "-c", "find /run/systemd -name 'zzzz-synod*.conf'")
 
 
-@ONE_RELEASE
+@WITH_SPARES
 def test_a_node_leaves_is_removed_and_joins_again(guest: Cluster) -> None:
     assert guest.systemctl("node1", "start", "seat.service") == 0
     assert guest.active("seat.service") == ["node4"]
@@ -286,7 +287,7 @@ def test_a_node_leaves_is_removed_and_joins_again(guest: Cluster) -> None:
     assert guest.active("seat.service") == ["node4"]
 
 
-@ONE_RELEASE
+@WITH_SPARES
 def test_a_voter_leaves_and_another_votes_in_its_place(guest: Cluster) -> None:
     assert sorted(guest.status()["voters"]) == list(NODES)
     leader = guest.leader()
@@ -318,7 +319,7 @@ def test_a_voter_leaves_and_another_votes_in_its_place(guest: Cluster) -> None:
 # The package
 
 
-@pytest.mark.smoke
+@BOTH_RELEASES
 def test_an_upgrade_of_the_package_touches_no_unit(running: Cluster) -> None:
     before = running.invocation("node1", "db.service"), running.invocation("node2", "web.service")
     for node in NODES[:2]:
@@ -335,6 +336,8 @@ def test_an_upgrade_of_the_package_touches_no_unit(running: Cluster) -> None:
     assert running.last("node2", "web.service", STOPPED) <= running.last("node1", "db.service", STOPPING)
 
 
+@pytest.mark.smoke
+@BOTH_RELEASES
 def test_a_restart_of_what_belongs_to_synod_touches_no_unit(running: Cluster) -> None:
     """As needrestart(1) does to all that uses a library that was upgraded."""
     before = running.invocation("node1", "db.service"), running.invocation("node2", "web.service")
@@ -348,7 +351,7 @@ def test_a_restart_of_what_belongs_to_synod_touches_no_unit(running: Cluster) ->
     assert before == (running.invocation("node1", "db.service"), running.invocation("node2", "web.service"))
 
 
-@ONE_RELEASE
+@WITH_SPARES
 def test_removal_of_the_package_leaves_the_cluster_or_is_refused(guest: Cluster) -> None:
     assert guest.systemctl("node1", "start", "seat.service") == 0
     copy_packages(guest, "node4", deb())
@@ -369,6 +372,7 @@ def test_removal_of_the_package_leaves_the_cluster_or_is_refused(guest: Cluster)
 # What an administrator does to units
 
 
+@BOTH_RELEASES
 def test_isolate_keeps_the_agent_and_the_order(running: Cluster) -> None:
     agent = running.agent("node1")
     running.systemctl("node1", "isolate", "multi-user.target")
@@ -380,7 +384,6 @@ def test_isolate_keeps_the_agent_and_the_order(running: Cluster) -> None:
     assert running.active("web.service") == ["node2"]
 
 
-@ONE_RELEASE
 def test_a_masked_unit_runs_elsewhere(cluster: Cluster) -> None:
     with cluster.units({"roam.service": f"[X-Synod]\nNodes=node1 node2\n{SERVICE}"}):
         cluster.ok("node3", "systemctl", "start", "roam.service")
@@ -403,39 +406,39 @@ def test_a_masked_unit_runs_elsewhere(cluster: Cluster) -> None:
 # Two nodes
 
 
-@ONE_RELEASE
-def test_of_two_nodes_the_second_does_not_vote(booted: Cluster) -> None:
-    token = booted.ok("node4", "synodctl", "init", "--name", "two", "--address", "10.77.0.4").split()[-1]
-    booted.ok("node5", "synodctl", "join", "node4", "--token", token)
-    rows = booted.ok("node5", "synodctl", "list-nodes", "--no-legend").splitlines()
+@WITH_SPARES
+def test_of_two_nodes_the_second_does_not_vote(cluster: Cluster) -> None:
+    token = cluster.ok("node4", "synodctl", "init", "--name", "two", "--address", "10.77.0.4").split()[-1]
+    cluster.ok("node5", "synodctl", "join", "node4", "--token", token)
+    rows = cluster.ok("node5", "synodctl", "list-nodes", "--no-legend").splitlines()
     assert [row.split()[0] for row in rows] == ["node4", "node5"]
-    roles = {row["name"]: row["role"] for row in booted.ask("node5", "list-nodes")[1]}
+    roles = {row["name"]: row["role"] for row in cluster.ask("node5", "list-nodes")[1]}
     assert roles == {"node4": "voter", "node5": "learner"}
-    booted.ok("node5", "synodctl", "leave")
-    booted.ok("node4", "synodctl", "leave")
-    assert booted.ask("node4", "status")[0] == booted.ask("node5", "status")[0] == 6
+    cluster.ok("node5", "synodctl", "leave")
+    cluster.ok("node4", "synodctl", "leave")
+    assert cluster.ask("node4", "status")[0] == cluster.ask("node5", "status")[0] == 6
 
 
-@ONE_RELEASE
+@WITH_SPARES
 @pytest.mark.parametrize("can_connect", [True, False])
-def test_a_join_behind_a_firewall_says_if_the_log_has_not_come(booted: Cluster, can_connect: bool) -> None:
+def test_a_join_behind_a_firewall_says_if_the_log_has_not_come(cluster: Cluster, can_connect: bool) -> None:
     """A node that accepts no connection opens the stream itself, if the firewall lets it."""
 
     def nft(rules: str) -> None:
-        subprocess.run(["nsenter", f"-t{booted.lab.pid('node5')}", "-n", "nft", rules], check=True)
+        subprocess.run(["nsenter", f"-t{cluster.lab.pid('node5')}", "-n", "nft", rules], check=True)
 
-    token = booted.ok("node4", "synodctl", "init", "--name", "two", "--address", "10.77.0.4").split()[-1]
+    token = cluster.ok("node4", "synodctl", "init", "--name", "two", "--address", "10.77.0.4").split()[-1]
     nft("table inet wall { chain calls { type filter hook input priority 0; tcp dport 8470 drop; }; }")
     try:
         if not can_connect:
             rule = "tcp dport 8470 tcp flags syn limit rate over 1/hour burst 1 packets drop"
             nft(f"table inet wall {{ chain out {{ type filter hook output priority 0; {rule}; }}; }}")
-        joined = booted.run("node5", "synodctl", "join", "node4", "--token", token)
+        joined = cluster.run("node5", "synodctl", "join", "node4", "--token", token)
     finally:
         nft("delete table inet wall")
-    booted.wait(lambda: booted.states("node5").get("node5") == "online", "the log has come")
-    booted.ok("node5", "synodctl", "leave")
-    booted.ok("node4", "synodctl", "leave")
+    cluster.wait(lambda: cluster.states("node5").get("node5") == "online", "the log has come")
+    cluster.ok("node5", "synodctl", "leave")
+    cluster.ok("node4", "synodctl", "leave")
     assert joined.returncode == 0
     assert ("has not received the cluster's log yet" in joined.stderr) != can_connect
 
@@ -443,6 +446,7 @@ def test_a_join_behind_a_firewall_says_if_the_log_has_not_come(booted: Cluster, 
 # Templates and other types
 
 
+@BOTH_RELEASES
 def test_instances_of_a_template(cluster: Cluster) -> None:
     with cluster.units(
         {"worker@.service": f"[X-Synod]\nNodes=node2\nRequires=db.service\nAfter=db.service\n{SERVICE}"}
@@ -459,6 +463,7 @@ def test_instances_of_a_template(cluster: Cluster) -> None:
         cluster.ok("node1", "synodctl", "stop", "--wait", "worker@b.service")
 
 
+@BOTH_RELEASES
 def test_targets_and_mounts(cluster: Cluster) -> None:
     units = {
         "app.target": "[X-Synod]\nRequires=web.service\nNodes=node3\n",

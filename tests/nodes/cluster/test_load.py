@@ -4,19 +4,16 @@
 These tests use a lab of their own.
 """
 
-import os
 import time
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from harness.cluster import NODES, Cluster, join_all
 from synod.host.systemd.jobs import JOBS_OUTSTANDING_MAX
-from synod.lab.cluster import Lab
-from tests.nodes.conftest import LABS, deb
+from tests.nodes.labs import OLD_RELEASE
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, OLD_RELEASE]
 
 WIDTH = 120
 UNIT = "[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true\n[X-Synod]\nNodes={node}\n"
@@ -27,56 +24,54 @@ SLOW = "/run/synod/generated/slow.service"
 WATCHDOG_SEC = 6.0
 
 
-@pytest.fixture(scope="module", name="cluster")
-def own_cluster() -> Iterator[Cluster]:
-    with Lab(f"{LABS}c{os.getpid()}") as lab:
-        lab.up(nodes=len(NODES), release="bookworm", deb=deb())
-        cluster = Cluster(lab)
-        join_all(cluster)
-        yield cluster
+@pytest.fixture(scope="module")
+def trio(module_lab: Cluster) -> Cluster:
+    cluster = module_lab
+    join_all(cluster)
+    return cluster
 
 
-def test_a_new_agent_pings_the_watchdog_before_it_has_read_its_annotations(cluster: Cluster) -> None:
-    cluster.place({"kept.service": UNIT.format(node="node2")})
-    cluster.ok("node2", "systemctl", "start", "kept.service")
-    before = cluster.invocation("node2", "kept.service")
-    cluster.ok("node2", "sh", "-c", f"mkfifo {SLOW} && systemctl kill --signal=KILL synod.service")
+def test_a_new_agent_pings_the_watchdog_before_it_has_read_its_annotations(trio: Cluster) -> None:
+    trio.place({"kept.service": UNIT.format(node="node2")})
+    trio.ok("node2", "systemctl", "start", "kept.service")
+    before = trio.invocation("node2", "kept.service")
+    trio.ok("node2", "sh", "-c", f"mkfifo {SLOW} && systemctl kill --signal=KILL synod.service")
     time.sleep(WATCHDOG_SEC)
-    assert cluster.lab.is_on("node2")
-    cluster.ok("node2", "sh", "-c", f"rm {SLOW} 3>{SLOW}")  # which would hang if nobody were reading
-    assert cluster.invocation("node2", "kept.service") == before
+    assert trio.lab.is_on("node2")
+    trio.ok("node2", "sh", "-c", f"rm {SLOW} 3>{SLOW}")  # which would hang if nobody were reading
+    assert trio.invocation("node2", "kept.service") == before
 
 
-def test_a_unit_that_needs_many_is_one_decision_and_costs_its_node_nothing(cluster: Cluster) -> None:
+def test_a_unit_that_needs_many_is_one_decision_and_costs_its_node_nothing(trio: Cluster) -> None:
     parts = {f"part{number}.service": UNIT.format(node=NODES[number % 3]) for number in range(WIDTH)}
     here, names = UNIT.format(node="node1"), " ".join(parts)
     for node in NODES:
         for name, text in parts.items():
-            Path(f"/proc/{cluster.lab.pid(node)}/root/etc/systemd/system/{name}").write_text(text)
-    cluster.place(LATE, ("node1",))
-    cluster.place({"whole.service": f"{here}Wants={names}\nAfter={names}\n", "other.service": here})
-    cluster.ok("node1", "systemctl", "start", "other.service")
-    before = cluster.invocation("node1", "other.service")
-    cluster.ok("node1", "systemctl", "start", "whole.service")
-    assert cluster.active("whole.service") == ["node1"]
-    assert cluster.invocation("node1", "other.service") == before
-    assert len({grant["epoch"] for name in parts for grant in cluster.show(name)["grants"]}) == 1
-    assert cluster.states() == dict.fromkeys(NODES, "online")
+            Path(f"/proc/{trio.lab.pid(node)}/root/etc/systemd/system/{name}").write_text(text)
+    trio.place(LATE, ("node1",))
+    trio.place({"whole.service": f"{here}Wants={names}\nAfter={names}\n", "other.service": here})
+    trio.ok("node1", "systemctl", "start", "other.service")
+    before = trio.invocation("node1", "other.service")
+    trio.ok("node1", "systemctl", "start", "whole.service")
+    assert trio.active("whole.service") == ["node1"]
+    assert trio.invocation("node1", "other.service") == before
+    assert len({grant["epoch"] for name in parts for grant in trio.show(name)["grants"]}) == 1
+    assert trio.states() == dict.fromkeys(NODES, "online")
 
 
-def test_hundreds_of_starts_that_take_long_hold_up_no_other(cluster: Cluster) -> None:
+def test_hundreds_of_starts_that_take_long_hold_up_no_other(trio: Cluster) -> None:
     here = UNIT.format(node="node3")
     names = [f"long{number}.service" for number in range(JOBS_OUTSTANDING_MAX + 10)]
     units = {name: here.replace("/bin/true", "/bin/sleep infinity") for name in names}
     for name, text in units.items():
-        Path(f"/proc/{cluster.lab.pid('node3')}/root/etc/systemd/system/{name}").write_text(text)
-    cluster.place({"all.service": f"{here}Wants={' '.join(names)}\n", "short.service": here}, ("node3",))
-    assert cluster.ask("node3", "start", unit="all.service")[0] == 0
+        Path(f"/proc/{trio.lab.pid('node3')}/root/etc/systemd/system/{name}").write_text(text)
+    trio.place({"all.service": f"{here}Wants={' '.join(names)}\n", "short.service": here}, ("node3",))
+    assert trio.ask("node3", "start", unit="all.service")[0] == 0
 
     def are_starting() -> bool:
-        listed = cluster.ok("node3", "systemctl", "list-units", "--no-legend", "--state=activating", "long*")
+        listed = trio.ok("node3", "systemctl", "list-units", "--no-legend", "--state=activating", "long*")
         return len(listed.splitlines()) == len(names)
 
-    cluster.wait(are_starting, "all have begun", timeout=60)
-    cluster.ok("node3", "synodctl", "start", "--wait", "short.service")
-    assert cluster.active("short.service") == ["node3"]
+    trio.wait(are_starting, "all have begun", timeout=60)
+    trio.ok("node3", "synodctl", "start", "--wait", "short.service")
+    assert trio.active("short.service") == ["node3"]

@@ -1,15 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """backup, restore and recover, from a mistake to the loss of all nodes. The tests build on each other."""
 
-import os
-from collections.abc import Iterator
-
 import pytest
 
-from harness.cluster import NODES, Cluster, boot
-from tests.nodes.conftest import LABS, RELEASES, deb
+from harness.cluster import NODES, Cluster
+from tests.nodes.labs import needs
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, needs(nodes=4, in_order=True)]
 
 UNIT = "[X-Synod]\nPrefer=node2:100\n[Service]\nExecStart=/bin/sleep infinity\n"
 UNITS = {"store.service": UNIT, "idle.service": UNIT}
@@ -23,20 +20,20 @@ def join(cluster: Cluster, node: str, member: str, *options: str) -> None:
 
 
 @pytest.fixture(scope="module")
-def trio() -> Iterator[Cluster]:
+def trio(module_lab: Cluster) -> Cluster:
     """Two nodes and the witness node3, with store on node2; and a spare machine with a backup."""
-    with boot(f"{LABS}r{os.getpid()}", nodes=4, release=RELEASES[-1], deb=deb()) as cluster:
-        cluster.ok("node1", "synodctl", "init", "--name", "test")
-        join(cluster, "node2", "node1")
-        join(cluster, "node3", "node1", "--role", "witness")
-        cluster.wait(lambda: len(cluster.status()["voters"]) == len(NODES), "all nodes vote")
-        distribute(cluster, UNITS)
-        cluster.ok("node1", "synodctl", "start", "--wait", "store")
-        cluster.ok("node1", "synodctl", "stop", "idle")
-        cluster.ok("node1", "synodctl", "set-attribute", "node2", "rack", "7")
-        cluster.ok("node1", "synodctl", "backup", BACKUP)
-        copy_backup(cluster, "node1", SPARE)
-        yield cluster
+    cluster = module_lab
+    cluster.ok("node1", "synodctl", "init", "--name", "test")
+    join(cluster, "node2", "node1")
+    join(cluster, "node3", "node1", "--role", "witness")
+    cluster.wait(lambda: len(cluster.status()["voters"]) == len(NODES), "all nodes vote")
+    distribute(cluster, UNITS)
+    cluster.ok("node1", "synodctl", "start", "--wait", "store")
+    cluster.ok("node1", "synodctl", "stop", "idle")
+    cluster.ok("node1", "synodctl", "set-attribute", "node2", "rack", "7")
+    cluster.ok("node1", "synodctl", "backup", BACKUP)
+    copy_backup(cluster, "node1", SPARE)
+    return cluster
 
 
 def distribute(cluster: Cluster, units: dict[str, str]) -> None:

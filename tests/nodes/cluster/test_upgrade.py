@@ -1,19 +1,18 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Nodes that run different versions of Synod (harness.builds)."""
 
-import os
 import re
 from collections.abc import Iterator, Mapping
 
 import pytest
 
 from harness.builds import NEWER, NEXT, OLDER, STATE, Build, use
-from harness.cluster import NODES, Cluster, boot, join_all
+from harness.cluster import NODES, Cluster, join_all
 from harness.witness.stamps import copies, install, overlaps
 from synod.base.exits import ExitStatus
-from tests.nodes.conftest import LABS, RELEASES, deb
+from tests.nodes.labs import OLD_RELEASE
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, OLD_RELEASE]
 
 CARELESS: Build = {}
 """A successor of OLDER that has added the command without raising the level."""
@@ -43,14 +42,12 @@ def trouble(cluster: Cluster, node: str) -> str:
 
 
 @pytest.fixture
-def machines() -> Iterator[Cluster]:
+def machines(new_lab: Cluster) -> Iterator[Cluster]:
     """Three machines, none of which may be reset, and on which db must never run twice."""
-    with boot(f"{LABS}u{os.getpid()}", release=RELEASES[0], deb=deb()) as cluster:
-        yield cluster
-        assert overlaps(copies(cluster.lab, "db")) == []
-        assert cluster.on() == list(NODES)
-        for node in NODES:
-            assert "Traceback" not in cluster.journal(node, "-u", "synod.service")
+    cluster = new_lab
+    yield cluster
+    assert overlaps(copies(cluster.lab, "db")) == []
+    assert cluster.on() == list(NODES)
 
 
 def test_a_rolling_upgrade_does_not_restart_a_singleton(machines: Cluster) -> None:

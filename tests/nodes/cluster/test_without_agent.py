@@ -8,9 +8,10 @@ import pytest
 
 from harness.cluster import Cluster
 from synod.base.exits import ExitStatus
+from tests.nodes.labs import BOTH_RELEASES
 from tests.paths import ROOT
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, BOTH_RELEASES]
 
 SOCKET_UNIT = "/etc/systemd/system/synod.socket"
 

@@ -4,20 +4,18 @@
 The browser runs on the lab's network, which has no route to any other.
 """
 
-import os
 from collections.abc import Iterator
 from contextlib import ExitStack
 
 import pytest
 from pyroute2 import netns
 
-from harness.cluster import NODES, Cluster, boot, join_all
-from harness.packages import MANAGEMENT
+from harness.cluster import NODES, Cluster, join_all
 from synod.lab.state import OUTSIDE, namespace
 from tests.nodes.cockpit.browser import ENTER, ESCAPE, NARROW, TAB, WIDE, Browser, chromium
-from tests.nodes.conftest import deb
+from tests.nodes.labs import needs
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, needs(image="services", package="cockpit-synod")]
 
 PASSWORD = "only-in-the-lab"
 SETUP = f"""set -e
@@ -39,14 +37,12 @@ RUNNING = ("db.service active node1", "web.service active node2")
 
 
 @pytest.fixture(scope="module")
-def nodes() -> Iterator[Cluster]:
-    package = deb().with_name(f"cockpit-{deb().name}")
-    with boot(f"web{os.getpid()}", release="trixie", deb=package, packages=MANAGEMENT) as cluster:
-        cluster.ok("node3", "sh", "-c", SETUP)
-        join_all(cluster, is_fast=False)
-        cluster.place({unit: f"[X-Synod]\n{keys}\n{SERVICE}" for unit, keys in ANNOTATIONS.items()})
-        yield cluster
-        assert "Traceback" not in cluster.journal("node3", "-u", "synod*.service")
+def nodes(module_lab: Cluster) -> Cluster:
+    cluster = module_lab
+    cluster.ok("node3", "sh", "-c", SETUP)
+    join_all(cluster, is_fast=False)
+    cluster.place({unit: f"[X-Synod]\n{keys}\n{SERVICE}" for unit, keys in ANNOTATIONS.items()})
+    return cluster
 
 
 @pytest.fixture(scope="module")

@@ -11,10 +11,9 @@ from conformance.outcome import difference, read
 from conformance.reasons import intended
 from conformance.runner import run_across
 from harness.cluster import Cluster
-from tests.nodes.conftest import ONE_RELEASE
 from tests.paths import GOLDEN
 
-pytestmark = [pytest.mark.system, pytest.mark.smoke]
+pytestmark = pytest.mark.system
 
 RECORD = read(GOLDEN / "conformance/trixie.jsonl")
 EVENTS = ("stop", "restart")
@@ -43,7 +42,6 @@ MORE = (
 )
 
 
-@ONE_RELEASE
 def test_dependencies_mean_across_nodes_what_they_mean_on_one(cluster: Cluster) -> None:
     chosen = [cell for cell in cells(("notify",)) if cell.rule.name in RULES and cell.event.name in EVENTS]
     chosen += [cell for cell in cells(("notify",)) if (cell.rule.name, cell.event.name) in MORE]

@@ -12,14 +12,13 @@ from faults.phases.cells import FAULTS
 from faults.phases.checks import complaints
 from faults.phases.runner import Runner
 from harness.cluster import Cluster
-from tests.nodes.conftest import ONE_RELEASE
+from tests.nodes.labs import FAST_LEASE
 
-pytestmark = [pytest.mark.system, pytest.mark.smoke]
+pytestmark = [pytest.mark.system, FAST_LEASE]
 
 FAULT = replace(next(fault for fault in FAULTS if fault.name == "power-provider"), leader="")
 
 
-@ONE_RELEASE
 def test_power_loss_of_the_provider_in_every_phase(cluster: Cluster) -> None:
     runner = Runner(cluster)
     runner.install()

@@ -4,8 +4,9 @@
 import pytest
 
 from harness.cluster import Cluster
+from tests.nodes.labs import BOTH_RELEASES
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, BOTH_RELEASES]
 
 RELEASE = "/run/slow-may-end"
 SERVICE = "[Service]\nExecStart=/bin/sleep infinity\n"
@@ -24,7 +25,6 @@ def cross(cluster: Cluster, *, base: str, slow: str) -> None:
     assert cluster.active("user.service") == ["node1"]
 
 
-@pytest.mark.smoke
 @pytest.mark.parametrize("key", ["Requires", "BindsTo"])
 def test_it_goes_on_as_on_one_node(cluster: Cluster, key: str) -> None:
     needs = NEEDS.format(key=key)

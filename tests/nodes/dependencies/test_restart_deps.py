@@ -9,9 +9,9 @@ import pytest
 
 from harness.cluster import Cluster
 from synod.base.exits import ExitStatus
-from tests.nodes.conftest import ONE_RELEASE, SPARES
+from tests.nodes.labs import BOTH_RELEASES, SPARES, WITH_SPARES
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, WITH_SPARES]
 
 HOMES = {"base.service": "node1", "cache.service": "node2", "user.service": "node3"}
 NEEDS = "Requires=base.service cache.service\nAfter=base.service cache.service\n"
@@ -49,6 +49,7 @@ def trio(cluster: Cluster, request: pytest.FixtureRequest) -> Iterator[Trio]:
         yield made
 
 
+@BOTH_RELEASES
 def test_the_restart_of_one_provider_starts_the_other_one(trio: Trio) -> None:
     first = trio.cluster.invocation(trio.homes["user.service"], "user.service")
     trio.systemctl("restart", "base.service")
@@ -56,6 +57,7 @@ def test_the_restart_of_one_provider_starts_the_other_one(trio: Trio) -> None:
     assert trio.cluster.invocation(trio.homes["user.service"], "user.service") != first
 
 
+@BOTH_RELEASES
 def test_the_stop_of_what_has_failed_stops_the_user(trio: Trio) -> None:
     if trio.homes is HOMES:
         trio.cluster.ok("node1", "synodctl", "stop", "--wait", "cache.service")
@@ -64,8 +66,6 @@ def test_the_stop_of_what_has_failed_stops_the_user(trio: Trio) -> None:
     assert trio.states() == ["active", "failed", "inactive"]
 
 
-@pytest.mark.smoke
-@ONE_RELEASE
 @pytest.mark.parametrize("trio", ["three nodes"], indirect=True)
 def test_what_could_not_start_again_is_not_moved(trio: Trio) -> None:
     cluster = trio.cluster
@@ -79,7 +79,6 @@ def test_what_could_not_start_again_is_not_moved(trio: Trio) -> None:
         assert "it needs 'cache.service', which is down" in refused.stderr
 
 
-@ONE_RELEASE
 def test_so_does_the_restart_of_what_the_user_is_bound_to(trio: Trio) -> None:
     """The user may be down before the hold of the restart has asked."""
     cluster, nodes = trio.cluster, tuple(dict.fromkeys(trio.homes.values()))
@@ -101,7 +100,6 @@ def test_so_does_the_restart_of_what_the_user_is_bound_to(trio: Trio) -> None:
         assert cluster.invocation(user, "bound.service") != first
 
 
-@ONE_RELEASE
 def test_what_is_bound_beside_an_instance_that_has_run_on(cluster: Cluster) -> None:
     """The instance keeps the mirror of its provider up, and runs behind a closed gate."""
     here = "[X-Synod]\nNodes=node2\n"

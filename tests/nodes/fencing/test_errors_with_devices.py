@@ -4,13 +4,12 @@
 tests/nodes/cluster/test_agent_errors.py has the same problems on nodes with watchdogs.
 """
 
-import os
 import time
 from collections.abc import Iterator
 
 import pytest
 
-from harness.cluster import NODES, Cluster, boot, join_all
+from harness.cluster import NODES, Cluster, join_all
 from synod.lab import fence
 from tests.nodes.cluster.test_agent_errors import (
     NODE,
@@ -22,7 +21,6 @@ from tests.nodes.cluster.test_agent_errors import (
     small_file_system,
     trouble,
 )
-from tests.nodes.conftest import LABS, RELEASES, deb
 
 pytestmark = pytest.mark.system
 
@@ -33,14 +31,14 @@ FENCED_SEC = 8.0
 
 
 @pytest.fixture(scope="module")
-def machines() -> Iterator[Cluster]:
+def machines(module_lab: Cluster) -> Cluster:
     """Three nodes with the default settings that can fence each other."""
-    with boot(f"{LABS}e{os.getpid()}", release=RELEASES[-1], deb=deb()) as cluster:
-        fence.install(cluster.lab)
-        join_all(cluster, is_fast=False)
-        cluster.install(db_service=UNIT, late_service=UNIT)
-        cluster.ok("node1", "systemctl", "start", DB)
-        yield cluster
+    cluster = module_lab
+    fence.install(cluster.lab)
+    join_all(cluster, is_fast=False)
+    cluster.install(db_service=UNIT, late_service=UNIT)
+    cluster.ok("node1", "systemctl", "start", DB)
+    return cluster
 
 
 @pytest.fixture

@@ -14,11 +14,10 @@ import pytest
 
 from harness.cluster import NODES, Cluster, join_all
 from harness.witness.stamps import Copy, copies, install, overlaps
-from synod.lab.cluster import Lab
 from synod.model.snapshot import decode_state
-from tests.nodes.conftest import LABS, RELEASES, deb
+from tests.nodes.labs import BOTH_RELEASES, OLD_RELEASE, needs
 
-pytestmark = [pytest.mark.system, pytest.mark.smoke]
+pytestmark = [pytest.mark.system, OLD_RELEASE, needs(on_reset="boot")]
 
 BOUND_SEC = 8.0
 """LeaseSec=5 and drift, reset, detection, one election and the start itself; the machine is shared."""
@@ -49,19 +48,14 @@ ExecStart=/usr/local/bin/copy web 0
 
 
 @pytest.fixture(scope="module")
-def booted() -> Iterator[Cluster]:
+def booted(module_lab: Cluster) -> Cluster:
     """Three nodes that boot again when they reset themselves."""
-    lab = Lab(f"{LABS}f{os.getpid()}")
-    lab.up(nodes=3, release=RELEASES[0], deb=deb(), on_reset="boot")
-    try:
-        cluster = Cluster(lab)
-        join_all(cluster)
-        for node in NODES:
-            install(lab, node)
-        cluster.install(db_service=DB.format(stop=0), web_service=WEB)
-        yield cluster
-    finally:
-        lab.down()
+    cluster, lab = module_lab, module_lab.lab
+    join_all(cluster)
+    for node in NODES:
+        install(lab, node)
+    cluster.install(db_service=DB.format(stop=0), web_service=WEB)
+    return cluster
 
 
 @pytest.fixture
@@ -124,6 +118,8 @@ def are_watchdogs_announced(cluster: Cluster) -> bool:
     return all(row.has_watchdog for row in decode_state(b64decode(data["image"])).nodes.values())
 
 
+@pytest.mark.smoke
+@BOTH_RELEASES
 @pytest.mark.parametrize("is_leading", [False, True])
 def test_power_loss_of_the_holder(pair: Cluster, is_leading: bool) -> None:
     victim = holder(pair)
@@ -159,6 +155,8 @@ def leader_of_the_rest(cluster: Cluster, victim: str) -> str:
     return str(cluster.status(node)["leader"])
 
 
+@pytest.mark.smoke
+@BOTH_RELEASES
 def test_a_holder_that_is_cut_off_stops_before_others_start(pair: Cluster) -> None:
     victim, since = holder(pair), time.monotonic()
     for other in NODES:
@@ -198,6 +196,8 @@ def test_what_is_frozen_costs_the_node_its_units(pair: Cluster, what: str) -> No
     pair.settle()
 
 
+@pytest.mark.smoke
+@BOTH_RELEASES
 def test_a_killed_agent_moves_nothing(pair: Cluster) -> None:
     home, before = holder(pair), newest(pair, "web")
     for node in NODES:

@@ -9,8 +9,9 @@ from harness.cluster import NODES, Cluster
 from synod.lab import fence
 from tests.nodes.fencing.test_failover import holder, newest, took_over
 from tests.nodes.fencing.test_fence_devices import booted, pair, tells_why  # noqa: F401 (fixtures)
+from tests.nodes.labs import OLD_RELEASE, needs
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, OLD_RELEASE, needs(on_reset="boot")]
 
 
 def failures(cluster: Cluster, *nodes: str) -> int:

@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Failover with a fence device on real nodes: its confirmation is proof, and its failure proves nothing."""
 
-import os
 import time
 from collections.abc import Iterator
 from itertools import combinations
@@ -11,11 +10,10 @@ import pytest
 from harness.cluster import NODES, Cluster, join_all
 from harness.witness.stamps import copies, install, overlaps
 from synod.lab import fence
-from synod.lab.cluster import Lab
-from tests.nodes.conftest import LABS, RELEASES, deb
 from tests.nodes.fencing.test_failover import BOUND_SEC, DB, WEB, holder, newest, took_over
+from tests.nodes.labs import BOTH_RELEASES, OLD_RELEASE, needs
 
-pytestmark = [pytest.mark.system, pytest.mark.smoke]
+pytestmark = [pytest.mark.system, OLD_RELEASE, needs(on_reset="boot")]
 
 QUICK = "TimeoutSec=6s"
 """A device that hangs is given up after this."""
@@ -24,20 +22,15 @@ FENCED_SEC = 4.0
 
 
 @pytest.fixture(scope="module")
-def booted() -> Iterator[Cluster]:
+def booted(module_lab: Cluster) -> Cluster:
     """Three nodes that can fence each other."""
-    lab = Lab(f"{LABS}d{os.getpid()}")
-    lab.up(nodes=3, release=RELEASES[0], deb=deb(), on_reset="boot")
-    try:
-        cluster = Cluster(lab)
-        fence.install(lab, QUICK)
-        join_all(cluster)
-        for node in NODES:
-            install(lab, node)
-        cluster.install(db_service=DB.format(stop=0), web_service=WEB)
-        yield cluster
-    finally:
-        lab.down()
+    cluster, lab = module_lab, module_lab.lab
+    fence.install(lab, QUICK)
+    join_all(cluster)
+    for node in NODES:
+        install(lab, node)
+    cluster.install(db_service=DB.format(stop=0), web_service=WEB)
+    return cluster
 
 
 @pytest.fixture
@@ -60,6 +53,8 @@ def watchdogs(cluster: Cluster) -> list[str]:
     return cluster.armed()
 
 
+@pytest.mark.smoke
+@BOTH_RELEASES
 def test_power_loss_is_proved_by_the_device(pair: Cluster) -> None:
     pair.wait(lambda: all(pair.heartbeat_msec(node) == "125" for node in NODES), "heartbeats are fast")
     victim, since = holder(pair), time.monotonic()
@@ -78,6 +73,8 @@ def test_a_lock_passes_on_only_when_the_device_has_confirmed(pair: Cluster) -> N
     pair.ok(other, "synodctl", "lock", "-w", "30", "job", "true", timeout=40)
 
 
+@pytest.mark.smoke
+@BOTH_RELEASES
 def test_a_holder_that_is_cut_off_is_switched_off(pair: Cluster) -> None:
     victim, since = holder(pair), time.monotonic()
     for other in NODES:

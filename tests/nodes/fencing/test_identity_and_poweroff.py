@@ -1,17 +1,13 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """A clone is refused, and no orderly shutdown of the whole cluster resets a node."""
 
-import os
-from collections.abc import Iterator
-
 import pytest
 
 from harness.cluster import NODES, Cluster, join_all
 from synod.lab import machine
-from synod.lab.cluster import Lab
-from tests.nodes.conftest import LABS, RELEASES, deb
+from tests.nodes.labs import needs
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, needs(nodes=4)]
 
 SERVICE = """[Service]
 ExecStartPre=/bin/rm -f /var/lib/%N.stopped
@@ -31,16 +27,14 @@ UNITS = {
 SPARE = "node4"
 
 
-@pytest.fixture(scope="module", params=[RELEASES[-1]])
-def trio(request: pytest.FixtureRequest) -> Iterator[Cluster]:
+@pytest.fixture(scope="module")
+def trio(module_lab: Cluster) -> Cluster:
     """Three members that run store and front, and a spare machine."""
-    with Lab(f"{LABS}o{os.getpid()}") as lab:
-        lab.up(nodes=4, release=request.param, deb=deb())
-        cluster = Cluster(lab, NODES)
-        join_all(cluster)
-        cluster.place(UNITS)
-        cluster.ok("node3", "synodctl", "start", "--wait", "front.service")
-        yield cluster
+    cluster = module_lab
+    join_all(cluster)
+    cluster.place(UNITS)
+    cluster.ok("node3", "synodctl", "start", "--wait", "front.service")
+    return cluster
 
 
 def stamp(cluster: Cluster, node: str, name: str) -> int:

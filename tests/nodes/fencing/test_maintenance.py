@@ -4,16 +4,12 @@
 The tests run in their order, and take the cluster apart.
 """
 
-import os
-from collections.abc import Iterator
-
 import pytest
 
-from harness.cluster import NODES, Cluster, join_all
-from synod.lab.cluster import Lab
-from tests.nodes.conftest import LABS, RELEASES, deb
+from harness.cluster import Cluster, join_all
+from tests.nodes.labs import needs
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, needs(in_order=True)]
 
 SERVICE = "[Service]\nExecStart=/bin/sleep infinity\n[Install]\nWantedBy=multi-user.target\n"
 ESCAPED = r"a\x2db.service"
@@ -23,15 +19,13 @@ UNITS = {
 }
 
 
-@pytest.fixture(scope="module", params=[RELEASES[-1]])
-def trio(request: pytest.FixtureRequest) -> Iterator[Cluster]:
-    with Lab(f"{LABS}w{os.getpid()}") as lab:
-        lab.up(nodes=3, release=request.param, deb=deb())
-        cluster = Cluster(lab, NODES)
-        join_all(cluster)
-        cluster.place(UNITS)
-        cluster.ok("node3", "synodctl", "start", "--wait", "front.service")
-        yield cluster
+@pytest.fixture(scope="module")
+def trio(module_lab: Cluster) -> Cluster:
+    cluster = module_lab
+    join_all(cluster)
+    cluster.place(UNITS)
+    cluster.ok("node3", "synodctl", "start", "--wait", "front.service")
+    return cluster
 
 
 def test_no_unit_stops_while_a_paused_node_is_cut_off(trio: Cluster) -> None:

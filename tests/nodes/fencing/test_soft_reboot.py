@@ -1,27 +1,24 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """A mount survives a soft-reboot (systemd 257), which therefore needs a clean stop (docs/safety.md, 2.3)."""
 
-import os
-from collections.abc import Iterator
-
 import pytest
 
-from harness.cluster import Cluster, boot, join_all
+from harness.cluster import Cluster, join_all
 from synod.lab import machine
-from tests.nodes.conftest import LABS, RELEASES, deb
+from tests.nodes.labs import needs
 from tests.nodes.units.test_busy_mount import MOUNT, mount
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, needs(on_reset="boot")]
 
 
 @pytest.fixture(scope="module")
-def machines() -> Iterator[Cluster]:
-    with boot(f"{LABS}r{os.getpid()}", release=RELEASES[-1], deb=deb(), on_reset="boot") as cluster:
-        join_all(cluster, is_fast=False)
-        cluster.write_units({MOUNT: mount("Nodes=node1 node2")})
-        cluster.wait_reported([MOUNT])
-        cluster.ok("node3", "systemctl", "start", MOUNT)
-        yield cluster
+def machines(module_lab: Cluster) -> Cluster:
+    cluster = module_lab
+    join_all(cluster, is_fast=False)
+    cluster.write_units({MOUNT: mount("Nodes=node1 node2")})
+    cluster.wait_reported([MOUNT])
+    cluster.ok("node3", "systemctl", "start", MOUNT)
+    return cluster
 
 
 @pytest.mark.parametrize("is_busy", [False, True])

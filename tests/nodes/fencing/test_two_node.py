@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Two nodes with fence devices for each other: the surviving node continues alone, and never both."""
 
-import os
 import time
 from collections.abc import Iterator
 
@@ -10,31 +9,28 @@ import pytest
 from harness.cluster import Cluster, set_lease
 from harness.witness.stamps import copies, install, overlaps
 from synod.lab import fence
-from synod.lab.cluster import Lab
-from tests.nodes.conftest import LABS, RELEASES, deb
 from tests.nodes.fencing.test_failover import STARTS_SEC, newest
 from tests.nodes.fencing.test_witness import PAIR, place
+from tests.nodes.labs import needs
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, needs(nodes=2, on_reset="boot")]
 
 
-@pytest.fixture(scope="module", params=[RELEASES[-1]])
-def booted(request: pytest.FixtureRequest) -> Iterator[Cluster]:
+@pytest.fixture(scope="module")
+def booted(module_lab: Cluster) -> Iterator[Cluster]:
     """Two machines with one power switch, and a cluster of both."""
-    with Lab(f"{LABS}q{os.getpid()}") as lab:
-        lab.up(nodes=2, release=request.param, deb=deb(), on_reset="boot")
-        fence.install(lab, "TimeoutSec=6s")
-        cluster = Cluster(lab, PAIR)
-        set_lease(cluster)
-        first = cluster.run("node1", "synodctl", "init", "--name", "two", "--address", "10.77.0.1")
-        assert "or two nodes with fence devices for each other" in first.stderr
-        cluster.ok("node2", *first.stdout.split())
-        for node in PAIR:
-            install(lab, node)
-        place(cluster, *PAIR)
-        yield cluster
-        for unit in ("db", "web"):
-            assert overlaps(copies(lab, unit)) == []
+    cluster, lab = module_lab, module_lab.lab
+    fence.install(lab, "TimeoutSec=6s")
+    set_lease(cluster)
+    first = cluster.run("node1", "synodctl", "init", "--name", "two", "--address", "10.77.0.1")
+    assert "or two nodes with fence devices for each other" in first.stderr
+    cluster.ok("node2", *first.stdout.split())
+    for node in PAIR:
+        install(lab, node)
+    place(cluster, *PAIR)
+    yield cluster
+    for unit in ("db", "web"):
+        assert overlaps(copies(lab, unit)) == []
 
 
 @pytest.fixture

@@ -4,15 +4,14 @@
 import os
 import signal
 import time
-from collections.abc import Iterator
 
 import pytest
 
-from harness.cluster import FAST_LEASE_SEC, NODES, Cluster, boot, join_all
+from harness.cluster import FAST_LEASE_SEC, NODES, Cluster, join_all
 from harness.witness.stamps import copies, install, overlaps
-from tests.nodes.conftest import LABS, RELEASES, deb
+from tests.nodes.labs import OLD_RELEASE
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, OLD_RELEASE]
 
 HOME = "node2"
 WATCHDOG = "synod-watchdog.service"
@@ -31,14 +30,14 @@ UNITS = {
 
 
 @pytest.fixture(scope="module")
-def booted() -> Iterator[Cluster]:
+def booted(module_lab: Cluster) -> Cluster:
     """Three nodes that stay off after a reset."""
-    with boot(f"{LABS}w{os.getpid()}", release=RELEASES[0], deb=deb(), on_reset="stay") as cluster:
-        join_all(cluster)
-        for node in NODES:
-            install(cluster.lab, node)
-        cluster.install(**{f"{name}_service": ANNOTATION + UNITS[name].format(name=name) for name in UNITS})
-        yield cluster
+    cluster = module_lab
+    join_all(cluster)
+    for node in NODES:
+        install(cluster.lab, node)
+    cluster.install(**{f"{name}_service": ANNOTATION + UNITS[name].format(name=name) for name in UNITS})
+    return cluster
 
 
 def start(cluster: Cluster, *names: str) -> None:

@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Two nodes report that they cannot take over from each other, and can do so once a witness votes."""
 
-import os
 import time
 from collections.abc import Iterator
 
@@ -9,34 +8,32 @@ import pytest
 
 from harness.cluster import Cluster, set_lease
 from harness.witness.stamps import copies, install, overlaps
-from synod.lab.cluster import Lab
-from tests.nodes.conftest import LABS, RELEASES, deb
 from tests.nodes.fencing.test_failover import DB, STARTS_SEC, WEB, newest
+from tests.nodes.labs import needs
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, needs(on_reset="boot")]
 
 PAIR = ("node1", "node2")
 WITNESS = "node3"
 MEMBERS = (*PAIR, WITNESS)
 
 
-@pytest.fixture(scope="module", params=[RELEASES[-1]])
-def trio(request: pytest.FixtureRequest) -> Iterator[Cluster]:
+@pytest.fixture(scope="module")
+def trio(module_lab: Cluster) -> Iterator[Cluster]:
     """Three machines; the first two are a cluster, and say what they lack."""
-    with Lab(f"{LABS}p{os.getpid()}") as lab:
-        lab.up(nodes=3, release=request.param, deb=deb(), on_reset="boot")
-        cluster = Cluster(lab, PAIR)
-        set_lease(cluster)
-        first = cluster.run("node1", "synodctl", "init", "--name", "two", "--address", "10.77.0.1")
-        assert first.returncode == 0
-        assert "Failover needs three nodes, of which one may be a witness (--role witness)" in first.stderr
-        second = cluster.run("node2", *first.stdout.split())
-        assert second.returncode == 0
-        assert "Two nodes alone do not provide failover" in second.stderr
-        cluster.settle()
-        yield cluster
-        for unit in ("db", "web"):
-            assert overlaps(copies(lab, unit)) == []
+    cluster, lab = module_lab, module_lab.lab
+    cluster.members = PAIR
+    set_lease(cluster)
+    first = cluster.run("node1", "synodctl", "init", "--name", "two", "--address", "10.77.0.1")
+    assert first.returncode == 0
+    assert "Failover needs three nodes, of which one may be a witness (--role witness)" in first.stderr
+    second = cluster.run("node2", *first.stdout.split())
+    assert second.returncode == 0
+    assert "Two nodes alone do not provide failover" in second.stderr
+    cluster.settle()
+    yield cluster
+    for unit in ("db", "web"):
+        assert overlaps(copies(lab, unit)) == []
 
 
 def place(cluster: Cluster, *nodes: str) -> None:

@@ -9,8 +9,9 @@ import pytest
 
 from harness.cluster import NODES, Cluster
 from synod.host.unit_messages import STARTED, STARTING
+from tests.nodes.labs import BOTH_RELEASES
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, BOTH_RELEASES]
 
 PORT = 7000
 LISTEN = """
@@ -84,7 +85,6 @@ def call(cluster: Cluster, node: str) -> str:
     return cluster.ok("node3", "python3", "/usr/local/lib/call.py", address)
 
 
-@pytest.mark.smoke
 def test_one_timer_elapses_and_its_unit_runs_where_it_belongs(cluster: Cluster) -> None:
     units = {
         "tick.service": "[X-Synod]\nNodes=node2\n[Service]\nType=oneshot\nExecStart=/bin/true\n",

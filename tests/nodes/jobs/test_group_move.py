@@ -4,7 +4,6 @@
 import pytest
 
 from harness.cluster import Cluster
-from tests.nodes.conftest import ONE_RELEASE
 
 pytestmark = pytest.mark.system
 
@@ -18,7 +17,6 @@ UNITS = {
 }
 
 
-@ONE_RELEASE
 def test_move_and_drain_wait_for_the_group_and_report_a_failed_start(cluster: Cluster) -> None:
     def synodctl(*words: str, status: int = 0, ends_on: list[str]) -> str:
         done = cluster.run("node3", "synodctl", *words)

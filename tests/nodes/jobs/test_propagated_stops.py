@@ -4,8 +4,9 @@
 import pytest
 
 from harness.cluster import Cluster
+from tests.nodes.labs import BOTH_RELEASES
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, BOTH_RELEASES]
 
 MOUNT = "mnt-store.mount"
 SERVICE = "[Service]\nExecStart=/bin/sleep infinity\n"

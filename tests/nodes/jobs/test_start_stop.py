@@ -7,19 +7,23 @@ import pytest
 
 from harness.cluster import NODES, Cluster
 from synod.host.unit_messages import STARTED, STOPPED, STOPPING
+from tests.nodes.labs import BOTH_RELEASES
 
-pytestmark = [pytest.mark.system, pytest.mark.smoke]
+pytestmark = pytest.mark.system
 
 KILL = "kill -9 $(systemctl show -p MainPID --value {})"
 SERVICE = "[Service]\nExecStart=/bin/sleep infinity\n"
 
 
+@pytest.mark.smoke
+@BOTH_RELEASES
 def test_start_on_a_third_node_starts_the_provider_first(cluster: Cluster) -> None:
     cluster.ok("node3", "systemctl", "start", "web.service")
     assert (cluster.active("db.service"), cluster.active("web.service")) == (["node1"], ["node2"])
     assert cluster.last("node1", "db.service", STARTED) <= cluster.last("node2", "web.service", STARTED)
 
 
+@BOTH_RELEASES
 def test_start_where_it_belongs(cluster: Cluster) -> None:
     """Its gate waits for the provider, and nothing else does."""
     cluster.ok("node2", "systemctl", "start", "web.service")
@@ -27,6 +31,7 @@ def test_start_where_it_belongs(cluster: Cluster) -> None:
     assert "synod-mirror@" not in cluster.ok("node2", "systemctl", "list-dependencies", "web.service")
 
 
+@BOTH_RELEASES
 def test_a_gate_asks_before_the_awaits_of_its_start(cluster: Cluster) -> None:
     """The gate's start request includes the providers of the awaits."""
     fond = f"{SERVICE}[X-Synod]\nNodes=node2\nWants=db.service\nAfter=db.service\n"
@@ -39,6 +44,7 @@ def test_a_gate_asks_before_the_awaits_of_its_start(cluster: Cluster) -> None:
     assert 0 < asked[0] < asked[1]
 
 
+@BOTH_RELEASES
 def test_the_wrong_node_says_where_it_runs(running: Cluster) -> None:
     running.ok("node3", "systemctl", "start", "web.service")
     assert (
@@ -53,6 +59,7 @@ def test_the_wrong_node_says_where_it_runs(running: Cluster) -> None:
     )
 
 
+@BOTH_RELEASES
 def test_starting_twice_restarts_nothing(running: Cluster) -> None:
     before = running.invocation("node1", "db.service"), running.invocation("node2", "web.service")
     for node in NODES:
@@ -60,12 +67,15 @@ def test_starting_twice_restarts_nothing(running: Cluster) -> None:
     assert before == (running.invocation("node1", "db.service"), running.invocation("node2", "web.service"))
 
 
+@pytest.mark.smoke
+@BOTH_RELEASES
 def test_stop_of_the_provider_stops_the_dependent_first(running: Cluster) -> None:
     running.ok("node1", "systemctl", "stop", "db.service")
     assert running.active("db.service") == running.active("web.service") == []
     assert running.last("node2", "web.service", STOPPED) <= running.last("node1", "db.service", STOPPING)
 
 
+@BOTH_RELEASES
 def test_a_stopped_provider_brings_its_dependent_back(running: Cluster) -> None:
     running.systemctl("node1", "stop", "db.service")
     assert running.show("web.service")["desired"] == "started"
@@ -74,6 +84,8 @@ def test_a_stopped_provider_brings_its_dependent_back(running: Cluster) -> None:
     running.wait(lambda: running.active("web.service") == ["node2"], "web is back")
 
 
+@pytest.mark.smoke
+@BOTH_RELEASES
 def test_restart_of_the_provider(running: Cluster) -> None:
     before = running.invocation("node2", "web.service")
     running.ok("node1", "systemctl", "restart", "db.service")
@@ -83,6 +95,7 @@ def test_restart_of_the_provider(running: Cluster) -> None:
     assert running.last("node1", "db.service", STARTED) <= running.last("node2", "web.service", STARTED)
 
 
+@BOTH_RELEASES
 def test_stop_where_it_does_not_run_changes_nothing(running: Cluster) -> None:
     before = running.invocation("node2", "web.service")
     running.systemctl("node3", "stop", "web.service")
@@ -90,6 +103,7 @@ def test_stop_where_it_does_not_run_changes_nothing(running: Cluster) -> None:
     assert running.show("web.service")["desired"] == "started"
 
 
+@pytest.mark.smoke
 def test_synodctl_stops_and_starts_from_anywhere(running: Cluster) -> None:
     running.ok("node3", "synodctl", "stop", "--wait", "db.service")
     assert running.active("db.service") == running.active("web.service") == []
@@ -132,6 +146,8 @@ def test_a_plan_says_for_how_long_a_unit_is_down(cluster: Cluster) -> None:
         assert "meek.service move   node1 node2 about " in cluster.run(*words).stdout
 
 
+@pytest.mark.smoke
+@BOTH_RELEASES
 def test_a_provider_that_fails_refuses_the_start_with_the_reason(cluster: Cluster) -> None:
     cluster.lab.write(
         "node1", "/run/systemd/system/db.service.d/broken.conf", "[Service]\nExecStartPre=/bin/false\n"
@@ -159,6 +175,8 @@ def fail_over(cluster: Cluster, unit: str, node: str, after: str) -> None:
     )
 
 
+@pytest.mark.smoke
+@BOTH_RELEASES
 def test_a_crashed_provider_is_recovered_while_its_requires_dependent_runs_on(running: Cluster) -> None:
     web = running.invocation("node2", "web.service")
     fail_over(running, "db.service", "node1", "node1")
@@ -195,6 +213,7 @@ def test_attributes_decide_where_a_unit_goes(cluster: Cluster) -> None:
         cluster.ok("node1", "synodctl", "set-attribute", "node3", "disk", "")
 
 
+@BOTH_RELEASES
 def test_a_crashed_provider_stops_a_bound_dependent(running: Cluster) -> None:
     running.install(bound_service=f"[X-Synod]\nBindsTo=db.service\nAfter=db.service\nNodes=node3\n{SERVICE}")
     running.ok("node1", "systemctl", "start", "bound.service")
@@ -220,6 +239,7 @@ def test_start_order_is_that_of_the_log_not_of_luck(cluster: Cluster) -> None:
         assert cluster.last("node2", "web.service", STOPPED) <= cluster.last("node1", "db.service", STOPPING)
 
 
+@BOTH_RELEASES
 @pytest.mark.parametrize("verb", ["start", "restart"])
 def test_a_command_for_what_runs_starts_its_failed_provider_or_fails(cluster: Cluster, verb: str) -> None:
     base = f"{SERVICE}ExecStartPre=/bin/test ! -e /run/broken\n[X-Synod]\nNodes=node1\nFailureLimit=0\n"

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from harness.cluster import Cluster
-from tests.nodes.conftest import ONE_RELEASE
+from tests.nodes.labs import BOTH_RELEASES
 
 pytestmark = pytest.mark.system
 
@@ -68,6 +68,7 @@ def check_comes_back(pair: Cluster) -> None:
     pair.wait(lambda: pair.active("user.service") == ["node2"], "that was no stop")
 
 
+@BOTH_RELEASES
 def test_a_stop_counts(pair: Cluster) -> None:
     before_the_gate_asks = "systemctl start --no-block user; systemctl stop user"
     for script in "systemctl stop user", f"systemctl stop {DUE}", before_the_gate_asks:
@@ -81,6 +82,7 @@ def test_a_stop_counts(pair: Cluster) -> None:
     check_stays_down(pair)
 
 
+@BOTH_RELEASES
 def test_nothing_else_is_taken_for_one(pair: Cluster) -> None:
     fell(pair)
     for command in "try-restart user.service", "daemon-reexec", "stop synod-mirror@base.service.target":
@@ -97,8 +99,6 @@ def test_nothing_else_is_taken_for_one(pair: Cluster) -> None:
     check_comes_back(pair)
 
 
-@pytest.mark.smoke
-@ONE_RELEASE
 @pytest.mark.parametrize("pair", ["exclusive"], indirect=True)
 def test_nor_is_a_poweroff_that_cancels_a_start(pair: Cluster) -> None:
     fell(pair)

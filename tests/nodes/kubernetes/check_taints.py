@@ -15,13 +15,13 @@ from pathlib import Path
 
 import pytest
 
-from harness.cluster import Cluster, boot, join_all
+from harness.cluster import Cluster, join_all
 from synod.lab import fence
 from synod.lab.state import OUTSIDE
-from tests.nodes.conftest import LABS, RELEASES, deb
+from tests.nodes.labs import OLD_RELEASE
 from tests.paths import ROOT
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, OLD_RELEASE]
 
 PROGRAMS = ROOT / os.environ.get("SYNOD_KUBERNETES", "build/kubernetes/bin")
 UNIT = "synod-kubernetes.service"
@@ -121,15 +121,15 @@ def wait_for_line(cluster: Cluster, node: str, text: str) -> None:
 
 
 @pytest.fixture
-def kubernetes(tmp_path: Path) -> Iterator[Kubernetes]:
-    with boot(f"{LABS}k{os.getpid()}", release=RELEASES[0], deb=deb()) as cluster:
-        fence.install(cluster.lab, "Action=off")
-        join_all(cluster, is_fast=False)
-        found = Kubernetes(cluster, tmp_path)
-        with found.running("etcd", f"--data-dir={tmp_path}/etcd"):
-            yield found
-        for node in filter(cluster.lab.is_on, cluster.members):
-            print(node, cluster.journal(node, "-u", UNIT))
+def kubernetes(tmp_path: Path, new_lab: Cluster) -> Iterator[Kubernetes]:
+    cluster = new_lab
+    fence.install(cluster.lab, "Action=off")
+    join_all(cluster, is_fast=False)
+    found = Kubernetes(cluster, tmp_path)
+    with found.running("etcd", f"--data-dir={tmp_path}/etcd"):
+        yield found
+    for node in filter(cluster.lab.is_on, cluster.members):
+        print(node, cluster.journal(node, "-u", UNIT))
 
 
 def test_the_taint_follows_the_proof(kubernetes: Kubernetes) -> None:

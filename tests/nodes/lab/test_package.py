@@ -105,7 +105,6 @@ def test_lintian_finds_no_error(deb: Path) -> None:
     assert done.returncode == 0, done.stdout
 
 
-@pytest.mark.smoke(release="bookworm")
 def test_files_are_in_their_conventional_places_and_the_node_is_healthy(lab: Lab) -> None:
     assert shell(lab, f"ls -d {' '.join(PLACES)}").stdout.split() == sorted(PLACES)
     assert lab.status("node1") == "running", shell(lab, "systemctl --failed").stdout
@@ -224,7 +223,6 @@ def test_removal_is_refused_while_the_watchdog_is_armed(lab: Lab) -> None:
     assert "synod: not removed: the watchdog of this node is armed" in done.stderr + done.stdout
 
 
-@pytest.mark.smoke(release="bookworm")
 def test_removal_stops_the_agent_and_purge_forgets_everything(lab: Lab) -> None:
     shell(lab, "touch /var/lib/synod/something; apt-get remove --yes synod")
     for unit in ("synod.service", "synod-watchdog.service"):

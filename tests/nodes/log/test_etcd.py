@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Log=etcd on real nodes that also run the etcd servers, so that a power loss hits an agent and a server."""
 
-import os
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -10,11 +9,10 @@ import pytest
 
 from harness.cluster import NODES, Cluster, set_lease
 from harness.witness.stamps import copies, install, overlaps
-from synod.lab.cluster import Lab
-from tests.nodes.conftest import LABS, deb
+from tests.nodes.labs import needs
 from tests.nodes.log.etcd_nodes import CONF, settings, start_etcd
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, needs(image="services", daemons=("etcd",), on_reset="boot", in_order=True)]
 
 STARTS_SEC = 1.0
 """What the start itself adds to the bound that synodctl prints, on a shared machine."""
@@ -41,26 +39,21 @@ ExecStart=/usr/local/bin/copy web 0
 """
 
 
-@pytest.fixture(scope="module", params=["trixie"])
-def trio(request: pytest.FixtureRequest) -> Iterator[Cluster]:
+@pytest.fixture(scope="module")
+def trio(module_lab: Cluster) -> Iterator[Cluster]:
     """Three machines, etcd on each, and a cluster of the first two."""
-    with Lab(f"{LABS}e{os.getpid()}") as lab:
-        lab.up(nodes=3, release=request.param, packages=("etcd-server",), deb=deb(), on_reset="boot")
-        start_etcd(lab, NODES)
-        cluster = Cluster(lab)
-        set_lease(cluster)
-        for node in NODES[:2]:
-            configure(cluster, node)
-        for node in NODES:
-            install(lab, node)
-        cluster.ok("node1", "synodctl", "init", "--name", "test", "--address", "10.77.0.1")
-        join(cluster, "node2")
-        yield cluster
-        for unit in ("db", "web"):
-            assert overlaps(copies(lab, unit)) == []
-        for node in filter(lab.is_on, NODES):
-            said = cluster.ok(node, "journalctl", "-u", "synod.service", "-o", "cat", "--no-pager")
-            assert "Traceback" not in said, node
+    cluster, lab = module_lab, module_lab.lab
+    start_etcd(lab, NODES)
+    set_lease(cluster)
+    for node in NODES[:2]:
+        configure(cluster, node)
+    for node in NODES:
+        install(lab, node)
+    cluster.ok("node1", "synodctl", "init", "--name", "test", "--address", "10.77.0.1")
+    join(cluster, "node2")
+    yield cluster
+    for unit in ("db", "web"):
+        assert overlaps(copies(lab, unit)) == []
 
 
 def configure(cluster: Cluster, node: str, *, log: str = "etcd") -> None:

@@ -1,13 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Two tiers with Log=etcd on real nodes: who connects to etcd, migrations, and the loss of the mesh."""
 
-import os
-
 import pytest
 
 from harness.cluster import Cluster, at_once
-from synod.lab.cluster import Lab
-from tests.nodes.conftest import LABS, deb
+from tests.nodes.labs import needs
 from tests.nodes.log.etcd_nodes import CONF, settings, start_etcd
 
 pytestmark = pytest.mark.system
@@ -58,36 +55,32 @@ def use_a_lock_and_a_group(cluster: Cluster, child: str) -> None:
     cluster.ok(child, *lock, "-w", "20", "job", "true")
 
 
-def test_children_use_etcd_only_without_a_parent_and_follow_migrations() -> None:
-    with Lab(f"{LABS}t{os.getpid()}") as lab:
-        lab.up(nodes=len(NODES), release="trixie", packages=("etcd-server",), deb=deb())
-        cluster = Cluster(lab, NODES, wait_sec=40)
-        at_once(lambda node: cluster.ok(node, "systemctl", "stop", "etcd"), NODES)
-        start_etcd(lab, (SATELLITE,))
-        configure(cluster, "etcd")
-        cluster.ok("node1", "synodctl", "init", "--name", "test", "--address", lab.state.address("node1"))
-        for node in NODES[1:]:
-            token = cluster.ok("node1", "synodctl", "token")
-            role = ("--role", "satellite") if node == SATELLITE else ()
-            cluster.ok(node, "synodctl", "join", "node1", "--token", token, *role)
-        cluster.install((SATELLITE,), db_service=DB)
-        cluster.ok(SATELLITE, "systemctl", "start", "db.service")
-        invocation = cluster.invocation(SATELLITE, "db.service")
-        mesh = wait_for_mesh(cluster)
+@needs(image="services", nodes=7)
+def test_children_use_etcd_only_without_a_parent_and_follow_migrations(new_lab: Cluster) -> None:
+    cluster, lab = new_lab, new_lab.lab
+    cluster.members, cluster.wait_sec = NODES, 40
+    at_once(lambda node: cluster.ok(node, "systemctl", "stop", "etcd"), NODES)
+    start_etcd(lab, (SATELLITE,))
+    configure(cluster, "etcd")
+    cluster.ok("node1", "synodctl", "init", "--name", "test", "--address", lab.state.address("node1"))
+    for node in NODES[1:]:
+        token = cluster.ok("node1", "synodctl", "token")
+        role = ("--role", "satellite") if node == SATELLITE else ()
+        cluster.ok(node, "synodctl", "join", "node1", "--token", token, *role)
+    cluster.install((SATELLITE,), db_service=DB)
+    cluster.ok(SATELLITE, "systemctl", "start", "db.service")
+    invocation = cluster.invocation(SATELLITE, "db.service")
+    mesh = wait_for_mesh(cluster)
 
-        migrate(cluster, "embedded")
-        assert (tuple(cluster.status()["voters"]), clients(cluster)) == (mesh, ())
-        migrate(cluster, "etcd")
-        mesh = wait_for_mesh(cluster)
+    migrate(cluster, "embedded")
+    assert (tuple(cluster.status()["voters"]), clients(cluster)) == (mesh, ())
+    migrate(cluster, "etcd")
+    mesh = wait_for_mesh(cluster)
 
-        (child,) = set(NODES) - {*mesh, SATELLITE}
-        use_a_lock_and_a_group(cluster, child)
-        for node in mesh:
-            assert "Traceback" not in cluster.journal(node, "-u", "synod.service")
-        at_once(lab.kill, mesh)
-        cluster.wait(lambda: cluster.status(SATELLITE).get("leader") == child, "the full member leads")
-        cluster.wait(lambda: clients(cluster) == (child,), "the satellite has a parent again")
-        assert cluster.invocation(SATELLITE, "db.service") == invocation
-        cluster.ok(SATELLITE, "synodctl", "stop", "--wait", "db.service")
-        for node in (child, SATELLITE):
-            assert "Traceback" not in cluster.journal(node, "-u", "synod.service")
+    (child,) = set(NODES) - {*mesh, SATELLITE}
+    use_a_lock_and_a_group(cluster, child)
+    at_once(lab.kill, mesh)
+    cluster.wait(lambda: cluster.status(SATELLITE).get("leader") == child, "the full member leads")
+    cluster.wait(lambda: clients(cluster) == (child,), "the satellite has a parent again")
+    assert cluster.invocation(SATELLITE, "db.service") == invocation
+    cluster.ok(SATELLITE, "synodctl", "stop", "--wait", "db.service")

@@ -8,9 +8,9 @@ import pytest
 from harness.cluster import Cluster
 from synod.agent.daemon import PORT_DEFAULT
 from synod.base.exits import ExitStatus
-from tests.nodes.conftest import ONE_RELEASE
+from tests.nodes.labs import FAST_LEASE
 
-pytestmark = [pytest.mark.system, ONE_RELEASE]
+pytestmark = [pytest.mark.system, FAST_LEASE]
 
 LOG = "/var/lib/synod/log"
 TCP_LISTEN, UDP_OPEN = "0A", "07"
@@ -93,7 +93,6 @@ def refusal(cluster: Cluster, cursor: str) -> str:
     return trouble
 
 
-@pytest.mark.smoke
 def test_a_lost_log_is_never_replaced_by_an_empty_one(seated: Cluster) -> None:
     before, cursor = seated.invocation("node3", "seat.service"), seated.cursor("node3")
     seated.ok("node3", "systemctl", "stop", "synod.service")

@@ -1,17 +1,16 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """A fault of one link stops nothing, and the status on any node names it."""
 
-import os
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
 
 import pytest
 
-from harness.cluster import NODES, Cluster, at_once, boot, set_lease
+from harness.cluster import NODES, Cluster, at_once, set_lease
 from synod.lab import fence
 from synod.lab.state import namespace_file
-from tests.nodes.conftest import LABS, RELEASES, deb
+from tests.nodes.labs import needs
 
 pytestmark = pytest.mark.system
 
@@ -85,61 +84,63 @@ def drop_large_packets(cluster: Cluster, port: str) -> None:
     subprocess.run(argv, input=f"table bridge cuts {{ {chain}; }}\n", text=True, check=True, timeout=10)
 
 
-def test_the_leader_loses_either_link_with_a_short_lease_and_fence_devices() -> None:
-    with boot(f"{LABS}l{os.getpid()}", release=RELEASES[-1], deb=deb(), networks=2) as cluster:
-        fence.install(cluster.lab)
-        set_lease(cluster)
-        cluster.ok("node1", "synodctl", "init", "--name", "test", *options(cluster, "node1", 0, 1))
-        join(cluster, "node2", *options(cluster, "node2", 0, 1))
-        join(cluster, "node3")
-        configure(cluster, "node3", 0, 1)
-        wait_links(cluster, "node3", "up", "up")
-        cluster.wait(lambda: len(cluster.status("node1")["voters"]) == len(NODES), "all nodes vote")
-        leader = cluster.leader()
-        one, other = (node for node in NODES if node != leader)
-        start_unit(cluster, leader)
-        cluster.wait(lambda: cluster.heartbeat_msec(leader) == "125", "the devices are checked", timeout=40)
-        cursor = cluster.cursor(leader)
-        with undisturbed(cluster, leader):
-            cluster.ok(leader, "ip", "link", "set", "eth1", "down")
-            wait_links(cluster, leader, "up", "down")
-            wait_links(cluster, one, "up", "up")
-            assert ":8470(down)" in cluster.ok("node1", "synodctl", "list-nodes")
-            wait_warning(cluster, other, "link 1 is down between")
-            cluster.ok(leader, "ip", "link", "set", "eth1", "up")
-            wait_healthy(cluster)
-            cluster.lab.cut(leader, one, only=0)
-            cluster.lab.cut(leader, other, one_way=True, only=0)
-            wait_warning(cluster, other, "link 0 is down between")
-            wait_warning(cluster, one, f"link 0 works one way only: no packets arrive from {leader}")
-            cluster.lab.heal()
-            drop_large_packets(cluster, leader)
-            wait_links(cluster, leader, "small-packets", "up")
-            cluster.ok(one, "synodctl", "set-attribute", one, "rack", "1")
-        assert "Stream to" not in cluster.since(leader, cursor)
+@needs(networks=2)
+def test_the_leader_loses_either_link_with_a_short_lease_and_fence_devices(new_lab: Cluster) -> None:
+    cluster = new_lab
+    fence.install(cluster.lab)
+    set_lease(cluster)
+    cluster.ok("node1", "synodctl", "init", "--name", "test", *options(cluster, "node1", 0, 1))
+    join(cluster, "node2", *options(cluster, "node2", 0, 1))
+    join(cluster, "node3")
+    configure(cluster, "node3", 0, 1)
+    wait_links(cluster, "node3", "up", "up")
+    cluster.wait(lambda: len(cluster.status("node1")["voters"]) == len(NODES), "all nodes vote")
+    leader = cluster.leader()
+    one, other = (node for node in NODES if node != leader)
+    start_unit(cluster, leader)
+    cluster.wait(lambda: cluster.heartbeat_msec(leader) == "125", "the devices are checked", timeout=40)
+    cursor = cluster.cursor(leader)
+    with undisturbed(cluster, leader):
+        cluster.ok(leader, "ip", "link", "set", "eth1", "down")
+        wait_links(cluster, leader, "up", "down")
+        wait_links(cluster, one, "up", "up")
+        assert ":8470(down)" in cluster.ok("node1", "synodctl", "list-nodes")
+        wait_warning(cluster, other, "link 1 is down between")
+        cluster.ok(leader, "ip", "link", "set", "eth1", "up")
+        wait_healthy(cluster)
+        cluster.lab.cut(leader, one, only=0)
+        cluster.lab.cut(leader, other, one_way=True, only=0)
+        wait_warning(cluster, other, "link 0 is down between")
+        wait_warning(cluster, one, f"link 0 works one way only: no packets arrive from {leader}")
+        cluster.lab.heal()
+        drop_large_packets(cluster, leader)
+        wait_links(cluster, leader, "small-packets", "up")
+        cluster.ok(one, "synodctl", "set-attribute", one, "rack", "1")
+    assert "Stream to" not in cluster.since(leader, cursor)
 
 
-def test_the_faults_of_children_are_named_on_other_nodes() -> None:
+@needs(nodes=6, networks=2)
+def test_the_faults_of_children_are_named_on_other_nodes(new_lab: Cluster) -> None:
     """node4 has two links. node5 and node6 have one."""
-    with boot(f"{LABS}l{os.getpid()}", nodes=6, release=RELEASES[-1], deb=deb(), networks=2) as cluster:
-        cluster.ok("node1", "synodctl", "init", "--name", "test", *options(cluster, "node1", 0, 1))
-        for node in ("node2", "node3"):
-            join(cluster, node, *options(cluster, node, 0, 1))
-        children = {"node4": (0, 1), "node5": (0,), "node6": (0,)}
-        for node, networks in children.items():
-            join(cluster, node, "--role=satellite", *options(cluster, node, *networks))
-        cluster.wait(lambda: all(row(cluster, node)["parent"] for node in children), "there are two tiers")
-        start_unit(cluster, "node4")
-        with undisturbed(cluster, "node4"):
-            parent = row(cluster, "node5")["parent"]
-            cluster.ok("node4", "ip", "link", "set", "eth0", "down")
-            cluster.lab.cut("node5", parent, one_way=True)
-            drop_large_packets(cluster, "node6")
-            texts = "node4 (10.77.0.4)", "no packets arrive from node5", "link 0 passes only small packets"
-            for text in texts:
-                at_once(lambda node, text=text: wait_warning(cluster, node, text), ["node2", "node4"])
-            wait_links(cluster, "node4", "down", "up")
-            assert row(cluster, "node5")["parent"] not in ("", parent)
-            cluster.ok("node4", "ip", "link", "set", "eth0", "up")
-            cluster.lab.heal()
-            wait_healthy(cluster)
+    cluster = new_lab
+    cluster.ok("node1", "synodctl", "init", "--name", "test", *options(cluster, "node1", 0, 1))
+    for node in ("node2", "node3"):
+        join(cluster, node, *options(cluster, node, 0, 1))
+    children = {"node4": (0, 1), "node5": (0,), "node6": (0,)}
+    for node, networks in children.items():
+        join(cluster, node, "--role=satellite", *options(cluster, node, *networks))
+    cluster.wait(lambda: all(row(cluster, node)["parent"] for node in children), "there are two tiers")
+    start_unit(cluster, "node4")
+    with undisturbed(cluster, "node4"):
+        parent = row(cluster, "node5")["parent"]
+        cluster.ok("node4", "ip", "link", "set", "eth0", "down")
+        cluster.lab.cut("node5", parent, one_way=True)
+        drop_large_packets(cluster, "node6")
+        texts = "node4 (10.77.0.4)", "no packets arrive from node5", "link 0 passes only small packets"
+        for text in texts:
+            at_once(lambda node, text=text: wait_warning(cluster, node, text), ["node2", "node4"])
+        wait_links(cluster, "node4", "down", "up")
+        assert row(cluster, "node5")["parent"] not in ("", parent)
+        cluster.ok("node4", "ip", "link", "set", "eth0", "up")
+        cluster.lab.heal()
+        wait_healthy(cluster)

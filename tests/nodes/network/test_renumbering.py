@@ -1,25 +1,22 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Members keep their membership when their addresses change, and a clone cannot do the same."""
 
-import os
-from collections.abc import Iterator
-
 import pytest
 
-from harness.cluster import NODES, Cluster, at_once, boot, join_all
-from tests.nodes.conftest import LABS, RELEASES, deb
+from harness.cluster import NODES, Cluster, at_once, join_all
+from tests.nodes.labs import needs
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, needs(nodes=4, in_order=True)]
 
 SETTING = "/etc/synod/synod.conf.d/address.conf"
 SPARE = "node4"
 
 
 @pytest.fixture(scope="module")
-def trio() -> Iterator[Cluster]:
-    with boot(f"{LABS}n{os.getpid()}", nodes=4, release=RELEASES[-1], deb=deb()) as cluster:
-        join_all(cluster, is_fast=False)
-        yield cluster
+def trio(module_lab: Cluster) -> Cluster:
+    cluster = module_lab
+    join_all(cluster, is_fast=False)
+    return cluster
 
 
 def configure(cluster: Cluster, node: str, address: str) -> None:

@@ -3,10 +3,9 @@
 
 import pytest
 
-from harness.cluster import NODES, Cluster, boot, join_all
-from harness.packages import PACEMAKER_AND_POSTGRESQL
+from harness.cluster import NODES, Cluster, join_all
 from tests.importers.cib.imported import cib, meta, primitive
-from tests.nodes.conftest import RELEASES, deb
+from tests.nodes.labs import needs
 
 pytestmark = pytest.mark.system
 
@@ -45,14 +44,15 @@ def connect_only(nodes: Cluster, node: str) -> None:
     assert [one for one in NODES if "master" in nodes.run(one, "cat", "/run/db").stdout] == [node]
 
 
-def test_the_resources_run_and_follow_the_connectivity() -> None:
+@needs(image="pacemaker")
+def test_the_resources_run_and_follow_the_connectivity(new_lab: Cluster) -> None:
     text = cib(RESOURCES, CONSTRAINTS, "".join(f'<node id="{node}" uname="{node}"/>' for node in NODES))
-    with boot("import", release=RELEASES[-1], packages=PACEMAKER_AND_POSTGRESQL, deb=deb()) as nodes:
-        nodes.wait_sec = 60
-        join_all(nodes, is_fast=False)
-        nodes.everywhere("sh", "-c", PREPARE, stdin=text)
-        nodes.ok("node1", "sh", "-e", "/root/commands")
-        connect_only(nodes, "node2")
-        connect_only(nodes, "node3")
-        (first,), (second,) = (nodes.active(f"synod-ocf@worker:{number}.service") for number in (0, 1))
-        assert first != second
+    nodes = new_lab
+    nodes.wait_sec = 60
+    join_all(nodes, is_fast=False)
+    nodes.everywhere("sh", "-c", PREPARE, stdin=text)
+    nodes.ok("node1", "sh", "-e", "/root/commands")
+    connect_only(nodes, "node2")
+    connect_only(nodes, "node3")
+    (first,), (second,) = (nodes.active(f"synod-ocf@worker:{number}.service") for number in (0, 1))
+    assert first != second

@@ -1,15 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """synod-ocf@.service with Debian's resource agents, in a cluster. Resources prefer node1, then node2."""
 
-from collections.abc import Iterator
-
 import pytest
 
-from harness.cluster import Cluster, boot, join_all
-from harness.packages import RESOURCE_AGENTS
-from tests.nodes.conftest import RELEASES, deb
+from harness.cluster import Cluster, join_all
+from tests.nodes.labs import needs
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, needs(image="services")]
 
 AGENTS = {
     # type: (parameters, a command that succeeds while the resource runs)
@@ -78,19 +75,19 @@ RESOURCES = {
 
 
 @pytest.fixture(scope="module")
-def nodes() -> Iterator[Cluster]:
-    with boot("ocf", release=RELEASES[-1], packages=RESOURCE_AGENTS, deb=deb()) as cluster:
-        cluster.wait_sec = 40
-        cluster.everywhere("sh", "-c", PREPARE, stdin=FAULTY)
-        cluster.ok("node1", "rm", "/usr/lib/ocf/resource.d/test/Rare")
-        join_all(cluster)
-        files = {f"/root/{unit_of(name)}.d/resource.conf": text for name, text in RESOURCES.items()}
-        for path, text in files.items():
-            cluster.path("node3", path).parent.mkdir()
-            cluster.path("node3", path).write_text(text)
-        cluster.ok("node3", "synodctl", "apply", "--all-nodes", *files)
-        cluster.wait_reported(map(unit_of, RESOURCES))
-        yield cluster
+def nodes(module_lab: Cluster) -> Cluster:
+    cluster = module_lab
+    cluster.wait_sec = 40
+    cluster.everywhere("sh", "-c", PREPARE, stdin=FAULTY)
+    cluster.ok("node1", "rm", "/usr/lib/ocf/resource.d/test/Rare")
+    join_all(cluster)
+    files = {f"/root/{unit_of(name)}.d/resource.conf": text for name, text in RESOURCES.items()}
+    for path, text in files.items():
+        cluster.path("node3", path).parent.mkdir()
+        cluster.path("node3", path).write_text(text)
+    cluster.ok("node3", "synodctl", "apply", "--all-nodes", *files)
+    cluster.wait_reported(map(unit_of, RESOURCES))
+    return cluster
 
 
 @pytest.fixture(autouse=True)

@@ -6,11 +6,10 @@ from collections.abc import Iterator
 import pytest
 
 from harness import pgsqlms
-from harness.cluster import NODES, Cluster, boot, join_all
-from harness.packages import PACEMAKER_AND_POSTGRESQL
-from tests.nodes.conftest import RELEASES, deb
+from harness.cluster import NODES, Cluster, join_all
+from tests.nodes.labs import needs
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, needs(image="pacemaker", daemons=("postgresql",))]
 
 BASE, ROLE = "synod-ocf@s.service", "synod-ocf-promoted@s.service"
 DB, DB_ROLE = "synod-ocf@db.service", "synod-ocf-promoted@db.service"
@@ -35,15 +34,15 @@ systemctl kill -s KILL pacemaker corosync || true
 
 
 @pytest.fixture(scope="module")
-def nodes() -> Iterator[Cluster]:
-    with boot("roles", release=RELEASES[-1], packages=PACEMAKER_AND_POSTGRESQL, deb=deb()) as cluster:
-        cluster.wait_sec = 60
-        cluster.everywhere("sh", "-c", PREPARE, stdin=RECORDED)
-        pgsqlms.prepare(cluster)
-        join_all(cluster, is_fast=False)
-        cluster.write_units(FILES)
-        cluster.wait_reported([BASE, DB])
-        yield cluster
+def nodes(module_lab: Cluster) -> Cluster:
+    cluster = module_lab
+    cluster.wait_sec = 60
+    cluster.everywhere("sh", "-c", PREPARE, stdin=RECORDED)
+    pgsqlms.prepare(cluster)
+    join_all(cluster, is_fast=False)
+    cluster.write_units(FILES)
+    cluster.wait_reported([BASE, DB])
+    return cluster
 
 
 def shell(nodes: Cluster, node: str, script: str) -> str:

@@ -2,8 +2,6 @@
 """The verbs of synod-analyze(7) on real nodes, one of which has a wrong clock, against a client outside."""
 
 import json
-import os
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -13,13 +11,13 @@ from bench.failover import client
 from bench.failover.ours import ADDRESS_UNIT
 from bench.failover.system import ADDRESS
 from harness.clocks import shift_journal_clock
-from harness.cluster import Cluster, boot, clock, join_all
+from harness.cluster import Cluster, clock, join_all
 from harness.witness import outside, silence
 from synod.host.unit_messages import STARTED
 from synod.lab import fence
-from tests.nodes.conftest import LABS, RELEASES, deb
+from tests.nodes.labs import OLD_RELEASE
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, OLD_RELEASE]
 
 OFFSET_USEC = 3600_000_000
 """node3 is ahead by more than the period of the journals that a plot reads."""
@@ -35,15 +33,15 @@ CHAIN = [ADDRESS_UNIT, "web.service", "db.service"]
 
 
 @pytest.fixture(scope="module")
-def booted() -> Iterator[Cluster]:
-    with boot(f"{LABS}z{os.getpid()}", release=RELEASES[0], deb=deb()) as cluster:
-        cluster.wait_sec = 60
-        shift_journal_clock(cluster, "node3", "+1h")
-        join_all(cluster)
-        cluster.write_units(UNITS)
-        cluster.wait_reported(CHAIN)
-        cluster.ok("node2", "systemctl", "start", ADDRESS_UNIT)
-        yield cluster
+def booted(module_lab: Cluster) -> Cluster:
+    cluster = module_lab
+    cluster.wait_sec = 60
+    shift_journal_clock(cluster, "node3", "+1h")
+    join_all(cluster)
+    cluster.write_units(UNITS)
+    cluster.wait_reported(CHAIN)
+    cluster.ok("node2", "systemctl", "start", ADDRESS_UNIT)
+    return cluster
 
 
 def timeline(cluster: Cluster, cause: str, folder: Path) -> dict[str, Any]:

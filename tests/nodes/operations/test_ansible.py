@@ -15,13 +15,15 @@ from typing import Final, TypeVar
 
 import pytest
 
-from harness.cluster import NODES, Cluster, boot
-from harness.packages import MANAGEMENT
+from harness.cluster import NODES, Cluster
 from synod.lab import cgroup, rootfs
-from tests.nodes.conftest import deb
+from tests.nodes.labs import deb, needs
 from tests.paths import ROOT
 
-pytestmark = pytest.mark.system
+pytestmark = [
+    pytest.mark.system,
+    needs(image="services", daemons=("ssh",), package="", on_reset="boot", in_order=True),
+]
 
 PLAYBOOK_SEC: Final = 600
 PROCESS_POLL_SEC: Final = 0.1
@@ -120,15 +122,15 @@ def set_up_ssh(cluster: Cluster, home: Path) -> None:
 
 
 @pytest.fixture(scope="module")
-def blank(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Control]:
+def blank(tmp_path_factory: pytest.TempPathFactory, module_lab: Cluster) -> Control:
     home = tmp_path_factory.mktemp("ansible")
     shutil.copytree(ROOT / "examples/ansible", home, dirs_exist_ok=True)
     (home / "packages").mkdir()
     for file in rootfs.package_files(deb()):
         shutil.copy(file, home / "packages")
-    with boot("ansible", release="trixie", packages=MANAGEMENT, on_reset="boot") as cluster:
-        set_up_ssh(cluster, home)
-        yield Control(cluster, home)
+    cluster = module_lab
+    set_up_ssh(cluster, home)
+    return Control(cluster, home)
 
 
 @pytest.fixture(scope="module")

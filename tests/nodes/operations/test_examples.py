@@ -7,21 +7,20 @@ from itertools import chain, pairwise
 
 import pytest
 
-from harness.cluster import NODES, Cluster, boot, clock
+from harness.cluster import NODES, Cluster, clock
 from harness.disk import attach, loop_device
 from harness.examples.document import COPY, copy_examples, following, read_blocks
 from harness.examples.pairs import PAIRS
 from harness.witness.copies import overlaps
 from synod.host.unit_messages import STARTING
 from tests.nodes.applications import test_groups
-from tests.nodes.conftest import deb
+from tests.nodes.labs import needs
 from tests.nodes.operations import test_ansible
 from tests.nodes.rack import test_standalone
 from tests.paths import ROOT
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, needs(image="services", daemons=("haproxy", "mariadb"))]
 
-PACKAGES = ("curl", "haproxy", "mariadb-server", "podman")
 INSTALLED = "/usr/share/doc/synod/examples"
 WORKERS = ("node1", "node2")
 
@@ -33,19 +32,19 @@ def disk() -> Iterator[str]:
 
 
 @pytest.fixture(scope="module")
-def shop(disk: str) -> Iterator[Cluster]:
+def shop(disk: str, module_lab: Cluster) -> Cluster:
     """The cluster of examples/README.md. Nodes cannot download packages, so their image has them."""
-    with boot("examples", release="trixie", packages=PACKAGES, deb=deb()) as cluster:
-        cluster.wait_sec = 90
-        cluster.ok("node3", "systemctl", "mask", "--now", "haproxy.service", "mariadb.service")
-        for node in NODES:
-            copy_examples(cluster, node, cluster.path(node, INSTALLED))
-        for node in WORKERS:
-            attach(cluster, node, "mariadb", disk)
-        with recipe(cluster, ".") as run_next:
-            run_next()
-        cluster.wait(lambda: len(cluster.status().get("voters", ())) == len(NODES), "all nodes vote")
-        yield cluster
+    cluster = module_lab
+    cluster.wait_sec = 90
+    cluster.ok("node3", "systemctl", "mask", "--now", "haproxy.service", "mariadb.service")
+    for node in NODES:
+        copy_examples(cluster, node, cluster.path(node, INSTALLED))
+    for node in WORKERS:
+        attach(cluster, node, "mariadb", disk)
+    with recipe(cluster, ".") as run_next:
+        run_next()
+    cluster.wait(lambda: len(cluster.status().get("voters", ())) == len(NODES), "all nodes vote")
+    return cluster
 
 
 @contextlib.contextmanager

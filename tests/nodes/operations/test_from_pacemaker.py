@@ -10,9 +10,8 @@ import pytest
 
 from bench.failover.pacemaker import Pacemaker, primitive
 from bench.failover.system import ADDRESS, APP, DB, GROUP_ADDRESS, unit_file
-from harness.cluster import Cluster, boot, join_all
-from harness.packages import PACEMAKER_AND_POSTGRESQL
-from tests.nodes.conftest import RELEASES, deb
+from harness.cluster import Cluster, join_all
+from tests.nodes.labs import needs
 
 pytestmark = pytest.mark.system
 
@@ -138,35 +137,36 @@ def finish(cluster: Cluster) -> None:
         assert "granted by the cluster" not in cluster.journal(node, "--unit=synod.service")
 
 
-def test_there_and_back() -> None:
-    with boot("pcmk", release=RELEASES[-1], packages=PACEMAKER_AND_POSTGRESQL, deb=deb()) as cluster:
-        cluster.wait_sec = cluster.command_sec = 90
-        start_pacemaker(cluster)
-        before, identity = pids(cluster), cluster.ok(HOME, "sh", "-ec", IDENTITY)
-        join_all(cluster, is_fast=False)
-        assert "incomplete" not in cluster.ok("node1", "sh", "-ec", IMPORT)
-        archive = cluster.ok("node1", "sh", "-c", "tar -C /root/migration/new -c etc | base64")
-        cluster.everywhere("sh", "-ec", f"{INSTALL}; fencectl verify", stdin=archive)
-        assert "synodctl pause" in refusal(cluster, HOME, "prepare")
-        go_back_early(cluster, archive)
-        prepare(cluster)
-        adopt(cluster)
-        assert pids(cluster) == before
-        finish(cluster)
-        assert cluster.ok(HOME, "sh", "-ec", IDENTITY) == identity
-        for name, pid in pids(cluster).items():
-            assert (pid == before[name]) == (name in ("filed", "named")), name
-            assert f"/synod-ocf@{name}.service" in cluster.ok(HOME, "cat", f"/proc/{pid}/cgroup")
+@needs(image="pacemaker", daemons=("corosync", "pacemaker"))
+def test_there_and_back(new_lab: Cluster) -> None:
+    cluster = new_lab
+    cluster.wait_sec = cluster.command_sec = 90
+    start_pacemaker(cluster)
+    before, identity = pids(cluster), cluster.ok(HOME, "sh", "-ec", IDENTITY)
+    join_all(cluster, is_fast=False)
+    assert "incomplete" not in cluster.ok("node1", "sh", "-ec", IMPORT)
+    archive = cluster.ok("node1", "sh", "-c", "tar -C /root/migration/new -c etc | base64")
+    cluster.everywhere("sh", "-ec", f"{INSTALL}; fencectl verify", stdin=archive)
+    assert "synodctl pause" in refusal(cluster, HOME, "prepare")
+    go_back_early(cluster, archive)
+    prepare(cluster)
+    adopt(cluster)
+    assert pids(cluster) == before
+    finish(cluster)
+    assert cluster.ok(HOME, "sh", "-ec", IDENTITY) == identity
+    for name, pid in pids(cluster).items():
+        assert (pid == before[name]) == (name in ("filed", "named")), name
+        assert f"/synod-ocf@{name}.service" in cluster.ok(HOME, "cat", f"/proc/{pid}/cgroup")
 
-        cluster.ok("node1", "synodctl", "move", "--wait", DB, SPARE)
-        assert wait_served(cluster) == [SPARE]
-        assert len(cluster.ok(HOME, "ip", "-o", "-4", "address", "show", "eth0").splitlines()) == 1
-        assert cluster.run(HOME, "pgrep", "-f", "^/bin/sleep 700").stdout == ""
+    cluster.ok("node1", "synodctl", "move", "--wait", DB, SPARE)
+    assert wait_served(cluster) == [SPARE]
+    assert len(cluster.ok(HOME, "ip", "-o", "-4", "address", "show", "eth0").splitlines()) == 1
+    assert cluster.run(HOME, "pgrep", "-f", "^/bin/sleep 700").stdout == ""
 
-        stop = f"sed -n 's/^synodctl start/synodctl stop --wait/p' {COMMANDS} | sh -e"
-        cluster.ok("node1", "sh", "-c", stop)
-        cluster.everywhere("sh", "-ec", f"{REMOVE}; systemctl daemon-reload", stdin=archive)
-        cluster.everywhere("systemctl", "enable", "--now", "corosync", "pacemaker")
-        cluster.wait(Pacemaker(cluster).leader, "Pacemaker has a coordinator", poll=1)
-        cluster.ok("node1", "crm_attribute", "--name", "maintenance-mode", "--delete")
-        assert len(wait_served(cluster)) == 1
+    stop = f"sed -n 's/^synodctl start/synodctl stop --wait/p' {COMMANDS} | sh -e"
+    cluster.ok("node1", "sh", "-c", stop)
+    cluster.everywhere("sh", "-ec", f"{REMOVE}; systemctl daemon-reload", stdin=archive)
+    cluster.everywhere("systemctl", "enable", "--now", "corosync", "pacemaker")
+    cluster.wait(Pacemaker(cluster).leader, "Pacemaker has a coordinator", poll=1)
+    cluster.ok("node1", "crm_attribute", "--name", "maintenance-mode", "--delete")
+    assert len(wait_served(cluster)) == 1

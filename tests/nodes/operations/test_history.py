@@ -4,15 +4,14 @@
 import json
 import tarfile
 from base64 import b64encode
-from collections.abc import Iterator
 
 import pytest
 
-from harness.cluster import NODES, Cluster, boot, clock, join_all
+from harness.cluster import NODES, Cluster, clock, join_all
 from synod.base.exits import ExitStatus
-from tests.nodes.conftest import deb
+from tests.nodes.labs import OLD_RELEASE, needs
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, OLD_RELEASE, needs(in_order=True)]
 
 DB = """[X-Synod]
 Prefer=node1:10 node2:5
@@ -23,15 +22,15 @@ ExecStart=/bin/sh -c 'echo hunter2; exec sleep infinity'
 
 
 @pytest.fixture(scope="module")
-def trio() -> Iterator[Cluster]:
-    with boot("history", deb=deb()) as cluster:
-        join_all(cluster)
-        cluster.install(db_service=DB)
-        cluster.ok("node3", "systemctl", "start", "db")
-        cluster.wait(lambda: events(cluster, "node3", "unit-started"), "the start is recorded")
-        cluster.cut_power("node1")
-        cluster.wait(lambda: len(events(cluster, "node3", "unit-started")) > 1, "a takeover", 60, poll=1)
-        yield cluster
+def trio(module_lab: Cluster) -> Cluster:
+    cluster = module_lab
+    join_all(cluster)
+    cluster.install(db_service=DB)
+    cluster.ok("node3", "systemctl", "start", "db")
+    cluster.wait(lambda: events(cluster, "node3", "unit-started"), "the start is recorded")
+    cluster.cut_power("node1")
+    cluster.wait(lambda: len(events(cluster, "node3", "unit-started")) > 1, "a takeover", 60, poll=1)
+    return cluster
 
 
 def events(cluster: Cluster, node: str, kind: str = "") -> list[dict]:

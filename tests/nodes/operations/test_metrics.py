@@ -2,7 +2,6 @@
 """A real Prometheus, configured as in synod-exporter(8), scrapes three nodes while they fail."""
 
 import json
-import os
 import re
 import shutil
 from collections.abc import Iterator
@@ -13,13 +12,12 @@ from urllib.parse import urlencode
 
 import pytest
 
-from harness.cluster import Cluster, boot, join_all
-from harness.packages import MANAGEMENT
+from harness.cluster import Cluster, join_all
 from harness.witness.outside import fetch
-from tests.nodes.conftest import deb
+from tests.nodes.labs import needs
 from tests.paths import ROOT
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, needs(image="services")]
 
 DB = "[X-Synod]\nPrefer=node2:100 node3:10\n[Service]\nExecStart=/bin/sleep infinity\n"
 PLACES = 'synod_unit_state{unit="db.service", state="active"}'
@@ -28,31 +26,31 @@ NOBODY = ("setpriv", "--reuid=nobody", "--regid=nogroup", "--clear-groups")
 
 
 @pytest.fixture
-def scraped(tmp_path: Path) -> Iterator[Cluster]:
+def scraped(tmp_path: Path, new_lab: Cluster) -> Iterator[Cluster]:
     page = (ROOT / "man/synod-exporter.8.rst").read_text()
     (settings,) = re.findall(r"^ +rule_files:.*?\n\n", page, re.M | re.S)
     shutil.copy(ROOT / "packaging/tree/usr/share/synod/prometheus/alerts.yml", tmp_path)
-    with boot(f"met{os.getpid()}", release="trixie", deb=deb(), packages=MANAGEMENT) as cluster:
-        cluster.wait_sec = 60
-        join_all(cluster, is_fast=False)
-        assert cluster.active("synod-exporter.socket") == []
-        cluster.everywhere("systemctl", "enable", "--now", "synod-exporter.socket")
-        settings = re.sub(r"node\d", lambda name: cluster.lab.state.address(name[0]), dedent(settings))
-        settings += "global: {scrape_interval: 3s, evaluation_interval: 2s}"
-        (tmp_path / "prometheus.yml").write_text(settings)
-        with cluster.lab.outside_popen(
-            (
-                "prometheus",
-                f"--config.file={tmp_path}/prometheus.yml",
-                f"--storage.tsdb.path={tmp_path}/data",
-                f"--web.listen-address={WEB_ADDRESS}",
-                "--log.level=warn",
-            )
-        ) as prometheus:
-            try:
-                yield cluster
-            finally:
-                prometheus.kill()
+    cluster = new_lab
+    cluster.wait_sec = 60
+    join_all(cluster, is_fast=False)
+    assert cluster.active("synod-exporter.socket") == []
+    cluster.everywhere("systemctl", "enable", "--now", "synod-exporter.socket")
+    settings = re.sub(r"node\d", lambda name: cluster.lab.state.address(name[0]), dedent(settings))
+    settings += "global: {scrape_interval: 3s, evaluation_interval: 2s}"
+    (tmp_path / "prometheus.yml").write_text(settings)
+    with cluster.lab.outside_popen(
+        (
+            "prometheus",
+            f"--config.file={tmp_path}/prometheus.yml",
+            f"--storage.tsdb.path={tmp_path}/data",
+            f"--web.listen-address={WEB_ADDRESS}",
+            "--log.level=warn",
+        )
+    ) as prometheus:
+        try:
+            yield cluster
+        finally:
+            prometheus.kill()
 
 
 def query(cluster: Cluster, expression: str) -> list[dict[str, Any]] | None:

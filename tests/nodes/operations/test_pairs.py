@@ -12,14 +12,13 @@ from dataclasses import dataclass
 
 import pytest
 
-from harness.cluster import NODES, Cluster, boot
+from harness.cluster import NODES, Cluster
 from harness.examples.document import following, read_blocks
 from harness.examples.pairs import EXAMPLES, PAIRS, PEER, PGSQL, PLAIN, Pair
 from harness.examples.writer import Writer, both_writable, writing
-from harness.packages import RESOURCE_AGENTS
-from tests.nodes.conftest import deb
+from tests.nodes.labs import needs
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, needs(image="services", daemons=("postgresql", "redis-server"))]
 
 SYNCHRONOUS = pytest.mark.parametrize("pair", [PLAIN.name, PGSQL.name], indirect=True)
 ONLY_PLAIN = pytest.mark.parametrize("pair", [PLAIN.name], indirect=True)
@@ -28,15 +27,15 @@ CHOICE_SEC = 30
 
 
 @pytest.fixture(scope="module")
-def shop() -> Iterator[Cluster]:
-    with boot("pairs", release="trixie", packages=RESOURCE_AGENTS, deb=deb()) as cluster:
-        cluster.wait_sec = 90
-        cluster.everywhere("systemctl", "mask", "--now", "apache2", "nginx")
-        cluster.ok("node3", "systemctl", "mask", "--now", PLAIN.server, "redis-server")
-        with following(cluster, read_blocks(EXAMPLES / "README.md")["The cluster"]) as run_next:
-            run_next()
-        cluster.wait(lambda: len(cluster.status().get("voters", ())) == len(NODES), "all nodes vote")
-        yield cluster
+def shop(module_lab: Cluster) -> Cluster:
+    cluster = module_lab
+    cluster.wait_sec = 90
+    cluster.everywhere("systemctl", "mask", "--now", "apache2", "nginx")
+    cluster.ok("node3", "systemctl", "mask", "--now", PLAIN.server, "redis-server")
+    with following(cluster, read_blocks(EXAMPLES / "README.md")["The cluster"]) as run_next:
+        run_next()
+    cluster.wait(lambda: len(cluster.status().get("voters", ())) == len(NODES), "all nodes vote")
+    return cluster
 
 
 @pytest.fixture(scope="module", params=PAIRS)

@@ -8,14 +8,14 @@ from collections.abc import Iterator
 import pytest
 
 from harness.builds import DEBS, copy_packages
-from harness.cluster import NODES, Cluster, boot, clock, join_all
+from harness.cluster import NODES, Cluster, clock, join_all
 from harness.examples.document import following, read_blocks
 from harness.witness.copies import overlaps
 from synod.lab import machine
-from tests.nodes.conftest import deb
+from tests.nodes.labs import deb, needs
 from tests.paths import ROOT
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, needs(nodes=4, on_reset="boot")]
 
 PROCEDURES = read_blocks(ROOT / "man/synod-operations.7.rst")
 UNIT = "app.service"
@@ -33,20 +33,20 @@ done
 
 
 @pytest.fixture
-def site() -> Iterator[Cluster]:
+def site(new_lab: Cluster) -> Iterator[Cluster]:
     """Three voters with a unit on node1, and a fourth machine. The unit must never run twice."""
-    with boot("procedures", nodes=4, release="trixie", deb=deb(), on_reset="boot") as cluster:
-        since, cluster.wait_sec = clock(), 60
-        join_all(cluster, is_fast=False)
-        text = "[X-Synod]\nPrefer=node1:10\n[Service]\nExecStart=sleep infinity\n"
-        cluster.lab.write("node1", f"/root/{UNIT}", text)
-        cluster.ok("node1", "synodctl", "apply", "--all-nodes", f"/root/{UNIT}")
-        cluster.ok("node1", "synodctl", "set-attribute", "node1", "rack", "7")
-        cluster.ok("node1", "systemctl", "start", UNIT)
-        assert cluster.active(UNIT) == ["node1"]
-        yield cluster
-        cluster.members = cluster.lab.state.nodes
-        assert overlaps(cluster.copies([UNIT], since)) == []
+    cluster = new_lab
+    since, cluster.wait_sec = clock(), 60
+    join_all(cluster, is_fast=False)
+    text = "[X-Synod]\nPrefer=node1:10\n[Service]\nExecStart=sleep infinity\n"
+    cluster.lab.write("node1", f"/root/{UNIT}", text)
+    cluster.ok("node1", "synodctl", "apply", "--all-nodes", f"/root/{UNIT}")
+    cluster.ok("node1", "synodctl", "set-attribute", "node1", "rack", "7")
+    cluster.ok("node1", "systemctl", "start", UNIT)
+    assert cluster.active(UNIT) == ["node1"]
+    yield cluster
+    cluster.members = cluster.lab.state.nodes
+    assert overlaps(cluster.copies([UNIT], since)) == []
 
 
 def follow(cluster: Cluster, title: str, node: str = "node1") -> None:

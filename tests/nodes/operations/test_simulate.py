@@ -2,17 +2,14 @@
 """``synodctl simulate`` predicts a failure, and real nodes with the default lease then have that failure."""
 
 import json
-import os
 import time
-from collections.abc import Iterator
 from typing import Any
 
 import pytest
 
-from harness.cluster import NODES, Cluster, boot, join_all
+from harness.cluster import NODES, Cluster, join_all
 from harness.witness import stamps
 from synod.lab import fence
-from tests.nodes.conftest import LABS, RELEASES, deb
 
 pytestmark = pytest.mark.system
 
@@ -28,17 +25,17 @@ EARLY_SEC, LATE_SEC = 1.5, 4.0
 
 
 @pytest.fixture(scope="module")
-def booted() -> Iterator[Cluster]:
-    with boot(f"{LABS}w{os.getpid()}", release=RELEASES[-1], deb=deb()) as cluster:
-        cluster.wait_sec = 60
-        join_all(cluster, is_fast=False)
-        for node in NODES:
-            stamps.install(cluster.lab, node)
-        service = "[Service]\nType=notify\nExecStart=/usr/local/bin/copy %N 0\n[X-Synod]\n"
-        cluster.place({f"{name}.service": f"{service}{keys}\n" for name, keys in UNITS.items()})
-        for node in ("node1", "node2"):
-            cluster.request("node3", "set-attribute", node=node, name="disk", value="ssd")
-        yield cluster
+def booted(module_lab: Cluster) -> Cluster:
+    cluster = module_lab
+    cluster.wait_sec = 60
+    join_all(cluster, is_fast=False)
+    for node in NODES:
+        stamps.install(cluster.lab, node)
+    service = "[Service]\nType=notify\nExecStart=/usr/local/bin/copy %N 0\n[X-Synod]\n"
+    cluster.place({f"{name}.service": f"{service}{keys}\n" for name, keys in UNITS.items()})
+    for node in ("node1", "node2"):
+        cluster.request("node3", "set-attribute", node=node, name="disk", value="ssd")
+    return cluster
 
 
 @pytest.fixture

@@ -2,23 +2,23 @@
 """Two machines with only synod-fence switch each other with Debian's fence_ipmilan and fence_redfish."""
 
 import json
-import os
 from collections.abc import Iterator
 from itertools import chain
 from typing import Any
 
 import pytest
 
-from harness.cluster import Cluster, boot
+from harness.cluster import Cluster
 from harness.examples.document import following, for_lab, read_blocks
-from synod.lab.rootfs import package_files
-from tests.nodes.conftest import deb
+from tests.nodes.labs import needs
 from tests.nodes.rack.power import IPMI, REDFISH, SYSTEM, Power, connected
 from tests.paths import ROOT
 
-pytestmark = pytest.mark.system
+pytestmark = [
+    pytest.mark.system,
+    needs(image="services", daemons=("postgresql",), package="synod-fence", nodes=2),
+]
 
-PACKAGES = ("fence-agents-ipmilan", "fence-agents-redfish", "ipmitool", "postgresql")
 INSTALLED = "/usr/share/doc/synod-fence/examples/postgresql"
 COPY = "/root/postgresql"
 DEVICES = "/etc/synod/fence.d"
@@ -44,17 +44,16 @@ SUPPLY_B = SUPPLY.format("fence_redfish", "a", REDFISH) + REDFISH_OPTIONS
 
 
 @pytest.fixture(scope="module")
-def pair() -> Iterator[Cluster]:
-    package = package_files(deb())[1]
-    with boot(f"rack{os.getpid()}", 2, release="trixie", packages=PACKAGES, deb=package) as pair:
-        pair.wait_sec = pair.command_sec = 120
-        for node in pair.members:
-            assert not pair.path(node, "/usr/lib/synod/synodd").exists()
-            pair.path(node, COPY).mkdir()
-            for file in pair.path(node, INSTALLED).iterdir():
-                text = for_lab(file.read_text()) + (CIPHER if file.suffix == ".fence" else "")
-                pair.path(node, f"{COPY}/{file.name}").write_text(text)
-        yield pair
+def pair(module_lab: Cluster) -> Cluster:
+    pair = module_lab
+    pair.wait_sec = pair.command_sec = 120
+    for node in pair.members:
+        assert not pair.path(node, "/usr/lib/synod/synodd").exists()
+        pair.path(node, COPY).mkdir()
+        for file in pair.path(node, INSTALLED).iterdir():
+            text = for_lab(file.read_text()) + (CIPHER if file.suffix == ".fence" else "")
+            pair.path(node, f"{COPY}/{file.name}").write_text(text)
+    return pair
 
 
 @pytest.fixture(scope="module")

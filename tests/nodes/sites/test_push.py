@@ -1,16 +1,14 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Pushes between two sites of one node each. tests/cli/verbs/sites has the other refusals."""
 
-import os
 from collections.abc import Iterator
 
 import pytest
 
 from harness.cluster import NODES, Cluster
-from synod.lab.cluster import Lab
-from tests.nodes.conftest import LABS, RELEASES, deb
+from tests.nodes.labs import OLD_RELEASE, needs
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, OLD_RELEASE, needs(nodes=2)]
 
 NORTH, SOUTH = NODES[:2]
 UNIT = """[X-Synod]
@@ -32,20 +30,18 @@ def apply(sites: Cluster, node: str, name: str, text: str) -> None:
 
 
 @pytest.fixture
-def sites() -> Iterator[Cluster]:
-    with Lab(f"{LABS}u{os.getpid()}") as lab:
-        lab.up(nodes=2, release=RELEASES[0], deb=deb())
-        cluster = Cluster(lab, members=(NORTH, SOUTH))
-        for node, name in (NORTH, "north"), (SOUTH, "south"):
-            ctl(cluster, node, f"init --name {name}")
-            apply(cluster, node, "site.env", f"PLACE={name}\n")
-        ctl(cluster, NORTH, "site init")
-        ctl(cluster, SOUTH, f"site join {NORTH} --token {ctl(cluster, NORTH, 'site token')}")
-        ctl(cluster, NORTH, "ticket create mail --manual")
-        ctl(cluster, NORTH, "ticket grant mail")
-        yield cluster
-        for node in NORTH, SOUTH:
-            print(cluster.ok(node, "journalctl", "-n", "30", "-u", "synod.service", "-u", "synod-push@*"))
+def sites(new_lab: Cluster) -> Iterator[Cluster]:
+    cluster = new_lab
+    for node, name in (NORTH, "north"), (SOUTH, "south"):
+        ctl(cluster, node, f"init --name {name}")
+        apply(cluster, node, "site.env", f"PLACE={name}\n")
+    ctl(cluster, NORTH, "site init")
+    ctl(cluster, SOUTH, f"site join {NORTH} --token {ctl(cluster, NORTH, 'site token')}")
+    ctl(cluster, NORTH, "ticket create mail --manual")
+    ctl(cluster, NORTH, "ticket grant mail")
+    yield cluster
+    for node in NORTH, SOUTH:
+        print(cluster.ok(node, "journalctl", "-n", "30", "-u", "synod.service", "-u", "synod-push@*"))
 
 
 def test_unit_files_are_pushed_there_and_back(sites: Cluster) -> None:

@@ -2,17 +2,14 @@
 """The commands of synod-sites(7) on three clusters of one node each. South keeps its log in etcd."""
 
 import json
-import os
-from collections.abc import Iterator
 
 import pytest
 
 from harness.cluster import NODES, Cluster, at_once
-from synod.lab.cluster import Lab
-from tests.nodes.conftest import LABS, deb
+from tests.nodes.labs import needs
 from tests.nodes.log.etcd_nodes import CONF, settings, start_etcd
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, needs(image="services")]
 
 NORTH, SOUTH, THIRD = NODES
 NAMES = {NORTH: "north", SOUTH: "south", THIRD: "third"}
@@ -35,23 +32,19 @@ def states(sites: Cluster, node: str) -> dict[str, str]:
 
 
 @pytest.fixture(scope="module")
-def sites() -> Iterator[Cluster]:
-    with Lab(f"{LABS}g{os.getpid()}") as lab:
-        lab.up(nodes=len(NODES), release="trixie", packages=("etcd-server",), deb=deb())
-        cluster = Cluster(lab)
-        cluster.everywhere("systemctl", "stop", "etcd")
-        start_etcd(lab, (SOUTH,))
-        lab.write(SOUTH, CONF, settings(lab, (SOUTH,)))
-        cluster.ok(SOUTH, "systemctl", "restart", "synod.service")
-        at_once(lambda node: ctl(cluster, node, f"init --name {NAMES[node]}"))
-        assert cluster.status(SOUTH)["log"] == "etcd"
-        assert "site init" in refusal(cluster, NORTH, "site token")
-        ctl(cluster, NORTH, "site init")
-        ctl(cluster, SOUTH, f"site join {NORTH} --token {ctl(cluster, NORTH, 'site token')}")
-        ctl(cluster, THIRD, f"site join {SOUTH} --token {ctl(cluster, SOUTH, 'site token')} --arbitrator")
-        yield cluster
-        for node in cluster.on():
-            assert "Traceback" not in cluster.ok(node, "journalctl", "-u", "synod.service", "-o", "cat")
+def sites(module_lab: Cluster) -> Cluster:
+    cluster, lab = module_lab, module_lab.lab
+    cluster.everywhere("systemctl", "stop", "etcd")
+    start_etcd(lab, (SOUTH,))
+    lab.write(SOUTH, CONF, settings(lab, (SOUTH,)))
+    cluster.ok(SOUTH, "systemctl", "restart", "synod.service")
+    at_once(lambda node: ctl(cluster, node, f"init --name {NAMES[node]}"))
+    assert cluster.status(SOUTH)["log"] == "etcd"
+    assert "site init" in refusal(cluster, NORTH, "site token")
+    ctl(cluster, NORTH, "site init")
+    ctl(cluster, SOUTH, f"site join {NORTH} --token {ctl(cluster, NORTH, 'site token')}")
+    ctl(cluster, THIRD, f"site join {SOUTH} --token {ctl(cluster, SOUTH, 'site token')} --arbitrator")
+    return cluster
 
 
 def test_a_token_admits_one_site_once(sites: Cluster) -> None:

@@ -4,17 +4,14 @@
 node1 to node3 vote. front on node5 requires store, which runs on node4 or node7. Commands run on node6.
 """
 
-import os
-from collections.abc import Iterator
-
 import pytest
 
-from harness.cluster import Cluster, at_once, boot
+from harness.cluster import Cluster, at_once
 from synod.base.exits import ExitStatus
 from synod.lab import machine
-from tests.nodes.conftest import LABS, RELEASES, deb
+from tests.nodes.labs import needs
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, needs(nodes=7)]
 
 MEMBERS = tuple(f"node{number}" for number in range(1, 8))
 VOTERS, CHILDREN = MEMBERS[:3], MEMBERS[3:]
@@ -35,24 +32,22 @@ UNITS = {
 
 
 @pytest.fixture(scope="module")
-def formed() -> Iterator[Cluster]:
-    with boot(f"{LABS}t{os.getpid()}", len(MEMBERS), release=RELEASES[-1], deb=deb()) as cluster:
+def formed(module_lab: Cluster) -> Cluster:
+    cluster = module_lab
 
-        def join(node: str) -> None:
-            role = "voter" if node in VOTERS else "automatic" if node == CLIENT else "satellite"
-            token = cluster.request("node1", "token")["token"]
-            cluster.ok(node, "synodctl", "join", "node1", "--token", token, "--role", role)
+    def join(node: str) -> None:
+        role = "voter" if node in VOTERS else "automatic" if node == CLIENT else "satellite"
+        token = cluster.request("node1", "token")["token"]
+        cluster.ok(node, "synodctl", "join", "node1", "--token", token, "--role", role)
 
-        cluster.members = MEMBERS
-        cluster.ok("node1", "synodctl", "init", "--name", "tiers", "--address", "10.77.0.1")
-        at_once(join, VOTERS[1:])
-        cluster.wait(lambda: len(cluster.status("node1")["voters"]) == len(VOTERS), "three nodes vote")
-        at_once(join, CHILDREN)
-        cluster.wait(lambda: tuple(parents(cluster)) == CHILDREN, "all children have parents", poll=0.2)
-        cluster.place(UNITS, CHILDREN)
-        yield cluster
-        for node in cluster.on():
-            assert "Traceback" not in cluster.ok(node, "journalctl", "-u", "synod.service"), node
+    cluster.members = MEMBERS
+    cluster.ok("node1", "synodctl", "init", "--name", "tiers", "--address", "10.77.0.1")
+    at_once(join, VOTERS[1:])
+    cluster.wait(lambda: len(cluster.status("node1")["voters"]) == len(VOTERS), "three nodes vote")
+    at_once(join, CHILDREN)
+    cluster.wait(lambda: tuple(parents(cluster)) == CHILDREN, "all children have parents", poll=0.2)
+    cluster.place(UNITS, CHILDREN)
+    return cluster
 
 
 @pytest.fixture

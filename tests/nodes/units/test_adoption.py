@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from harness.cluster import NODES, Cluster
-from tests.nodes.conftest import ONE_RELEASE
+from tests.nodes.labs import BOTH_RELEASES, FAST_LEASE, WITH_SPARES
 
 pytestmark = pytest.mark.system
 
@@ -59,7 +59,7 @@ def held(cluster: Cluster, *nodes: str, node: str = "node3") -> bool:
 # What runs already
 
 
-@pytest.mark.smoke
+@BOTH_RELEASES
 def test_a_running_unit_that_is_annotated_is_granted_in_place(plain: Cluster) -> None:
     plain.ok("node2", "systemctl", "start", "old.service")
     before = plain.invocation("node2", "old.service")
@@ -77,6 +77,7 @@ def test_a_running_unit_that_is_annotated_is_granted_in_place(plain: Cluster) ->
     assert plain.active("old.service") == []
 
 
+@BOTH_RELEASES
 def test_a_running_unit_that_is_bound_to_what_runs_is_left_alone(plain: Cluster) -> None:
     plain.ok("node3", "systemctl", "start", "db.service")
     plain.ok("node2", "systemctl", "start", "old.service")
@@ -88,7 +89,6 @@ def test_a_running_unit_that_is_bound_to_what_runs_is_left_alone(plain: Cluster)
     assert plain.active("old.service") == []
 
 
-@ONE_RELEASE
 def test_two_copies_of_one_are_a_conflict_until_one_is_stopped(plain: Cluster) -> None:
     for node in NODES[:2]:
         plain.ok(node, "systemctl", "start", "old.service")
@@ -116,7 +116,7 @@ def test_two_copies_of_one_are_a_conflict_until_one_is_stopped(plain: Cluster) -
     assert plain.active("old.service") == ["node1"]
 
 
-@ONE_RELEASE
+@WITH_SPARES
 def test_a_node_that_joins_brings_its_running_unit(plain: Cluster) -> None:
     text = annotated("Nodes=node4")
     annotate(plain, text)
@@ -140,30 +140,30 @@ def test_a_node_that_joins_brings_its_running_unit(plain: Cluster) -> None:
         plain.ok("node4", "systemctl", "daemon-reload")
 
 
-def test_a_cluster_that_is_founded_takes_over_what_runs(booted: Cluster) -> None:
-    booted.lab.write("node5", PATH.format("old.service"), annotated())
-    booted.ok("node5", "systemctl", "daemon-reload")
-    booted.ok("node5", "systemctl", "start", "old.service")  # the package alone gates nothing
-    before = booted.invocation("node5", "old.service")
-    booted.ok("node5", "synodctl", "init", "--name", "other", "--address", "10.77.0.5")
+@WITH_SPARES
+def test_a_cluster_that_is_founded_takes_over_what_runs(cluster: Cluster) -> None:
+    cluster.lab.write("node5", PATH.format("old.service"), annotated())
+    cluster.ok("node5", "systemctl", "daemon-reload")
+    cluster.ok("node5", "systemctl", "start", "old.service")  # the package alone gates nothing
+    before = cluster.invocation("node5", "old.service")
+    cluster.ok("node5", "synodctl", "init", "--name", "other", "--address", "10.77.0.5")
     try:
-        booted.wait(lambda: held(booted, "node5", node="node5"), "it is granted where it runs")
-        assert booted.invocation("node5", "old.service") == before
+        cluster.wait(lambda: held(cluster, "node5", node="node5"), "it is granted where it runs")
+        assert cluster.invocation("node5", "old.service") == before
         is_armed = ("grep", "-q", "[1-9]", "/run/synod/watchdog-deadline")
-        booted.wait(lambda: booted.run("node5", *is_armed).returncode == 0, "the watchdog is armed")
-        booted.ok("node5", "systemctl", "restart", "old.service")
-        assert booted.invocation("node5", "old.service") != before
+        cluster.wait(lambda: cluster.run("node5", *is_armed).returncode == 0, "the watchdog is armed")
+        cluster.ok("node5", "systemctl", "restart", "old.service")
+        assert cluster.invocation("node5", "old.service") != before
     finally:
-        booted.ok("node5", "synodctl", "leave")
-        booted.run("node5", "systemctl", "stop", "old.service")
-        booted.ok("node5", "rm", PATH.format("old.service"))
-        booted.ok("node5", "systemctl", "daemon-reload")
+        cluster.ok("node5", "synodctl", "leave")
+        cluster.run("node5", "systemctl", "stop", "old.service")
+        cluster.ok("node5", "rm", PATH.format("old.service"))
+        cluster.ok("node5", "systemctl", "daemon-reload")
 
 
 # Annotations that differ
 
 
-@ONE_RELEASE
 def test_a_node_that_drifts_is_named_and_gets_nothing_new(plain: Cluster) -> None:
     annotate(plain, annotated("Nodes=node2 node3"))
     plain.ok("node1", "synodctl", "start", "--wait", "old.service")
@@ -195,7 +195,6 @@ def test_a_node_that_drifts_is_named_and_gets_nothing_new(plain: Cluster) -> Non
     assert plain.invocation(other, "old.service") == before
 
 
-@ONE_RELEASE
 def test_a_new_annotation_counts_when_all_have_it_and_restarts_nothing(plain: Cluster) -> None:
     annotate(plain, annotated("Instances=2"))
     plain.ok("node1", "synodctl", "start", "--wait", "old.service")
@@ -213,7 +212,8 @@ def test_a_new_annotation_counts_when_all_have_it_and_restarts_nothing(plain: Cl
 # Nodes that are gone
 
 
-@ONE_RELEASE
+@FAST_LEASE
+@WITH_SPARES
 def test_a_dead_node_is_removed_once_it_is_proved_dead(cluster: Cluster) -> None:
     cluster.ok("node4", "synodctl", "join", "node1", "--token", cluster.ok("node1", "synodctl", "token"))
     cluster.members = (*NODES, "node4")

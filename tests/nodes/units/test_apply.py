@@ -3,31 +3,26 @@
 
 import fcntl
 import json
-import os
-from collections.abc import Iterator
 
 import pytest
 
-from harness.cluster import UNIT_DIRECTORY, Cluster, boot
-from tests.nodes.conftest import LABS, deb
+from harness.cluster import UNIT_DIRECTORY, Cluster
+from tests.nodes.labs import needs
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, needs(image="services", nodes=4)]
 
 SLEEP = "[Service]\nExecStart=/bin/sleep infinity\n"
 ADDRESS = "synod-address@10.77.0.50-24.service"
 
 
 @pytest.fixture(scope="module")
-def trio() -> Iterator[Cluster]:
-    packages = ("podman", "postgresql")  # the root file system of test_gating.py
-    with boot(f"{LABS}a{os.getpid()}", 4, release="trixie", packages=packages, deb=deb()) as cluster:
-        cluster.ok("node1", "synodctl", "init", "--name", "files", "--address", "10.77.0.1")
-        join(cluster, "node2", "voter")
-        join(cluster, "node3", "witness")
-        cluster.wait(lambda: len(cluster.status("node1")["voters"]) == 3, "all nodes vote")
-        yield cluster
-        for node in cluster.members:
-            assert "Traceback" not in cluster.journal(node, "-u", "synod.service")
+def trio(module_lab: Cluster) -> Cluster:
+    cluster = module_lab
+    cluster.ok("node1", "synodctl", "init", "--name", "files", "--address", "10.77.0.1")
+    join(cluster, "node2", "voter")
+    join(cluster, "node3", "witness")
+    cluster.wait(lambda: len(cluster.status("node1")["voters"]) == 3, "all nodes vote")
+    return cluster
 
 
 def join(cluster: Cluster, node: str, role: str) -> None:

@@ -8,7 +8,7 @@ import pytest
 
 from harness.cluster import NODES, Cluster
 from synod.host.unit_messages import STARTED, STOPPED, STOPPING
-from tests.nodes.conftest import ONE_RELEASE
+from tests.nodes.labs import BOTH_RELEASES, FAST_LEASE
 
 pytestmark = pytest.mark.system
 
@@ -47,6 +47,7 @@ def refusals(cluster: Cluster, node: str) -> int:
     return cluster.journal(node, "-t", "umount").count("target is busy")
 
 
+@BOTH_RELEASES
 def test_its_users_are_ended_for_a_move(cluster: Cluster) -> None:
     keys = ("Nodes=node1 node2", "Prefer=node1:100", "OnStopFailure=fence", "KillMountUsers=")
     with cluster.units({MOUNT: mount(*keys)}):
@@ -58,6 +59,7 @@ def test_its_users_are_ended_for_a_move(cluster: Cluster) -> None:
         assert "cannot be stopped" not in cluster.since("node1", cursor)
 
 
+@BOTH_RELEASES
 def test_it_is_mounted_nowhere_else_before_it_is_free(cluster: Cluster) -> None:
     with cluster.units({MOUNT: mount("Nodes=node1 node2", "Prefer=node1:100")}):
         cluster.ok("node3", "systemctl", "start", MOUNT)
@@ -71,7 +73,7 @@ def test_it_is_mounted_nowhere_else_before_it_is_free(cluster: Cluster) -> None:
         assert cluster.last("node1", MOUNT, STOPPED) <= cluster.last("node2", MOUNT, STARTED)
 
 
-@ONE_RELEASE
+@FAST_LEASE
 def test_its_node_is_reset_for_it(cluster: Cluster) -> None:
     with cluster.units({MOUNT: mount("Nodes=node1 node2", "Prefer=node1:100", "OnStopFailure=fence")}):
         cluster.ok("node3", "systemctl", "start", MOUNT)
@@ -82,8 +84,6 @@ def test_its_node_is_reset_for_it(cluster: Cluster) -> None:
             assert not cluster.lab.is_on("node1")
 
 
-@pytest.mark.smoke
-@ONE_RELEASE
 def test_its_provider_waits_until_it_is_free(cluster: Cluster) -> None:
     with cluster.units({MOUNT: mount("Nodes=node2", "Requires=db.service", "After=db.service")}):
         cluster.ok("node2", "systemctl", "start", MOUNT)
@@ -96,7 +96,6 @@ def test_its_provider_waits_until_it_is_free(cluster: Cluster) -> None:
         assert cluster.last("node2", MOUNT, STOPPED) <= cluster.last("node1", "db.service", STOPPING)
 
 
-@ONE_RELEASE
 def test_an_instance_is_stopped_again_if_somebody_s_stop_of_it_was_under_way(cluster: Cluster) -> None:
     """Seed 18909. That stop waits for a later unit of its node, which ends when it is killed."""
     later = f"[Unit]\nAfter={MOUNT}\n{SERVICE}ExecStop=/bin/sleep infinity\n"
@@ -114,7 +113,6 @@ def test_an_instance_is_stopped_again_if_somebody_s_stop_of_it_was_under_way(clu
         cluster.wait(lambda: not cluster.active(MOUNT), "it is down")
 
 
-@ONE_RELEASE
 @pytest.mark.parametrize("node", ["node1", "node2"])
 def test_its_restart_does_not_hold_up_what_goes_down_after_it(cluster: Cluster, node: str) -> None:
     """Seed 12298."""

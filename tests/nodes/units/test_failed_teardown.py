@@ -4,8 +4,9 @@
 import pytest
 
 from harness.cluster import Cluster
+from tests.nodes.labs import BOTH_RELEASES
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, BOTH_RELEASES]
 
 ROLE = "role.service"
 HOME = "[X-Synod]\nNodes=node1 node2\nPrefer=node1:100\n"

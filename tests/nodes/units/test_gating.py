@@ -6,9 +6,9 @@ from collections.abc import Iterator, Mapping
 
 import pytest
 
-from harness.cluster import NODES, Cluster, at_once, boot, join_all
+from harness.cluster import NODES, Cluster, at_once, join_all
 from synod.host.unit_messages import STARTED, STOPPED
-from tests.nodes.conftest import ONE_RELEASE, deb
+from tests.nodes.labs import BOTH_RELEASES, needs
 
 pytestmark = pytest.mark.system
 
@@ -41,6 +41,7 @@ def files(cluster: Cluster, texts: Mapping[str, str], *units: str) -> Iterator[N
         cluster.everywhere("sh", "-c", 'rm -f "$@" && systemctl daemon-reload', "sh", *texts)
 
 
+@BOTH_RELEASES
 def test_mounts_from_fstab_disturb_neither_the_shutdown_nor_the_boot(cluster: Cluster) -> None:
     mounts = ("srv-vault.mount", "srv-vault-inner.mount")
     texts = {
@@ -75,6 +76,7 @@ def test_mounts_from_fstab_disturb_neither_the_shutdown_nor_the_boot(cluster: Cl
     cluster.everywhere("sh", "-c", "touch /etc/fstab; systemctl reset-failed")
 
 
+@BOTH_RELEASES
 def test_a_file_system_that_is_mounted_by_hand_is_a_rogue_instance(cluster: Cluster) -> None:
     """systemd sends no PropertiesChanged if it has to load the unit for the new mount."""
     name = "srv-manual.mount"
@@ -95,6 +97,7 @@ def test_a_file_system_that_is_mounted_by_hand_is_a_rogue_instance(cluster: Clus
     cluster.wait(lambda: name not in cluster.ok("node3", "systemctl", "--all"), "the agent lets it unload")
 
 
+@BOTH_RELEASES
 def test_the_part_of_an_umbrella_runs_only_under_its_grant(cluster: Cluster) -> None:
     server = "depot@main.service"
     units = {
@@ -118,7 +121,6 @@ def test_the_part_of_an_umbrella_runs_only_under_its_grant(cluster: Cluster) -> 
         assert all(cluster.last("node1", part, STOPPED) < started for part in (server, "depot@late.service"))
 
 
-@ONE_RELEASE
 def test_an_error_of_verify_refuses_the_start_and_spares_the_running_unit(cluster: Cluster) -> None:
     unit = "leaky.service"
     with cluster.units({unit: f"[X-Synod]\nNodes=node1\n{SERVICE}"}):
@@ -134,7 +136,6 @@ def test_an_error_of_verify_refuses_the_start_and_spares_the_running_unit(cluste
         cluster.wait(lambda: cluster.active(unit) == ["node1"], "it starts without the error")
 
 
-@ONE_RELEASE
 def test_a_section_from_an_unknown_generator_is_reported_and_keeps_the_unit_down(cluster: Cluster) -> None:
     script = f"#!/bin/sh\ncat >$1/made.service <<EOF\n[X-Synod]\n{SERVICE}EOF\n"
     with files(cluster, {GENERATOR: script}):
@@ -145,7 +146,8 @@ def test_a_section_from_an_unknown_generator_is_reported_and_keeps_the_unit_down
         assert cluster.active("made.service") == []
 
 
-def test_quadlet_and_postgresql_of_debian() -> None:
+@needs(image="services", daemons=("postgresql",))
+def test_quadlet_and_postgresql_of_debian(new_lab: Cluster) -> None:
     """The container's commands are replaced, because no container can run in a node."""
     texts = {
         "/etc/containers/systemd/box.container": (
@@ -162,31 +164,31 @@ def test_quadlet_and_postgresql_of_debian() -> None:
     def servers() -> list[str]:
         return [node for node in NODES if cluster.run(node, "pgrep", "-x", "postgres").returncode == 0]
 
-    with boot("gating", release="trixie", packages=("podman", "postgresql"), deb=deb()) as cluster:
-        cluster.everywhere("systemctl", "stop", "postgresql.service", "postgresql@*")
-        join_all(cluster, is_fast=False)
-        with files(cluster, texts, "box.service", "postgresql.service"):
-            for node in NODES:
-                cluster.ok(node, "systemctl", "start", "box.service", "postgresql.service")
-            assert (len(cluster.active("box.service")), servers()) == (1, ["node1"])
-            assert "/grant/box.service" in cluster.property("node1", "box.service", "ExecCondition")
-            assert cluster.run("node1", "synodctl", "verify").returncode == 0
-            cluster.ask("node3", "move", unit="postgresql.service", node="node2")
-            cluster.wait(lambda: servers() == ["node2"], "the server has moved", timeout=30)
-            passive = next(node for node in ("node1", "node3") if node not in cluster.active("box.service"))
-            cluster.cut_power(passive)
-            cluster.power_on([passive])
-            cluster.settle()
-            assert servers() == ["node2"]
-            for unit in ("box.service", "postgresql@17-main.service"):
-                assert cluster.property(passive, unit, "InactiveExitTimestampMonotonic") == "0"
-            first = cluster.invocation("node2", "postgresql@17-main.service")
-            cluster.ok("node2", "systemctl", "kill", "--signal=KILL", "postgresql@17-main.service")
-            cluster.wait(
-                lambda: (
-                    cluster.invocation("node2", "postgresql@17-main.service") not in ("", first)
-                    or servers() == ["node1"]
-                ),
-                "the server is recovered",
-                timeout=30,
-            )
+    cluster = new_lab
+    cluster.everywhere("systemctl", "stop", "postgresql.service", "postgresql@*")
+    join_all(cluster, is_fast=False)
+    with files(cluster, texts, "box.service", "postgresql.service"):
+        for node in NODES:
+            cluster.ok(node, "systemctl", "start", "box.service", "postgresql.service")
+        assert (len(cluster.active("box.service")), servers()) == (1, ["node1"])
+        assert "/grant/box.service" in cluster.property("node1", "box.service", "ExecCondition")
+        assert cluster.run("node1", "synodctl", "verify").returncode == 0
+        cluster.ask("node3", "move", unit="postgresql.service", node="node2")
+        cluster.wait(lambda: servers() == ["node2"], "the server has moved", timeout=30)
+        passive = next(node for node in ("node1", "node3") if node not in cluster.active("box.service"))
+        cluster.cut_power(passive)
+        cluster.power_on([passive])
+        cluster.settle()
+        assert servers() == ["node2"]
+        for unit in ("box.service", "postgresql@17-main.service"):
+            assert cluster.property(passive, unit, "InactiveExitTimestampMonotonic") == "0"
+        first = cluster.invocation("node2", "postgresql@17-main.service")
+        cluster.ok("node2", "systemctl", "kill", "--signal=KILL", "postgresql@17-main.service")
+        cluster.wait(
+            lambda: (
+                cluster.invocation("node2", "postgresql@17-main.service") not in ("", first)
+                or servers() == ["node1"]
+            ),
+            "the server is recovered",
+            timeout=30,
+        )

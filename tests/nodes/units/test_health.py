@@ -4,8 +4,9 @@
 import pytest
 
 from harness.cluster import Cluster
+from tests.nodes.labs import BOTH_RELEASES
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, BOTH_RELEASES]
 
 UNIT = "checked.service"
 CHECK = f"synod-health@{UNIT}.service"

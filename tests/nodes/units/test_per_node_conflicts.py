@@ -7,6 +7,7 @@ import pytest
 
 from harness.cluster import Cluster
 from synod.host.unit_messages import STARTING, STOPPED
+from tests.nodes.labs import BOTH_RELEASES
 
 pytestmark = pytest.mark.system
 
@@ -32,6 +33,7 @@ def test_a_node_that_has_not_heard_of_the_conflicting_unit_starts_no_instance(cl
         assert (cluster.active("db.service"), cluster.active("backup.service")) == (["node1"], [])
 
 
+@BOTH_RELEASES
 def test_the_gate_ends_with_a_start_that_waited_for_its_claim(cluster: Cluster) -> None:
     gate = "synod-gate@backup.service.service"
     with cluster.units({"backup.service": SERVICE}):
@@ -45,7 +47,7 @@ def test_the_gate_ends_with_a_start_that_waited_for_its_claim(cluster: Cluster) 
         assert cluster.active("backup.service") == []
 
 
-@pytest.mark.smoke
+@BOTH_RELEASES
 def test_an_instance_starts_alone_restarts_and_makes_way(cluster: Cluster) -> None:
     with cluster.units({"backup.service": SERVICE}):
         for verb in ("start", "restart", "stop", "start"):
@@ -60,6 +62,7 @@ def test_an_instance_starts_alone_restarts_and_makes_way(cluster: Cluster) -> No
         assert stopped <= cluster.last("node1", "db.service", STARTING)
 
 
+@BOTH_RELEASES
 def test_a_command_runs_as_often_as_it_is_started(cluster: Cluster) -> None:
     """Each end closes the gate; a start that is skipped for that is made a moment later."""
     again = """: >/run/backups; for i in $(seq 20); do
@@ -71,6 +74,7 @@ def test_a_command_runs_as_often_as_it_is_started(cluster: Cluster) -> None:
         assert cluster.ok("node2", "wc", "-l", "/run/backups") == "20 /run/backups"
 
 
+@BOTH_RELEASES
 def test_an_enabled_instance_starts_while_the_boot_lasts(cluster: Cluster) -> None:
     """It has a name of its own: a boot does not start what another test has stopped."""
     with cluster.units({"early-backup.service": SERVICE + INSTALL, "slow.service": SLOW + INSTALL}):

@@ -7,9 +7,9 @@ import pytest
 
 from harness.cluster import Cluster
 from synod.host.unit_messages import STARTED
-from tests.nodes.conftest import ONE_RELEASE, SPARES
+from tests.nodes.labs import SPARES, WITH_SPARES
 
-pytestmark = [pytest.mark.system, ONE_RELEASE]
+pytestmark = [pytest.mark.system, WITH_SPARES]
 
 SERVICE = "[Service]\nExecStart=/bin/sleep infinity\n"
 EACH = "[X-Synod]\nNodes=node2\nInstances=all\n"
@@ -70,7 +70,6 @@ def test_a_per_node_command_is_not_waited_for_when_it_has_ended(cluster: Cluster
         assert (waited.returncode, "has completed on node2" in waited.stdout + waited.stderr) == (0, True)
 
 
-@pytest.mark.smoke
 def test_the_restart_by_synodctl_starts_what_is_wanted(cluster: Cluster) -> None:
     with cluster.units(*pair("", "Wants=each.service\nAfter=each.service\n", is_alone=False)):
         cluster.ok("node1", "systemctl", "start", "other.service")

@@ -5,8 +5,9 @@ import pytest
 
 from harness.cluster import Cluster
 from synod.host.unit_messages import STARTED, STARTING
+from tests.nodes.labs import BOTH_RELEASES
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, BOTH_RELEASES]
 
 COMMAND = "[X-Synod]\nNodes=node2 node3\nInstances=all\n[Service]\nType=oneshot\n"
 USER = """[X-Synod]
@@ -38,7 +39,6 @@ def test_one_that_fails_has_to_be_skipped_everywhere(cluster: Cluster, host: str
         assert cluster.active("other.service") == ([] if status else ["node1"])
 
 
-@pytest.mark.smoke
 def test_nobody_waits_for_runs_that_were_stopped(cluster: Cluster) -> None:
     """Each stops itself, and is not left failed for that."""
     program = "/bin/sh -c 'systemctl stop --no-block %n; exec sleep 60'"

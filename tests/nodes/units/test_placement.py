@@ -6,7 +6,6 @@ from collections.abc import Iterator
 import pytest
 
 from harness.cluster import NODES, Cluster
-from tests.nodes.conftest import ONE_RELEASE
 
 pytestmark = pytest.mark.system
 
@@ -34,8 +33,6 @@ def sized(cluster: Cluster) -> Iterator[Cluster]:
             cluster.ok("node1", "synodctl", "set-attribute", node, name, "")
 
 
-@pytest.mark.smoke
-@ONE_RELEASE
 def test_capacity_zones_and_affinity(sized: Cluster) -> None:
     with sized.units(UNITS):
         sized.ok("node3", "systemctl", "start", "one.service", "two.service")

@@ -9,9 +9,9 @@ import pytest
 
 from harness.cluster import NODES, Cluster
 from synod.host.unit_messages import STARTED, STARTING, STOPPED, STOPPING
-from tests.nodes.conftest import ONE_RELEASE, ROOT
+from tests.paths import ROOT
 
-pytestmark = [pytest.mark.system, ONE_RELEASE]
+pytestmark = pytest.mark.system
 
 SERVICE = "[Service]\nExecStart=/bin/sleep infinity\n"
 BASE = f"[X-Synod]\nInstances=all\n{SERVICE}"
@@ -80,7 +80,6 @@ def test_a_restart_does_not_hold_up_a_move(cluster: Cluster) -> None:
         assert cluster.active("slow.service") == ["node2"]
 
 
-@pytest.mark.smoke
 def test_a_ticket_starts_and_stops_its_units(cluster: Cluster) -> None:
     with cluster.units({"site.service": f"[X-Synod]\nTicket=north\n{SERVICE}"}):
         assert cluster.systemctl("node1", "start", "site.service") == 1
