@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from harness.cluster import Cluster, boot
+from tests.nodes.labs import lab_name
 from tests.paths import ROOT
 
 pytestmark = [pytest.mark.slow, pytest.mark.sweep(keep=0)]
@@ -95,7 +96,7 @@ def test_rpmlint_finds_no_error_and_no_new_warning(rpms: dict[str, Path]) -> Non
 @pytest.fixture
 def node(rpms: dict[str, Path]) -> Iterator[Cluster]:
     """A Debian 12 node without Synod. It has this machine's rpm, and the packages in /root."""
-    with boot("testrpm", nodes=1, release="bookworm") as cluster:
+    with boot(lab_name("rpm"), nodes=1, release="bookworm") as cluster:
         for file in ("/usr/bin/rpm", *re.findall(r"=> (/\S+)", run("ldd", "/usr/bin/rpm"))):
             if not cluster.path("node1", file).exists():
                 shutil.copy(file, cluster.path("node1", file))

@@ -13,9 +13,11 @@ from synod.base.errors import NoSuchObjectError, SynodError, TimedOutError, Usag
 from synod.lab import cgroup, machine, network, remains, rootfs, state
 from synod.lab.cluster import DIRECTORY, Lab
 from synod.lab.process import LabError
+from tests.nodes.labs import lab_name
 
 pytestmark = [pytest.mark.system, pytest.mark.skipif(os.geteuid() != 0, reason="needs root")]
 
+NAME, OTHER = lab_name("a"), lab_name("b")
 PROBE = """import socket, sys
 host, port = sys.argv[1], 7000
 with socket.create_connection((host, port), timeout=10) as stream:
@@ -49,7 +51,7 @@ SEND = "import socket, sys; socket.socket(type=socket.SOCK_DGRAM).sendto(b'datag
 
 @pytest.fixture(scope="module")
 def lab() -> Iterator[Lab]:
-    with Lab("testcluster") as made:
+    with Lab(NAME) as made:
         made.up(nodes=3)
         yield made
 
@@ -197,9 +199,9 @@ def test_a_node_that_resets_itself_stays_down(lab: Lab) -> None:
 
 
 def test_a_second_lab_of_the_same_name_is_refused_and_another_one_is_not(lab: Lab) -> None:
-    with pytest.raises(LabError, match="lab 'testcluster' already exists; try: synodctl lab down"):
-        Lab("testcluster").up(nodes=1)
-    with Lab("testother") as other:
+    with pytest.raises(LabError, match=f"lab '{NAME}' already exists; try: synodctl lab down"):
+        Lab(NAME).up(nodes=1)
+    with Lab(OTHER) as other:
         other.up(nodes=1, on_reset="boot")
         assert other.exec("node1", ("ping", "-c1", "-W1", "10.77.0.2"), check=False).returncode != 0
         boot = other.exec("node1", ("cat", "/proc/sys/kernel/random/boot_id")).stdout
@@ -214,8 +216,8 @@ def test_a_second_lab_of_the_same_name_is_refused_and_another_one_is_not(lab: La
         assert reaches(other, "node1", "outside")
         other.exec("node1", ("systemctl", "poweroff"), check=False)
         # Powering off is no reset.
-        assert eventually(lambda: not cgroup.members(machine.group("testother", "node1")))
-    assert leftovers("testother") == []
+        assert eventually(lambda: not cgroup.members(machine.group(OTHER, "node1")))
+    assert leftovers(OTHER) == []
     assert reaches(lab, "node1", "node2")
 
 
@@ -234,14 +236,14 @@ def test_mistakes_are_named(lab: Lab) -> None:
 
 
 def test_trixie_boots_running() -> None:
-    with Lab("testtrixie") as made:
+    with Lab(OTHER) as made:
         made.up(nodes=2, release="trixie")
         assert [made.status(node) for node in made.state.nodes] == ["running", "running"]
         assert made.exec("node1", ("systemctl", "--version")).stdout.startswith("systemd 257")
         made.kill("node1")
         made.boot("node1")
         assert made.status("node1") == "running"
-    assert leftovers("testtrixie") == []
+    assert leftovers(OTHER) == []
 
 
 CRASH = """import os, signal, sys
@@ -254,7 +256,7 @@ if sys.argv[1] == "in the middle":
         if node == "node2":
             os.kill(os.getpid(), signal.SIGKILL)
     machine.start_runner = start_two
-with Lab("testcrash") as lab:
+with Lab(sys.argv[2]) as lab:
     lab.up(nodes=3)
     os.kill(os.getpid(), signal.SIGKILL)
 """
@@ -263,29 +265,31 @@ with Lab("testcrash") as lab:
 @pytest.mark.parametrize("moment", ["in the middle", "afterwards"])
 def test_what_a_crash_leaves_is_found_and_removed(moment: str) -> None:
     environment = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)}
-    crashed = subprocess.run((sys.executable, "-c", CRASH, moment), env=environment, check=False, timeout=60)
+    crashed = subprocess.run(
+        (sys.executable, "-c", CRASH, moment, OTHER), env=environment, check=False, timeout=60
+    )
     assert crashed.returncode == -signal.SIGKILL
     try:
-        assert "testcrash" in remains.orphans()
-        assert leftovers("testcrash") != []
+        assert OTHER in remains.orphans()
+        assert leftovers(OTHER) != []
     finally:
-        Lab("testcrash").down()
-    assert leftovers("testcrash") == []
-    assert "testcrash" not in remains.labs()
+        Lab(OTHER).down()
+    assert leftovers(OTHER) == []
+    assert OTHER not in remains.labs()
 
 
 def test_up_replaces_what_a_crash_has_left_even_without_a_record() -> None:
-    network.make_lan("testcrash")
-    cgroup.make("testcrash/node1/machine")
-    (DIRECTORY / "testcrash/node1").mkdir(parents=True)
-    with Lab("testcrash") as made:
+    network.make_lan(OTHER)
+    cgroup.make(f"{OTHER}/node1/machine")
+    (DIRECTORY / f"{OTHER}/node1").mkdir(parents=True)
+    with Lab(OTHER) as made:
         made.up(nodes=1)
         assert made.status("node1") == "running"
-    assert leftovers("testcrash") == []
+    assert leftovers(OTHER) == []
 
 
 def test_a_failed_up_leaves_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(rootfs, "prepare", lambda *_: ("/nowhere",))
     with pytest.raises(SynodError, match="node1 powered off while booting; see /var/lib/synod-lab/"):
-        Lab("testfailed").up(nodes=1)
-    assert leftovers("testfailed") == []
+        Lab(OTHER).up(nodes=1)
+    assert leftovers(OTHER) == []

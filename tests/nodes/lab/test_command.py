@@ -6,10 +6,11 @@ import sys
 import pytest
 
 from synod.lab import remains
+from tests.nodes.labs import lab_name
 
 pytestmark = [pytest.mark.system, pytest.mark.skipif(os.geteuid() != 0, reason="needs root")]
 
-NAME = "testcommand"
+NAME = lab_name("cmd")
 
 
 def synodctl_lab(*arguments: str, stdin: str = "") -> subprocess.CompletedProcess[str]:

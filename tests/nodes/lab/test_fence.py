@@ -11,11 +11,12 @@ import pytest
 from synod.lab import cgroup, fence, machine, remains, state
 from synod.lab.cluster import Lab
 from synod.lab.fence import Fault
+from tests.nodes.labs import lab_name
 from tests.paths import ROOT
 
 pytestmark = [pytest.mark.system, pytest.mark.skipif(os.geteuid() != 0, reason="needs root")]
 
-NAME = "testfence"
+NAME = lab_name("f")
 SERVE = """import socket, time
 server = socket.create_server(("", 7000))
 print("up", flush=True)

@@ -12,6 +12,7 @@ from harness.cluster import Cluster
 from synod.base.errors import UsageError
 from synod.lab.cluster import Lab
 from synod.lab.rootfs import package_files
+from tests.nodes.labs import lab_name
 from tests.paths import ROOT
 
 pytestmark = [pytest.mark.system, pytest.mark.skipif(os.geteuid() != 0, reason="needs root")]
@@ -60,7 +61,7 @@ def deb() -> Path:
 
 @pytest.fixture(scope="module", params=["bookworm", "trixie"])
 def lab(request: pytest.FixtureRequest, deb: Path) -> Iterator[Lab]:
-    with Lab("testpackage") as made:
+    with Lab(lab_name("deb")) as made:
         made.up(nodes=1, release=request.param, deb=deb)
         made.write("node1", "/etc/systemd/system/synod.service.d/stand-in.conf", STAND_IN)
         made.exec("node1", ("systemctl", "daemon-reload"))
@@ -112,6 +113,12 @@ def test_files_are_in_their_conventional_places_and_the_node_is_healthy(lab: Lab
     assert modes == "/run/synod 755\n/run/synod/grant 755\n/run/synod/up 755\n/var/lib/synod 700\n"
     assert shell(lab, "systemctl is-enabled synod.service").stdout == "enabled\n"
     assert shell(lab, f"dpkg --audit; dpkg --verify {PACKAGES}").stdout == ""
+
+
+def test_the_modules_of_both_layers_have_bytecode(lab: Lab) -> None:
+    for package in ("click", "synod"):
+        pattern = f"usr/lib/python3/dist-packages/{package}/__pycache__/__init__.*.pyc"
+        assert [file for layer in lab.state.layers for file in Path(layer).glob(pattern)], package
 
 
 def test_grants_of_the_life_before_are_void_after_a_boot(lab: Lab) -> None:
@@ -240,7 +247,7 @@ def test_removal_stops_the_agent_and_purge_forgets_everything(lab: Lab) -> None:
 
 
 def test_the_fence_package_needs_neither_the_agent_nor_its_libraries(deb: Path) -> None:
-    with Lab("testfencepkg") as lab:
+    with Lab(lab_name("own")) as lab:
         lab.up(nodes=1, deb=package_files(deb)[1])
         shell(lab, "dpkg --purge python3-cryptography python3-dateutil python3-h11 python3-pyroute2")
         shell(lab, "test -d /etc/synod/fence.d && test ! -e /usr/bin/synodctl")
@@ -251,7 +258,7 @@ def test_the_fence_package_needs_neither_the_agent_nor_its_libraries(deb: Path) 
 
 
 def test_an_upgrade_from_a_single_package(deb: Path) -> None:
-    with Lab("testsingle") as lab:
+    with Lab(lab_name("own")) as lab:
         lab.up(nodes=1)
         copy_packages(Cluster(lab), "node1", deb)
         shell(lab, f"set -e; {MAKE_SINGLE} dpkg --install single.deb; synodctl init --name single")
