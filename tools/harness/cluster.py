@@ -46,7 +46,7 @@ _ELECTIONS_MAX: Final = 20
 _REMOVE: Final = """set -e
 for name; do
     case $name in *@.*) ;; *) systemctl stop -- "$name" || true;; esac
-    rm -rf "/etc/systemd/system/$name" "/etc/systemd/system/$name.d"
+    rm -rf "/etc/systemd/system/$name" "/etc/systemd/system/$name.d" /etc/systemd/system/*.wants/"$name"
 done
 systemctl daemon-reload
 systemctl reset-failed || true
@@ -358,6 +358,13 @@ class Cluster:
         if status != 0:
             raise LabError(f"{node}: the request for the state ended with status {status}")
         return decode_state(b64decode(data["image"]))
+
+    def wait_observed(self, unit: str, *, is_up: bool = True) -> None:
+        """Wait until the log of every member shows a unit as active on some node, or on none."""
+        self.wait(
+            lambda: all(self.state(node).rows[unit].is_seen_up == is_up for node in self.members),
+            f"the log shows {unit} as {'up' if is_up else 'down'}",
+        )
 
     def is_quorate(self, node: str) -> bool:
         """Return whether a node's agent answers and has a quorum."""

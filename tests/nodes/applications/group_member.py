@@ -34,6 +34,7 @@ async def main() -> None:
     async with Client() as client, client.join_group(sys.argv[1]) as group:
         record("name", name_of(group.me), group.me.pid)
         sending = asyncio.ensure_future(send(group))
+        sending.add_done_callback(lambda _: record("silent"))
         asyncio.get_running_loop().add_signal_handler(signal.SIGUSR1, sending.cancel)
         async for event in group:
             if isinstance(event, Message):

@@ -4,7 +4,6 @@
 import json
 import re
 import subprocess
-import time
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -62,7 +61,8 @@ class Program:
         (_, name, _), *records = map(json.loads, self.lines)
         history = History(name, "history")
         for method, *arguments in records:
-            getattr(history, method)(*arguments)
+            if method != "silent":
+                getattr(history, method)(*arguments)
         return history
 
     def expect_own_message(self) -> None:
@@ -92,7 +92,7 @@ class Programs(list[Program]):
         for one in survivors:
             one.expect_own_message()
             one.kill("-USR1")
-        time.sleep(0.1)  # for the handlers of the signal
+            one.expect('"silent"')
         cluster.wait(is_at_rest, "all messages are delivered")
         histories = {one: one.history() for one in self}
         check_histories(list(histories.values()), [histories[one] for one in survivors])

@@ -46,7 +46,7 @@ from synod.engine.node import Node
 
 def step(self, *arguments, step=Node.step):
     if os.path.exists("/run/defect"):
-        raise SynodError("a defect")  # any other class would leave a traceback, which fails the session
+        raise SynodError("a defect")  # any other class would leave a traceback, which fails the test
     return step(self, *arguments)
 
 Node.step = step

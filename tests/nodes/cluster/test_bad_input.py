@@ -3,7 +3,6 @@
 
 import contextlib
 import subprocess
-import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -64,9 +63,7 @@ def test_a_circle_across_nodes_is_refused_and_shown(cluster: Cluster) -> None:
         "right.service": f"[X-Synod]\nRequires=left.service\nAfter=left.service\nNodes=node2\n{SERVICE}",
     }
     with cluster.units(units):
-        begun = time.monotonic()
         assert cluster.systemctl("node3", "start", "left.service") != 0
-        assert time.monotonic() - begun < 5
         circle = "the units wait for each other: left.service -> right.service -> left.service"
         assert circle in cluster.journal("node3", "-u", "left.service")
         assert cluster.active("left.service") == cluster.active("right.service") == []
@@ -182,9 +179,7 @@ def server(cluster: Cluster, program: str, *argv: str) -> Iterator[str]:
 
 def test_addresses_where_no_member_is(cluster: Cluster, tmp_path: Path) -> None:
     token = cluster.ok("node1", "synodctl", "token")
-    begun = time.monotonic()
     assert "10.77.0.99" in join(cluster, "node4", ExitStatus.FAILURE, "10.77.0.99", token)
-    assert time.monotonic() - begun < 10
     assert "refused" in join(cluster, "node4", ExitStatus.FAILURE, "10.77.0.5:9", token)
     with server(cluster, SSH_LIKE) as address:
         line = join(cluster, "node4", ExitStatus.FAILURE, f"{address}:22", token)

@@ -14,6 +14,7 @@ import pytest
 
 from harness.cluster import NODES, Cluster
 from synod.base.exits import ExitStatus
+from tests.nodes.fencing.test_failover import promise
 from tests.nodes.labs import BOTH_RELEASES, FAST_LEASE, WITH_SPARES
 
 pytestmark = [pytest.mark.system, FAST_LEASE]
@@ -301,10 +302,11 @@ def test_a_wall_clock_that_is_set_back_or_forth_moves_nothing(stepped: Cluster) 
         survivors = NODES[1:]
         for node in survivors:
             set_clock(stepped, node, STEP_SEC)
+        promised = promise(stepped, "seat.service")
         stepped.lab.kill("node1")
         begun = time.monotonic()
         stepped.wait(lambda: stepped.active("seat.service") == ["node2"], "node2 takes over", timeout=20)
-        assert 4 < time.monotonic() - begun < 12
+        assert 4 < time.monotonic() - begun <= promised
 
 
 # Addresses

@@ -143,18 +143,19 @@ GENERATOR = "/run/systemd/system-generators/slow"
 
 
 @pytest.fixture
-def patient(running: Cluster) -> Iterator[Cluster]:
-    """The same with three times the lease on node2, until its next boot."""
-    try:
-        running.lab.write("node2", SETTINGS, f"[Cluster]\nLeaseSec={3 * LEASE_SEC}\n")
-        running.ok("node2", "systemctl", "restart", "synod.service")
-        running.settle()
-        running.ok("node2", "synodctl", "start", "--wait", "web.service")
-        time.sleep(2)  # the watchdog is armed again
-        yield running
-    finally:
-        if running.lab.is_on("node2"):
-            running.lab.kill("node2")
+def patient(running: Cluster) -> Cluster:
+    """The same with three times the lease on node2."""
+
+    def seconds_left() -> float:
+        deadline = int(running.ok("node2", "cat", "/run/synod/watchdog-deadline"))
+        return deadline / 1e6 - time.clock_gettime(time.CLOCK_BOOTTIME)
+
+    running.lab.write("node2", SETTINGS, f"[Cluster]\nLeaseSec={3 * LEASE_SEC}\n")
+    running.ok("node2", "systemctl", "restart", "synod.service")
+    running.settle()
+    running.ok("node2", "synodctl", "start", "--wait", "web.service")
+    running.wait(lambda: seconds_left() > 2 * LEASE_SEC, "the watchdog is armed for the longer lease")
+    return running
 
 
 def test_a_longer_lease_outlasts_a_slow_reload_and_ends_all_the_same(patient: Cluster) -> None:

@@ -73,7 +73,7 @@ def test_what_could_not_start_again_is_not_moved(trio: Trio) -> None:
         cluster.ok("node3", "systemctl", "start", "free.service")
         trio.systemctl("kill", "--signal=KILL", "cache.service")
         cluster.wait(lambda: not cluster.show("cache.service", "node1")["placed_on"], "the log knows")
-        time.sleep(1)  # no command shows that the log has observed the start
+        cluster.wait_observed("free.service")
         refused = cluster.run("node1", "synodctl", "move", "free.service", "node1")
         assert (refused.returncode, cluster.active("free.service")) == (ExitStatus.REFUSED, ["node3"])
         assert "it needs 'cache.service', which is down" in refused.stderr
@@ -93,7 +93,10 @@ def test_so_does_the_restart_of_what_the_user_is_bound_to(trio: Trio) -> None:
         cluster.ok(user, "systemctl", "start", "bound.service")
         first = cluster.invocation(user, "bound.service")
         trio.systemctl("kill", "--signal=KILL", "cache.service")
-        time.sleep(1)  # until the log has the failure
+        cluster.wait(lambda: trio.states()[1] == "failed", "the cache has failed")
+        if trio.homes is HOMES:
+            cluster.wait(lambda: not cluster.show("cache.service", base)["placed_on"], "the log knows")
+            cluster.wait_observed("bound.service")
         cluster.ok(base, "systemctl", "restart", "pivot.service")
         cluster.wait(lambda: trio.states()[1] == "active", "the cache is up")
         cluster.wait(lambda: cluster.property(user, "bound.service", "ActiveState") == "active", "all are")

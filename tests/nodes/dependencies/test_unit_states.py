@@ -1,14 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Dependencies that follow a unit's states instead of its grant. The states vary with systemd's version."""
 
-from base64 import b64decode
-
 import pytest
 
 from harness.cluster import Cluster
-from synod.base.ids import UnitName
 from synod.host.unit_messages import STARTED, STOPPED
-from synod.model.snapshot import decode_state
 from tests.nodes.labs import BOTH_RELEASES
 
 pytestmark = pytest.mark.system
@@ -174,11 +170,6 @@ def test_a_restart_that_waits_for_what_it_wants_and_then_for_more(cluster: Clust
         cluster.wait(lambda: cluster.active("each.service") == ["node2"], "it is back")
 
 
-def is_up_in_the_log(cluster: Cluster, unit: str) -> bool:
-    status, data = cluster.ask("node3", "state")
-    return status == 0 and decode_state(b64decode(data["image"])).rows[UnitName(unit)].is_seen_up
-
-
 def test_a_part_goes_down_only_with_the_last_of_several_providers(cluster: Cluster) -> None:
     units = {
         "one.service": f"[X-Synod]\nNodes=node1\n{SERVICE}",
@@ -188,7 +179,7 @@ def test_a_part_goes_down_only_with_the_last_of_several_providers(cluster: Clust
     }
     with cluster.units(units):
         cluster.ok("node3", "systemctl", "start", "any.service", "part.service")
-        cluster.wait(lambda: is_up_in_the_log(cluster, "two.service"), "the log knows of the second")
+        cluster.wait_observed("two.service")
         before = cluster.invocation("node3", "part.service")
         cluster.stop("one.service")
         cluster.settle()

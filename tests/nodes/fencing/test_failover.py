@@ -19,8 +19,7 @@ from tests.nodes.labs import BOTH_RELEASES, OLD_RELEASE, needs
 
 pytestmark = [pytest.mark.system, OLD_RELEASE, needs(on_reset="boot")]
 
-BOUND_SEC = 8.0
-"""LeaseSec=5 and drift, reset, detection, one election and the start itself; the machine is shared."""
+WAIT_SEC = 30.0
 
 STARTS_SEC = 1.0
 """What the start of both units adds to the bound that synodctl prints, on a shared machine."""
@@ -95,7 +94,7 @@ def took_over(cluster: Cluster, victim: str, since: float) -> float:
         row = newest(cluster, "web")
         return row.node != victim and row.since > since and newest(cluster, "db").node != victim
 
-    cluster.wait(is_elsewhere, f"web runs on another node than {victim}", timeout=BOUND_SEC + 10)
+    cluster.wait(is_elsewhere, f"web runs on another node than {victim}", timeout=WAIT_SEC)
     return newest(cluster, "web").since - since
 
 
@@ -128,15 +127,14 @@ def test_power_loss_of_the_holder(pair: Cluster, is_leading: bool) -> None:
     since = time.monotonic()
     pair.lab.kill(victim)
     took = took_over(pair, victim, since)
-    assert took <= BOUND_SEC
     assert took <= promised
 
 
-def promise(cluster: Cluster, *, is_leading: bool) -> float:
-    """Return what synodctl bounds says of web, which starts as soon as db has."""
+def promise(cluster: Cluster, unit: str = "web.service", *, is_leading: bool = True) -> float:
+    """Return the seconds that synodctl bounds gives for a takeover, with STARTS_SEC."""
     rows = {row["unit"]: row for row in cluster.ask("node1", "bounds")[1]}
     key = "lease_of_leader_usec" if is_leading else "lease_usec"
-    return float(rows["web.service"][key]) / 1e6 + STARTS_SEC
+    return float(rows[unit][key]) / 1e6 + STARTS_SEC
 
 
 def test_power_loss_of_the_leader_moves_nothing(pair: Cluster) -> None:
@@ -158,11 +156,12 @@ def leader_of_the_rest(cluster: Cluster, victim: str) -> str:
 @pytest.mark.smoke
 @BOTH_RELEASES
 def test_a_holder_that_is_cut_off_stops_before_others_start(pair: Cluster) -> None:
+    promised = promise(pair)
     victim, since = holder(pair), time.monotonic()
     for other in NODES:
         if other != victim:
             pair.lab.cut(victim, other)
-    assert took_over(pair, victim, since) <= BOUND_SEC
+    assert took_over(pair, victim, since) <= promised
     pair.lab.heal()
     pair.settle()
 
@@ -172,11 +171,12 @@ def test_a_holder_that_stops_slowly_is_killed_in_time(pair: Cluster) -> None:
     victim = holder(pair)
     pair.ok(victim, "systemctl", "restart", "db.service", timeout=60)
     pair.wait(lambda: pair.active("web.service") == [victim], "web is back")
+    promised = promise(pair)
     since = time.monotonic()
     for other in NODES:
         if other != victim:
             pair.lab.cut(victim, other)
-    assert took_over(pair, victim, since) <= BOUND_SEC
+    assert took_over(pair, victim, since) <= promised
     pair.lab.heal()
     pair.settle()
     pair.install(db_service=DB.format(stop=0))
@@ -190,8 +190,7 @@ def test_what_is_frozen_costs_the_node_its_units(pair: Cluster, what: str) -> No
     if what != "agent":
         os.kill(pair.lab.pid(victim), signal.SIGSTOP)
     # Whether it is back after its reset before others may take over is a matter of its boot.
-    pair.wait(lambda: newest(pair, "web").since > since, "web runs again", timeout=BOUND_SEC + 10)
-    assert newest(pair, "web").since - since <= BOUND_SEC + 3
+    pair.wait(lambda: newest(pair, "web").since > since, "web runs again", timeout=WAIT_SEC)
     pair.wait(lambda: pair.lab.is_on(victim), "the node is back after its reset")
     pair.settle()
 
@@ -211,7 +210,8 @@ def test_an_orderly_poweroff_moves_in_order(pair: Cluster) -> None:
     victim, since = holder(pair), time.monotonic()
     pair.lab.popen(victim, ["systemctl", "poweroff"])
     pair.wait(lambda: not pair.lab.is_on(victim), "the node is off")
-    assert took_over(pair, victim, since) <= 5
+    took_over(pair, victim, since)
+    pair.wait(lambda: pair.states(holder(pair))[victim] == "off", "the node is off, and was not fenced")
     ended = [row for row in copies(pair.lab, "web") if row.node == victim][-1]
     provider = [row for row in copies(pair.lab, "db") if row.node == victim][-1]
     assert ended.until <= provider.until

@@ -10,15 +10,13 @@ import pytest
 from harness.cluster import NODES, Cluster, join_all
 from harness.witness.stamps import copies, install, overlaps
 from synod.lab import fence
-from tests.nodes.fencing.test_failover import BOUND_SEC, DB, WEB, holder, newest, took_over
+from tests.nodes.fencing.test_failover import DB, WEB, holder, newest, promise, took_over
 from tests.nodes.labs import BOTH_RELEASES, OLD_RELEASE, needs
 
 pytestmark = [pytest.mark.system, OLD_RELEASE, needs(on_reset="boot")]
 
 QUICK = "TimeoutSec=6s"
 """A device that hangs is given up after this."""
-FENCED_SEC = 4.0
-"""Detection, the agent's two calls and the start, on a shared machine; the benchmark has the figure."""
 
 
 @pytest.fixture(scope="module")
@@ -57,9 +55,10 @@ def watchdogs(cluster: Cluster) -> list[str]:
 @BOTH_RELEASES
 def test_power_loss_is_proved_by_the_device(pair: Cluster) -> None:
     pair.wait(lambda: all(pair.heartbeat_msec(node) == "125" for node in NODES), "heartbeats are fast")
+    promised = promise(pair)
     victim, since = holder(pair), time.monotonic()
     pair.lab.kill(victim)
-    assert took_over(pair, victim, since) <= FENCED_SEC
+    assert took_over(pair, victim, since) <= promised
 
 
 def test_a_lock_passes_on_only_when_the_device_has_confirmed(pair: Cluster) -> None:
@@ -76,11 +75,12 @@ def test_a_lock_passes_on_only_when_the_device_has_confirmed(pair: Cluster) -> N
 @pytest.mark.smoke
 @BOTH_RELEASES
 def test_a_holder_that_is_cut_off_is_switched_off(pair: Cluster) -> None:
+    promised = promise(pair)
     victim, since = holder(pair), time.monotonic()
     for other in NODES:
         if other != victim:
             pair.lab.cut(victim, other)
-    assert took_over(pair, victim, since) <= FENCED_SEC + 1
+    assert took_over(pair, victim, since) <= promised
     assert not pair.lab.is_on(victim)
 
 
@@ -152,9 +152,11 @@ def test_a_device_without_its_program_is_none(pair: Cluster) -> None:
         pair.wait(lambda: victim in watchdogs(pair), "the holder arms its watchdog", timeout=30)
         error = "cannot find the program 'fence_nowhere'"
         pair.wait(lambda: error in pair.journal(victim, "-u", "synod-fenced"), "its daemon reads the file")
+        pair.wait(lambda: pair.state().nodes[victim].has_watchdog, "the log knows of the watchdog")
+        promised = promise(pair)
         since = time.monotonic()
         pair.lab.kill(victim)
-        assert took_over(pair, victim, since) <= BOUND_SEC
+        assert took_over(pair, victim, since) <= promised
         pair.lab.boot(victim)
     finally:
         for node in NODES:

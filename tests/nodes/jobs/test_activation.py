@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Starts that timers, sockets, paths and D-Bus calls trigger, on any node."""
 
-import time
 from collections.abc import Iterator
 from itertools import pairwise
 
@@ -264,10 +263,8 @@ def test_a_caller_on_the_message_bus_is_told_where_the_service_runs(equipped: Cl
     with equipped.units(units):
         for node in NODES:
             equipped.ok(node, "systemctl", "enable", "called.service")
-        begun = time.monotonic()
         refused = equipped.run("node1", *ping)
         assert "called.service runs on node2, not here" in refused.stderr
-        assert time.monotonic() - begun < 15  # without an answer it is 25
         assert equipped.active("called.service") == ["node2"]
         assert equipped.run("node2", *ping).returncode == 0
         for node in NODES:

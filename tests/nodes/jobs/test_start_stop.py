@@ -215,20 +215,20 @@ def test_attributes_decide_where_a_unit_goes(cluster: Cluster) -> None:
 
 @BOTH_RELEASES
 def test_a_crashed_provider_stops_a_bound_dependent(running: Cluster) -> None:
-    running.install(bound_service=f"[X-Synod]\nBindsTo=db.service\nAfter=db.service\nNodes=node3\n{SERVICE}")
-    running.ok("node1", "systemctl", "start", "bound.service")
-    assert running.active("bound.service") == ["node3"]
-    before = running.invocation("node3", "bound.service")
-    running.ok("node1", "sh", "-c", KILL.format("db.service"))
-    running.wait(
-        lambda: (
-            running.invocation("node3", "bound.service") not in ("", before)
-            and running.active("bound.service") == ["node3"]
-        ),
-        "bound is back with db",
-    )
-    assert running.last("node3", "bound.service", STOPPED) < running.last("node1", "db.service", STARTED)
-    running.ok("node1", "synodctl", "stop", "--wait", "bound.service")
+    bound = f"[X-Synod]\nBindsTo=db.service\nAfter=db.service\nNodes=node3\n{SERVICE}"
+    with running.units({"bound.service": bound}):
+        running.ok("node1", "systemctl", "start", "bound.service")
+        assert running.active("bound.service") == ["node3"]
+        before = running.invocation("node3", "bound.service")
+        running.ok("node1", "sh", "-c", KILL.format("db.service"))
+        running.wait(
+            lambda: (
+                running.invocation("node3", "bound.service") not in ("", before)
+                and running.active("bound.service") == ["node3"]
+            ),
+            "bound is back with db",
+        )
+        assert running.last("node3", "bound.service", STOPPED) < running.last("node1", "db.service", STARTED)
 
 
 def test_start_order_is_that_of_the_log_not_of_luck(cluster: Cluster) -> None:

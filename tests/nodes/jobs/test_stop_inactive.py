@@ -50,7 +50,13 @@ def wait_at_the_gate(pair: Cluster) -> None:
     pair.wait(lambda: pair.property("node1", "base.service", "ActiveState") == "activating", "base starts")
     pair.wait(lambda: bool(pair.show("base.service", "node2")["placed_on"]), "node2 knows that")
     pair.ok("node2", "systemctl", "start", "--no-block", "user.service")
-    time.sleep(0.2)
+
+    def is_told_to_wait(unit: str) -> bool:
+        is_starting = pair.property("node2", unit, "ActiveState") == "activating"
+        return is_starting and bool(pair.property("node2", unit, "StatusText"))
+
+    helpers = "synod-gate@user.service.service", "synod-await@base.service.service"
+    pair.wait(lambda: any(map(is_told_to_wait, helpers)), "the agent has the request")
 
 
 def start_base(pair: Cluster) -> None:

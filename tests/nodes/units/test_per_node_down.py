@@ -25,7 +25,7 @@ def start_and_stop(cluster: Cluster, *, is_alone: bool) -> None:
         return
     cluster.ok("node1", "synodctl", "start", "--wait", "each.service")
     cluster.ok("node2", "systemctl", "stop", "each.service")
-    time.sleep(1)  # no command shows that the log has observed it
+    cluster.wait_observed("each.service", is_up=False)
 
 
 def pair(each: str, other: str, *, is_alone: bool) -> tuple[dict[str, str], tuple[str, ...]]:

@@ -151,7 +151,8 @@ def test_a_move_that_starts_first_leaves_no_gap(cluster: Cluster) -> None:
         cluster.ok("node2", "systemctl", "start", "user.service")
         assert cluster.active("mover.service") == ["node1"]
         before = cluster.invocation("node3", "user.service")
-        time.sleep(1)
+        for name in ("mover.service", "user.service"):
+            cluster.wait_observed(name)
         cluster.ok("node3", "synodctl", "move", "mover.service", "node2")
         cluster.wait(lambda: cluster.active("mover.service") == ["node2"], "it has moved")
         came, left = (
@@ -270,7 +271,8 @@ def test_the_stop_of_a_last_instance_keeps_down_what_is_part_of_it(cluster: Clus
     with cluster.units({"base.service": BASE, "user.service": user}):
         cluster.ok("node1", "systemctl", "start", "base.service")
         cluster.ok("node2", "systemctl", "start", "user.service")
-        time.sleep(1)  # nothing shows when the log has heard that it is up
+        for unit in ("base.service", "user.service"):
+            cluster.wait_observed(unit)
         cluster.ok("node1", "systemctl", "stop", "base.service")
         why = ("node3", "synodctl", "why", "user.service")
         cluster.wait(lambda: "was stopped with base.service" in cluster.run(*why).stdout, "it is held")
