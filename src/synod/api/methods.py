@@ -212,11 +212,13 @@ EVENTS: Final = Method("events", parameters.CursorParams, replies.EventBatch, Ac
 HISTORY: Final = Method("history", parameters.HistoryParams, replies.History, Access.ANYONE)
 JOURNAL: Final = Method("journal", parameters.DiagnosticParams, replies.Collected)
 REPORT: Final = Method("report", parameters.DiagnosticParams, replies.Collected)
-INHIBIT: Final = Method("inhibit", parameters.InhibitParams, str, Access.BUS, inhibit_recovery)
+INHIBIT: Final = Method(
+    "inhibit", parameters.InhibitParams, replies.Inhibition, Access.BUS, inhibit_recovery
+)
 ACKNOWLEDGE_FENCING: Final = Method(
     "acknowledge-fencing", parameters.FencingAcknowledgmentParams, str, Access.BUS
 )
-"""Both reply with the cursor from before their change."""
+"""It replies with the cursor from before its change."""
 
 # Locks
 

@@ -630,6 +630,15 @@ class History(TypedDict):
     """The parameter that selects the previous page; None if there is none."""
 
 
+class Inhibition(TypedDict):
+    """The outcome of a request for a recovery inhibitor."""
+
+    cursor: str
+    """The cursor from before the change. It is valid only after a success."""
+    is_limit_exceeded: bool
+    """Whether it was refused because the user, the node or the cluster has too many inhibitors."""
+
+
 class Collected(TypedDict):
     """The reply to ``journal`` and ``report``."""
 

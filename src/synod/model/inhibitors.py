@@ -26,7 +26,6 @@ USER_INHIBITORS_MAX: Final = 8
 TEXT_LENGTH_MAX: Final = 100
 DELAY_USEC_MAX: Final = 3600 * USEC_PER_SEC
 """A longer delay is better expressed with a ticket, which an administrator grants."""
-TOO_MANY: Final = "too many recovery inhibitors"
 
 _ID: Final = re.compile(r"[0-9a-f]{16}")
 
@@ -115,6 +114,12 @@ class InhibitorTable:
         node = nodes.get(command.node)
         if node is None or (node.boot, node.state) != (command.boot, NodeEvent.ONLINE):
             return f"'{command.node}' is not online in the cluster; see: synodctl status"
+        if refusal := self.limit_refusal(command):
+            return refusal
+        return "an inhibitor with this ID exists" if command.id in self.by_id else ""
+
+    def limit_refusal(self, command: AddInhibitor) -> str:
+        """Return which limit leaves no room for another inhibitor, or ""."""
         users = [one.uid for one in self.by_id.values() if one.node == command.node]
         for count, limit, owner in (
             (users.count(command.uid), USER_INHIBITORS_MAX, f"user {command.uid}"),
@@ -122,8 +127,8 @@ class InhibitorTable:
             (len(self.by_id), INHIBITORS_MAX, "the cluster"),
         ):
             if count >= limit:
-                return f"{TOO_MANY}: {owner} already has {limit}; see: synodctl status"
-        return "an inhibitor with this ID exists" if command.id in self.by_id else ""
+                return f"too many recovery inhibitors: {owner} already has {limit}; see: synodctl status"
+        return ""
 
     def apply(self, command: InhibitorCommand, index: int) -> tuple[UnitName, ...]:
         """Apply a command that has no refusal, and return the units of the delays that it changes."""

@@ -18,9 +18,10 @@ from synod.api.parameters import (
     HistoryParams,
     InhibitParams,
 )
-from synod.api.replies import Collected, History
+from synod.api.replies import Collected, History, Inhibition
 from synod.api.wire import Reply
-from synod.base.errors import NoSuchObjectError, NotQuorateError, RefusedError, UsageError
+from synod.base.errors import NoSuchObjectError, NotQuorateError, UsageError
+from synod.base.exits import ExitStatus
 from synod.engine.protocol.requests import Commit
 from synod.engine.status.event_history import EventHistory
 from synod.host.paths import Paths
@@ -87,10 +88,19 @@ class RecoveryService:
         return await self._diagnostics.fetch(methods.REPORT.name, params)
 
     @serves(methods.INHIBIT)
-    async def inhibit(self, call: Call, params: InhibitParams) -> Reply[str]:
+    async def inhibit(self, call: Call, params: InhibitParams) -> Reply[Inhibition]:
         """Add a recovery inhibitor."""
         await _catch_up(call.member)
-        return await self._commit(self._addition(params))
+        view, command = self._member.node.view, self._addition(params)
+        if command.problem:
+            raise UsageError(command.problem)
+        refusal = view.state.applications.inhibitors.refusal(command, view.state.nodes)
+        status, text, cursor = (
+            Reply(ExitStatus.REFUSED, refusal, "") if refusal else await self._commit(command)
+        )
+        # Look at the limits only now, because a concurrent request may have taken the last place.
+        is_full = status == ExitStatus.REFUSED and view.state.applications.inhibitors.limit_refusal(command)
+        return Reply(status, text, Inhibition(cursor=cursor, is_limit_exceeded=bool(is_full)))
 
     @serves(methods.ACKNOWLEDGE_FENCING)
     async def acknowledge_fencing(self, call: Call, params: FencingAcknowledgmentParams) -> Reply[str]:
@@ -106,7 +116,7 @@ class RecoveryService:
 
     def _addition(self, params: InhibitParams) -> AddInhibitor:
         view = self._member.node.view
-        command = AddInhibitor(
+        return AddInhibitor(
             node=view.me,
             boot=view.boot,
             id=params["id"],
@@ -115,9 +125,6 @@ class RecoveryService:
             why=params["why"],
             delay_usec=params["delay_usec"],
         )
-        if refusal := view.state.applications.inhibitors.refusal(command, view.state.nodes):
-            raise UsageError(refusal) if command.problem else RefusedError(refusal)
-        return command
 
     def _acknowledgment(self, params: FencingAcknowledgmentParams) -> AcknowledgeFencing | None:
         """Return the command, or None if no delay waits for it. So repeated calls add nothing to the log."""

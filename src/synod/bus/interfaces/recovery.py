@@ -16,7 +16,7 @@ from synod.api import methods
 from synod.api.async_client import REQUEST_SEC
 from synod.api.parameters import CursorParams, FencingAcknowledgmentParams, InhibitParams
 from synod.api.replies import EventBatch, EventInfo
-from synod.base.errors import NoAgentError, RefusedError, StorageError
+from synod.base.errors import NoAgentError, StorageError, from_status
 from synod.base.usec import USEC_PER_SEC
 from synod.bus.callers import Call
 from synod.bus.changes import authorize
@@ -29,7 +29,7 @@ from synod.host.held_sockets import SocketFile, bind
 from synod.host.systemd.shim import Variant
 from synod.loop.tasks import spawn
 from synod.model.events.records import parse_cursor
-from synod.model.inhibitors import TOO_MANY, USER_INHIBITORS_MAX
+from synod.model.inhibitors import USER_INHIBITORS_MAX
 
 READS_MAX: Final = 16
 """The calls of ReadEvents that a user may have waiting. Each has a connection to the agent."""
@@ -82,10 +82,12 @@ class Recovery(Interface):
             await authorize(self.service, call, methods.INHIBIT, params)
             held = _create_socket(self.service.paths.inhibitors / name)
             try:
-                cursor = await self.service.agent.ask(methods.INHIBIT, params)
-                return os.dup(held), name, cursor
-            except RefusedError as error:
-                raise (LimitExceededError(error) if str(error).startswith(TOO_MANY) else error) from None
+                status, text, data = await self.service.agent.request(methods.INHIBIT, params)
+                if data is not None and data["is_limit_exceeded"]:
+                    raise LimitExceededError(text)
+                if status or data is None:
+                    raise from_status(status, text)
+                return os.dup(held), name, data["cursor"]
             finally:
                 os.close(held)
 
