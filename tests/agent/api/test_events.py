@@ -9,8 +9,8 @@ from pathlib import Path
 from synod.agent.api.events import EventStreams
 from synod.agent.local.control_socket import ControlServer
 from synod.base.exits import ExitStatus
-from tests.scenarios.applications.event_world import EventWorld
-from tests.scenarios.applications.test_events import fill
+from tests.scenarios.status.event_world import EventWorld
+from tests.scenarios.status.test_events import fill
 
 REQUEST = b'{"method": "events", "params": {}}\n'
 COUNT = 3000

@@ -13,6 +13,7 @@ from synod.engine.protocol.requests import Adopt, ConfirmOff, Drain, Leave, Star
 from synod.engine.status import cluster as status
 from synod.model.commands import NodeState
 from synod.sim.machine.unit_files import GRANT
+from tests.scenarios.cluster.test_rights import W, with_witness
 from tests.scenarios.helpers import (
     MSEC,
     SEC,
@@ -30,7 +31,6 @@ from tests.scenarios.helpers import (
     u,
     where,
 )
-from tests.scenarios.security.test_rights import W, with_witness
 from tests.scenarios.units.annotations import A, B, C, alarms, annotate, runs
 
 # Drift

@@ -13,8 +13,8 @@ from synod.cli.verbs.analyze.timeline import Timeline, build_timeline
 from synod.engine.protocol import requests
 from synod.engine.status.cluster import list_dependencies
 from synod.model.commands import TicketVerb
-from tests.scenarios.applications.test_history import DB, WEB, RecordingWorld
 from tests.scenarios.helpers import SEC, node_of, spec, synodctl, systemctl, u
+from tests.scenarios.status.test_history import DB, WEB, RecordingWorld
 
 
 def last_timeline(world: RecordingWorld) -> Timeline:

@@ -7,7 +7,7 @@ from simtest.world import Call, CheckedWorld
 from synod.base.exits import ExitStatus
 from synod.engine.protocol.requests import AttributeRequest, Drain, MoveTo, PauseAll, StopUnits
 from synod.model.spec import UnitSpec
-from tests.scenarios.gating.test_colocation import APP, DISK, IP, group, places
+from tests.scenarios.dependencies.test_colocation import APP, DISK, IP, group, places
 from tests.scenarios.helpers import SEC, Order, becomes, behave, cluster, on, spec, synodctl, systemctl, u
 
 

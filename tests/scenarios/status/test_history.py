@@ -10,8 +10,8 @@ from synod.agent.history.store import Precision
 from synod.engine.node import Node
 from synod.engine.protocol import requests
 from synod.model.commands import RecordRequest, TicketVerb
-from tests.scenarios.applications.event_world import EventWorld
 from tests.scenarios.helpers import SEC, behave, on, spec, synodctl, systemctl, u
+from tests.scenarios.status.event_world import EventWorld
 
 DB = spec("db", prefer="a:10 b:5")
 WEB = on("web", "c", requires="db", after="db")

@@ -6,9 +6,9 @@ from synod.engine.status.event_history import EVENTS_MAX
 from synod.log.protocol.effects import Committed
 from synod.model.commands import Alarm, AlarmKind, SetTicket, TicketVerb
 from synod.model.encoding import encode_command
-from tests.scenarios.applications.event_world import EventWorld, Reader
 from tests.scenarios.cluster.test_snapshots import cut_off, talk
 from tests.scenarios.helpers import SEC, becomes, node_of, on, spec, synodctl, systemctl, u, where
+from tests.scenarios.status.event_world import EventWorld, Reader
 
 DB = spec("db", prefer="c:10 b:5")
 FROM_THE_LOG = ("node", "unit", "ticket", "alarm", "gap")
