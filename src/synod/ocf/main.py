@@ -21,7 +21,7 @@ from synod.base.exits import ExitStatus
 from synod.base.ids import is_unit_name
 from synod.config.ocf import is_resource, is_role
 from synod.host.paths import Paths
-from synod.ocf import adoption, requests, saved
+from synod.ocf import handover, requests, saved
 from synod.ocf.actions import log
 from synod.ocf.protocol import GENERIC_ERROR, NOT_CONFIGURED, NOT_INSTALLED, SUCCESS, Request
 from synod.ocf.runner import Runner, show
@@ -73,7 +73,7 @@ def _run(unit: str, paths: Paths, terminated: int) -> int:
         show(f"{agent.file}:{agent.line}: {agent.value} {saved.NOT_INSTALLED_TEXT}", is_problem=True)
         return NOT_INSTALLED
     saved.write(paths.resource_saved(unit), resource)
-    return _drive(Runner(unit, resource, paths, terminated), adoption.begin(unit, paths), unit, paths)
+    return _drive(Runner(unit, resource, paths, terminated), handover.begin(unit, paths), unit, paths)
 
 
 def _stop(unit: str, paths: Paths, terminated: int) -> int:

@@ -17,7 +17,7 @@ from typing import Final
 from synod.base.ocf import Report
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.host.paths import Paths
-from synod.ocf import adoption
+from synod.ocf import handover
 from synod.ocf.actions import KILL_SEC, Actions, log
 from synod.ocf.agent_link import AgentLink
 from synod.ocf.machine import Lifecycle, State
@@ -157,7 +157,7 @@ class Runner:
             case PlainEffect.KILL:
                 self._actions.kill()
             case PlainEffect.READY if not self._listener.getsockname():  # else the runner has restarted it
-                adoption.complete(self._unit, self._paths)
+                handover.complete(self._unit, self._paths)
                 with short_address(self._paths.resource_socket(self._unit)) as address:
                     Path(address).unlink(missing_ok=True)
                     self._listener.bind(address)

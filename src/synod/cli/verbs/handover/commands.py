@@ -18,7 +18,7 @@ from synod.cli.verbs.handover.steps import Step, Survey
 from synod.cli.verbs.unit import an_object, objects
 from synod.host.paths import Paths
 from synod.importers.cib.handover import ATTRIBUTE, Entry, Handover, dropin_of, read
-from synod.ocf import adoption
+from synod.ocf.handover import write_record
 
 _daemon_option = click.option(
     "--daemon",
@@ -70,7 +70,7 @@ def prepare(session: Session, daemons: tuple[str, ...]) -> None:
         )
     for step in steps:
         if step.record is not None:
-            adoption.write(step.unit, paths, step.record)
+            write_record(step.unit, paths, step.record)
     for name, value in survey.attributes(steps):
         set_attribute(name, value)
     set_attribute(ATTRIBUTE, imported.id)

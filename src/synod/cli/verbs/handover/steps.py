@@ -16,7 +16,7 @@ from synod.importers.cib.handover import Entry, Handover, instances, require_uni
 from synod.importers.cib.load import Loaded
 from synod.importers.cib.translate.nodes import node_name
 from synod.model.attributes import assignment_problem
-from synod.ocf.adoption import Process, Record, read_processes, select
+from synod.ocf.handover import Process, Record, read_processes, select
 
 _WITHOUT_DAEMON: Final = re.compile(
     r"Delay|Dummy|Filesystem|Health.*|IPaddr2?|IPsrcaddr|IPv6addr|LVM(-activate)?|MailTo|Raid1|Route|Stateful"

@@ -89,7 +89,7 @@ def select(processes: Mapping[int, Process], resource: str, identities: Collecti
     return [processes[pid] for pid in sorted(found) if processes[pid].is_movable]
 
 
-def write(unit: str, paths: Paths, record: Record) -> None:
+def write_record(unit: str, paths: Paths, record: Record) -> None:
     """Make the next start of an OCF unit or an address an adoption. Raises OSError."""
     path = paths.adoption_record(unit)
     path.parent.mkdir(parents=True, exist_ok=True)

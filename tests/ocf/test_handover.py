@@ -4,15 +4,17 @@
 import pytest
 
 from synod.host.paths import Paths
-from synod.ocf import adoption
-from synod.ocf.adoption import Process, Record
+from synod.ocf import handover
+from synod.ocf.handover import Process, Record
 from tests.ocf.conftest import UNIT, finish, stop
 
 
 def prepare(host, identities=(), *, needs_restart=False):
     host.state.touch()
     paths = Paths(root=host.root)
-    adoption.write(UNIT, paths, Record(resource="x", identities=[*identities], needs_restart=needs_restart))
+    handover.write_record(
+        UNIT, paths, Record(resource="x", identities=[*identities], needs_restart=needs_restart)
+    )
     return paths
 
 
@@ -58,4 +60,4 @@ def test_descendants_are_selected_but_no_process_of_another_unit():
         pid: Process(pid=pid, parent=parent, name="", identity=f"{pid}@9", group=f"/a/{unit}", resource=name)
         for pid, parent, unit, name in rows
     }
-    assert [one.pid for one in adoption.select(processes, "db", ["7@9", "8@1"])] == [2, 3, 4, 7]
+    assert [one.pid for one in handover.select(processes, "db", ["7@9", "8@1"])] == [2, 3, 4, 7]
