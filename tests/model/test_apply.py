@@ -11,10 +11,10 @@ from fuzz.values import apply_commands
 from synod.base.ids import UnitName
 from synod.model import commands
 from synod.model.commands import Desired, StopReason
-from synod.model.recovery import ask_again
 from synod.model.rows import Failure, Row
 from synod.model.snapshot import decode_state, encode_state
 from synod.model.spec import UnitSpec
+from synod.model.unit_recovery import ask_again
 from tests.model.test_snapshot import NODES, UNITS, founded
 
 

@@ -14,8 +14,8 @@ from dataclasses import replace
 from typing import Final, NoReturn
 
 from synod.agent.api.dispatch import Dispatcher
+from synod.agent.api.event_service import EventService
 from synod.agent.api.locks import LockService
-from synod.agent.api.recovery import RecoveryService
 from synod.agent.api.restricted import Restricted
 from synod.agent.local.clock import CoalescedTimer, boot_id
 from synod.agent.local.control_socket import Client, ControlServer
@@ -121,7 +121,7 @@ class Daemon:
         self._installer = Installer(paths, self._unit_monitor, is_refusing=settings.accept_files == "no")
         self.member: RunningMember | None = None
         self.degraded_mode: DegradedMode | None = None
-        self._events = RecoveryService(paths, settings.history_usec)
+        self._events = EventService(paths, settings.history_usec)
         self._dispatcher = Dispatcher(self, self._events, LockService(self._gate_files.locks))
         self.control = ControlServer(
             paths.agent_socket, self._dispatcher.waiters.ask, self._dispatcher.ask, self._dispatcher.gone

@@ -31,10 +31,10 @@ from synod.model.commands import (
     StartLock,
     StopReason,
 )
-from synod.model.recovery import went_with
 from synod.model.rows import Grant, NodeRow, Row, barred
 from synod.model.spec_index import Edges, SpecIndex
 from synod.model.transaction import Transaction
+from synod.model.unit_recovery import went_with
 from synod.model.unit_state import DOWN_STATES, UP_STATES
 
 

@@ -82,7 +82,13 @@ from synod.model.inhibitors import InhibitorCommand
 from synod.model.node_events import NodeEvent
 from synod.model.ocf import OcfCommand
 from synod.model.ocf_rules import ResourceRules
-from synod.model.recovery import (
+from synod.model.rows import NodeRow, Row, barred
+from synod.model.sites.attributes import spread_attributes, with_nodes
+from synod.model.sites.table import SiteTable
+from synod.model.spec_index import Edges, SpecIndex
+from synod.model.tickets import Ticket, apply_set_ticket, apply_shared_ticket, holders
+from synod.model.transaction import Transaction, is_needed
+from synod.model.unit_recovery import (
     ask_again,
     forget,
     give_up_waiting,
@@ -90,12 +96,6 @@ from synod.model.recovery import (
     note_failure,
     pause,
 )
-from synod.model.rows import NodeRow, Row, barred
-from synod.model.sites.attributes import spread_attributes, with_nodes
-from synod.model.sites.table import SiteTable
-from synod.model.spec_index import Edges, SpecIndex
-from synod.model.tickets import Ticket, apply_set_ticket, apply_shared_ticket, holders
-from synod.model.transaction import Transaction, is_needed
 
 _MOVING = "the cluster's log is being migrated; try again in a moment"
 _TableCommand = ApplicationCommand | InhibitorCommand | SiteCommand | OcfCommand

@@ -37,11 +37,11 @@ from synod.log.protocol.two_node import PAIR
 from synod.log.relay.child import FAILOVER_USEC
 from synod.model.attributes import inhibit_max_usec
 from synod.model.commands import RequestedRole
-from synod.model.recovery import eligible_nodes
 from synod.model.rows import NodeRow, Row
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.model.tickets import lack
+from synod.model.unit_recovery import eligible_nodes
 from synod.planner.units.takeover import Lacking, eligible_hosts, lost_providers, possible_hosts
 
 HEARTBEAT_TIMEOUT_USEC: Final = Usec(800 * USEC_PER_MSEC)

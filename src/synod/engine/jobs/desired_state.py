@@ -35,12 +35,12 @@ from synod.engine.jobs.request_state import (
 from synod.engine.jobs.stale_awaits import GATE_USEC, StaleAwaits
 from synod.engine.jobs.waiters import Waiters
 from synod.model.commands import Desired, NoOp, SetDesired
-from synod.model.recovery import is_held_up
 from synod.model.rows import barred
 from synod.model.spec import UnitSpec
 from synod.model.state import Change
 from synod.model.tickets import lack
 from synod.model.transaction import Transaction, pulled_in, stopping_cause
+from synod.model.unit_recovery import is_held_up
 
 HEARTBEAT_USEC: Final = Usec(2 * USEC_PER_SEC)
 """A peer that is still connected after this time has sent a message in the meantime."""

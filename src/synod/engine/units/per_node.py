@@ -50,7 +50,7 @@ class _Record:
 class UpheldInstances:
     """Decides when Upholds= restarts a local instance, however it has ended.
 
-    The limits are those that model/recovery.py applies to exclusive units. An exit that no agent observed
+    The limits are those that unit_recovery.py applies to exclusive units. An exit that no agent observed
     restarts nothing: a new agent cannot distinguish it from an exit after which the last agent gave up.
     """
 

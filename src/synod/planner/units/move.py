@@ -106,7 +106,7 @@ def _reasons_to_stay(state: ClusterState, coming: list[Row], node: NodeName | No
             continue
         for name in row.spec.colocate_with:
             end = state.rows[name].failure if name in state.rows else None
-            # Only a required oneshot runs again on the new node (model/recovery.py).
+            # Only a required oneshot runs again on the new node (model/unit_recovery.py).
             if end is not None and not (end.is_done and (name in row.spec.requires or end.node == node)):
                 yield f"'{row.unit}' could not start again after the move: it follows '{name}', which ended"
 

@@ -8,9 +8,9 @@ considered.
 from collections.abc import Mapping
 
 from synod.base.ids import NodeName, UnitName
-from synod.model.recovery import eligible_nodes
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
+from synod.model.unit_recovery import eligible_nodes
 
 Hosts = Mapping[UnitName, list[NodeName]]
 Lacking = dict[NodeName, UnitName]

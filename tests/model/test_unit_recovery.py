@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.model.recovery: which failures are counted, and when the recovery of a unit is abandoned."""
+"""synod.model.unit_recovery: which failures are counted, and when the recovery of a unit is abandoned."""
 
 from dataclasses import replace
 
@@ -9,10 +9,10 @@ from synod.base.ids import Epoch, NodeName, UnitName
 from synod.base.node_map import NodeMap
 from synod.model.attributes import Condition, Operator
 from synod.model.commands import Desired, NodeState, Release, RequestedRole, StopReason
-from synod.model.recovery import eligible_nodes, note_failure
 from synod.model.rows import FailCount, Failure, NodeRow, Row
 from synod.model.spec import UnitSpec, digest
 from synod.model.spec_index import SpecIndex
+from synod.model.unit_recovery import eligible_nodes, note_failure
 
 A, B, C = NodeName("a"), NodeName("b"), NodeName("c")
 DB = UnitName("db.service")

@@ -33,7 +33,7 @@ CATCH_UP_SEC: Final = 10.0
 """How long a request waits for a new agent's replay. Enough for several elections."""
 
 
-class RecoveryService:
+class EventService:
     """The agent's side of synod-events(7) and synod-history(7)."""
 
     def __init__(self, paths: Paths, history_usec: int) -> None:
