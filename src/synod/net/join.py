@@ -35,9 +35,15 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from typing import Final
 
-from synod.base import errors
 from synod.base.codec import Codec, MalformedError
-from synod.base.errors import IndefiniteError, NotQuorateError, PeerError, RefusedError, SynodError
+from synod.base.errors import (
+    IndefiniteError,
+    PeerError,
+    RefusedError,
+    SynodError,
+    from_status,
+)
+from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName, is_node_name
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.net.authority import cluster_of, fingerprint, matches_key, verify_issuer, verify_peer
@@ -165,26 +171,13 @@ BUSY_DELAY_USEC_MAX: Final = Usec(1 * USEC_PER_SEC)
 """The longest delay between those attempts. It is random, so that the nodes do not retry together."""
 
 _HINT: Final = "; check the address, that the port is open, and that a member's agent runs there"
-_REASONS: Final[dict[int, type[SynodError]]] = {
-    kind.exit_status: kind
-    for kind in (
-        errors.SynodError,
-        errors.UsageError,
-        errors.NotPermittedError,
-        errors.NoSuchObjectError,
-        errors.NotConfiguredError,
-        errors.NotQuorateError,
-        errors.UnsatisfiableError,
-        errors.RefusedError,
-        errors.IndefiniteError,
-        errors.TimedOutError,
-    )
-}
 
 
 def error_of(exit_status: int, text: str) -> SynodError:
     """Return the error that another machine has reported with this status."""
-    return _REASONS.get(exit_status, RefusedError)(text)
+    if exit_status == ExitStatus.NO_AGENT:  # the user would take it for this node's agent
+        return RefusedError(text)
+    return from_status(exit_status, text, default=RefusedError)
 
 
 class _BusyError(SynodError):
@@ -341,8 +334,8 @@ class _Attempt:
             answer = await _ask(channel, parameters.request, self.timeout_usec, place)
         if isinstance(answer, JoinReply):
             _check_reply(answer, greeting, parameters, place)
-        elif (kind := _REASONS.get(answer.exit_status, RefusedError)) in (IndefiniteError, NotQuorateError):
-            raise kind(answer.text)  # not a decision
+        elif answer.exit_status in (ExitStatus.OUTCOME_UNKNOWN, ExitStatus.NOT_QUORATE):
+            raise error_of(answer.exit_status, answer.text)  # not a decision
         return answer
 
 

@@ -438,7 +438,11 @@ class RunningMember:
 
 
 def as_error(status: int, text: str) -> SynodError:
-    """Convert the exit status and the text of a failed request into an exception."""
+    """Return the exception for a failed request of the agent to its own engine.
+
+    Unlike from_status(), it tells only three outcomes apart: the user has not chosen such a request, so a
+    usage error or an unknown object would mislead.
+    """
     if status == ExitStatus.NOT_QUORATE:
         return NotQuorateError(text)
     if status in (ExitStatus.OUTCOME_UNKNOWN, ExitStatus.TIMEOUT):
