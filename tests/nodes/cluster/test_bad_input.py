@@ -9,9 +9,13 @@ from pathlib import Path
 import pytest
 
 from harness.cluster import NODES, Cluster
+from synod.api.client import AgentError, Question, ask, connect
+from synod.api.methods import METHODS
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
+from synod.cli.common.client import CHANGE_USEC
 from synod.net.authority import create_authority, create_key, create_request, issue
+from tests.api.invalid_requests import invalid_params
 from tests.nodes.labs import WITH_SPARES
 
 pytestmark = [pytest.mark.system, WITH_SPARES]
@@ -29,6 +33,36 @@ def refused(cluster: Cluster, node: str, status: ExitStatus, *argv: str) -> str:
     (line,) = (line for line in result.stderr.splitlines() if not line.startswith("Still waiting for "))
     assert line.startswith("synodctl: ")
     return line.removeprefix("synodctl: ")
+
+
+# Requests
+
+
+def test_an_invalid_parameter_of_any_method_changes_nothing(cluster: Cluster) -> None:
+    name, socket = "failing.service", cluster.path("node1", "/run/synod/agent.sock")
+
+    def observe() -> object:
+        events = cluster.request("node1", "history")["events"]
+        requests = [one["index"] for one in events if one["kind"].startswith("request")]
+        return (
+            max(requests),
+            cluster.show(name, "node1")["failures"],
+            cluster.request("node1", "list-tokens"),
+        )
+
+    with cluster.units({name: f"[X-Synod]\nNodes=node2 node3\nFailureLimit=1\n{SERVICE}"}):
+        cluster.ok("node1", "synodctl", "restart", name)
+        cluster.ok(*cluster.active(name), "systemctl", "kill", "--signal=KILL", name)
+        cluster.wait(lambda: cluster.show(name, "node1")["failures"], "the failure is counted")
+        before = observe()
+        for method in METHODS.values():
+            for params, part in invalid_params(method):
+                with connect(socket, CHANGE_USEC) as connection, pytest.raises(AgentError) as caught:
+                    ask(connection, Question(method=method, params=params, timeout_usec=CHANGE_USEC))
+                assert (caught.value.status, part in str(caught.value)) == (ExitStatus.USAGE, True), params
+        assert observe() == before
+        cluster.ok("node1", "synodctl", "reset-failed", name)
+        assert not cluster.show(name, "node1")["failures"]
 
 
 # Unit files
