@@ -71,7 +71,7 @@ from synod.model.commands import (
     UnitExited,
     UseTicket,
 )
-from synod.model.encoding import COMMANDS, decode_command, encode_command
+from synod.model.encoding import COMMANDS, PARTS, decode_command, encode_command
 from synod.model.files.aliases import Alias, ReportNames
 from synod.model.files.pushes import PushedTicket, RecordPush, Subscribe
 from synod.model.files.store import FileChange, ReportFiles, SetFiles
@@ -320,6 +320,19 @@ OLDER: list[tuple[Command, str]] = [
     ),
 ]  # fmt: skip
 """What releases before these commands grew have written."""
+
+
+RETIRED_TAGS: tuple[int, ...] = ()
+"""The tags of removed commands. Old logs may contain them, so no other command may get them."""
+TAGS_ASSIGNED = 67
+"""The number of tags that were ever assigned. It never decreases."""
+
+
+def test_tags_are_unique_and_those_of_removed_commands_stay_retired() -> None:
+    tags = [*(kind.TAG for kind in Command.__args__), *PARTS, *RETIRED_TAGS]
+    assert {tag for tag in tags if tags.count(tag) > 1} == set(), f"the next free tag is {max(tags) + 1}"
+    assert len(tags) >= TAGS_ASSIGNED, "add the tag of the removed command to RETIRED_TAGS"
+    assert len(tags) == TAGS_ASSIGNED, "count the new command in TAGS_ASSIGNED"
 
 
 def test_the_golden_bytes_cover_every_command() -> None:

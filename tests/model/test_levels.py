@@ -5,11 +5,11 @@ from dataclasses import dataclass, field, replace
 
 import pytest
 
-from synod.base.codec import LEVEL, Codec, MalformedError
+from synod.base.codec import SINCE, Codec, MalformedError
 from synod.base.ids import NodeName
 from synod.model import commands
 from synod.model.commands import Command, NodeState, RequestedRole
-from synod.model.levels import COMMAND_LEVELS, SUPPORTED_LEVEL, level_of, upgrade_hint
+from synod.model.levels import SUPPORTED_LEVEL, level_of, upgrade_hint
 from synod.model.snapshot import decode_state, encode_state
 from synod.model.state import ClusterState
 from tests.model.test_snapshot import NODES, founded
@@ -30,8 +30,7 @@ def upgraded(*nodes: NodeName) -> ClusterState:
 
 
 def test_every_command_has_a_level_that_this_version_supports() -> None:
-    assert set(COMMAND_LEVELS) == set(Command.__args__), "enter it in model/levels.py"
-    assert all(1 <= level <= SUPPORTED_LEVEL for level in COMMAND_LEVELS.values())
+    assert [kind for kind in Command.__args__ if not 1 <= kind.LEVEL <= SUPPORTED_LEVEL] == []
 
 
 def test_the_level_rises_with_the_last_member_and_survives_a_snapshot() -> None:
@@ -81,8 +80,8 @@ class Old:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class New:
     name: str
-    second: int = field(default=0, metadata={LEVEL: 2})
-    third: tuple[str, ...] = field(default=(), metadata={LEVEL: 3})
+    second: int = field(default=0, metadata={SINCE: 2})
+    third: tuple[str, ...] = field(default=(), metadata={SINCE: 3})
 
 
 def test_an_older_version_reads_a_value_exactly_if_it_uses_no_newer_field() -> None:

@@ -15,24 +15,23 @@ import synod
 from harness.cluster import Cluster
 from synod.base.errors import SynodError
 from synod.lab import process, rootfs
+from synod.model.commands import SetProperty
 from synod.model.levels import SUPPORTED_LEVEL
 
 PACKAGE = "/usr/lib/python3/dist-packages/synod"
 DEBS = "/root/packages"
 DPKG_INSTALL = ("dpkg", "--install", "--recursive", DEBS)
-COMMANDS, LEVELS, STATE = "model/encoding.py", "model/levels.py", "model/state.py"
+COMMANDS, LEVELS, STATE = "model/commands.py", "model/levels.py", "model/state.py"
 NEXT = SUPPORTED_LEVEL + 1
 _BUILD_SEC = 300.0
 
 Build = Mapping[str, Mapping[str, str]]
 """For each edited file, the patterns of lines and their replacements."""
 
-OLDER: Build = {COMMANDS: {r" +\d+: \S+SetProperty,": ""}, LEVELS: {r" +commands\.SetProperty: \d+,": ""}}
+OLDER: Build = {COMMANDS: {r" +\| SetProperty": ""}}
 NEWER: Build = {
-    LEVELS: {
-        r"SUPPORTED_LEVEL: Final = \d+": f"SUPPORTED_LEVEL: Final = {NEXT}",
-        r" +commands\.SetProperty: \d+,": f"    commands.SetProperty: {NEXT},",
-    }
+    LEVELS: {r"SUPPORTED_LEVEL: Final = \d+": f"SUPPORTED_LEVEL: Final = {NEXT}"},
+    COMMANDS: {rf"( +TAG = {SetProperty.TAG}\n +LEVEL =) \d+": rf"\1 {NEXT}"},
 }
 
 

@@ -188,9 +188,14 @@ class _Records(ast.NodeTransformer):
             if isinstance(decorator, ast.Call) and ast.unparse(decorator.func).endswith("dataclass"):
                 is_kw_only = _option(decorator, "kw_only") == "True"
                 decorator.keywords = [one for one in decorator.keywords if one.arg != "slots"]
-                hints = {name: hint for name, hint, _ in _fields(record)}
+                attributes = {"__annotations__": str({name: hint for name, hint, _ in _fields(record)})}
+                # mypyc would turn a constant of the class, such as the TAG of a command, into a field.
+                for constant in [one for one in record.body if isinstance(one, ast.Assign)]:
+                    record.body.remove(constant)
+                    attributes[ast.unparse(constant.targets[0])] = ast.unparse(constant.value)
                 record.body += ast.parse(_constructor(record, is_kw_only=is_kw_only)).body
-                return [record, *ast.parse(f"setattr({record.name}, '__annotations__', {hints})").body]
+                calls = (f"setattr({record.name}, {name!r}, {value})" for name, value in attributes.items())
+                return [record, *ast.parse("\n".join(calls)).body]
         return [record]
 
 

@@ -12,7 +12,7 @@ one dataclass to a union changes its bytes: declare such a field as a union from
 Versions. A new field must come last and have a default, and fields must never be reordered. The decoder
 gives a missing trailing field its default and ignores an unknown trailing field, so that consecutive
 versions can decode each other's messages. A *strict* codec refuses an unknown field instead, for values that
-all readers must understand alike. A new field of such a value has LEVEL in its metadata, and is not written
+all readers must understand alike. A new field of such a value has SINCE in its metadata, and is not written
 while it has its default, so that older versions can read every value that does not use the field.
 
 The nesting depth is bounded, because the codec rejects a type that contains itself.
@@ -34,7 +34,7 @@ BYTES_MAX: Final = 16 << 20
 ITEMS_MAX: Final = 1 << 16
 """The default limit on the items of an array. The unpacker allocates every slot that a header declares."""
 
-LEVEL: Final = "level"
+SINCE: Final = "level"
 """The key in a field's metadata for the feature level that introduced the field, if that is above 1."""
 
 _SHORT_BYTES_MAX: Final = 512
@@ -142,7 +142,7 @@ def require_complete(data: bytes) -> None:
 
 
 def values_getter(cls: type, names: Iterable[str]) -> Callable[[object], tuple[object, ...]]:
-    """Return a function that lists these fields of a dataclass, less trailing LEVEL fields with defaults."""
+    """Return a function that lists these fields of a dataclass, less trailing SINCE fields with defaults."""
     by_name = {field.name: field for field in dataclasses.fields(cls)}
     fields = [by_name[name] for name in names]
     get_all: Callable[[object], tuple[object, ...]] = (
@@ -152,7 +152,7 @@ def values_getter(cls: type, names: Iterable[str]) -> Callable[[object], tuple[o
     )
     defaults = [
         field.default if field.default_factory is dataclasses.MISSING else field.default_factory()
-        for field in takewhile(lambda field: LEVEL in field.metadata, reversed(fields))
+        for field in takewhile(lambda field: SINCE in field.metadata, reversed(fields))
     ]
 
     def get_used(value: object) -> tuple[object, ...]:

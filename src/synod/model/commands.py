@@ -2,8 +2,8 @@
 """The commands that the ordered log replicates, one frozen dataclass each.
 
 The field order is the format on disk and on the wire: add new fields last, with a default. Every command
-also has a tag, in encoding.py, a feature level, in levels.py, and a right, in
-engine/context/rights.py.
+also has a ``TAG``, which identifies it in those formats, and a feature ``LEVEL`` (levels.py). Its right is
+in engine/context/rights.py. The union ``Command`` includes the commands that other modules define.
 """
 
 from dataclasses import dataclass
@@ -78,6 +78,9 @@ class RequestedRole(StrEnum):
 class InitCluster:
     """The first entry of the log, which names the cluster and its first node."""
 
+    TAG = 1
+    LEVEL = 1
+
     cluster: str
     cluster_id: str
     node: NodeName
@@ -94,6 +97,9 @@ class AddToken:
     expired token is dropped when the next token is added.
     """
 
+    TAG = 2
+    LEVEL = 1
+
     token: str
     secret_hash: bytes
     node: str = ""
@@ -109,6 +115,9 @@ class AddToken:
 class RevokeToken:
     """Ends a join token that has not been used."""
 
+    TAG = 50
+    LEVEL = 1
+
     token: str
 
 
@@ -116,10 +125,16 @@ class RevokeToken:
 class RotateKeys:
     """Asks the leader to replace the gossip key. The key itself never enters the log."""
 
+    TAG = 60
+    LEVEL = 1
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PreferParent:
     """Replaces what ``synodctl set-parent`` has set for some nodes. The defaults remove that setting."""
+
+    TAG = 57
+    LEVEL = 1
 
     nodes: tuple[NodeName, ...]
     parent: str = ""
@@ -131,6 +146,9 @@ class PreferParent:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Join:
     """Adds a node to the cluster, and consumes its join token."""
+
+    TAG = 3
+    LEVEL = 1
 
     token: str
     secret_hash: bytes
@@ -149,6 +167,9 @@ class Join:
 class SetRole:
     """Sets the role by which the leader decides whether a node votes. The node's rights do not change."""
 
+    TAG = 62
+    LEVEL = 1
+
     node: NodeName
     role: RequestedRole
 
@@ -166,6 +187,9 @@ class Origin:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SetNode:
     """Sets a node's state. ``boot`` is the node's incarnation, or empty if a peer sends the command."""
+
+    TAG = 4
+    LEVEL = 1
 
     node: NodeName
     state: NodeState
@@ -196,6 +220,9 @@ class SetNode:
 class DrainNode:
     """Drains or undrains a node at an administrator's request."""
 
+    TAG = 5
+    LEVEL = 1
+
     node: NodeName
     is_drained: bool
 
@@ -203,6 +230,9 @@ class DrainNode:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SetAddress:
     """Records a node's new address. It is refused unless ``serial`` is above ``NodeRow.address_serial``."""
+
+    TAG = 51
+    LEVEL = 1
 
     node: NodeName
     address: str
@@ -213,6 +243,9 @@ class SetAddress:
 class RestoreDesired:
     """Sets the desired states of a backup. As a single entry, it starts no unit that the backup stops."""
 
+    TAG = 52
+    LEVEL = 1
+
     started: tuple[UnitName, ...]
     stopped: tuple[UnitName, ...]
 
@@ -220,6 +253,9 @@ class RestoreDesired:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RemoveNode:
     """Removes a node that has left, is off or is fenced. Its certificate is no longer accepted."""
+
+    TAG = 6
+    LEVEL = 1
 
     node: NodeName
 
@@ -240,6 +276,9 @@ class SpecReport:
 class ReportSpecs:
     """Changes to a node's annotations. With ``is_complete``, it replaces the node's earlier reports."""
 
+    TAG = 7
+    LEVEL = 1
+
     node: NodeName
     reports: tuple[SpecReport, ...]
     is_complete: bool = False
@@ -252,6 +291,9 @@ class ReportSpecs:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AdoptSpec:
     """Adopts the spec that ``node`` reports, even if other nodes report a different spec."""
+
+    TAG = 8
+    LEVEL = 1
 
     unit: UnitName
     node: NodeName
@@ -277,6 +319,9 @@ class SetDesired:
     Like a start job in PID 1, a start also applies to the units that the unit requires, wants or binds to.
     """
 
+    TAG = 9
+    LEVEL = 1
+
     unit: UnitName
     desired: Desired
     node: NodeName
@@ -300,6 +345,9 @@ class SetDesired:
 class MoveUnit:
     """Move a unit's only instance to a node, once. A unit that is down has its next start there."""
 
+    TAG = 10
+    LEVEL = 1
+
     unit: UnitName
     node: NodeName
     along: tuple[UnitName, ...] = ()
@@ -321,6 +369,9 @@ class Revocation:
 class Plan:
     """The leader's placement decisions. The plan is refused unless the state still has ``revision``."""
 
+    TAG = 11
+    LEVEL = 1
+
     revision: int
     grants: tuple[NewGrant, ...]
     revokes: tuple[Revocation, ...]
@@ -329,6 +380,9 @@ class Plan:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Release:
     """The holder's proof that the unit has stopped cleanly, which ends the grant."""
+
+    TAG = 12
+    LEVEL = 1
 
     unit: UnitName
     node: NodeName
@@ -375,6 +429,9 @@ class Observation:
 class Observe:
     """Reports changes of unit states on a node after they happened. It is not a proof that ends a grant."""
 
+    TAG = 13
+    LEVEL = 1
+
     node: NodeName
     observations: tuple[Observation, ...]
     applied: int | None = None
@@ -397,6 +454,9 @@ class AlarmKind(StrEnum):
 class Alarm:
     """Reports a problem to administrators. The state keeps this command until the alarm ends."""
 
+    TAG = 14
+    LEVEL = 1
+
     node: NodeName
     unit: UnitName
     text: str
@@ -410,6 +470,9 @@ class Alarm:
 class ClearAlarm:
     """Ends the alarm of the entry at ``index``, because its cause on ``node`` is gone."""
 
+    TAG = 44
+    LEVEL = 1
+
     node: NodeName
     index: int
 
@@ -418,12 +481,18 @@ class ClearAlarm:
 class AcknowledgeAlarms:
     """Records that an administrator knows of the alarms of these entries."""
 
+    TAG = 45
+    LEVEL = 1
+
     indexes: tuple[int, ...]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ResetFailed:
     """Forgets the failures of these units on all nodes; of every unit if none is named."""
+
+    TAG = 46
+    LEVEL = 1
 
     units: tuple[UnitName, ...]
 
@@ -443,6 +512,9 @@ class Proof(StrEnum):
 class Fenced:
     """Proof that an incarnation of a node has ended. Its grants are void, and it cannot register again."""
 
+    TAG = 15
+    LEVEL = 1
+
     node: NodeName
     boot: str
     proof: Proof
@@ -460,6 +532,9 @@ class Fenced:
 class ReportDevices:
     """Reports the nodes that ``node`` can fence. ``NodeRow`` describes the fields."""
 
+    TAG = 16
+    LEVEL = 1
+
     node: NodeName
     targets: tuple[NodeName, ...]
     auxiliary: tuple[NodeName, ...] = ()
@@ -469,6 +544,9 @@ class ReportDevices:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SetAttribute:
     """Sets an attribute of a node at an administrator's request. An empty value removes the attribute."""
+
+    TAG = 20
+    LEVEL = 1
 
     node: NodeName
     name: str
@@ -481,6 +559,9 @@ class SetAttribute:
 class ForgetFailures:
     """Clears a unit's fail count on a node, because FailureExpireSec= has passed on the leader's clock."""
 
+    TAG = 21
+    LEVEL = 1
+
     unit: UnitName
     node: NodeName
     count: int
@@ -491,6 +572,9 @@ class ForgetFailures:
 class GiveUpWaiting:
     """Ends a unit's wait for a node that was shut down, because it timed out on the leader's clock."""
 
+    TAG = 28
+    LEVEL = 1
+
     unit: UnitName
     node: NodeName
 
@@ -499,6 +583,9 @@ class GiveUpWaiting:
 class CloseLog:
     """Ends this log. The cluster continues in a new log, which begins with the current state."""
 
+    TAG = 22
+    LEVEL = 1
+
     successor: str
     """The backend of the new log: a value of Log= in synod.conf(5)."""
 
@@ -506,6 +593,9 @@ class CloseLog:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StartLock:
     """Takes a unit's start lock before its start, or releases the lock afterwards (Serialize=)."""
+
+    TAG = 23
+    LEVEL = 1
 
     unit: UnitName
     node: NodeName
@@ -520,6 +610,9 @@ class UnitExited:
     The unit is being restarted, or waits for the unit that it stopped with. Epoch 0 stands for an instance
     of a per-node unit. The command is only sent for units with OnFailure= or OnSuccess=.
     """
+
+    TAG = 24
+    LEVEL = 1
 
     unit: UnitName
     node: NodeName
@@ -546,6 +639,9 @@ class TicketVerb(StrEnum):
 class SetTicket:
     """Changes a ticket at the request of an administrator or a ticket manager."""
 
+    TAG = 25
+    LEVEL = 1
+
     ticket: str
     verb: TicketVerb
     at_usec: int
@@ -557,12 +653,18 @@ class SetTicket:
 class Pause:
     """Pauses or resumes the cluster. During a pause, all units are treated as if they had Manage=no."""
 
+    TAG = 26
+    LEVEL = 1
+
     is_paused: bool
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ConfirmPause:
     """Reports that a node has applied the Pause entry at ``index``, and has disarmed its watchdog."""
+
+    TAG = 55
+    LEVEL = 1
 
     node: NodeName
     index: int
@@ -572,12 +674,18 @@ class ConfirmPause:
 class PowerOff:
     """Lists those of ``nodes`` that are online as leaving, and tells them to power their machines off."""
 
+    TAG = 32
+    LEVEL = 1
+
     nodes: tuple[NodeName, ...]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SetProperty:
     """Sets a cluster property at an administrator's request. An empty value resets the property."""
+
+    TAG = 27
+    LEVEL = 1
 
     name: str
     value: str
@@ -587,6 +695,9 @@ class SetProperty:
 class SetMesh:
     """Sets the nodes that have streams to each other and serve as parents; none for a single tier."""
 
+    TAG = 56
+    LEVEL = 1
+
     nodes: tuple[NodeName, ...]
 
 
@@ -594,10 +705,16 @@ class SetMesh:
 class NoOp:
     """Changes nothing. A node that applies it has applied every entry committed before it was proposed."""
 
+    TAG = 29
+    LEVEL = 1
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RecordRequest:
     """Changes nothing. It tells the history that a user on ``node`` has made a request."""
+
+    TAG = 137
+    LEVEL = 1
 
     node: NodeName
     user: str
@@ -612,6 +729,9 @@ class RecordRequest:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MirrorTicket:
     """Copies a ticket from the ticket registry. ``Ticket`` describes the fields."""
+
+    TAG = 124
+    LEVEL = 1
 
     ticket: str
     holder: str = ""
@@ -628,6 +748,9 @@ class MirrorTicket:
 class UseTicket:
     """Records that a node may run units of a shared ticket, or the proof that it runs none."""
 
+    TAG = 125
+    LEVEL = 1
+
     ticket: str
     node: NodeName
     is_used: bool
@@ -638,6 +761,9 @@ class UseTicket:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DeclineTicket:
     """Records that a node cannot hold leases of an expiring ticket, or that it can again."""
+
+    TAG = 126
+    LEVEL = 1
 
     ticket: str
     node: NodeName
@@ -652,6 +778,9 @@ class DeclineTicket:
 class SetSite:
     """Makes the cluster the site ``name`` of a registry that lists it. An empty name ends that."""
 
+    TAG = 116
+    LEVEL = 1
+
     name: str
     registry: bytes = b""
     at_usec: int = 0
@@ -662,12 +791,18 @@ class SetSite:
 class AskRegistry:
     """Passes an administrator's operation to the leader. It changes no state."""
 
+    TAG = 117
+    LEVEL = 1
+
     operation: bytes
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClaimMember:
     """Takes over the site's Raft member. Refused unless ``owner`` is the current owner's number plus 1."""
+
+    TAG = 118
+    LEVEL = 1
 
     owner: int
 
@@ -686,6 +821,9 @@ class Answer:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SaveMember:
     """Stores the output of the site's member, if this is the next command of the current owner."""
+
+    TAG = 119
+    LEVEL = 1
 
     owner: int
     sequence: int

@@ -30,6 +30,9 @@ CERTIFICATE_BYTES_MAX: Final = 512
 class AddGroupDaemon:
     """Registers a node's daemon as a candidate, and removes the node's previous daemon."""
 
+    TAG = 85
+    LEVEL = 1
+
     node: NodeName
     certificate: bytes
     """Self-signed, in DER."""
@@ -39,6 +42,9 @@ class AddGroupDaemon:
 class RemoveGroupDaemon:
     """Removes a daemon that has ended, or has no members left."""
 
+    TAG = 86
+    LEVEL = 1
+
     node: NodeName
     daemon: int
 
@@ -46,6 +52,9 @@ class RemoveGroupDaemon:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReportGroupView:
     """A daemon accepts no more batches in a view. From a candidate, it asks for admission to the next."""
+
+    TAG = 87
+    LEVEL = 1
 
     node: NodeName
     daemon: int
@@ -59,6 +68,9 @@ class ReportGroupView:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EndGroupView:
     """Ends a view change without the daemons that have not reported in time."""
+
+    TAG = 88
+    LEVEL = 1
 
     node: NodeName
     daemon: int

@@ -34,6 +34,9 @@ _ID: Final = re.compile(r"[0-9a-f]{16}")
 class AddInhibitor:
     """Adds an inhibitor, unless ``boot`` is not its node's incarnation. The state keeps this command."""
 
+    TAG = 80
+    LEVEL = 1
+
     node: NodeName
     boot: str
     id: str
@@ -58,6 +61,9 @@ class AddInhibitor:
 class RemoveInhibitor:
     """Ends an inhibitor whose holder has closed its file descriptor."""
 
+    TAG = 81
+    LEVEL = 1
+
     node: NodeName
     id: str
 
@@ -65,6 +71,9 @@ class RemoveInhibitor:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AcknowledgeFencing:
     """Ends an inhibitor's part in the delays of the entries up to ``index``. The inhibitor stays."""
+
+    TAG = 82
+    LEVEL = 1
 
     node: NodeName
     id: str
@@ -74,6 +83,9 @@ class AcknowledgeFencing:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ExpireDelay:
     """Like AcknowledgeFencing, for the inhibitors whose time has passed on the leader's clock."""
+
+    TAG = 83
+    LEVEL = 1
 
     ids: tuple[str, ...]
     index: int

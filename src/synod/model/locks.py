@@ -77,6 +77,9 @@ def name_problem(name: str) -> str:
 class ChangeLocks:
     """Ends claims of a node, and then adds claims. It is refused unless ``boot`` is its incarnation."""
 
+    TAG = 93
+    LEVEL = 1
+
     node: NodeName
     boot: str
     released: tuple[int, ...] = ()

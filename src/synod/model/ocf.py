@@ -22,6 +22,9 @@ NOTIFICATIONS_MAX: Final = 2 * INSTANCES_MAX
 class ReportInstance:
     """Records the state of the instance on ``node``, and publishes its notification if that is new."""
 
+    TAG = 135
+    LEVEL = 1
+
     node: NodeName
     boot: str
     resource: str
@@ -31,6 +34,9 @@ class ReportInstance:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SetOcfAttribute:
     """Sets an attribute for the resource agent on ``node``. An empty value removes the attribute."""
+
+    TAG = 136
+    LEVEL = 1
 
     node: NodeName
     boot: str

@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """A cluster whose agents support different feature levels, and entries that an agent cannot read."""
 
-from collections.abc import Iterator
 from dataclasses import fields
 from typing import Any
 
@@ -9,7 +8,7 @@ import pytest
 
 from simtest.core.violation import ViolationError
 from simtest.world import CheckedWorld
-from synod.base.codec import LEVEL
+from synod.base.codec import SINCE
 from synod.base.errors import ReplicaError
 from synod.base.exits import ExitStatus
 from synod.base.ids import Index, NodeName, Term
@@ -20,7 +19,6 @@ from synod.log.protocol.effects import Committed, Install
 from synod.log.protocol.entries import ReqId
 from synod.model.commands import Pause, RequestedRole
 from synod.model.encoding import encode_command
-from synod.model.levels import COMMAND_LEVELS
 from synod.model.spec import UnitSpec
 from tests.scenarios.helpers import (
     DB,
@@ -57,11 +55,10 @@ class Versions:
 
 
 @pytest.fixture
-def versions() -> Iterator[Versions]:
+def versions(monkeypatch: pytest.MonkeyPatch) -> Versions:
     """Pause stands for the command that level 2 has added."""
-    level, COMMAND_LEVELS[Pause] = COMMAND_LEVELS[Pause], 2
-    yield Versions()
-    COMMAND_LEVELS[Pause] = level
+    monkeypatch.setattr(Pause, "LEVEL", 2)
+    return Versions()
 
 
 def test_a_new_command_waits_for_the_last_member_and_no_unit_restarts(versions: Versions) -> None:
@@ -88,7 +85,7 @@ def test_an_annotation_with_a_new_key_waits_and_holds_back_no_other(
     versions: Versions, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     priority = next(field for field in fields(UnitSpec) if field.name == "priority")
-    monkeypatch.setattr(priority, "metadata", {LEVEL: 2})
+    monkeypatch.setattr(priority, "metadata", {SINCE: 2})
     world, new, plain = versions.world, spec("new", priority=5), spec("plain")
     versions.install("abc", 2)
     world["a"].reload({one.unit: one for one in (DB, new, plain)})

@@ -21,6 +21,8 @@ from typing import get_type_hints
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Frozen:
+    TAG = 7
+
     name: str
     places: tuple[int, ...] = ()
     size: int | None = None
@@ -39,7 +41,7 @@ class Open:
 def tell() -> None:
     one = Frozen(name="a", places=(1, 2))
     print(one, hash(one) == hash(replace(one)), one == Frozen(name="a"), one in {replace(one): 1})
-    print(get_type_hints(Frozen), [part.name for part in fields(Open)])
+    print(get_type_hints(Frozen), [part.name for part in fields(Open)], getattr(Frozen, "TAG"))
     both = Open(one), Open(one, "other")
     both[0].items["b"] = one
     print(both[1].items, both[0] == both[1], both[0].note)

@@ -23,6 +23,9 @@ class Alias:
 class ReportNames:
     """Replaces the aliases and the annotated templates of a node."""
 
+    TAG = 41
+    LEVEL = 1
+
     node: NodeName
     aliases: tuple[Alias, ...] = ()
     templates: tuple[str, ...] = ()

@@ -26,6 +26,9 @@ Holders = Mapping[str, tuple[str, int]]
 class Subscribe:
     """Sets the tickets for which this site takes the pushes of another site."""
 
+    TAG = 131
+    LEVEL = 1
+
     site: str
     authority: str
     """The fingerprint of that site's CA. Another cluster that takes the name inherits no subscription."""
@@ -46,6 +49,9 @@ class PushedTicket:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RecordPush:
     """Records a push: at the publisher before it is sent, and at the receiver together with its changes."""
+
+    TAG = 132
+    LEVEL = 1
 
     publisher: str
     serial: int

@@ -42,6 +42,9 @@ class FileChange:
 class SetFiles:
     """Stores or removes files. The nodes install each of them, even if the store has its content already."""
 
+    TAG = 39
+    LEVEL = 1
+
     changes: tuple[FileChange, ...]
 
 
@@ -51,6 +54,9 @@ class ReportFiles:
 
     After an error, all of them stay pending.
     """
+
+    TAG = 40
+    LEVEL = 1
 
     node: NodeName
     revision: int
