@@ -15,6 +15,7 @@ proportion to the size of the cluster.
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from typing import assert_never
 
 from synod.base.ids import NodeName, UnitName, is_unit_name
 from synod.model import adoption, members, parents
@@ -76,7 +77,7 @@ from synod.model.commands import Change as Change
 from synod.model.failures import reset_failed
 from synod.model.files.aliases import ReportNames
 from synod.model.files.pushes import PushCommand, RecordPush, Subscribe, apply_push
-from synod.model.files.store import FilesCommand, FileStore, ReportFiles, SetFiles
+from synod.model.files.store import FileStore, ReportFiles, SetFiles
 from synod.model.grants import carry_out, end_move, give, observe, record_move, release, take_or_end, void
 from synod.model.inhibitors import InhibitorCommand
 from synod.model.node_events import NodeEvent
@@ -98,7 +99,6 @@ from synod.model.unit_recovery import (
 )
 
 _MOVING = "the cluster's log is being migrated; try again in a moment"
-_TableCommand = ApplicationCommand | InhibitorCommand | SiteCommand | OcfCommand
 _NoInputOfPlans = (
     Observe
     | Alarm
@@ -112,7 +112,11 @@ _NoInputOfPlans = (
 )
 
 
-def _change_of(unit: UnitName, refusal: str) -> Change:
+def _node_change(node: NodeName, refusal: str) -> Change:
+    return Change(refusal=refusal, nodes=() if refusal else (node,))
+
+
+def _unit_change(unit: UnitName, refusal: str) -> Change:
     return Change(refusal=refusal, units=() if refusal else (unit,))
 
 
@@ -215,8 +219,9 @@ class ClusterState:
             f"{self.level}; upgrade Synod on {command.node}"
         )
 
-    def _dispatch(self, command: Command, index: int) -> Change:  # noqa: C901 (a table of one line per command)
+    def _dispatch(self, command: Command, index: int) -> Change:  # noqa: C901 (a table, one case per kind)
         match command:
+            # Units
             case SetDesired():
                 return self._set_desired(command, index)
             case RestoreDesired():
@@ -229,90 +234,106 @@ class ClusterState:
                 return Change(units=observe(self.rows, self.nodes, self._transaction(index), command))
             case ReportSpecs() | AdoptSpec():
                 return self._annotations.apply(command, index)
-            case SetFiles() | ReportFiles() | ReportNames() | Subscribe() | RecordPush():
-                return self._change_files(command, index)
             case MoveUnit():
                 return self._move(command, index)
-            case SetNode():
-                return self._set_node(command, index)
-            case PowerOff():
-                return self._power_off(command, index)
-            case DrainNode():
-                return self._drain(command)
-            case Join():
-                return self._join(command)
-            case RemoveNode():
-                return self._remove(command, index)
-            case AddToken() | RevokeToken():
-                return Change(refusal=members.change_tokens(self.tokens, command))
-            case Alarm() | ClearAlarm() | AcknowledgeAlarms():
-                self.alarms = apply_alarm_command(self.alarms, command, index)
-                return Change(units=(command.unit,) if isinstance(command, Alarm) else ())
             case ResetFailed():
                 return Change(units=reset_failed(self.rows, self.nodes, command, index))
-            case InitCluster():
-                return self._found(command)
-            case Fenced():
-                return self._fenced(command, index)
-            case ReportDevices() | SetAddress():
-                return self._describe_node(command)
-            case SetAttribute() | SetRole():
-                return self._configure_node(command)
             case ForgetFailures():
-                return _change_of(command.unit, forget(self.rows.get(command.unit), command))
+                return _unit_change(command.unit, forget(self.rows.get(command.unit), command))
             case GiveUpWaiting():
                 units = [row for row in self.rows.values() if row.unit == command.unit]
                 return Change(units=tuple(give_up_waiting(units, command.node)))
             case StartLock():
-                return _change_of(command.unit, take_or_end(self.rows, self.edges, command))
+                return _unit_change(command.unit, take_or_end(self.rows, self.edges, command))
             case UnitExited():
                 return self._interrupt(command, index)
-            case SetTicket() | Pause() | ConfirmPause() | SetProperty() | CloseLog() | RotateKeys():
-                return Change(units=self._apply_cluster_command(command, index))
-            case SetMesh() | PreferParent():
-                return self._change_tiers(command, index)
-            case MirrorTicket() | UseTicket() | DeclineTicket():
-                return apply_shared_ticket(self.tickets, self.rows, self.nodes, command, index)
-            case _:
-                return self._change_tables(command, index)
 
-    def _change_tables(self, command: _TableCommand | NoOp | RecordRequest, index: int) -> Change:
-        if isinstance(command, NoOp | RecordRequest):
-            return Change()
-        if isinstance(command, OcfCommand):
-            return self.resource(command.resource).apply(command)
-        if isinstance(command, SiteCommand):
-            return self.sites.apply(command, self.tickets, self.rows, index)
-        if not isinstance(command, InhibitorCommand):
-            return Change(refusal=self.applications.apply(command, self.nodes, index))
-        table = self.applications.inhibitors
-        refusal = table.refusal(command, self.nodes)
-        return Change(refusal=refusal, units=() if refusal else table.apply(command, index))
+            # Nodes
+            case AddToken() | RevokeToken():
+                return Change(refusal=members.change_tokens(self.tokens, command))
+            case Join():
+                return self._join(command)
+            case SetNode():
+                return self._set_node(command, index)
+            case Fenced():
+                return self._fenced(command, index)
+            case DrainNode():
+                return self._drain(command)
+            case RemoveNode():
+                return self._remove(command, index)
+            case ReportDevices(node=node):
+                self.nodes[node].apply_devices(command)
+                return Change(nodes=(node,))
+            case SetAddress(node=node):
+                return _node_change(node, self.nodes[node].set_address(command.address, command.serial))
+            case SetAttribute(node=node):
+                refusal = self.nodes[node].set_attribute(command.name, command.value, command.boot)
+                return _node_change(node, refusal)
+            case SetRole(node=node):
+                return _node_change(node, self.nodes[node].assign_role(command.role))
+            case SetMesh():
+                children = [name for name in self.nodes if self.is_child(name)]
+                self.mesh, self.mesh_index = command.nodes, index
+                return Change(nodes=tuple(name for name in children if not self.is_child(name)))
+            case PreferParent():
+                return Change(refusal=parents.prefer(self.nodes, self.mesh, command))
 
-    # Cluster and nodes
-
-    def _apply_cluster_command(
-        self, command: SetTicket | Pause | ConfirmPause | SetProperty | CloseLog | RotateKeys, index: int
-    ) -> tuple[UnitName, ...]:
-        """Apply a command about the whole cluster, and return the affected units."""
-        match command:
-            case SetTicket():
-                return apply_set_ticket(self.tickets, self.rows, command, index)
+            # The whole cluster
+            case InitCluster():
+                return self._found(command)
+            case PowerOff():
+                return self._power_off(command, index)
             case Pause():
                 self.is_paused, self.pause_index = command.is_paused, index
-                return pause(self.rows, is_paused=self.is_paused, index=index)
+                return Change(units=pause(self.rows, is_paused=self.is_paused, index=index))
             case ConfirmPause():
                 self.nodes[command.node].confirmed_pause = command.index
-                return ()
+                return Change()
             case SetProperty():
                 self.properties[command.name] = command.value
-                return tuple(self.rows)
+                return Change(units=tuple(self.rows))
             case RotateKeys():
                 self.rotation = index
-                return ()
+                return Change()
             case CloseLog():
                 self.successor = command.successor
-                return ()
+                return Change()
+            case Alarm() | ClearAlarm() | AcknowledgeAlarms():
+                self.alarms = apply_alarm_command(self.alarms, command, index)
+                return Change(units=(command.unit,) if isinstance(command, Alarm) else ())
+            case NoOp() | RecordRequest():
+                return Change()
+
+            # Distributed files
+            case SetFiles() | ReportNames():
+                return Change(refusal=self.files.apply(command, self._workers, index))
+            case ReportFiles():
+                return _node_change(command.node, self.files.apply(command, self._workers, index))
+            case Subscribe() | RecordPush():
+                site, held = self.sites.name, holders(self.tickets)
+                return Change(refusal=apply_push(self.files, command, site, held, self._workers, index))
+
+            # Tickets and sites
+            case SetTicket():
+                return Change(units=apply_set_ticket(self.tickets, self.rows, command, index))
+            case MirrorTicket() | UseTicket() | DeclineTicket():
+                return apply_shared_ticket(self.tickets, self.rows, self.nodes, command, index)
+            case _ if isinstance(command, SiteCommand):
+                return self.sites.apply(command, self.tickets, self.rows, index)
+
+            # Applications
+            case _ if isinstance(command, OcfCommand):
+                return self.resource(command.resource).apply(command)
+            case _ if isinstance(command, InhibitorCommand):
+                table = self.applications.inhibitors
+                refusal = table.refusal(command, self.nodes)
+                return Change(refusal=refusal, units=() if refusal else table.apply(command, index))
+            case _ if isinstance(command, ApplicationCommand):
+                return Change(refusal=self.applications.apply(command, self.nodes, index))
+            case _:
+                assert_never(command)
+
+    # Cluster and nodes
 
     def _found(self, command: InitCluster) -> Change:
         if self.cluster_id:
@@ -396,21 +417,6 @@ class ClusterState:
             units |= dict.fromkeys(self._change_node(row, leaving, index).units)
         return Change(units=tuple(units), nodes=tuple(row.name for row in rows))
 
-    def _change_tiers(self, command: SetMesh | PreferParent, index: int) -> Change:
-        if isinstance(command, PreferParent):
-            return Change(refusal=parents.prefer(self.nodes, self.mesh, command))
-        children = [name for name in self.nodes if self.is_child(name)]
-        self.mesh, self.mesh_index = command.nodes, index
-        return Change(nodes=tuple(name for name in children if not self.is_child(name)))
-
-    def _describe_node(self, command: ReportDevices | SetAddress) -> Change:
-        row = self.nodes[command.node]
-        if isinstance(command, ReportDevices):
-            row.apply_devices(command)
-        elif refusal := row.set_address(command.address, command.serial):
-            return Change(refusal=refusal)
-        return Change(nodes=(command.node,))
-
     def _drain(self, command: DrainNode) -> Change:
         row = self.nodes[command.node]
         was_drained, row.is_drained = row.is_drained, command.is_drained
@@ -418,14 +424,6 @@ class ClusterState:
         if command.is_drained:
             units += give_up_waiting(self.rows.values(), row.name)
         return Change(units=tuple(units), nodes=(command.node,))
-
-    def _configure_node(self, command: SetAttribute | SetRole) -> Change:
-        row = self.nodes[command.node]
-        if isinstance(command, SetRole):
-            refusal = row.assign_role(command.role)
-        else:
-            refusal = row.set_attribute(command.name, command.value, command.boot)
-        return Change(refusal=refusal, nodes=() if refusal else (command.node,))
 
     def _remove(self, command: RemoveNode, index: int) -> Change:
         row = self.nodes[command.node]
@@ -479,16 +477,11 @@ class ClusterState:
         transaction.settle()
         return [*again, *transaction.touched]
 
-    # Specs
+    # Files and annotations
 
-    def _change_files(self, command: FilesCommand | PushCommand, index: int) -> Change:
-        workers = [name for name, row in self.nodes.items() if row.is_worker]
-        if isinstance(command, PushCommand):
-            refusal = apply_push(self.files, command, self.sites.name, holders(self.tickets), workers, index)
-        else:
-            refusal = self.files.apply(command, workers, index)
-        nodes = (command.node,) if isinstance(command, ReportFiles) and not refusal else ()
-        return Change(refusal=refusal, nodes=nodes)
+    @property
+    def _workers(self) -> list[NodeName]:
+        return [name for name, row in self.nodes.items() if row.is_worker]
 
     @property
     def _annotations(self) -> Annotations:
