@@ -27,30 +27,6 @@ The last two would gain little: NodeMap has an interpreted base class, and the o
 """
 
 IMPLEMENTATIONS: Final = {
-    "synod.engine.components.Ticking": [
-        "synod.engine.inhibitors.DelayExpiry",
-        "synod.engine.cluster.departure.Departure",
-        "synod.engine.cluster.replica.Replica",
-        "synod.engine.cluster.roles.RoleRequests",
-        "synod.engine.context.proposals.Proposals",
-        "synod.engine.dependencies.mirrors.Mirrors",
-        "synod.engine.dependencies.recheck.Rechecks",
-        "synod.engine.dependencies.remote_jobs.RemoteJobs",
-        "synod.engine.dependencies.stop_barrier.StopBarriers",
-        "synod.engine.fencing.forced_stop.ForcedStops",
-        "synod.engine.fencing.lease.Lease",
-        "synod.engine.fencing.pause.PauseControl",
-        "synod.engine.fencing.stop_failure.StopFailures",
-        "synod.engine.jobs.move.MoveReplies",
-        "synod.engine.jobs.start.StartRequests",
-        "synod.engine.jobs.stop.StopRequests",
-        "synod.engine.jobs.stop_inactive.PendingStarts",
-        "synod.engine.sites.agent_stop.AgentStop",
-        "synod.engine.sites.deadman.Deadman",
-        "synod.engine.sites.ticket_leases.TicketLeases",
-        "synod.engine.sites.tenures.Tenures",
-        "synod.engine.units.reporter.Reporter",
-    ],
     "synod.engine.fencing.watchdog.ExclusiveUnits": ["synod.engine.units.exclusive.ExclusiveController"],
     "synod.log.protocol.interface.Backend": ["synod.log.raft.machine.Raft"],
     "synod.log.protocol.interface.LogCore": [

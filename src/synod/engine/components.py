@@ -11,13 +11,16 @@ from typing import Final, Protocol
 
 from synod.base.ids import Epoch, UnitName
 from synod.base.usec import Usec, sooner
+from synod.engine.administration import Administration
 from synod.engine.alarms import LocalAlarms
+from synod.engine.cluster.admission import Admission
 from synod.engine.cluster.authorization import Authorization
 from synod.engine.cluster.departure import Departure
 from synod.engine.cluster.leader import LeaderTasks
 from synod.engine.cluster.log_adapter import LogAdapter
 from synod.engine.cluster.peers import Peers
 from synod.engine.cluster.replica import Replica
+from synod.engine.cluster.roles import RoleRequests
 from synod.engine.cluster.suspicion import Suspicions
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.saved_state import SavedStates
@@ -47,8 +50,8 @@ from synod.engine.jobs.start import StartRequests
 from synod.engine.jobs.stop import StopRequests
 from synod.engine.jobs.stop_inactive import PendingStarts
 from synod.engine.locks import Locks
-from synod.engine.request_router import RequestRouter
 from synod.engine.sites.agent_stop import AgentStop
+from synod.engine.sites.clients import SiteClients
 from synod.engine.sites.deadman import Deadman
 from synod.engine.sites.owner import SiteOwner
 from synod.engine.sites.tenures import Tenures
@@ -66,19 +69,16 @@ from synod.log.protocol.interface import LogCore
 from synod.model.saved_state import SavedState
 
 
-class Ticking(Protocol):
+class Timed(Protocol):
     """A component with a timer."""
 
     @property
     def deadline(self) -> Usec | None:
-        """The time at which tick() must be called; None if no timer is running."""
-
-    def tick(self) -> None:
-        """Handle the timers that have expired."""
+        """The time at which the component has work; None if no timer is running."""
 
 
 class Components:
-    """The components of one node. ARCHITECTURE.md describes them."""
+    """The components of one node. ``Node`` describes the arguments."""
 
     def __init__(
         self,
@@ -86,34 +86,57 @@ class Components:
         log_core: LogCore,
         log: LogAdapter,
         *,
-        gates: dict[UnitName, Epoch],
+        open_gates: dict[UnitName, Epoch],
         up_files: tuple[UnitName, ...],
         saved_states: dict[UnitName, SavedState],
         lease: LeaseTiming,
         watchdog_deadline: Usec | None,
     ) -> None:
+        # The log and the peers
         self.proposals: Final = Proposals(view, f"{view.boot}/{view.agent}", log.propose)
         self.suspicions: Final = Suspicions(view)
         self.replica: Final = Replica(view, lambda: log_core.leader)
         self.prefetch: Final = Prefetch(view)
         self.peers: Final = Peers(view, self.suspicions)
         self.authorization: Final = Authorization(view, log_core, self.peers, self.prefetch.start_command)
-        self.readiness: Final = Readiness(view, up_files, gates)
+
+        # Dependencies across nodes
+        self.readiness: Final = Readiness(view, up_files, open_gates)
         self.barriers: Final = StopBarriers(view, self.readiness, log_core)
-        kept = SavedStates(view, saved_states)
-        self.stop_causes: Final = StopCauses(view, self.readiness, self.barriers, kept)
+        saved = SavedStates(view, saved_states)
+        self.stop_causes: Final = StopCauses(view, self.readiness, self.barriers, saved)
         self.start_check: Final = StartCheck(view, self.readiness, self.barriers, self.stop_causes)
         restart_deps = RestartDependencies(view, self.readiness, self.barriers, self.proposals)
         publisher = Publisher(view, self.readiness, self.barriers, restart_deps)
-        self.mirrors: Final = Mirrors(view, self.readiness, publisher, self.barriers, up_files, kept)
+        self.mirrors: Final = Mirrors(view, self.readiness, publisher, self.barriers, up_files, saved)
+
+        # Local units
         self.drift: Final = SpecDrift(view, self.proposals)
         self.rogues: Final = RogueInstances(view, self.proposals)
-        self.controllers: Final = self._controllers(view, publisher, gates, kept)
-        self.exclusive: Final = self.controllers.exclusive
-        self.per_node: Final = self.controllers.per_node
-        self.exit_reporter: Final = ExitReporter(view, self.proposals, kept)
+        gates, start_locks = Gates(view, self.proposals, open_gates), StartLocks(view, self.proposals)
+        self.per_node: Final = PerNodeController(
+            view, gates, self.barriers, self.stop_causes, self.start_check, saved
+        )
+        self.exclusive: Final = ExclusiveController(
+            view,
+            gates,
+            self.per_node,
+            self.barriers,
+            self.start_check,
+            self.proposals,
+            self.rogues,
+            start_locks,
+            open_gates,
+            saved,
+        )
+        self.controllers: Final = Controllers(
+            view, self.exclusive, self.per_node, publisher, self.barriers, self.start_check, saved
+        )
+        self.exit_reporter: Final = ExitReporter(view, self.proposals, saved)
         self.health: Final = HealthFailures(view, self.exclusive, self.exit_reporter, self.proposals)
         self.rechecks: Final = Rechecks(view, self.start_check)
+
+        # Jobs
         self.start_requests: Final = StartRequests(
             view,
             self.readiness,
@@ -124,16 +147,18 @@ class Components:
             self.mirrors,
             self.proposals,
             self.prefetch,
-            kept,
+            saved,
         )
-        self.pending_starts: Final = self._pending_starts(view, kept)
+        self.pending_starts: Final = PendingStarts(
+            view, self.barriers, self.stop_causes, self.controllers, self.proposals, saved
+        )
         self.stop_requests: Final = StopRequests(
             view,
             self.barriers,
             self.stop_causes,
             self.exclusive,
             self.proposals,
-            kept,
+            saved,
             self.start_requests.restarts,
             self.exit_reporter,
             self.pending_starts,
@@ -141,6 +166,8 @@ class Components:
         )
         self.moves: Final = MoveReplies(view, self.readiness, self.start_check, lambda: log_core.quorate)
         self.remote_jobs: Final = RemoteJobs(view, self.readiness)
+
+        # This node: its registration, lease, watchdog and departure
         self.reporter: Final = Reporter(view, self.proposals, self.per_node, lease.asked)
         self.lease: Final = Lease(view, lease, log.confirm, watchdog_deadline)
         self.lease_need: Final = LeaseNeed(view, self.lease, lambda: log_core.quorate)
@@ -149,82 +176,8 @@ class Components:
         )
         self.pause: Final = PauseControl(view, self.proposals, lambda: self.watchdog.may_fire)
         self.stop_failures: Final = StopFailures(view, self.lease, self.proposals, lambda: log_core.voters)
-        self.departure: Final = self._departure(view, log_core, log)
-        self.tenures, self.ticket_leases, self.deadman, self.agent_stop = self._tickets(view, log_core, kept)
-        self.site: Final = SiteOwner(view, self.proposals, self.tenures)
-        self.locks: Final = self._locks(view, lambda: log_core.quorate)
         self.alarms: Final = LocalAlarms(view, self.proposals, self.stop_failures, self.drift)
-        self.fencing: Final = Fencing(view, self.proposals, self.authorization)
-        self.manual_fencing: Final = ManualFencing(view, self.proposals, self.fencing, log_core, log)
-        self.failure_detector: Final = self._failure_detector(view, log_core, log)
-        self.tiebreak: Final = TieBreak(view, log_core, self.failure_detector, self.fencing, log.peer_off)
-        self.delays: Final = DelayExpiry(view, self.proposals)
-        self.leader_tasks: Final = LeaderTasks(view, self.proposals, log.change_members)
-        self.request_router: Final = self._request_router(view, log_core, log)
-        self.ticking: Final = self._ticking()
-
-    def _ticking(self) -> tuple[Ticking, ...]:
-        return (
-            self.proposals,
-            self.barriers,
-            self.mirrors,
-            self.rechecks,
-            self.start_requests,
-            self.moves,
-            self.stop_requests,
-            self.remote_jobs,
-            self.departure,
-            self.reporter,
-            self.stop_failures,
-            self.lease,
-            self.pending_starts,
-            self.replica,
-            self.watchdog.forced_stops,
-            self.pause,
-            self.request_router.roles,
-            self.delays,
-            self.tenures,
-            self.ticket_leases,
-            self.deadman,
-            self.agent_stop,
-        )
-
-    def _controllers(
-        self, view: NodeView, publisher: Publisher, open_gates: dict[UnitName, Epoch], saved: SavedStates
-    ) -> Controllers:
-        gates, start_locks = Gates(view, self.proposals, open_gates), StartLocks(view, self.proposals)
-        per_node = PerNodeController(view, gates, self.barriers, self.stop_causes, self.start_check, saved)
-        exclusive = ExclusiveController(
-            view,
-            gates,
-            per_node,
-            self.barriers,
-            self.start_check,
-            self.proposals,
-            self.rogues,
-            start_locks,
-            open_gates,
-            saved,
-        )
-        return Controllers(view, exclusive, per_node, publisher, self.barriers, self.start_check, saved)
-
-    def _pending_starts(self, view: NodeView, saved: SavedStates) -> PendingStarts:
-        return PendingStarts(view, self.barriers, self.stop_causes, self.controllers, self.proposals, saved)
-
-    def _failure_detector(self, view: NodeView, log_core: LogCore, log: LogAdapter) -> FailureDetector:
-        return FailureDetector(
-            view,
-            self.lease,
-            self.suspicions,
-            self.proposals,
-            self.fencing,
-            log.hand_over_to,
-            log.offer_to,
-            lambda: log_core.voters,
-        )
-
-    def _departure(self, view: NodeView, log_core: LogCore, log: LogAdapter) -> Departure:
-        return Departure(
+        self.departure: Final = Departure(
             view,
             self.proposals,
             hand_over=log.hand_over,
@@ -236,52 +189,104 @@ class Components:
             stop_problem=self.stop_failures.problem,
         )
 
-    def _tickets(
-        self, view: NodeView, log_core: LogCore, saved: SavedStates
-    ) -> tuple[Tenures, TicketLeases, Deadman, AgentStop]:
-        tenures = Tenures(view, self.proposals)
-        leases = TicketLeases(view, self.proposals, tenures, lambda: log_core.leader)
-        deadman = Deadman(view, leases, self.watchdog.forced_stops, saved)
-        return tenures, leases, deadman, AgentStop(view, self.proposals, self.departure)
+        # Tickets and locks
+        self.tenures: Final = Tenures(view, self.proposals)
+        self.ticket_leases: Final = TicketLeases(view, self.proposals, self.tenures, lambda: log_core.leader)
+        self.deadman: Final = Deadman(view, self.ticket_leases, self.watchdog.forced_stops, saved)
+        self.agent_stop: Final = AgentStop(view, self.proposals, self.departure)
+        self.site: Final = SiteOwner(view, self.proposals, self.tenures)
+        self.locks: Final = Locks(
+            view,
+            self.proposals,
+            self.lease,
+            self.watchdog.forced_stops,
+            self.departure,
+            lambda: log_core.quorate,
+        )
 
-    def _locks(self, view: NodeView, is_quorate: Callable[[], bool]) -> Locks:
-        forced_stops = self.watchdog.forced_stops
-        return Locks(view, self.proposals, self.lease, forced_stops, self.departure, is_quorate)
+        # Other nodes: their failures, and the tasks of the leader
+        self.fencing: Final = Fencing(view, self.proposals, self.authorization)
+        self.manual_fencing: Final = ManualFencing(view, self.proposals, self.fencing, log_core, log)
+        self.failure_detector: Final = FailureDetector(
+            view,
+            self.lease,
+            self.suspicions,
+            self.proposals,
+            self.fencing,
+            log.hand_over_to,
+            log.offer_to,
+            lambda: log_core.voters,
+        )
+        self.tiebreak: Final = TieBreak(view, log_core, self.failure_detector, self.fencing, log.peer_off)
+        self.delays: Final = DelayExpiry(view, self.proposals)
+        self.leader_tasks: Final = LeaderTasks(view, self.proposals, log.change_members)
 
-    def _request_router(self, view: NodeView, log_core: LogCore, log: LogAdapter) -> RequestRouter:
-        return RequestRouter(
+        # Requests of administrators
+        self.administration: Final = Administration(
             view,
             self.proposals,
             self.moves,
-            self.start_requests,
-            self.stop_requests,
-            self.remote_jobs,
-            self.health,
-            self.stop_failures.busy_mounts,
-            self.departure,
             self.pause,
-            self.agent_stop,
             self.fencing,
-            self.manual_fencing,
             self.tiebreak,
-            log_core,
-            lambda name: name in log_core.voters or name in log_core.learners,
-            log.confirm,
+            lambda: log_core.quorate,
         )
+        self.roles: Final = RoleRequests(view, log_core, self.administration.propose)
+        self.admission: Final = Admission(
+            view,
+            log.confirm,
+            self.administration.commit,
+            is_following=lambda name: name in log_core.voters or name in log_core.learners,
+        )
+        self.site_clients: Final = SiteClients(view, self.proposals)
+
+        self._timers: Final[tuple[tuple[Timed, Callable[[], None] | None], ...]] = (
+            (self.proposals, self.proposals.tick),
+            (self.barriers, self.barriers.tick),
+            (self.mirrors, self.mirrors.tick),
+            (self.rechecks, self.rechecks.tick),
+            (self.start_requests, self.start_requests.tick),
+            (self.moves, self.moves.tick),
+            (self.stop_requests, self.stop_requests.tick),
+            (self.remote_jobs, self.remote_jobs.tick),
+            (self.departure, self.departure.tick),
+            (self.reporter, self.reporter.tick),
+            (self.stop_failures, self.stop_failures.tick),
+            (self.lease, self.lease.tick),
+            (self.pending_starts, self.pending_starts.tick),
+            (self.replica, self.replica.tick),
+            (self.watchdog.forced_stops, self.watchdog.forced_stops.tick),
+            (self.pause, self.pause.tick),
+            (self.roles, self.roles.tick),
+            (self.delays, self.delays.tick),
+            (self.tenures, self.tenures.tick),
+            (self.ticket_leases, self.ticket_leases.tick),
+            (self.deadman, self.deadman.tick),
+            (self.agent_stop, self.agent_stop.tick),
+            (self.leader_tasks, lambda: self.leader_tasks.tick(log_core.voters, log_core.learners, log.lag)),
+            (self.locks, None),
+            (self.manual_fencing, None),
+            (self.site, None),
+            (self.site_clients, None),
+            (self.failure_detector, None),
+            (self.tiebreak, None),
+        )
+        """Each component with a timer, and what to call at its deadline.
+
+        With None, the component only needs a step at that time, which calls its reconcile().
+        """
 
     @property
     def deadline(self) -> Usec | None:
         """The earliest deadline of any component."""
-        first = sooner(self.leader_tasks.deadline, self.locks.deadline)
-        first = sooner(first, self.manual_fencing.deadline)
-        first = sooner(first, sooner(self.site.deadline, self.request_router.sites.deadline))
-        for component in self.ticking:
+        first: Usec | None = None
+        for component, _ in self._timers:
             if (deadline := component.deadline) is not None:
                 first = sooner(first, deadline)
-        return sooner(first, sooner(self.failure_detector.deadline, self.tiebreak.deadline))
+        return first
 
     def tick(self, now: Usec) -> None:
         """Run the timers of each component whose deadline has passed."""
-        for component in self.ticking:
-            if (deadline := component.deadline) is not None and deadline <= now:
-                component.tick()
+        for component, tick in self._timers:
+            if tick is not None and (deadline := component.deadline) is not None and deadline <= now:
+                tick()

@@ -46,6 +46,7 @@ from synod.engine.peer_router import PeerRouter
 from synod.engine.protocol import events
 from synod.engine.protocol.effects import Effect, LogClosed
 from synod.engine.protocol.messages import LeaseReply
+from synod.engine.request_router import route_request
 from synod.engine.unit_router import UnitRouter
 from synod.engine.units.exclusive_state import RunState
 from synod.engine.units.reset import reset_local_units
@@ -135,7 +136,7 @@ class Node:
             self.view,
             self.log_core,
             self._log,
-            gates=dict(gates),
+            open_gates=dict(gates),
             up_files=up_files,
             saved_states=dict(saved_states or {}),
             lease=lease or LeaseTiming(),
@@ -267,6 +268,7 @@ class Node:
     # Events
 
     def _handle(self, event: events.Event) -> None:  # noqa: C901 (a table, one case per kind)
+        components = self._components
         match event:
             case events.Tick():
                 self._tick()
@@ -276,37 +278,6 @@ class Node:
                 self._peer_router.connected(peer, role, kind)
             case events.PeerLost(peer=peer, is_silent=is_silent, is_hung=is_hung):
                 self._peer_router.lost(peer, is_silent=is_silent, is_hung=is_hung)
-            case events.Persisted() | events.SnapshotPersisted() | events.PersistFailed() | Answered():
-                self._handle_storage(event)
-            case events.UnitObserved() | events.UnitRefreshed() | events.JobDone() | events.SpecsLoaded():
-                self._unit_router.handle(event)
-            case events.LockOpened() | events.LockClosed():
-                self._components.locks.handle(event)
-            case events.SiteReceived() | events.SiteLinkLost():
-                self._components.site.handle(event)
-            case events.GateQueued(unit=unit):
-                self._components.prefetch.gate_queued(unit)
-            case events.JobDropped(unit=unit, is_late=is_late):
-                self._components.start_requests.cancellations.job_dropped(unit)
-                self._components.start_requests.restarts.job_dropped(unit, is_late=is_late)
-                self._components.stop_requests.job_dropped(unit, is_late=is_late)
-                self._components.per_node.job_dropped(unit)
-            case (
-                events.PeerStatusChanged()
-                | events.PeerAnsweredProbe()
-                | events.PeerFacts()
-                | events.PeerRoundTrip()
-                | events.NodeStalled()
-                | events.OwnLinkChanged()
-            ):
-                self._components.failure_detector.observe(event)
-            case _:
-                self._handle_local(event)
-
-    def _handle_storage(
-        self, event: events.Persisted | events.SnapshotPersisted | events.PersistFailed | Answered
-    ) -> None:
-        match event:
             case events.Persisted(seq=seq):
                 self._log.post(log_events.Persisted(seq=seq))
             case events.SnapshotPersisted(index=index):
@@ -316,25 +287,28 @@ class Node:
                 self._log.post(log_events.PersistFailed(seq=seq, reason=text))
             case Answered():
                 self._log.post(event)
-            case _:
-                assert_never(event)
-
-    def _handle_local(  # noqa: C901 (a table, one case per kind)
-        self,
-        event: events.DevicesLoaded
-        | events.WatchdogChecked
-        | events.HardwareWatchdogRead
-        | events.Forged
-        | events.CopyRefused
-        | events.FenceReported
-        | events.StopPropagated
-        | events.BootOver
-        | events.ShutdownBegun
-        | events.RequestReceived
-        | events.ClientGone,
-    ) -> None:
-        components = self._components
-        match event:
+            case events.UnitObserved() | events.UnitRefreshed() | events.JobDone() | events.SpecsLoaded():
+                self._unit_router.handle(event)
+            case events.LockOpened() | events.LockClosed():
+                components.locks.handle(event)
+            case events.SiteReceived() | events.SiteLinkLost():
+                components.site.handle(event)
+            case events.GateQueued(unit=unit):
+                components.prefetch.gate_queued(unit)
+            case events.JobDropped(unit=unit, is_late=is_late):
+                components.start_requests.cancellations.job_dropped(unit)
+                components.start_requests.restarts.job_dropped(unit, is_late=is_late)
+                components.stop_requests.job_dropped(unit, is_late=is_late)
+                components.per_node.job_dropped(unit)
+            case (
+                events.PeerStatusChanged()
+                | events.PeerAnsweredProbe()
+                | events.PeerFacts()
+                | events.PeerRoundTrip()
+                | events.NodeStalled()
+                | events.OwnLinkChanged()
+            ):
+                components.failure_detector.observe(event)
             case events.DevicesLoaded():
                 components.reporter.set_devices(event)
             case events.WatchdogChecked():
@@ -354,7 +328,7 @@ class Node:
             case events.ShutdownBegun():
                 components.departure.shutdown_begun()
             case events.RequestReceived(client=client, request=request):
-                components.request_router.handle(client, request)
+                route_request(self.view, components, client, request, is_quorate=self.log_core.quorate)
             case events.ClientGone(client=client):
                 components.moves.gone(client)
                 if not components.start_requests.gone(client):
@@ -368,7 +342,6 @@ class Node:
             self._log.post(log_events.Tick())
         if self._components_deadline is not None and self._components_deadline <= now:
             self._components.tick(now)
-            self._components.leader_tasks.tick(self.log_core.voters, self.log_core.learners, self._log.lag)
         if self.view.is_witness:
             self._log.hand_over_from_witness()
 
@@ -380,41 +353,19 @@ class Node:
             self._log.drive(self)
             return True
         if self.view.outbox.has_work:
-            self._reconcile()
+            self._reconcile_units()
             return True
-        components = self._components
-        components.site.reconcile()
-        components.barriers.recheck()
-        components.start_requests.reconcile()
-        components.stop_requests.reconcile()
-        components.deadman.reconcile()
-        components.agent_stop.reconcile()
-        components.departure.reconcile()
-        components.watchdog.reconcile()
-        components.locks.reconcile()
-        components.tenures.reconcile()
-        if components.watchdog.recover_from_fencing():
-            components.reporter.register_again()
-            self._peer_router.greet_again()
-        components.reporter.reconcile()
-        components.pause.reconcile()
-        components.alarms.reconcile()
-        components.manual_fencing.reconcile()
-        components.failure_detector.reconcile()
-        components.tiebreak.reconcile()
-        components.request_router.reconcile()
-        components.delays.reconcile()
-        components.leader_tasks.plan()
-        self._peer_router.greet()
-        self.tiers.reconcile()
-        self._compaction.reconcile(self.log_core.commit_index)
+        self._reconcile_node()
         return not self._log.is_idle or self.view.outbox.has_work
 
-    def _reconcile(self) -> None:
-        self._components.watchdog.refresh()
-        touched = self.view.outbox.take_work()
+    def _reconcile_units(self) -> None:
+        """Reconcile the queued units, and the units whose start they affect."""
         edges, components = self.state.edges, self._components
+        # The lease may have aged since the last step, and no unit may start under its former state.
+        components.watchdog.refresh()
+        touched = self.view.outbox.take_work()
         components.lease_need.note(touched)
+        # Likewise for the leases of tickets: the start check and stop_lapsed() read their state.
         components.deadman.note(touched)
         self.tiers.subscription.note(touched)
         components.start_requests.note_changed(touched)
@@ -428,6 +379,7 @@ class Node:
             pulled_in = spec.pulled_in if spec is not None else ()
             for provider in dict.fromkeys((*pulled_in, *edges.bound_to.get(unit, ()))):
                 components.mirrors.reconcile(provider)
+        # Detect a user's stop of a waiting unit before the controller can start that unit.
         components.pending_starts.reconcile(around)
         if self.view.is_current:
             for unit in touched:
@@ -440,12 +392,66 @@ class Node:
                 components.drift.reconcile(unit)
                 components.stop_failures.reconcile(unit)
                 components.reporter.recheck(unit)
+                # Only after the controller has had its turn is it known that a unit stays down.
                 if components.per_node.is_handled(unit):
                     components.reporter.stays_down(unit)
         elif self.view.must_stop_exclusive and self.view.are_units_read and components.watchdog.may_fire:
             for unit in around:
                 components.exclusive.stop_for_lease(unit)
         components.controllers.stop_lapsed(around)
+
+    def _reconcile_node(self) -> None:
+        """Reconcile everything but units. The log is idle, and no unit is queued.
+
+        Only work for the log or a queued unit causes another round. So a component that reads the result
+        of another comes after it, or it might not see that result before the next event. The comments name
+        the known cases. Any other change of the order still changes the order of effects and proposals.
+        """
+        components = self._components
+        components.site.reconcile()
+        components.barriers.recheck()
+        components.start_requests.reconcile()
+        components.stop_requests.reconcile()
+
+        components.deadman.reconcile()
+        # After the deadman: the agent may stop only when no unit has the deadline of a ticket.
+        components.agent_stop.reconcile()
+        # After agent_stop, which passes its clients on to the departure.
+        components.departure.reconcile()
+        # After the departure, which finds out whether the quorum is ending. The watchdog may then be
+        # withdrawn.
+        components.watchdog.reconcile()
+        # After the watchdog: like a gate, a lock is granted and revoked by the state of the lease.
+        components.locks.reconcile()
+        components.tenures.reconcile()
+        # After the watchdog, which must be disarmed before a new incarnation begins.
+        if components.watchdog.recover_from_fencing():
+            components.reporter.register_again()
+            self._peer_router.greet_again()
+        # After both: the reporter announces the watchdog once that is safe, and registers the incarnation.
+        components.reporter.reconcile()
+        # After the watchdog, which must be disarmed before a pause is confirmed.
+        components.pause.reconcile()
+        components.alarms.reconcile()
+
+        components.manual_fencing.reconcile()
+        # After manual fencing: these two do not fence a node until a manual request for it has ended.
+        components.failure_detector.reconcile()
+        components.tiebreak.reconcile()
+
+        components.moves.reconcile()
+        components.remote_jobs.reconcile()
+        components.admission.reconcile()
+        components.site_clients.reconcile()
+        components.administration.reconcile()
+        components.delays.reconcile()
+        components.leader_tasks.plan()
+
+        self._peer_router.greet()
+        # After the watchdog, which begins and suspends the lease. The streams are idle without a lease.
+        self.tiers.reconcile()
+        # Earlier rounds have applied every committed entry, so the state is that of the commit index.
+        self._compaction.reconcile(self.log_core.commit_index)
 
     # Effects of the log (the Consumer protocol of cluster/log_adapter.py)
 
@@ -479,6 +485,7 @@ class Node:
         self._carry_out(command, change, entry)
         self.log_core.avoids_leading = self.view.is_witness
         components.leader_tasks.note(change)
+        # Settling this agent's registration ends the replay, so the check for that comes afterwards.
         components.proposals.settle(entry.req, change)
         if self.view.is_registered and was_replay:
             components.peers.replayed()
@@ -493,7 +500,7 @@ class Node:
         elif isinstance(command, AskRegistry) and not change.refusal:
             self._components.site.asked(command)
         elif isinstance(command, SaveMember) and not change.refusal:
-            self._components.request_router.sites.answered(command.answers)
+            self._components.site_clients.answered(command.answers)
         elif isinstance(command, PreferParent):
             self.tiers.attachment.reconsider()
         elif isinstance(command, CloseLog) and not change.refusal:
@@ -571,7 +578,7 @@ class Node:
     def confirmed(self, token: int, *, is_ready: bool) -> None:
         """Answer what waited for a read barrier: a join if the token is negative, else lease requests."""
         if token < 0:
-            self._components.request_router.admission.barrier_ended(token, is_ready=is_ready)
+            self._components.admission.barrier_ended(token, is_ready=is_ready)
             return
         is_leading = is_ready and self.view.is_leading
         for nonce in self._components.lease.confirmed(token, is_leading=is_leading):

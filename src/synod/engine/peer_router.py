@@ -175,7 +175,9 @@ class PeerRouter:
         elif is_new and message.is_stopping:
             components.mirrors.stopping(message.unit)
 
-    def _receive_direct(self, peer: NodeName, message: Relayable | Safety, *, by: NodeName) -> None:
+    def _receive_direct(  # noqa: C901 (a table, one case per kind)
+        self, peer: NodeName, message: Relayable | Safety, *, by: NodeName
+    ) -> None:
         components = self._components
         match message:
             case Announce() | Ready() if by not in self._view.connected:
@@ -197,12 +199,6 @@ class PeerRouter:
                 components.remote_jobs.execute(peer, message)
             case RemoteJobDone():
                 components.remote_jobs.receive_done(peer, message)
-            case _:
-                self._receive_safety(peer, message)
-
-    def _receive_safety(self, peer: NodeName, message: Safety) -> None:  # noqa: C901 (a table)
-        components = self._components
-        match message:
             case LeaseRequest() if peer not in self._view.connected:
                 self.tiers.leases.receive_request(peer, message)
             case LeaseRequest():

@@ -574,6 +574,11 @@ class ClusterState:
         rows = (self.rows[unit] for unit in units if unit in self.rows)
         return [row.unit for row in rows if row.spec is not None and row.desired is not desired]
 
+    def is_adopted(self, unit: UnitName) -> bool:
+        """Whether a unit has an adopted annotation. If not, absence() has the reason."""
+        row = self.rows.get(unit)
+        return row is not None and row.spec is not None
+
     def is_child(self, node: NodeName) -> bool:
         """Whether the cluster has two tiers, and a node is outside the mesh."""
         return bool(self.mesh) and node not in self.mesh
