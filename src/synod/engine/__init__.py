@@ -24,8 +24,21 @@ All modules use these terms:
 Start reading at node.py. docs/glossary.md defines the other terms, and ARCHITECTURE.md follows a start, a
 stop and the loss of a node through the modules.
 
+- node: handles an event, and then reconciles until no work is left.
+- components: builds the components, and lists their timers.
+- request_router, peer_router, unit_router: pass local requests, the messages of peers and the states of
+  units to the components.
+- administration: the commands of an administrator.
+- alarms: clears this node's alarms when their causes are gone.
+- locks: reconciles the descriptors of local locks with their claims in the log.
+- inhibitors: ends the delays of takeovers whose inhibitors do not acknowledge in time.
 - protocol/: the events, effects, peer messages and local requests.
 - context/: the state and the services that all components share.
-- jobs/, units/, dependencies/: start and stop requests, local units, and dependencies across nodes.
-- cluster/, fencing/: membership and leadership; leases, the watchdog and fence devices.
+- jobs/, units/, dependencies/: the half that deals with units: start and stop requests, local units, and
+  dependencies across nodes.
+- cluster/, fencing/: the half that deals with nodes: membership and leadership; leases, the watchdog and
+  fence devices. The two halves do not import each other.
+- tiers/: carries the messages of both halves between parents and children.
+- sites/: the ticket registry, and the units of shared tickets.
+- status/: the replies to queries.
 """

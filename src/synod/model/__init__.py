@@ -1,6 +1,42 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The replicated state of a cluster, and the commands that change it. Nothing here does I/O.
 
-Start reading at commands.py (the log entries) and rows.py (the data), then state.py, which applies an entry.
-spec.py has a unit's parsed annotation, and unit_state.py its local state in systemd's terms.
+The log and the state; start reading here:
+
+- commands, encoding: the entries of the log, and their bytes.
+- rows: the data of each unit and of each node.
+- state: applies an entry.
+- snapshot: the bytes of the state.
+- levels: which commands and fields every member can apply.
+- generation: the state after a recovery, and the commands that restore a backup.
+
+Units:
+
+- spec, placement, spec_index: a unit's parsed annotation, its placement settings, and their indexes.
+- adoption: which annotation applies, and what becomes of pre-existing instances.
+- transaction: the desired states that follow from the dependencies.
+- grants: grants, the targets of moves, and start locks.
+- recovery, failures: whether and where a failed unit starts again; ``synodctl reset-failed``.
+- ocf, ocf_rules: the instances of OCF clones, and the rules for their commands.
+- files/: the unit files that the cluster distributes.
+
+Nodes and the cluster:
+
+- members: join tokens and admission.
+- attributes: the attributes of nodes, conditions on them, and the properties of the cluster.
+- parents: the preferences of ``synodctl set-parent``.
+- alarms: the alarms, and how they end.
+- tickets, sites/: tickets; the registry that sites share, and this cluster's copy of it.
+- events/: the events that are derived from the entries, and their causes.
+
+Programs that use org.synod1(5):
+
+- applications, node_events: pass commands and the changes of nodes to the next three.
+- locks, groups, inhibitors: holders and queues; the view of the process groups; delays of takeovers.
+
+Local to a node, and not replicated:
+
+- unit_state: a unit's state in systemd's terms, and the names of its helper units.
+- saved_state: what an agent passes to the next agent of the same boot.
+- local_locks: the descriptors of locks that programs have received.
 """

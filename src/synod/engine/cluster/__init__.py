@@ -1,7 +1,11 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The node as a member of the cluster. Start reading at log_adapter.py.
 
-log_adapter.py, peers.py and suspicion.py connect the engine to the log, to the streams and to gossip.
-leader.py has the tasks of the leader. departure.py handles a shutdown, a stop of the agent and ``synodctl
-leave``.
+- log_adapter, peers, suspicion: the engine's side of the log, the streams and gossip.
+- leader: the leader's plans, changes of the voters, and timeouts.
+- departure: a shutdown, a poweroff, a stop of the agent, and ``synodctl leave``.
+- voters, roles: which nodes vote, also when voters stay absent; ``synodctl set-role``.
+- replica: entries that this node cannot read; compares the state with that of the peers.
+- authorization, admission: whether a peer may send a message; whether a node may join.
+- link_status: combines the findings of all nodes about their network links.
 """

@@ -1,7 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """State and services that all components of a node share. Start reading at view.py.
 
-outbox.py collects the effects of a step, job_tracker.py tracks this node's systemd jobs, and proposals.py
-tracks commands until they are committed. lease_state.py and saved_state.py hold the state of the lease and
-the records for the next agent.
+- view: the state that all components read.
+- outbox: the effects of a step, and the units that still need reconciling.
+- job_tracker: this node's requests to PID 1.
+- lease_state: the state of this node's lease, as other components read it.
+- proposals: the commands that are not committed yet.
+- rights: which nodes may propose each command.
+- saved_state: the records for the next agent, in /run/synod/state.
+- histogram: counts the durations of commits, for the metrics.
 """

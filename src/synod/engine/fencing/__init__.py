@@ -1,8 +1,16 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Obtains proof that a lost node runs no exclusive unit, so that other nodes may take its units over.
 
-Start reading at lease.py, and then watchdog.py, which enforces the lease. failure_detector.py declares nodes
-lost, and fence.py uses fence devices. two_node.py handles a cluster of two voters, and stop_failure.py a
-unit that does not stop. takeover_time.py computes the worst-case delays. The rules are in docs/safety.md,
-sections 1 and 3. manual.py serves ``synodctl fence``.
+Start reading at lease.py, and then watchdog.py. The rules are in docs/safety.md, sections 1 and 3.
+
+- lease, watchdog: this node's lease, and synod-watchdog.service, which enforces it.
+- lease_need: which nodes need a lease.
+- forced_stop: kills the units that have not stopped shortly before the lease ends.
+- pause: confirms that a pause has disarmed the watchdog; the replies to ``pause`` and ``resume``.
+- failure_detector, fence: declare a node lost, and prove that it runs nothing.
+- two_node: which of two voters continues when they lose their connection.
+- manual: ``synodctl fence``, for which the leader tries each device once.
+- stop_failure: units that fail to stop.
+- busy_mounts: has the processes ended that keep a mount from stopping.
+- takeover_time: the worst-case times of ``synodctl bounds``.
 """

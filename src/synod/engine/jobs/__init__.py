@@ -7,13 +7,15 @@ whether such a call comes from a user, and so changes the desired state, or is a
 own actions. A *user* need not be a person: a start by a timer or a socket is a user's start too. Start
 reading at start.py, then stop.py.
 
-- start.py handles gates, awaits, and ``synodctl start`` and ``stop``. request_state.py and waiters.py store
-  these requests, desired_state.py proposes their log entries, and wait.py implements ``--wait``.
-- stop.py handles holds. stop_inactive.py detects the stop of a unit that is not running.
-- cancel.py and restart.py follow jobs that are canceled or replaced.
-- resume.py and stale_awaits.py recognize calls that are not new requests.
-- move.py replies to ``synodctl move`` and ``drain``.
-- prefetch.py shortens the time that a start takes.
+- start, request_state, waiters: the requests of gates, awaits, ``synodctl start`` and ``stop``, and their
+  replies.
+- desired_state: whether a request changes the desired state, and when to propose the change.
+- stop, stop_inactive: stop jobs of a running unit, and of an inactive unit whose start is pending.
+- cancel, restart: jobs that are canceled or replaced.
+- wait: ``--wait`` of starts and stops.
+- move: the replies to ``synodctl move`` and ``drain``.
+- resume, stale_awaits: requests that are repeated to a new agent; awaits whose start has ended.
+- prefetch: plans a start and loads its providers while PID 1 spawns the gate.
 
 docs/safety.md, section 6, has the rules, and docs/glossary.md the terms.
 """

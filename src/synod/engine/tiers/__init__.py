@@ -4,11 +4,12 @@
 The voters form the *mesh*, in which all have streams to each other. Every other member is a *child*, and has
 a single stream, to its *parent* in the mesh. Start reading at dispatcher.py.
 
-- A child: attachment.py keeps a parent, choice.py ranks the candidates, and subscription.py lists the units
-  whose readiness the child needs.
-- A parent: children.py serves the children, lease_batches.py renews their leases, and stalls.py disconnects
-  those that do not keep up.
-- Both: topology.py knows the mesh, and routes.py which nodes can be reached and what they export.
+- dispatcher: connects the other modules.
+- topology, routes: which nodes form the mesh; which nodes are reached through which parent.
+- attachment, choice, subscription: a child keeps a working parent, ranks the candidates, and lists the units
+  whose readiness it needs.
+- children, lease_batches, stalls: a parent sends its children routes and readiness, renews their leases, and
+  disconnects those that do not keep up with the log.
 
 synod/log/relay carries the log over the same streams.
 """

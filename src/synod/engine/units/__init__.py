@@ -4,12 +4,15 @@
 To *reconcile* a unit is to compare its state in PID 1 with the replicated state, and to take the next step:
 open or close its gate, request a job, or propose a log entry. Start reading at exclusive.py.
 
-- controllers.py passes each unit to exclusive.py (units that need a grant; exclusive_state.py has their
-  state machine) or to per_node.py (Instances=all). Both use gates.py to allow a start.
-- reporter.py reports this node, its annotations and its units' states. on_exit.py reports exits for
-  OnFailure= and OnSuccess=.
-- rogue.py handles instances that run without a grant. spec_drift.py reports annotations that differ between
-  nodes.
+- controllers: passes each unit to the controller of its kind.
+- exclusive, exclusive_state: the controller of units that need a grant, and their state machine.
+- per_node: the controller of units with Instances=all.
+- gates: the files in /run/synod/grant that let PID 1 start a unit, and start locks.
+- reporter: reports this node, its annotations and the states of its units.
+- on_exit: reports exits for OnFailure= and OnSuccess=.
+- health: turns a failed health check into a failure of its unit.
+- reset: resets failed units in PID 1 for ``synodctl reset-failed``.
+- rogue, spec_drift: instances without a grant; annotations that differ between nodes.
 
 docs/safety.md, sections 2 and 7, has the rules, and docs/glossary.md the terms.
 """
