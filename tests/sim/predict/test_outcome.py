@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 
 from simtest.fuzz import draw_specs
+from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.base.usec import Usec
 from synod.engine.protocol.requests import AttributeRequest, Drain, MoveTo, PauseAll, StartUnits
@@ -16,13 +17,12 @@ from synod.model.tickets import Ticket
 from synod.sim.clock import Rng
 from synod.sim.predict.model import ClusterModel
 from synod.sim.predict.outcome import FailureKind, Outcome, Result, predict, settle
-from synod.sim.world import World
 from tests.scenarios.helpers import DB, SEC, WEB, cluster, on, spec, synodctl, systemctl, u
 
 A, B, C = NodeName("a"), NodeName("b"), NodeName("c")
 
 
-def started(world: World) -> World:
+def started(world: CheckedWorld) -> CheckedWorld:
     world.is_traced = False
     for unit in world.specs:
         world.synodctl("a", StartUnits(unit=unit, is_waiting=False))
@@ -30,7 +30,7 @@ def started(world: World) -> World:
     return world
 
 
-def model_of(world: World) -> ClusterModel:
+def model_of(world: CheckedWorld) -> ClusterModel:
     world.run(SEC)
     leader = world.leader()
     assert leader is not None
@@ -40,7 +40,7 @@ def model_of(world: World) -> ClusterModel:
     return ClusterModel(state=state, voters=node.log_core.voters, leader=leader.name)
 
 
-def compare(world: World, kind: FailureKind, node: NodeName, seconds: int = 10) -> Outcome:
+def compare(world: CheckedWorld, kind: FailureKind, node: NodeName, seconds: int = 10) -> Outcome:
     model = model_of(world)
     settled, _ = settle(model)
     assert (settled.placement, settled.leader) == (model.placement, model.leader)
