@@ -16,7 +16,7 @@ Units:
 - adoption: which annotation applies, and what becomes of pre-existing instances.
 - transaction: the desired states that follow from the dependencies.
 - grants: grants, the targets of moves, and start locks.
-- recovery, failures: whether and where a failed unit starts again; ``synodctl reset-failed``.
+- unit_recovery, failures: whether and where a failed unit starts again; ``synodctl reset-failed``.
 - ocf, ocf_rules: the instances of OCF clones, and the rules for their commands.
 - files/: the unit files that the cluster distributes.
 

@@ -15,4 +15,5 @@ On every node:
 - ticket_leases: this node's use of shared tickets, and its leases of them.
 - deadman, agent_stop: end the units of a shared ticket before it expires, or before the agent stops.
 - ticket_timing: the times that follow from a ticket's expiry.
+- status: describes the sites and the shared tickets for queries.
 """

@@ -5,7 +5,6 @@
 - units: the state of each instance of a unit, its reason, and the unit's health.
 - quorum: the votes, and the losses that the quorum survives.
 - tiers: parents and children.
-- sites: the sites and the shared tickets.
 - measurements: the data that only the metrics need.
 - event_history: keeps the events that model/events derives from the applied entries, for synod-events(7).
 """
