@@ -131,7 +131,7 @@ class Administration:
         command = SetAttribute(node=request.node, name=request.name, value=request.value, boot=boot)
         self.commit(client, command)
 
-    def remove(self, client: int, request: Remove) -> None:
+    def remove_node(self, client: int, request: Remove) -> None:
         """Remove a node, unless it is departing and still connected."""
         row = self._view.state.nodes.get(request.node)
         if row is None:

@@ -126,7 +126,7 @@ def route_request(  # noqa: C901 (a table, one case per kind)
         case ConfirmOff():
             administration.confirm_off(client, request)
         case Remove():
-            administration.remove(client, request)
+            administration.remove_node(client, request)
 
         # The whole cluster
         case Acknowledge():
