@@ -8,8 +8,11 @@ from pathlib import Path
 
 from tests.paths import ROOT, SRC
 
-PUBLIC = "synod.client", "synod.__main__"
-"""The library of synod(3), and ``python3 -m synod``."""
+PUBLIC = "synod.client", "synod.__main__", "synod.lab.fence"
+"""The library of synod(3), and two programs for ``python3 -m``: synodctl, and the switch of the lab.
+
+No verb starts that switch, but it is the device of fence_synod_lab(8), which is installed.
+"""
 
 
 def names_used_by(path: Path) -> Iterator[str]:
