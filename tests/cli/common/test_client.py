@@ -241,7 +241,8 @@ def test_no_data_makes_a_traceback(
     agent: ScriptedAgent, synodctl: Synodctl, data: object, verb: tuple[str, ...]
 ) -> None:
     agent.answers(final(data=data))
-    assert synodctl(*verb).status in (0, 1, 6, 8)
+    is_change = verb[0] in ("init", "token")
+    assert synodctl(*verb).status in ((ExitStatus.OUTCOME_UNKNOWN,) if is_change else (0, 1, 6, 8))
 
 
 def test_the_timeout_option_reaches_the_conversation(agent: ScriptedAgent, synodctl: Synodctl) -> None:
