@@ -1,7 +1,19 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Run ``python -m synod`` as synodctl."""
+"""Starts synodctl, also as ``python -m synod``."""
 
-from synod.cli.main import main
+import gc
+from typing import NoReturn
+
+
+def start() -> NoReturn:
+    """Import synodctl and run it."""
+    gc.disable()  # imports leave little garbage, but the search for it takes a tenth of their time
+    from synod.cli.main import main
+
+    gc.freeze()
+    gc.enable()
+    main()
+
 
 if __name__ == "__main__":
-    main()
+    start()
