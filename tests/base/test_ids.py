@@ -3,7 +3,8 @@
 
 import pytest
 
-from synod.base.ids import UNIT_NAME_LENGTH_MAX, UNIT_TYPES, is_node_name, is_unit_name
+from synod.base.ids import is_node_name, is_unit_name
+from synod.early.unit_names import UNIT_NAME_LENGTH_MAX, UNIT_TYPES
 
 
 @pytest.mark.parametrize("suffix", UNIT_TYPES)

@@ -5,12 +5,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from synod.config.annotation import NAME_LENGTH_MAX, parse_annotation
+from synod.config.annotation import parse_annotation
 from synod.config.finding import CODES, Severity
-from synod.config.ini import parse
 from synod.config.keys import KEYS, LIST_KEYS
 from synod.config.specifiers import Host
 from synod.config.terms import parse_condition
+from synod.early.gating import NAME_LENGTH_MAX
+from synod.early.unit_syntax import parse
 from synod.model.attributes import INFINITY, Condition, Operator, Preference
 from synod.model.placement import Affinity, Spread, Use
 from synod.model.spec import Reaction, UnitSpec

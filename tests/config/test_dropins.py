@@ -10,7 +10,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from synod.config.dropins import SEARCH_PATH, dropin_stems, is_prefix_name, scan
+from synod.config.dropins import scan
+from synod.early.unit_names import dropin_stems, is_prefix_name
+from synod.early.unit_search import SEARCH_PATH
 
 ETC = "etc/systemd/system"
 RUN = "run/systemd/system"
@@ -98,6 +100,11 @@ def test_aliases(tmp_path):
     assert index.resolve("other@i.service") == "real@i.service"
     assert index.find("other@i.service").fragment == tmp_path / USR / "real@.service"
     assert index.resolve("wrong.timer") == "wrong.timer"
+
+
+def test_an_alias_may_point_through_a_symlink(tmp_path):
+    links = [("lib", "usr/lib"), (f"{ETC}/other.service", "/lib/systemd/system/real.service")]
+    assert build(tmp_path, f"{USR}/real.service", links=links).resolve("other.service") == "real.service"
 
 
 def test_aliases_in_a_circle_end(tmp_path):

@@ -5,14 +5,14 @@ import json
 
 import pytest
 
-from synod.config import ini
 from synod.config.ocf import Timing, parse_resource
 from synod.config.values import TIMEOUT_MAX
+from synod.early import unit_syntax
 
 
 def parse(*texts):
     texts = ("Agent=ocf:heartbeat:Dummy", *texts)
-    files = [ini.parse(f"[X-OCF]\n{text}\n".encode(), f"{at}.conf") for at, text in enumerate(texts)]
+    files = [unit_syntax.parse(f"[X-OCF]\n{text}\n".encode(), f"{at}.conf") for at, text in enumerate(texts)]
     return parse_resource("synod-ocf@r.service", files)
 
 

@@ -9,7 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from synod.config.specifiers import Host, NameParts, expand, split_name, unescape
+from synod.config.specifiers import Host, expand
+from synod.early.unit_names import split_name, unescape
 
 HOST = Host(host_name="alpha.example", machine_id="f" * 32)
 
@@ -58,7 +59,7 @@ def test_bytes_that_are_no_text_are_refused():
 
 
 def test_names_are_taken_apart():
-    assert split_name("a@b@c.service") == NameParts("a", "b@c", "service")
+    assert vars(split_name("a@b@c.service")) == {"prefix": "a", "instance": "b@c", "suffix": "service"}
     assert split_name("a@.service").instance == ""
     assert split_name("a.b.service").instance is None
     assert split_name("a.b.service").prefix == "a.b"

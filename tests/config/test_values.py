@@ -8,16 +8,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from synod.base.links import parse_addresses
-from synod.config.values import (
-    choice,
-    parse_boolean,
-    parse_path,
-    parse_port,
-    parse_prefix,
-    parse_timeout,
-    parse_urls,
-    words,
-)
+from synod.config.values import choice, parse_path, parse_port, parse_prefix, parse_timeout, parse_urls
+from synod.early.unit_syntax import parse_boolean, words
 
 
 def test_booleans_are_systemds():

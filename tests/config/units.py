@@ -7,7 +7,8 @@ from pathlib import Path
 from synod.base.ids import UnitName, is_unit_name
 from synod.config.dropins import scan
 from synod.config.load import LoadedUnit, host_below, load_unit
-from synod.config.specifiers import Host, split_name
+from synod.config.specifiers import Host
+from synod.early.unit_names import split_name
 
 
 def load_units(

@@ -3,12 +3,15 @@
 
 from collections.abc import Callable
 from pathlib import Path
-from types import ModuleType
 
 import pytest
 
 from synod.config.specifiers import Host
 from synod.config.verify import files, linter
+from synod.early.generator.annotation import Annotation
+from synod.early.generator.main import main
+from synod.early.generator.plan import plan_others
+from synod.early.generator.preview import read_tree
 from tests.config.units import load_units
 
 UNITS = ("a.service", "b.service", "odd.service", "z.service")
@@ -34,15 +37,13 @@ def failing_for_odd(function: Callable[..., object], name: Callable[..., str]) -
     return call
 
 
-def test_the_generator_closes_its_gate(
-    root: Path, generator: ModuleType, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    lines = failing_for_odd(generator.Annotation.lines, lambda annotation, *_: annotation.namer.name)
-    monkeypatch.setattr(generator.Annotation, "lines", lines)
-    monkeypatch.setitem(generator.posix.environ, b"SYNOD_ROOT", bytes(root))
+def test_the_generator_closes_its_gate(root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    lines = failing_for_odd(Annotation.lines, lambda annotation, *_: annotation.namer.name)
+    monkeypatch.setattr(Annotation, "lines", lines)
+    monkeypatch.setenv("SYNOD_ROOT", str(root))
     output = root / "output"
     output.mkdir()
-    assert generator.main(["synod-generator", str(output)]) == 0
+    assert main(["synod-generator", str(output)]) == 0
     assert (output / "synod-units").read_text().split() == ["a.service", "b.service", "z.service"]
     assert "Exists=/run/synod/grant/%n" in (output / "odd.service.d/zzzz-synod.conf").read_text()
     (problem,) = (output / "synod-problems").read_text().splitlines()
@@ -50,27 +51,25 @@ def test_the_generator_closes_its_gate(
 
 
 @pytest.mark.parametrize("method", ["read", "lines"])
-def test_its_parts_do_not_start_either(
-    root: Path, generator: ModuleType, monkeypatch: pytest.MonkeyPatch, method: str
-) -> None:
+def test_its_parts_do_not_start_either(root: Path, monkeypatch: pytest.MonkeyPatch, method: str) -> None:
     units = root / "etc/systemd/system"
     (units / "srv.mount").write_text("[Unit]\nPartOf=odd.service\n")
     (units / "local-fs.target.wants").mkdir()
     (units / "local-fs.target.wants/srv.mount").touch()
-    failing = failing_for_odd(getattr(generator.Annotation, method), lambda unit, *_: unit.namer.name)
-    monkeypatch.setattr(generator.Annotation, method, failing)
-    planned = generator.plan_others(*generator.read_tree(str(root), str(root)))
+    failing = failing_for_odd(getattr(Annotation, method), lambda unit, *_: unit.namer.name)
+    monkeypatch.setattr(Annotation, method, failing)
+    planned = plan_others(read_tree(str(root), str(root)))
     assert "ConditionPathExists=/run/synod/grant/odd.service" in planned.outputs["srv.mount"]
     assert (planned.parts, "odd.service" in planned.units) == (["srv.mount odd.service"], False)
 
 
 def test_a_defect_in_the_search_for_its_parts_spares_the_others(
-    root: Path, generator: ModuleType, monkeypatch: pytest.MonkeyPatch
+    root: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    conditions = failing_for_odd(generator.Annotation.conditions, lambda _, name: name)
-    monkeypatch.setattr(generator.Annotation, "conditions", conditions)
+    conditions = failing_for_odd(Annotation.conditions, lambda _, name: name)
+    monkeypatch.setattr(Annotation, "conditions", conditions)
     (root / "etc/systemd/system/part.service").write_text("[Unit]\nPartOf=odd.service\n")
-    planned = generator.plan_others(*generator.read_tree(str(root), str(root)))
+    planned = plan_others(read_tree(str(root), str(root)))
     assert planned.units == ["a.service", "b.service", "z.service"]
 
 

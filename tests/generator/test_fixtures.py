@@ -7,7 +7,6 @@ NN-name/WHY explains the case.
 To accept a change, empty expected/, run the generator on it with SYNOD_ROOT=NN-name, and review the diff.
 """
 
-import ast
 import difflib
 import subprocess
 from pathlib import Path
@@ -99,13 +98,6 @@ def test_a_fifo_among_the_unit_files_does_not_block(tmp_path):
     (units / "web.service").write_text("[X-Synod]\n")
     assert run(root, str(output)).returncode == 0
     assert (output / "synod-units").read_text() == "web.service\n"
-
-
-def test_it_imports_nothing_but_two_built_in_modules():
-    tree = ast.parse(GENERATOR.read_text())
-    assert not any(isinstance(node, ast.ImportFrom) for node in ast.walk(tree))
-    imports = [node for node in ast.walk(tree) if isinstance(node, ast.Import)]
-    assert sorted(alias.name for node in imports for alias in node.names) == ["posix", "sys"]
 
 
 def test_links_that_lead_nowhere_or_to_themselves_do_no_harm(tmp_path):

@@ -8,9 +8,9 @@ import subprocess
 
 import pytest
 
-from synod.config.ini import parse
 from synod.config.load import LoadedUnit, parse_unit
 from synod.config.specifiers import Host
+from synod.early.unit_syntax import parse
 from tests.paths import ROOT
 
 UNITS = ROOT / "units"

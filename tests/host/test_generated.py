@@ -2,7 +2,8 @@
 import pytest
 
 from synod.base.errors import StorageError
-from synod.host.generated import DROP_IN, FALLBACK, Check, FallbackChange, Generated
+from synod.early.paths import DROPIN, FALLBACK
+from synod.host.generated import Check, FallbackChange, Generated
 from synod.host.paths import Paths
 
 QUIET = Check(has_run=True, restored=(), ungated=(), needs_reload=False)
@@ -19,7 +20,7 @@ class Host:
         for unit, text in units.items():
             directory = self.paths.generator_output / f"{unit}.d"
             directory.mkdir()
-            (directory / DROP_IN).write_text(text)
+            (directory / DROPIN).write_text(text)
         names = units if listed is None else listed
         (self.paths.generator_output / "synod-units").write_text("".join(f"{name}\n" for name in names))
 
@@ -33,7 +34,7 @@ class Host:
     def loaded(self, unit):
         """Return what systemd would load: /run/systemd/system masks the generator's file."""
         for directory in (self.paths.runtime_units, self.paths.generator_output):
-            path = directory / f"{unit}.d" / DROP_IN
+            path = directory / f"{unit}.d" / DROPIN
             if path.exists():
                 return path.read_text()
         return None
@@ -92,7 +93,7 @@ def test_a_repair_that_was_deleted_is_made_again(host, generated):
     generated.check()
     host.break_generator()
     generated.check()
-    (host.paths.runtime_units / "db.service.d" / DROP_IN).unlink()
+    (host.paths.runtime_units / "db.service.d" / DROPIN).unlink()
     assert generated.check().restored == ("db.service",)
 
 
@@ -187,7 +188,7 @@ def test_fallbacks_follow_the_list(host, generated):
 
 
 def test_a_fallback_sorts_before_the_generated_drop_in_and_after_an_override():
-    assert sorted(["override.conf", DROP_IN, FALLBACK]) == ["override.conf", FALLBACK, DROP_IN]
+    assert sorted(["override.conf", DROPIN, FALLBACK]) == ["override.conf", FALLBACK, DROPIN]
 
 
 def test_what_cannot_be_written_is_an_error(host, generated):

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from synod.base.errors import RefusedError, StorageError
-from synod.config.dropins import dropin_stems
+from synod.early.unit_names import dropin_stems
 from synod.host.paths import Paths
 from synod.host.unit_files import replace, roll_back, without_masked
 from synod.model.files.names import name_problem

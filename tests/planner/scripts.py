@@ -14,8 +14,8 @@ from collections.abc import Callable
 
 from synod.base.ids import Epoch, NodeName, UnitName
 from synod.config.annotation import parse_annotation
-from synod.config.ini import parse
 from synod.config.specifiers import Host
+from synod.early.unit_syntax import parse
 from synod.model.commands import (
     AddToken,
     Command,

@@ -15,8 +15,8 @@ from conformance.reasons import intended
 from simtest.world import Call, CheckedWorld
 from synod.base.ids import NodeName, UnitName
 from synod.config.annotation import parse_annotation
-from synod.config.ini import parse
 from synod.config.specifiers import Host
+from synod.early.unit_syntax import parse
 from synod.model.spec import UnitSpec
 from synod.model.unit_state import DOWN_JOBS
 from synod.sim.machine.machine import Machine

@@ -28,8 +28,8 @@ from faults.phases.checks import DOWN, STARTING, STOPPING_NOW, UP, Answer, Outco
 from simtest.world import Call, CheckedWorld
 from synod.base.ids import NodeName, UnitName
 from synod.config.annotation import parse_annotation
-from synod.config.ini import parse
 from synod.config.specifiers import Host
+from synod.early.unit_syntax import parse
 from synod.model.commands import Desired
 from synod.model.spec import UnitSpec
 from synod.sim.machine.machine import Machine

@@ -9,6 +9,7 @@ to a tmpfs, as it does at boot.
 
 import argparse
 import os
+import shutil
 import statistics
 import subprocess
 import tempfile
@@ -17,8 +18,9 @@ from pathlib import Path
 
 from harness.results import last_line, table
 
-GENERATOR = Path(__file__).resolve().parents[2] / "generators/synod-generator"
-PYTHON = ("/usr/bin/python3", "-ISE")
+SOURCE = Path(__file__).resolve().parents[2]
+GENERATOR = "generators/synod-generator"
+PYTHON = ("/usr/bin/python3", "-BISE")
 SIZES = (0, 100, 1000, 5000)
 
 PLAIN = """[Unit]
@@ -58,6 +60,14 @@ def build(root: Path, size: int) -> None:
             (dropin / "local.conf").write_text("[Service]\nNice=5\n")
 
 
+def install(base: Path) -> None:
+    """Copy the generator and its modules, and compile those, as the installation of the packages does."""
+    for folder in ("generators", "src/synod/early"):
+        shutil.copytree(SOURCE / folder, base / folder, ignore=shutil.ignore_patterns("__pycache__"))
+    shutil.copy(SOURCE / "src/synod/__init__.py", base / "src/synod")
+    subprocess.run((*PYTHON, "-m", "compileall", "-q", str(base / "src")), check=True)
+
+
 def run(command: tuple[str, ...], environment: dict[str, str]) -> float:
     """Return the milliseconds that one run of a command takes."""
     begin = time.monotonic_ns()
@@ -73,7 +83,7 @@ def measure(base: Path, output: Path, runs: int) -> dict[str, list[float]]:
         times["python"].append(run((*PYTHON, "-c", "pass"), environment))
         for size in SIZES:
             (output / str(size)).mkdir(exist_ok=True)
-            generator = (*PYTHON, str(GENERATOR), str(output / str(size)))
+            generator = (str(base / GENERATOR), str(output / str(size)))
             times[str(size)].append(run(generator, {**environment, "SYNOD_ROOT": str(base / str(size))}))
     return times
 
@@ -89,6 +99,7 @@ def main() -> None:
         tempfile.TemporaryDirectory(prefix=prefix) as base,
         tempfile.TemporaryDirectory(prefix=prefix, dir=memory) as output,
     ):
+        install(Path(base))
         for size in SIZES:
             build(Path(base) / str(size), size)
         times = measure(Path(base), Path(output), runs)

@@ -22,10 +22,10 @@ from synod.base.errors import ConfigError, LostError, PeerError, RefusedError, U
 from synod.base.ids import Index, Term
 from synod.base.links import parse_findings
 from synod.cli.verbs.sites.push_message import PUSHES, Push
-from synod.config import ini
 from synod.config.annotation import parse_annotation
 from synod.config.keys import KEYS
 from synod.config.specifiers import Host
+from synod.early import unit_syntax
 from synod.engine.protocol.codec import decode_message, encode_message
 from synod.engine.protocol.messages import PeerMessage, Relay
 from synod.engine.sites.links import Envelope, decode_envelope, encode_envelope
@@ -159,7 +159,7 @@ def _check_certificate(data: bytes) -> object:
 
 def _annotation(data: bytes) -> None:
     """Parse a unit file. The parser turns its own errors into findings, which the fuzzer must see."""
-    annotation = parse_annotation(UNITS[1], [ini.parse(data, UNITS[1])], Host())
+    annotation = parse_annotation(UNITS[1], [unit_syntax.parse(data, UNITS[1])], Host())
     for found in annotation.findings if annotation is not None else ():
         assert found.code != "internal", found.message
 

@@ -9,6 +9,8 @@ booth and Pacemaker accept.
 import re
 from typing import Final, NewType
 
+from synod.early.unit_names import is_unit_name as is_unit_name  # the generator cannot afford this module
+
 NodeName = NewType("NodeName", str)
 """The name of a node: the first label of its host name. It is unique in the cluster."""
 
@@ -24,31 +26,11 @@ Index = NewType("Index", int)
 Epoch = NewType("Epoch", int)
 """The fencing token of a grant: the index of the log entry that made it, so later epochs are higher."""
 
-UNIT_TYPES: Final = (
-    "service",
-    "socket",
-    "target",
-    "mount",
-    "automount",
-    "swap",
-    "timer",
-    "path",
-    "slice",
-    "scope",
-    "device",
-)
-UNIT_NAME_LENGTH_MAX: Final = 255
 SITE_TOKEN_PREFIX: Final = "site-"  # noqa: S105 (no secret)
 """Begins a token with which a whole cluster joins the sites, and the id of that token."""
 
-_UNIT = re.compile(r"[A-Za-z0-9:_.\\@-]+\.(?:" + "|".join(UNIT_TYPES) + ")")
 _TICKET = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.:-]{0,62}")
 _NODE = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9-]{0,61}[A-Za-z0-9])?")
-
-
-def is_unit_name(text: str) -> bool:
-    """Return whether the text is a unit name that systemd would load."""
-    return len(text) <= UNIT_NAME_LENGTH_MAX and _UNIT.fullmatch(text) is not None
 
 
 def is_node_name(text: str) -> bool:

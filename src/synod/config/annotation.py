@@ -11,62 +11,43 @@ start the unit without its dependencies. This module does not check that the nam
 import difflib
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
-from pathlib import PurePath
 from typing import Any, Final
 
-from synod.base.ids import UNIT_NAME_LENGTH_MAX, UNIT_TYPES, UnitName, is_node_name, is_unit_name
+from synod.base.ids import UnitName, is_node_name, is_unit_name
 from synod.config.finding import Finding, Severity, finding
-from synod.config.ini import COMMENTS, Assignment, IniFile
 from synod.config.keys import (
     HOMES,
     KEYS,
     LIST_KEYS,
     NODE_KEYS,
-    PULLING,
     SCALAR_KEYS,
-    SHARE_KEYS,
     SYSTEMD_KEYS,
     TERM_KEYS,
     UNIT_KEYS,
     Term,
 )
-from synod.config.specifiers import Host, expand, split_name
+from synod.config.specifiers import Host, expand
 from synod.config.terms import parse_share, split_share, ticket_problem
-from synod.config.values import parse_boolean, words
+from synod.early.gating import (
+    NAME_LENGTH_MAX,
+    PULLING,
+    SECTION,
+    SHARE_KEYS,
+    UNSTARTABLE,
+    annotation_line,
+    is_own_unit,
+)
+from synod.early.unit_names import split_name
+from synod.early.unit_syntax import COMMENTS, Assignment, IniFile, boolean_setting, words
 from synod.model.attributes import Preference
 from synod.model.commands import COMMAND_BYTES_MAX
 from synod.model.placement import Affinity, Share, Spread, Use
 from synod.model.spec import NAMES_MAX, NEGATION, UnitSpec
 
-SECTION: Final = "X-Synod"
-
-OWN_UNITS: Final = (
-    "synod.service",
-    "synod.target",
-    "synod-mirror@",
-    "synod-bound@",
-    "synod-await@",
-    "synod-gate@",
-    "synod-hold@",
-    "synod-pending@",
-    "synod-drain.",
-    "synod-watchdog.",
-    "synod-pre.target",
-    "synod-health@",
-    "synod-mount-users@",
-    "synod-lock-holders.",
-)
-"""The name prefixes of Synod's own units. synod-address@ is not listed: it is placed like any other unit."""
-
-NAME_LENGTH_MAX: Final = UNIT_NAME_LENGTH_MAX - len("synod-pending@.target")
-"""The longest unit name that still fits into the names of its helper units, such as its gate and mirror."""
-
 SPEC_BYTES_MAX: Final = COMMAND_BYTES_MAX // 2
 """The limit on the lists of an annotation, which must fit into one entry of the log."""
 _ITEM_BYTES: Final = 32
 """More than the encoding adds to the text of a list item."""
-
-UNSTARTABLE: Final = ("scope", "device")
 
 _SHOWN_MAX: Final = 80
 
@@ -104,17 +85,6 @@ class Annotation:
         return (mention for mention in self.mentions if mention.key == key)
 
 
-def is_own_unit(name: str) -> bool:
-    """Return whether the unit is part of Synod. Such a unit cannot be gated: it would wait for itself."""
-    return name.startswith(OWN_UNITS)
-
-
-def is_type_wide(path: str) -> bool:
-    """Return whether a drop-in is for every unit of a type, as in ``service.d/x.conf``."""
-    directory = PurePath(path).parent
-    return directory.suffix == ".d" and directory.stem in UNIT_TYPES
-
-
 def parse_annotation(unit: UnitName, files: Sequence[IniFile], host: Host) -> Annotation | None:
     """Parse a unit's annotation from its fragment and drop-ins, given in the order that systemd uses.
 
@@ -150,11 +120,8 @@ class _Reader:
     origin: tuple[str, int] | None = None
 
     def read(self, file: IniFile) -> None:
-        line = next((header.line for header in file.headers if header.name == SECTION), 0)
-        # The generator also gates a unit if the section header is in the unparsable part of a file, so treat
-        # that unit as annotated.
-        line = line or (file.problems[-1].line if f"[{SECTION}]" in file.unread else 0)
-        if not line or is_type_wide(file.path):
+        line = annotation_line(file)
+        if not line:
             return
         if self.origin is None:
             self.origin = (file.path, line)
@@ -370,12 +337,8 @@ def _has_implicit_after(unit: UnitName, files: Sequence[IniFile]) -> bool:
     """Return whether systemd would give the unit the default ordering of a target."""
     if not unit.endswith(".target"):
         return False
-    has_defaults = True
-    for file in files:
-        for assignment in file.assignments:
-            if (assignment.section, assignment.key) == ("Unit", "DefaultDependencies"):
-                has_defaults = parse_boolean(assignment.value) is not False
-    return has_defaults
+    assignments = [one for file in files for one in file.assignments]
+    return boolean_setting(assignments, "Unit", "DefaultDependencies", default=True)
 
 
 def _about(term: Term) -> str:

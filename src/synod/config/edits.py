@@ -11,10 +11,11 @@ from pathlib import Path
 
 from synod.base.errors import ConfigError, UsageError
 from synod.base.ids import UnitName, is_unit_name
-from synod.config.dropins import dropin_stems, is_prefix_name, scan
+from synod.config.dropins import scan
 from synod.config.finding import Severity
 from synod.config.load import LoadedUnit, parse_unit
-from synod.config.specifiers import Host, split_name
+from synod.config.specifiers import Host
+from synod.early.unit_names import dropin_stems, is_prefix_name, split_name
 from synod.model.spec import UnitSpec
 
 

@@ -59,9 +59,6 @@ LIST_KEYS: Final[dict[str, str]] = {
 }
 """Key -> field of UnitSpec, for the keys that take a list of names."""
 
-SHARE_KEYS: Final = ("After", "Requires", "Requisite", "BindsTo", "Wants", "RequiresAny", "AfterAny")
-"""The keys that can select some of a unit's instances, as in ``zone=a/db.service+2``."""
-
 NODE_KEYS: Final = ("Nodes", "AvoidNodes")
 """The keys that name nodes instead of units."""
 
@@ -137,6 +134,3 @@ HOMES: Final = (
     ("Install", ("WantedBy", "RequiredBy", "Also", "Alias")),
 )
 """systemd's keys, by section, that end up in [X-Synod] when that header is inserted above them."""
-
-PULLING: Final = ("Requires", "BindsTo", "Wants", "Upholds")
-"""The keys whose units are started together with the unit. A target is ordered after those units."""

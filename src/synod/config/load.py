@@ -1,22 +1,21 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Reads unit files, either by searching below a root or from the paths that systemd reports.
 
-No other module of the package reads unit files. ``ini`` and ``annotation`` interpret their contents. A file
-that cannot be read gives a finding, not an exception.
+No other module of the package reads unit files. ``unit_syntax`` and ``annotation`` interpret their contents.
+A file that cannot be read gives a finding, not an exception.
 """
 
-import os
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 from synod.base.ids import UnitName, is_unit_name
 from synod.config.annotation import Annotation, parse_annotation
-from synod.config.dropins import UnitFiles, UnitIndex, follow
+from synod.config.dropins import UnitFiles, UnitIndex, follow, root_prefix
 from synod.config.finding import Finding, finding
-from synod.config.ini import FILE_BYTES_MAX, Assignment, IniFile, parse
 from synod.config.specifiers import Host, expand
-from synod.config.values import parse_boolean, words
+from synod.early.unit_search import read_host
+from synod.early.unit_syntax import FILE_BYTES_MAX, Assignment, IniFile, boolean_setting, parse, words
 
 _NOWHERE = Host()
 _NO_COMMAND = ("", "true", "/bin/true", "/usr/bin/true")
@@ -67,8 +66,10 @@ class LoadedUnit:
         return found[1].value if found else ""
 
     def is_true(self, section: str, key: str) -> bool:
-        """Return whether the last value assigned to a key is a true boolean."""
-        return parse_boolean(self.value(section, key)) is True
+        """Return whether the last valid boolean that is assigned to a key is true."""
+        return boolean_setting(
+            [one for _, one in self.assignments(section, key)], section, key, default=False
+        )
 
     def names(
         self, section: str, key: str, host: Host = _NOWHERE
@@ -86,8 +87,8 @@ class LoadedUnit:
 
 def host_below(root: Path) -> Host:
     """Return the host name and machine id from the files below a root; for ``/``, the live host name."""
-    name = os.uname().nodename if root == Path("/") else _first_line(root / "etc/hostname")
-    return Host(host_name=name, machine_id=_first_line(root / "etc/machine-id"))
+    host_name, machine_id = read_host(root_prefix(root))
+    return Host(host_name=host_name, machine_id=machine_id)
 
 
 def load_unit(index: UnitIndex, name: str, host: Host) -> LoadedUnit:
@@ -146,11 +147,3 @@ def _read(path: Path, root: Path, unit: str, findings: list[Finding]) -> IniFile
     except OSError as error:
         findings.append(finding("unreadable", str(error.strerror), file=str(path), unit=unit))
         return IniFile(path=str(path))
-
-
-def _first_line(path: Path) -> str:
-    try:
-        lines = path.read_bytes()[:256].decode("ascii", "replace").splitlines()
-    except OSError:
-        return ""
-    return lines[0].strip() if lines else ""

@@ -13,8 +13,8 @@ from typing import Final
 
 from synod.base.usec import USEC_PER_SEC, Usec, parse_span
 from synod.config.finding import Finding, finding
-from synod.config.ini import BLANKS, IniFile
-from synod.config.values import TIMEOUT_MAX, parse_boolean, parse_timeout
+from synod.config.values import TIMEOUT_MAX, parse_timeout
+from synod.early.unit_syntax import BLANKS, IniFile, parse_boolean
 
 SECTION: Final = "X-OCF"
 TEMPLATE: Final = "synod-ocf@.service"

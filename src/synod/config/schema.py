@@ -13,16 +13,8 @@ from synod.base.links import parse_addresses
 from synod.base.usec import USEC_PER_SEC, Usec, format_span, parse_span
 from synod.config.keys import SCALAR_KEYS
 from synod.config.terms import parse_condition
-from synod.config.values import (
-    choice,
-    parse_boolean,
-    parse_path,
-    parse_port,
-    parse_prefix,
-    parse_timeout,
-    parse_urls,
-    words,
-)
+from synod.config.values import choice, parse_path, parse_port, parse_prefix, parse_timeout, parse_urls
+from synod.early.unit_syntax import parse_boolean, words
 from synod.log.protocol.timing import Timing
 from synod.model.rows import DEFAULT_LEASE_USEC, LEASE_USEC
 from synod.model.spec import DEPENDENCY_TIMEOUT_DEFAULT, FAILURE_EXPIRE_DEFAULT

@@ -16,11 +16,12 @@ from typing import Any, Final
 
 from synod.base.errors import ConfigError
 from synod.base.usec import format_span
-from synod.config.dropins import follow, is_dev_null
-from synod.config.ini import FILE_BYTES_MAX, Assignment, IniFile, parse
+from synod.config.dropins import follow, root_prefix
 from synod.config.load import host_below
 from synod.config.schema import ETCD, SETTINGS, Setting, Settings, Value
 from synod.config.specifiers import Host
+from synod.early.unit_search import is_dev_null
+from synod.early.unit_syntax import FILE_BYTES_MAX, Assignment, IniFile, parse
 
 DIRECTORIES: Final = ("etc/synod", "run/synod", "usr/local/lib/synod", "usr/lib/synod")
 FILE_NAME: Final = "synod.conf"
@@ -94,7 +95,7 @@ def settings_files(root: Path) -> tuple[Path, ...]:
             if path.name.endswith(".conf") and not path.name.startswith("."):
                 dropins.setdefault(path.name, path)
     candidates = [*main, *(dropins[name] for name in sorted(dropins))]
-    return tuple(path for path in candidates if not is_dev_null(path, root))
+    return tuple(path for path in candidates if not is_dev_null(root_prefix(root), str(path)))
 
 
 def _read(root: Path, path: Path) -> IniFile:

@@ -12,7 +12,8 @@ from typing import Final
 
 from synod.base.ids import UnitName, is_node_name, is_ticket_name
 from synod.config.specifiers import Host, expand
-from synod.config.values import parse_boolean, parse_timeout
+from synod.config.values import parse_timeout
+from synod.early.unit_syntax import parse_boolean
 from synod.model.attributes import INFINITY, MEASURE, NAME, Condition, Operator, Preference
 from synod.model.placement import AMOUNT_MAX, MOST_MAX, Affinity, Share, Spread, Use
 from synod.model.spec import FAILURE_LIMIT_MAX, HEALTH_CHECK_LENGTH_MAX, INSTANCES_MAX, NEGATION, Reaction

@@ -10,25 +10,13 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from synod.base.usec import Usec, format_span, parse_span
+from synod.early.unit_syntax import words
 
 TIMEOUT_MAX: Final = parse_span("1w")
 """A longer timeout is taken for a typing error. This value also fits easily into every encoding."""
 
-_TRUE: Final = ("1", "yes", "y", "true", "t", "on")
-_FALSE: Final = ("0", "no", "n", "false", "f", "off")
 _SHOWN_MAX: Final = 80
 _PREFIX: Final = re.compile(r"(/[A-Za-z0-9._-]+)+")
-
-
-def words(value: str) -> list[str]:
-    """Split a list at spaces and tabs, as systemd does. Other Unicode white space stays in the word."""
-    return [word for word in value.replace("\t", " ").split(" ") if word]
-
-
-def parse_boolean(text: str) -> bool | None:
-    """Return the boolean of systemd.syntax(7), or None for any other word."""
-    folded = text.lower()
-    return True if folded in _TRUE else False if folded in _FALSE else None
 
 
 def parse_timeout(text: str) -> Usec:
@@ -82,12 +70,12 @@ def parse_prefix(text: str) -> str:
     raise ValueError(f"'{text[:_SHOWN_MAX]}' is not a prefix like /synod")
 
 
-def choice(*words: str) -> Callable[[str], str]:
+def choice(*allowed: str) -> Callable[[str], str]:
     """Return a parser that accepts only these words."""
 
     def parse(text: str) -> str:
-        if text in words:
+        if text in allowed:
             return text
-        raise ValueError(f"'{text[:_SHOWN_MAX]}' is not one of {', '.join(words)}")
+        raise ValueError(f"'{text[:_SHOWN_MAX]}' is not one of {', '.join(allowed)}")
 
     return parse

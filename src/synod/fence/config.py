@@ -21,8 +21,8 @@ from synod.base.errors import ConfigError
 from synod.base.ids import NodeName, is_node_name
 from synod.base.usec import Usec, parse_span
 from synod.config.finding import Finding, finding
-from synod.config.ini import FILE_BYTES_MAX, Assignment, IniFile, parse
-from synod.config.values import choice, parse_boolean, parse_timeout, words
+from synod.config.values import choice, parse_timeout
+from synod.early.unit_syntax import FILE_BYTES_MAX, Assignment, IniFile, parse, parse_boolean, words
 
 DIRECTORY: Final = "etc/synod/fence.d"
 SUFFIX: Final = ".fence"

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from xml.etree import ElementTree
 
-from synod.config.values import parse_boolean
+from synod.early.unit_syntax import parse_boolean
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

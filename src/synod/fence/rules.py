@@ -15,7 +15,7 @@ from typing import Final
 from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_SEC, Usec, format_span
 from synod.config.finding import Finding, finding
-from synod.config.values import parse_boolean
+from synod.early.unit_syntax import parse_boolean
 from synod.fence.config import RESERVED, DeviceError, FenceAction, FenceDevice
 from synod.fence.core.protocol import Device
 from synod.fence.metadata import Metadata

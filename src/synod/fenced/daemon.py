@@ -189,7 +189,7 @@ class Daemon:
 
     async def _confirm(self, caller: Caller, params: _Params) -> object:
         node = _node(params)
-        if (self._paths.configuration / "member").exists():
+        if self._paths.member.exists():
             raise RefusedError(f"this machine is a member of a cluster; try: synodctl confirm-off {node}")
         return vars(self._requests.confirm(caller, node))
 

@@ -14,7 +14,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from synod.base.errors import SynodError
-from synod.config.dropins import template_of
+from synod.early.unit_names import template_of
 from synod.host.generated import Generated
 from synod.host.paths import Paths
 

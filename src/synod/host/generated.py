@@ -7,7 +7,7 @@ units.
 
 The copies are stored outside the unit search path, because a file in /run/systemd/system masks the
 generator's newer file of the same name (measured on systemd 252). A copy is installed there only while the
-generator's file is missing.
+generator's file is missing. generators/synod-generator reads the copies too, if its modules fail.
 
 Source: systemd.generator(7), "Output directories"; systemd.unit(5), drop-in precedence.
 """
@@ -21,17 +21,16 @@ from typing import Final
 
 from synod.base.errors import StorageError
 from synod.base.ids import UnitName, is_unit_name
-from synod.config.dropins import CLUSTER_ALIASES
+from synod.early.paths import (
+    CLUSTER_ALIASES,
+    DROPIN,
+    FALLBACK,
+    GRANTS,
+    PARTS_FILE,
+    PROBLEMS_FILE,
+    UNITS_FILE,
+)
 from synod.host.paths import Paths
-
-DROP_IN: Final = "zzzz-synod.conf"
-"""Sorts after an administrator's override.conf, where an empty ConditionPathExists= would open the gate."""
-
-FALLBACK: Final = "zzzz-synod-fallback.conf"
-UNITS_FILE: Final = "synod-units"
-PARTS_FILE: Final = "synod-parts"
-PROBLEMS_FILE: Final = "synod-problems"
-GRANT_DIRECTORY: Final = "/run/synod/grant"
 
 FILE_BYTES_MAX: Final = 1 << 20
 """Larger than any drop-in or list that Synod writes. A larger file is treated as missing."""
@@ -79,9 +78,13 @@ class Generated:
     def parts(self) -> dict[UnitName, tuple[str, ...]]:
         """Map units and templates to the exclusive units that they are parts of, in which %i may occur.
 
-        An instance that maps to nothing is no part although its template is.
+        An instance that maps to nothing is no part although its template is. While the generator fails, this
+        is the result of its last complete run, so that no grant is released before the parts have stopped.
         """
-        rows = map(str.split, _lines(self._paths.generator_output / PARTS_FILE) or ())
+        lines = _lines(self._paths.generator_output / PARTS_FILE)
+        if lines is None and self.units() is None:
+            lines = _lines(self._paths.last_generated / PARTS_FILE)
+        rows = map(str.split, lines or ())
         return {UnitName(part): tuple(owners) for part, *owners in rows if is_unit_name(part)}
 
     def saved_units(self) -> tuple[UnitName, ...]:
@@ -106,7 +109,7 @@ class Generated:
             return self._check()
 
     def _check(self) -> Check:
-        listed = self.units()
+        parts, listed = _read(self._paths.generator_output / PARTS_FILE), self.units()
         present = _drop_ins(self._paths.generator_output)
         kept = _copies(self._paths.last_generated)
         installed = _drop_ins(self._paths.runtime_units)
@@ -114,12 +117,13 @@ class Generated:
         wanted = {unit: kept[unit] for unit in missing if unit in kept}
         restored = [unit for unit in wanted if installed.get(unit) != wanted[unit]]
         for unit in restored:
-            _write(self._drop_in(self._paths.runtime_units, unit, DROP_IN), wanted[unit])
+            _write(self._drop_in(self._paths.runtime_units, unit, DROPIN), wanted[unit])
         withdrawn = [unit for unit in installed if unit not in wanted]
         for unit in withdrawn:
-            _remove(self._drop_in(self._paths.runtime_units, unit, DROP_IN))
+            _remove(self._drop_in(self._paths.runtime_units, unit, DROPIN))
         if listed is not None:
             self._keep({**present, **wanted}, kept)
+            self._keep_parts(parts)
         return Check(
             has_run=listed is not None,
             restored=tuple(restored),
@@ -135,7 +139,7 @@ class Generated:
         disk; call this in a separate thread.
         """
         with self._writing:
-            if self.units() is None and (self._paths.configuration / "member").exists():
+            if self.units() is None and self._paths.member.exists():
                 # The generator has failed, so the existing fallback drop-ins may be the only gates.
                 return FallbackChange(written=(), removed=())
             return self._set_fallbacks(grants)
@@ -164,10 +168,11 @@ class Generated:
 
     def _forget(self) -> None:
         _remove(self._paths.root / CLUSTER_ALIASES)
+        self._keep_parts(None)
         for unit in _copies(self._paths.last_generated):
             _remove(self._paths.last_generated / unit)
         for unit in _drop_ins(self._paths.runtime_units):
-            _remove(self._drop_in(self._paths.runtime_units, unit, DROP_IN))
+            _remove(self._drop_in(self._paths.runtime_units, unit, DROPIN))
         if problems := self._set_fallbacks({}).problems:
             raise StorageError(problems[0])
 
@@ -184,9 +189,16 @@ class Generated:
             if unit not in good:
                 _remove(self._paths.last_generated / unit)
 
+    def _keep_parts(self, data: bytes | None) -> None:
+        path = self._paths.last_generated / PARTS_FILE
+        if data is None:
+            _remove(path)
+        elif data != _read(path):
+            _write(path, data)
+
 
 def _fallback(grants: Sequence[str]) -> bytes:
-    conditions = "".join(f"ConditionPathExists={GRANT_DIRECTORY}/{unit}\n" for unit in grants)
+    conditions = "".join(f"ConditionPathExists=/{GRANTS}/{unit}\n" for unit in grants)
     return (
         "# Kept by synod.service for units that may run only once; 'synodctl leave' removes it.\n"
         f"[Unit]\n{conditions}"
@@ -200,7 +212,7 @@ def _lines(path: Path) -> tuple[str, ...] | None:
     return tuple(line.strip() for line in data.decode(errors="replace").splitlines() if line.strip())
 
 
-def _drop_ins(directory: Path, name: str = DROP_IN) -> dict[UnitName, bytes]:
+def _drop_ins(directory: Path, name: str = DROPIN) -> dict[UnitName, bytes]:
     """Read the drop-in of this name for every unit in a directory. Empty files are skipped."""
     found = {}
     for entry in _entries(directory):

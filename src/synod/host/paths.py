@@ -11,6 +11,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
 
+from synod.early.paths import AGENT_SOCKET, BOOTED, ENVIRONMENTS, GRANTS, HANDOVER, LEASE, MEMBER
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Paths:
@@ -31,7 +33,7 @@ class Paths:
     @property
     def grants(self) -> Path:
         """A grant file for each unit that may start here. Without the file, PID 1 skips every start."""
-        return self.runtime / "grant"
+        return self.root / GRANTS
 
     @property
     def up(self) -> Path:
@@ -41,7 +43,7 @@ class Paths:
     @property
     def environments(self) -> Path:
         """One environment file for each granted unit, with its fencing token."""
-        return self.runtime / "env"
+        return self.root / ENVIRONMENTS
 
     @property
     def stops(self) -> Path:
@@ -61,7 +63,7 @@ class Paths:
     @property
     def lease(self) -> Path:
         """Exists while this node holds its lease. It is the second start condition of exclusive units."""
-        return self.runtime / "lease"
+        return self.root / LEASE
 
     @property
     def watchdog_deadline(self) -> Path:
@@ -91,7 +93,7 @@ class Paths:
     @property
     def booted(self) -> Path:
         """Exists once the boot transaction of this boot has finished."""
-        return self.runtime / "booted"
+        return self.root / BOOTED
 
     @property
     def starts(self) -> Path:
@@ -116,7 +118,7 @@ class Paths:
     @property
     def agent_socket(self) -> Path:
         """The socket on which gates, awaits, holds and synodctl reach the agent."""
-        return self.runtime / "agent.sock"
+        return self.root / AGENT_SOCKET
 
     @property
     def groups_socket(self) -> Path:
@@ -194,6 +196,11 @@ class Paths:
         return self.root / "etc/synod"
 
     @property
+    def member(self) -> Path:
+        """Exists on a member of a cluster. Its lines are the cluster's id and the node's name."""
+        return self.root / MEMBER
+
+    @property
     def generator_output(self) -> Path:
         """The generator's output directory. PID 1 empties it before each run."""
         return self.root / "run/systemd/generator"
@@ -236,7 +243,7 @@ class Paths:
 
     def adoption_record(self, unit: str) -> Path:
         """Return the file that lets an OCF unit or an address adopt what Pacemaker has started."""
-        return self.root / "run/synod-handover" / unit
+        return self.root / HANDOVER / unit
 
     def adoption_restart(self, unit: str) -> Path:
         """Return the file that exists while the adopted daemons of an OCF unit may be outside of it."""

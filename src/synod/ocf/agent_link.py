@@ -10,7 +10,7 @@ from typing import Final
 
 from synod.base.ocf import Report, View, parse_view
 from synod.base.usec import USEC_PER_SEC, Usec
-from synod.config.specifiers import split_name
+from synod.early.unit_names import split_name
 
 RECONNECT_USEC: Final = USEC_PER_SEC // 2
 _REPLY_SEC: Final = 1

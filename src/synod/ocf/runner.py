@@ -89,7 +89,7 @@ class Runner:
         self._terminated: int | None = terminated
         self._machine = Lifecycle(
             saved.timing,
-            is_managed=(paths.configuration / "member").exists(),
+            is_managed=paths.member.exists(),
             node=saved.node,
             is_promotable=saved.is_promotable,
             notifies=saved.notifies,

@@ -13,10 +13,10 @@ from pathlib import Path
 from typing import Final
 
 from synod.base.errors import ConfigError
-from synod.config import ini
 from synod.config.dropins import scan
 from synod.config.ocf import Resource, Setting, Timing, parse_resource
-from synod.config.specifiers import split_name
+from synod.early import unit_syntax
+from synod.early.unit_names import split_name
 from synod.host.paths import Paths
 
 NOT_INSTALLED_TEXT: Final = "is not installed on this node; install its package, or correct the name"
@@ -92,7 +92,7 @@ def configure(unit: str, paths: Paths, inherited: Mapping[str, str]) -> Saved:
 
 def _node_name(paths: Paths) -> str:
     try:
-        return (paths.configuration / "member").read_text(encoding="utf-8").split()[1]
+        return paths.member.read_text(encoding="utf-8").split()[1]
     except (FileNotFoundError, IndexError):
         return os.uname().nodename
 
@@ -110,7 +110,9 @@ def _read_resource(unit: str, paths: Paths) -> Resource:
     # config.load would import the cluster's model into each runner.
     found = scan(paths.root).find(unit)
     files = [path for path in (found.fragment, *found.dropins) if path is not None and path.is_file()]
-    resource, errors = parse_resource(unit, [ini.parse(path.read_bytes(), str(path)) for path in files])
+    resource, errors = parse_resource(
+        unit, [unit_syntax.parse(path.read_bytes(), str(path)) for path in files]
+    )
     if resource is None:
         raise ConfigError(str(errors[0]))
     return resource

@@ -5,10 +5,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from synod.config.annotation import parse_annotation
-from synod.config.ini import parse
 from synod.config.load import LoadedUnit
 from synod.config.specifiers import Host
 from synod.config.verify.graph import Edge, cycles, order
+from synod.early.unit_syntax import parse
 
 HOST = Host()
 

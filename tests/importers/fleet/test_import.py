@@ -14,8 +14,8 @@ from click.testing import CliRunner
 from synod.base.exits import ExitStatus
 from synod.cli.main import run, synodctl
 from synod.config.finding import Severity
-from synod.config.ini import FILE_BYTES_MAX
 from synod.config.verify.linter import verify
+from synod.early.unit_syntax import FILE_BYTES_MAX
 from tests.paths import GOLDEN
 
 FLEET = GOLDEN / "fleet"

@@ -9,8 +9,8 @@ import pytest
 
 from synod.base.ids import NodeName, UnitName
 from synod.config.annotation import parse_annotation
-from synod.config.ini import parse
 from synod.config.specifiers import Host
+from synod.early.unit_syntax import parse
 from synod.model.commands import Desired, SetAttribute, SetDesired
 from tests.paths import TESTS
 from tests.planner.scripts import Stage

@@ -3,7 +3,7 @@
 
 from simtest.world import CheckedWorld
 from synod.config.annotation import parse_annotation
-from synod.config.ini import parse
+from synod.early.unit_syntax import parse
 from synod.engine.protocol.requests import AttributeRequest
 from tests.generator.test_units import HOST, UNITS
 from tests.scenarios.helpers import SEC, becomes, behave, cluster, spec, synodctl, u, where

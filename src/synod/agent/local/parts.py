@@ -9,7 +9,7 @@ of a unit also lists the loaded instances.
 from collections.abc import Collection, Mapping
 
 from synod.base.ids import UnitName
-from synod.config.specifiers import split_name
+from synod.early.unit_names import split_name
 from synod.host.systemd.manager import Manager
 
 

@@ -20,10 +20,11 @@ from synod.agent.local.linter import lint
 from synod.base.errors import IndefiniteError, StorageError, SynodError
 from synod.base.ids import UnitName
 from synod.base.messages import MessageId
-from synod.config.dropins import scan, template_of
+from synod.config.dropins import scan
 from synod.config.load import LoadedUnit, host_below, parse_unit
-from synod.config.specifiers import Host, split_name
+from synod.config.specifiers import Host
 from synod.config.verify.linter import errors as find_errors
+from synod.early.unit_names import split_name, template_of
 from synod.engine.protocol.events import BootOver, Event, GateQueued, JobDropped, ShutdownBegun, SpecsLoaded
 from synod.host.generated import Check, FallbackChange, Generated
 from synod.host.journal import Journal, Priority

@@ -90,7 +90,7 @@ class MembershipFiles:
     """The files of one machine's membership."""
 
     def __init__(self, paths: Paths) -> None:
-        self.marker: Final = paths.configuration / "member"
+        self.marker: Final = paths.member
         self.keys: Final = paths.keys
         self.log: Final = paths.log
         self.record: Final = paths.record

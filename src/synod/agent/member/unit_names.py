@@ -20,7 +20,10 @@ from synod.agent.local.installer import POLL_SEC, Ask
 from synod.agent.local.unit_monitor import UnitMonitor
 from synod.base.errors import SynodError
 from synod.base.ids import NodeName, UnitName
-from synod.config.dropins import CLUSTER_ALIASES, read_cluster_aliases, scan, template_of
+from synod.config.dropins import root_prefix, scan
+from synod.early.paths import CLUSTER_ALIASES
+from synod.early.unit_names import template_of
+from synod.early.unit_search import read_cluster_aliases
 from synod.engine.context.view import NodeView
 from synod.engine.protocol.requests import Commit
 from synod.model.commands import NodeState, ReportSpecs, SpecReport
@@ -136,7 +139,7 @@ class UnitNames:
 
 def _write_aliases(aliases: dict[str, str]) -> set[str]:
     """Write the file if it differs. Return the old targets of the names that now resolve differently."""
-    if aliases == read_cluster_aliases(_ROOT):
+    if aliases == read_cluster_aliases(root_prefix(_ROOT)):
         return set()
     old = scan(_ROOT)
     text = "".join(f"{name} {unit}\n" for name, unit in aliases.items())

@@ -17,9 +17,10 @@ from synod.api import methods
 from synod.api.methods import Method, ReplyT
 from synod.api.parameters import NoParams
 from synod.base.errors import SynodError
-from synod.base.ids import UNIT_TYPES, is_node_name, is_ticket_name, is_unit_name
+from synod.base.ids import is_node_name, is_ticket_name, is_unit_name
 from synod.base.usec import USEC_PER_SEC, Usec, parse_span
 from synod.cli.common.client import query
+from synod.early.unit_names import UNIT_TYPES
 from synod.host.paths import Paths
 
 PORT_MAX: Final = 65535

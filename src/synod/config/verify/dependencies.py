@@ -9,12 +9,13 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from synod.base.ids import UnitName
-from synod.config.annotation import Annotation, Mention, is_own_unit
+from synod.config.annotation import Annotation, Mention
 from synod.config.finding import Finding, finding
 from synod.config.keys import UNIT_KEYS
 from synod.config.load import LoadedUnit
 from synod.config.verify import graph
 from synod.config.verify.view import View, at_mention
+from synod.early.gating import is_own_unit
 
 _NEEDS: Final = {
     "Requires": "requires-without-after",

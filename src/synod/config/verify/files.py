@@ -6,15 +6,17 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from synod.base.ids import UNIT_TYPES, UnitName, is_unit_name
-from synod.config.annotation import SECTION
-from synod.config.dropins import UnitIndex, is_generated
+from synod.base.ids import UnitName, is_unit_name
+from synod.config.dropins import UnitIndex
 from synod.config.finding import Finding, finding
 from synod.config.load import LoadedUnit, load_unit, parse_unit
 from synod.config.specifiers import Host
+from synod.early.gating import SECTION
+from synod.early.paths import DROPIN, UNITS_FILE
+from synod.early.unit_names import UNIT_TYPES
+from synod.early.unit_search import is_generated
 
-DROPIN: Final = "zzzz-synod.conf"
-_UNITS_FILE: Final = "run/systemd/generator/synod-units"
+_UNITS_FILE: Final = f"run/systemd/generator/{UNITS_FILE}"
 """The last file that synod-generator writes."""
 
 _OURS: Final = (
@@ -131,7 +133,8 @@ def generated_units(index: UnitIndex) -> list[str]:
     written = [name for name, path in index.fragments.items() if path is not None and is_generated(path)]
     written += [
         stem
-        for (directory, stem), files in index.dropin_files.items()
+        for stem, places in index.dropin_files.items()
+        for directory, files in places.items()
         if is_generated(directory) and is_unit_name(stem) and DROPIN not in files
     ]
     return list(dict.fromkeys(written))
@@ -153,10 +156,10 @@ def not_gated(index: UnitIndex, name: str, host: Host) -> Iterator[Finding]:
 
 def type_wide(index: UnitIndex) -> Iterator[Finding]:
     """Report [X-Synod] in type-wide drop-ins. They annotate no unit, so no other check sees them."""
-    for directory, stem in index.dropin_files:
+    for stem, places in index.dropin_files.items():
         if is_unit_name(stem):
             continue
-        paths = [directory / f"{stem}.d" / file for file in index.dropin_files[directory, stem]]
+        paths = [Path(directory, f"{stem}.d", file) for directory, files in places.items() for file in files]
         for file in parse_unit(None, paths, unit=UnitName(f"all.{stem}")).files:
             for header in file.headers:
                 if header.name == SECTION:

@@ -14,12 +14,13 @@ from dataclasses import dataclass
 from typing import Final
 
 from synod.base.ids import UnitName
-from synod.config.annotation import is_own_unit
-from synod.config.dropins import is_generated
 from synod.config.load import LoadedUnit
-from synod.config.specifiers import Host, split_name
-from synod.config.values import parse_boolean
-from synod.config.verify.files import DROPIN
+from synod.config.specifiers import Host
+from synod.early.gating import STORAGE_TARGETS, STORAGE_TYPES, is_own_unit
+from synod.early.paths import DROPIN
+from synod.early.unit_names import split_name
+from synod.early.unit_search import is_generated
+from synod.early.unit_syntax import parse_boolean
 
 ANCHOR: Final = UnitName("synod.target")
 """Every annotated unit and every part is ordered after this target, and the target after the agent."""
@@ -37,9 +38,6 @@ _IMPLICIT_BEFORE: Final[Mapping[str, tuple[str, ...]]] = {
     "swap": ("swap.target",),
     "automount": ("local-fs.target",),
 }
-STORAGE_TYPES: Final = ("mount", "automount", "swap")
-STORAGE_TARGETS: Final = ("local-fs.target", "remote-fs.target", "swap.target")
-"""The generator detaches gated units of the storage types from these targets."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

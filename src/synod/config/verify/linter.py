@@ -21,10 +21,9 @@ from synod.config.finding import Finding, Severity, finding
 from synod.config.keys import UNIT_KEYS
 from synod.config.load import LoadedUnit, load_unit, parse_unit
 from synod.config.settings import load_host
-from synod.config.specifiers import Host, split_name
+from synod.config.specifiers import Host
 from synod.config.verify.dependencies import circles, edges
 from synod.config.verify.files import (
-    DROPIN,
     gate_removed,
     generated_units,
     generator_run,
@@ -43,6 +42,8 @@ from synod.config.verify.stop import SHIPPED_TEMPLATES, slow_stop
 from synod.config.verify.tickets import missing_tickets
 from synod.config.verify.triggers import not_enabled, triggers
 from synod.config.verify.view import View, at_annotation
+from synod.early.paths import DROPIN
+from synod.early.unit_names import split_name
 
 SAMPLE_INSTANCE: Final = "instance"
 """The instance name with which a template is checked if none of its instances is named anywhere."""

@@ -10,14 +10,13 @@ from dataclasses import dataclass
 from typing import Final
 
 from synod.base.ids import UnitName
-from synod.config.annotation import SECTION, is_own_unit
 from synod.config.finding import Finding, finding
 from synod.config.keys import UNIT_KEYS
 from synod.config.load import LoadedUnit, load_unit
-from synod.config.specifiers import split_name
-from synod.config.verify.graph import STORAGE_TARGETS
 from synod.config.verify.placement import COLOCATION_KEYS
 from synod.config.verify.view import View, at_annotation, eligible
+from synod.early.gating import SECTION, STORAGE_TARGETS, is_own_unit
+from synod.early.unit_names import split_name
 
 _ORDER: Final = ("After", "Before")
 _NEEDS: Final = ("Requires", "Requisite", "BindsTo")

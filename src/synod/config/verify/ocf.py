@@ -9,8 +9,8 @@ from synod.base.ids import UnitName
 from synod.config.finding import Finding, finding
 from synod.config.load import LoadedUnit
 from synod.config.ocf import SECTION, is_resource, is_role, parse_resource, resource_of
-from synod.config.verify.files import DROPIN
 from synod.config.verify.view import View, at_assignment
+from synod.early.paths import DROPIN
 
 _FORGETFUL_KEYS: Final = {
     "Restart": "remove it; the cluster restarts the unit",

@@ -12,11 +12,11 @@ from typing import Final
 from synod.base.ids import UnitName
 from synod.config.annotation import Annotation, Mention
 from synod.config.finding import Finding
-from synod.config.keys import PULLING
 from synod.config.load import LoadedUnit
 from synod.config.ocf import is_resource
 from synod.config.verify.tickets import ticket_rules
 from synod.config.verify.view import View, at_mention, demands, eligible, rules_out_a_value
+from synod.early.gating import PULLING
 from synod.model.attributes import INFINITY, NAME, Condition, Operator
 from synod.model.spec import Reaction, UnitSpec
 

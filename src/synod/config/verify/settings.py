@@ -8,12 +8,13 @@ from collections.abc import Iterator
 from typing import Final
 
 from synod.base.ids import UnitName
-from synod.config.annotation import SECTION, Annotation
+from synod.config.annotation import Annotation
 from synod.config.finding import Finding
 from synod.config.load import LoadedUnit, load_unit
-from synod.config.specifiers import split_name
 from synod.config.verify.stop import endings
 from synod.config.verify.view import View, at_annotation, at_assignment
+from synod.early.gating import SECTION
+from synod.early.unit_names import split_name
 
 _NO_TYPE: Final = ("simple", "exec", "idle")
 

@@ -12,8 +12,8 @@ from synod.base.usec import USEC_PER_SEC, Usec, format_span, parse_span
 from synod.config.annotation import Annotation
 from synod.config.finding import Finding
 from synod.config.load import LoadedUnit
-from synod.config.specifiers import split_name
 from synod.config.verify.view import at_annotation, at_assignment
+from synod.early.unit_names import split_name
 
 SHIPPED_TEMPLATES: Final = ("synod-address@.service", "synod-ocf@.service", "synod-ocf-promoted@.service")
 """The annotated units that Synod ships."""

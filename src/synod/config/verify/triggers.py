@@ -10,15 +10,16 @@ from collections.abc import Iterator
 from typing import Final
 
 from synod.base.ids import UnitName
-from synod.config.dropins import is_generated
 from synod.config.finding import Finding, finding
 from synod.config.load import LoadedUnit
-from synod.config.specifiers import split_name
 from synod.config.verify.placement import COLOCATION_KEYS
 from synod.config.verify.view import View, at_annotation, eligible
+from synod.early.gating import TRIGGERS
+from synod.early.unit_names import split_name
+from synod.early.unit_search import is_generated
 
-_PARTNER: Final = {"socket": ("Socket", "Service"), "path": ("Path", "Unit")}
-"""Type -> (section, key) that names the activated unit. The default is the service of the same name."""
+_PARTNER: Final = {kind: TRIGGERS[kind] for kind in ("socket", "path")}
+"""The triggers that are useful only on the node of the unit that they activate."""
 
 
 def triggers(view: View, unit: LoadedUnit) -> Iterator[Finding]:

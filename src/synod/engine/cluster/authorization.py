@@ -13,10 +13,11 @@ from dataclasses import replace
 from typing import Final, assert_never
 
 from synod.base.codec import MalformedError
-from synod.base.ids import UNIT_NAME_LENGTH_MAX, NodeName, UnitName
+from synod.base.ids import NodeName, UnitName
 from synod.base.messages import PRIORITY_WARNING, MessageId
 from synod.base.refusals import Refusals
 from synod.base.streams import StreamKind
+from synod.early.unit_names import UNIT_NAME_LENGTH_MAX
 from synod.engine.cluster.peers import Peers
 from synod.engine.context.rights import Right, denial, required
 from synod.engine.context.view import NodeView

@@ -11,10 +11,10 @@ from fnmatch import fnmatchcase
 from typing import Final
 
 from synod.base.ids import UnitName, is_unit_name
-from synod.config.annotation import UNSTARTABLE
-from synod.config.ini import COMMENTS, Assignment
-from synod.config.specifiers import Host, expand, split_name
-from synod.config.values import words
+from synod.config.specifiers import Host, expand
+from synod.early.gating import UNSTARTABLE
+from synod.early.unit_names import split_name
+from synod.early.unit_syntax import COMMENTS, Assignment, words
 from synod.importers.fleet.directory import UnitFile, template_of
 from synod.importers.result import Remark, Result
 from synod.model.attributes import BUILT_IN, is_attribute_name, is_attribute_value

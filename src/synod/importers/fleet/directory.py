@@ -10,8 +10,8 @@ from pathlib import Path
 
 from synod.base.errors import ConfigError
 from synod.base.ids import UnitName, is_unit_name
-from synod.config.ini import FILE_BYTES_MAX, IniFile, parse
-from synod.config.specifiers import split_name
+from synod.early.unit_names import split_name
+from synod.early.unit_syntax import FILE_BYTES_MAX, IniFile, parse
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from synod.config.dropins import CLUSTER_ALIASES
+from synod.early.paths import CLUSTER_ALIASES
 from synod.host.paths import Paths
 from synod.host.unit_files import replace
 from tests.cli.scripted_agent import ScriptedAgent, Synodctl

@@ -15,11 +15,12 @@ from tempfile import TemporaryDirectory
 from typing import Final
 
 from synod.base.errors import ConfigError, SynodError, UsageError
-from synod.config import ini
-from synod.config.dropins import SEARCH_PATH, is_prefix_name
 from synod.config.edits import subject
 from synod.config.finding import Severity
 from synod.config.verify.linter import SAMPLE_INSTANCE, verify
+from synod.early import unit_syntax
+from synod.early.unit_names import is_prefix_name
+from synod.early.unit_search import SEARCH_PATH
 from synod.host.paths import Paths
 from synod.model.files.names import SITE_VARIABLES, is_quadlet, name_problem, stem_of
 from synod.ocf.metadata import MetadataCheck
@@ -43,7 +44,7 @@ def read(files: Sequence[Path]) -> dict[str, bytes]:
         if problem := name_problem(name := name_of(path)):
             raise UsageError(problem)
         with path.open("rb") as file:
-            data = file.read(ini.FILE_BYTES_MAX + 1)
+            data = file.read(unit_syntax.FILE_BYTES_MAX + 1)
         if contents.setdefault(name, data) != data:
             raise UsageError(f"two different files would be installed as '{name}'; give only one")
     return contents
@@ -80,7 +81,7 @@ def unit_files(files: Sequence[Path], paths: Paths | None = None) -> Iterator[li
 
 
 def _source_of(service: Path) -> str:
-    lines = ini.parse(service.read_bytes(), str(service)).assignments
+    lines = unit_syntax.parse(service.read_bytes(), str(service)).assignments
     return next((Path(line.value).name for line in lines if line.key == "SourcePath"), "")
 
 
@@ -89,7 +90,7 @@ def lint(files: Sequence[Path], paths: Paths | None = None) -> list[str]:
     for path in files:
         if not path.stat().st_size and path.suffix != ".conf":
             raise ConfigError(f"{path}: an empty file would mask the unit; nothing was installed")
-        for problem in ini.parse(path.read_bytes(), str(path)).problems:
+        for problem in unit_syntax.parse(path.read_bytes(), str(path)).problems:
             raise ConfigError(f"{path}:{problem.line}: {problem.message}; nothing was installed")
     here = Paths.from_environment()  # ``paths`` may have only a copy of the unit directories
     findings = verify((paths or here).root, files, extra_check=MetadataCheck(here))

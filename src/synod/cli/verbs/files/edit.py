@@ -27,9 +27,10 @@ from synod.cli.common.options import Session, no_pager_option, pass_session, req
 from synod.cli.verbs.files import distribution
 from synod.cli.verbs.files.apply import apply_everywhere, require_administrator, require_stopped
 from synod.cli.verbs.files.plan import Proposal, propose
-from synod.config.dropins import UnitIndex, dropin_stems, follow, scan
+from synod.config.dropins import UnitIndex, follow, scan
 from synod.config.load import load_unit, parse_unit
-from synod.config.specifiers import Host, split_name
+from synod.config.specifiers import Host
+from synod.early.unit_names import dropin_stems, split_name
 from synod.host.paths import Paths
 from synod.host.unit_files import path_of
 from synod.model.files.names import is_quadlet, name_problem, stem_of

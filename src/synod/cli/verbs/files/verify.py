@@ -84,7 +84,7 @@ def _needs_watchdog(installed: FenceConfig, info: NodeInfo) -> bool:
 
 def _stop_usec(paths: Paths) -> Usec | None:
     """Return the time from the stop age of this node's lease to its kill age; None if it is no member."""
-    if not (paths.configuration / "member").exists():
+    if not paths.member.exists():
         return None
     settings = load_settings(paths.root).settings
     stop_at_min = ETCD_STOP_AGE_USEC if settings.log == ETCD else STOP_AGE_USEC

@@ -22,9 +22,9 @@ from synod.base.errors import SynodError
 from synod.cli.common.client import query
 from synod.cli.common.output import clean
 from synod.cli.common.times import format_time
-from synod.config import ini
 from synod.config.dropins import scan
 from synod.config.settings import settings_files
+from synod.early import unit_syntax
 from synod.host.journal_reader import ENTRIES_MAX, read_entries, run_at_low_priority
 from synod.host.paths import Paths
 
@@ -98,7 +98,7 @@ def mask(text: str) -> str:
 def public_settings(path: Path) -> str:
     """Return a unit file or synod.conf without comments, and without the values that may be secret."""
     try:
-        parsed = ini.parse(path.read_bytes() if path.is_file() else b"", str(path))
+        parsed = unit_syntax.parse(path.read_bytes() if path.is_file() else b"", str(path))
     except OSError as error:
         return f"# {path}: {error.strerror}\n"
     lines = {0: f"# {path}"} | {header.line: f"[{header.name}]" for header in parsed.headers}

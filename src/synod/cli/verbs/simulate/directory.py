@@ -15,16 +15,16 @@ from typing import Final
 
 import synod
 from synod.base.errors import ConfigError, UsageError
-from synod.base.ids import UNIT_TYPES, NodeName, is_node_name, is_unit_name
+from synod.base.ids import NodeName, is_node_name, is_unit_name
 from synod.config.dropins import scan
 from synod.config.finding import Severity
-from synod.config.ini import FILE_BYTES_MAX
 from synod.config.load import LoadedUnit
 from synod.config.schema import ETCD, Settings
 from synod.config.settings import FILE_NAME, load_host, load_settings
-from synod.config.specifiers import split_name
 from synod.config.verify.linter import SAMPLE_INSTANCE, load_all, verify
 from synod.config.verify.stop import SHIPPED_TEMPLATES
+from synod.early.unit_names import UNIT_TYPES, split_name
+from synod.early.unit_syntax import FILE_BYTES_MAX
 from synod.fence.config import SUFFIX, FenceDevice, parse_device
 from synod.model.attributes import NAME
 from synod.model.commands import NodeState, RequestedRole

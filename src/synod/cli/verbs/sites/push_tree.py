@@ -16,12 +16,12 @@ from tempfile import TemporaryDirectory
 
 from synod.base.errors import ConfigError, RefusedError
 from synod.base.ids import NodeName, UnitName
-from synod.config import ini
-from synod.config.annotation import is_own_unit
 from synod.config.dropins import scan
 from synod.config.load import LoadedUnit, parse_unit
 from synod.config.settings import load_host
 from synod.config.verify.linter import SAMPLE_INSTANCE
+from synod.early import unit_syntax
+from synod.early.gating import is_own_unit
 from synod.host.paths import Paths
 from synod.host.unit_files import differing, path_of
 from synod.model.files.names import SITE_VARIABLES, is_quadlet, is_site_file, name_problem
@@ -117,7 +117,7 @@ def settings(files: Mapping[str, bytes]) -> dict[str, str]:
     """Return ``FILE: [SECTION] KEY`` -> value. The values of a repeated key are joined."""
     found: dict[str, list[str]] = {}
     for name, content in files.items():
-        for one in ini.parse(content, name).assignments:
+        for one in unit_syntax.parse(content, name).assignments:
             found.setdefault(f"{name}: [{one.section}] {one.key}", []).append(one.value)
     return {key: "; ".join(values) for key, values in found.items()}
 
@@ -190,7 +190,7 @@ def _quadlets(paths: Paths) -> Iterator[tuple[str, Path]]:
     for path in sorted(paths.quadlets.glob("*")):
         if is_quadlet(path.name) and path.is_file():
             name = path.stem if path.suffix in (".container", ".kube") else f"{path.stem}-{path.suffix[1:]}"
-            lines = ini.parse(path.read_bytes(), path.name).assignments
+            lines = unit_syntax.parse(path.read_bytes(), path.name).assignments
             name = next((one.value for one in lines if one.key == "ServiceName"), name)
             if "/" not in name and not name_problem(f"{name}.service"):
                 yield f"{name}.service", path

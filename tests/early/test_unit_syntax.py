@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.config.ini: the parser follows systemd.syntax(7), and agrees with systemd's own parser."""
+"""synod.early.unit_syntax: the parser follows systemd.syntax(7), and agrees with systemd's own parser."""
 
 import os
 import re
@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from synod.config.ini import FILE_BYTES_MAX, parse
+from synod.early.unit_syntax import FILE_BYTES_MAX, parse
 
 
 def assignments(data):
