@@ -1,10 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 import asyncio
-import faulthandler
 import os
-import signal
 import socket
-import sys
 
 import pytest
 
@@ -22,12 +19,7 @@ def notifier(monkeypatch):
             monkeypatch.setenv(name, value)
         return Notifier()
 
-    previous = signal.getsignal(signal.SIGALRM)
-    # A send that blocks holds the GIL: only faulthandler's own thread can end the test then.
-    faulthandler.dump_traceback_later(60, exit=True, file=sys.__stderr__)
-    yield make
-    faulthandler.cancel_dump_traceback_later()
-    signal.signal(signal.SIGALRM, previous)
+    return make
 
 
 @pytest.fixture(params=["path", "abstract"])

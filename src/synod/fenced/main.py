@@ -14,6 +14,7 @@ from synod.base.exits import ExitStatus
 from synod.fenced.daemon import Daemon
 from synod.fenced.protocol import LINE_BYTES_MAX
 from synod.host.journal import Journal, JournalHandler
+from synod.host.notify import Notifier
 from synod.host.paths import Paths
 from synod.host.priority import lock_memory, share_nice_value
 from synod.loop.tasks import spawn
@@ -41,8 +42,7 @@ async def _run(paths: Paths, journal: Journal) -> None:
     loop, stopped = asyncio.get_running_loop(), asyncio.Event()
     loop.set_exception_handler(_handle_error)
     daemon = Daemon(paths, journal)
-    if address := os.environ.get("NOTIFY_SOCKET"):
-        spawn(_ping_watchdog(f"\0{address[1:]}" if address.startswith("@") else address))
+    spawn(_ping_watchdog())
     loop.add_signal_handler(signal.SIGTERM, stopped.set)
     for number in (signal.SIGHUP, signal.SIGURG):  # see ExecReload= in the unit
         loop.add_signal_handler(number, daemon.files.reload)
@@ -58,13 +58,10 @@ async def _run(paths: Paths, journal: Journal) -> None:
     os._exit(ExitStatus.SUCCESS)
 
 
-async def _ping_watchdog(address: str) -> None:
-    # Not host.notify: pystemd imports lxml, and the two would take a fifth of the daemon's memory.
+async def _ping_watchdog() -> None:
+    notifier = Notifier()
     while True:
-        kind = socket.SOCK_DGRAM | socket.SOCK_NONBLOCK
-        with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX, kind) as connection:
-            connection.connect(address)
-            await asyncio.get_running_loop().sock_sendall(connection, b"WATCHDOG=1")
+        notifier.watchdog()
         await asyncio.sleep(TICK_SEC)
 
 

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Messages to the service manager about this process.
 
-``Notifier`` sends through pystemd. Without ``NOTIFY_SOCKET`` it does nothing, so that a daemon run by hand
-behaves the same. The caller decides when the watchdog is pinged.
+``Notifier`` is for daemons with an event loop, which must not wait for PID 1. Without ``NOTIFY_SOCKET`` it
+does nothing, so that a daemon run by hand behaves the same. The caller decides when the watchdog is pinged.
 
 Source: sd_notify(3), sd_watchdog_enabled(3).
 """
@@ -11,12 +11,10 @@ import asyncio
 import errno
 import logging
 import os
-import signal
 from typing import Final
 
-from pystemd import daemon
-
 from synod.base.usec import Usec
+from synod.early.notify import notify
 
 RETRY_SEC: Final = 0.02
 """The delay between attempts while PID 1's socket queue is full, as when hundreds of services start."""
@@ -27,10 +25,9 @@ _logger = logging.getLogger(__name__)
 
 
 class Notifier:
-    """The notification socket of this process. For the main thread only; takes over SIGALRM."""
+    """The notification socket of this process."""
 
     def __init__(self) -> None:
-        signal.signal(signal.SIGALRM, lambda *_: None)
         self._unsent: dict[str, str] = {}
         """The last assignment to each variable."""
         self._retry: asyncio.TimerHandle | None = None
@@ -38,10 +35,10 @@ class Notifier:
     @property
     def watchdog_usec(self) -> Usec | None:
         """The watchdog timeout of this process; None if there is none, or WATCHDOG_USEC is malformed."""
-        try:
-            return Usec(daemon.watchdog_enabled(False)) or None
-        except daemon.PystemdDaemonError:
+        own, text = str(os.getpid()), os.environ.get("WATCHDOG_USEC", "")
+        if os.environ.get("WATCHDOG_PID", own) != own or not (text.isascii() and text.isdecimal()):
             return None
+        return Usec(int(text)) or None
 
     def send(self, *lines: str) -> bool:
         """Send assignments such as ``READY=1`` in one datagram; return whether the datagram was sent.
@@ -52,8 +49,8 @@ class Notifier:
         if self._retry is not None:
             self._retry.cancel()
         pending, self._unsent = self._unsent | {line.partition("=")[0]: line for line in lines}, {}
-        result = _try_notify(*pending.values())
-        if result == -errno.EINTR:
+        result = notify("\n".join(pending.values()), wait_sec=ATTEMPT_SEC)
+        if result == -errno.EAGAIN:
             self._unsent, self._retry = pending, asyncio.get_running_loop().call_later(RETRY_SEC, self.send)
         elif result < 0:
             _logger.warning("Cannot notify the service manager, ignoring: %s", os.strerror(-result))
@@ -74,17 +71,6 @@ class Notifier:
     def watchdog(self, timeout: Usec | None = None) -> bool:
         """Ping the watchdog of this process (WatchdogSec=). ``timeout`` replaces that of the unit file."""
         return self.send(*(() if timeout is None else (f"WATCHDOG_USEC={timeout}",)), "WATCHDOG=1")
-
-
-def _try_notify(*lines: str) -> int:
-    """Return the result of sd_notify(3): positive if sent, 0 without a socket, else a negative errno."""
-    # sd_notify() waits while the queue is full, and pystemd holds the GIL meanwhile, so a thread would stop
-    # the loop too. A signal ends the wait with EINTR. The timer repeats, as it may fire before the wait.
-    signal.setitimer(signal.ITIMER_REAL, ATTEMPT_SEC, ATTEMPT_SEC)
-    try:
-        return int(daemon.notify(False, *lines))
-    finally:
-        signal.setitimer(signal.ITIMER_REAL, 0)
 
 
 def _status(text: str) -> tuple[str, ...]:

@@ -16,6 +16,7 @@ from typing import Final
 
 from synod.base.ocf import Report
 from synod.base.usec import USEC_PER_SEC, Usec
+from synod.early.notify import notify
 from synod.host.paths import Paths
 from synod.ocf import handover
 from synod.ocf.actions import KILL_SEC, Actions, log
@@ -42,15 +43,6 @@ _PEER_SEC: Final = 1
 """How long a client may take to send. A stop of the resource waits meanwhile."""
 _MARGIN_USEC: Final = (KILL_SEC + 4) * USEC_PER_SEC
 """systemd waits this much longer than an action may take, so that the runner can handle the timeout."""
-
-
-def notify(text: str) -> None:
-    """Send an assignment of sd_notify(3). host.notify would import asyncio and pystemd."""
-    if address := os.environ.get("NOTIFY_SOCKET"):
-        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager, suppress(OSError):
-            manager.sendto(
-                text.encode(errors="replace"), "\0" + address[1:] if address[0] == "@" else address
-            )
 
 
 def show(text: str, *, is_problem: bool) -> None:

@@ -8,7 +8,6 @@ stopped. A socket unit cannot do this, because the port is chosen when the node 
 Source: systemd.service(5), FileDescriptorStoreMax=; sd_listen_fds(3); sd_notify(3), FDSTORE=.
 """
 
-import contextlib
 import os
 import socket
 from typing import Final
@@ -16,6 +15,7 @@ from typing import Final
 from pystemd.daemon import LISTEN_FDS_START
 
 from synod.base.errors import SynodError
+from synod.early.notify import notify
 from synod.net.sockets import bind_datagrams, listen
 
 NAME: Final = "port"
@@ -44,13 +44,15 @@ class Port:
             except SynodError as error:
                 self.release()
                 raise SynodError(f"{error}; to see its user: ss -tulpn sport = {port}") from None
-            _notify(f"FDSTORE=1\nFDNAME={NAME}\nFDPOLL=0", [one.fileno() for one in self._sockets.values()])
+            descriptors = tuple(one.fileno() for one in self._sockets.values())
+            # A failure is ignored, because the agent also works without the store.
+            notify(f"FDSTORE=1\nFDNAME={NAME}\nFDPOLL=0", descriptors, wait_sec=STORE_SEC)
         return self._sockets[socket.SOCK_STREAM].dup(), self._sockets[socket.SOCK_DGRAM].dup()
 
     def release(self) -> None:
         """Close the sockets here and in PID 1."""
         if self._sockets:
-            _notify(f"FDSTOREREMOVE=1\nFDNAME={NAME}", [])
+            notify(f"FDSTOREREMOVE=1\nFDNAME={NAME}", wait_sec=STORE_SEC)
         while self._sockets:
             self._sockets.popitem()[1].close()
 
@@ -76,12 +78,3 @@ def _stored() -> range:
 def _adopt(descriptor: int) -> socket.socket:
     os.set_inheritable(descriptor, False)
     return socket.socket(fileno=descriptor)
-
-
-def _notify(text: str, descriptors: list[int]) -> None:
-    """Send a notification with descriptors, which pystemd cannot. Without a store the agent still works."""
-    address = os.environ.get("NOTIFY_SOCKET", "")
-    with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sender:
-        sender.settimeout(STORE_SEC)
-        sender.connect(f"\0{address[1:]}" if address.startswith("@") else address)
-        socket.send_fds(sender, [text.encode()], descriptors)
