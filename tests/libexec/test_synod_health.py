@@ -1,16 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """libexec/synod-health runs real commands and counts their failures."""
 
-import runpy
-
 import pytest
 
-from tests.paths import ROOT
-
-
-@pytest.fixture(scope="module")
-def program():
-    return runpy.run_path(str(ROOT / "libexec/synod-health"))
+from synod.early.health import check, run
 
 
 @pytest.mark.parametrize(
@@ -22,15 +15,15 @@ def program():
         ("yes | head -n 100000", ("", "y\n" * 1024)),
     ],
 )
-def test_the_end_of_a_command(program, script, result):
-    assert program["run"](["sh", "-c", script], 60) == result
+def test_the_end_of_a_command(script, result):
+    assert run(["sh", "-c", script], 60) == result
 
 
-def test_a_command_that_hangs_has_failed(program):
-    assert program["run"](["sleep", "600"], 0.05) == ("timeout after 0.05s", "")
+def test_a_command_that_hangs_has_failed():
+    assert run(["sleep", "600"], 0.05) == ("timeout after 0.05s", "")
 
 
 @pytest.mark.parametrize(("command", "count"), [("false", 2), ("true", 0), ("/nonexistent", 0)])
-def test_only_consecutive_failures_count(program, command, count):
+def test_only_consecutive_failures_count(command, count):
     settings = {"argv": [command], "timeout_usec": 60_000_000, "threshold": 3}
-    assert program["check"]("web.service", settings, 1) == count
+    assert check("web.service", settings, 1) == count

@@ -5,13 +5,14 @@ import subprocess
 
 import pytest
 
-from tests.paths import ROOT
+from tests.paths import SRC
 
 pytestmark = pytest.mark.root
 
 # Prints the survivors. The unmount succeeds only if all users have ended.
-TRIAL = """import os, runpy, subprocess, sys
-program = runpy.run_path(sys.argv[1])
+TRIAL = """import os, subprocess, sys
+sys.path.insert(0, sys.argv[1])
+from synod.early.mount_users import end_users, mounts_at
 def shell(script): subprocess.run(["sh", "-ec", script], check=True)
 def start(script, *prefix):
     child = subprocess.Popen([*prefix, "sh", "-ec", script + "; echo; read x"], stdin=-1, stdout=-1)
@@ -32,7 +33,7 @@ children |= {
     "sandbox": start("cd 'a b'", "unshare", "--mount", "--propagation=slave"),
 }
 path = os.path.abspath(b"a b")
-program["end_users"](path, program["mounts_at"]("self", path))
+end_users(path, mounts_at("self", path))
 shell("umount -R 'a b'")
 print(*(name for name, child in children.items() if child.poll() is None))
 """
@@ -40,7 +41,7 @@ print(*(name for name, child in children.items() if child.poll() is None))
 
 def test_only_the_users_of_a_bind_mount_are_ended(tmp_path):
     alone = ("unshare", "--mount", "--pid", "--kill-child", "--mount-proc")
-    argv = (*alone, "/usr/bin/python3", "-c", TRIAL, ROOT / "libexec/synod-mount-users")
+    argv = (*alone, "/usr/bin/python3", "-c", TRIAL, SRC)
     done = subprocess.run(argv, cwd=tmp_path, capture_output=True, text=True, timeout=120, check=False)
     assert (done.returncode, done.stderr) == (0, "")
     assert done.stdout.splitlines()[-1] == "covered source neighbour private"

@@ -1,18 +1,16 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""libexec/synod-wait: the protocol of its docstring, against scripted agents on a real socket."""
+"""libexec/synod-wait: the protocol of early/wait.py, against scripted agents on a real socket."""
 
 import contextlib
 import shutil
 import socket
 import subprocess
-import sys
 import threading
-from importlib.machinery import SourceFileLoader
-from importlib.util import module_from_spec, spec_from_loader
 from pathlib import Path
 
 import pytest
 
+from synod.early import wait as module
 from tests.paths import ROOT
 
 WAIT = ROOT / "libexec/synod-wait"
@@ -222,36 +220,34 @@ class Clock:
 
 
 @pytest.fixture
-def wait(monkeypatch):
-    loader = SourceFileLoader("synod_wait", str(WAIT))
-    module = module_from_spec(spec_from_loader("synod_wait", loader))
-    monkeypatch.setattr(sys, "dont_write_bytecode", True)
-    loader.exec_module(module)
+def wait(monkeypatch, tmp_path):
+    monkeypatch.setenv("SYNOD_ROOT", str(tmp_path))
+    monkeypatch.setenv("MAINPID", "1")
+    monkeypatch.delenv("NOTIFY_SOCKET", raising=False)
     clock = Clock()
     monkeypatch.setattr(module, "monotonic", clock.monotonic)
     monkeypatch.setattr(module, "sleep", clock.sleep)
-    module.clock = clock
+    monkeypatch.setattr(module, "clock", clock, raising=False)
     return module
 
 
-def alone(wait, root, verb, unit="db.service"):
-    environment = {b"SYNOD_ROOT": str(root).encode(), b"MAINPID": b"1"}
+def alone(wait, verb, unit="db.service"):
     arguments = ["synod-wait", verb, *([unit] if verb in wait.WITH_UNIT else [])]
-    status = wait.main(arguments, environment)
+    status = wait.main(arguments)
     return status, wait.clock.now - 1000
 
 
 @pytest.mark.parametrize("verb", ["place", "want"])
-def test_a_missing_agent_does_not_hold_up_the_boot(wait, tmp_path, verb, capsys):
-    status, elapsed = alone(wait, tmp_path, verb)
+def test_a_missing_agent_does_not_hold_up_the_boot(wait, verb, capsys):
+    status, elapsed = alone(wait, verb)
     assert status == 0
     assert 5 <= elapsed <= 5.2
     assert "db.service" in capsys.readouterr().out
 
 
 @pytest.mark.parametrize(("verb", "limit"), [("release", 60), ("drain", 120), ("unmanaged", 20)])
-def test_stops_give_up_before_systemd_does_and_say_so(wait, tmp_path, verb, limit, capsys):
-    status, elapsed = alone(wait, tmp_path, verb)
+def test_stops_give_up_before_systemd_does_and_say_so(wait, verb, limit, capsys):
+    status, elapsed = alone(wait, verb)
     assert status == 1
     assert limit / 3 < elapsed < limit
     assert capsys.readouterr().out.startswith("no reply from the agent: ")
@@ -269,7 +265,7 @@ def test_after_the_boot_it_waits_for_the_agent(wait, tmp_path, verb, monkeypatch
             agents.append(ScriptedAgent(tmp_path, b"exit 4\n"))
 
     monkeypatch.setattr(wait, "sleep", sleep)
-    status, elapsed = alone(wait, tmp_path, verb)
+    status, elapsed = alone(wait, verb)
     assert status == 4
     assert elapsed > 300
     agents[0].join()
@@ -278,7 +274,7 @@ def test_after_the_boot_it_waits_for_the_agent(wait, tmp_path, verb, monkeypatch
 def test_an_agent_that_answered_once_gives_new_time(wait, tmp_path):
     """The silence counts from the last line of an agent, not from the start."""
     agent = ScriptedAgent(tmp_path, b"status a\n")
-    status, elapsed = alone(wait, tmp_path, "release")
+    status, elapsed = alone(wait, "release")
     agent.join()
     assert status == 1
     assert elapsed >= 55

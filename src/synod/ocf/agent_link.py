@@ -2,20 +2,18 @@
 """A runner's connection to the agent of its node; agent/api/ocf.py is the other end."""
 
 import json
-import socket
-from contextlib import suppress
 from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Final
 
 from synod.base.ocf import Report, View, parse_view
 from synod.base.usec import USEC_PER_SEC, Usec
+from synod.early.agent_call import Connection, encode_request, report_failed_check
 from synod.early.unit_names import split_name
 
 RECONNECT_USEC: Final = USEC_PER_SEC // 2
 _REPLY_SEC: Final = 1
 """How long the agent may take for a report of a failure. A stop of the resource waits meanwhile."""
-_READ_BYTES: Final = 1 << 16
 
 
 class AgentLink:
@@ -24,8 +22,7 @@ class AgentLink:
     def __init__(self, path: Path, unit: str) -> None:
         self._path = path
         self._unit = unit
-        self._connection: socket.socket | None = None
-        self._partial_line = b""
+        self._connection: Connection | None = None
         self._report = Report()
         self._view: View | None = None
         self._taken: View | None = None
@@ -41,16 +38,17 @@ class AgentLink:
         """Disconnect. The agent still commits the last report."""
         if self._connection is not None:
             self._connection.close()
-        self._connection, self._partial_line, self.deadline = None, b"", None
+        self._connection, self.deadline = None, None
 
     def send(self, report: Report, now: Usec) -> None:
         """Replace the report, without blocking."""
         self.close()
-        self._report, self._connection = report, socket.socket(socket.AF_UNIX)
-        self._connection.setblocking(False)
+        self._report = report
+        request = encode_request(
+            "ocf-report", {"resource": split_name(self._unit).instance, "report": asdict(report)}
+        )
         try:
-            resource = split_name(self._unit).instance
-            self._request(self._connection, "ocf-report", resource=resource, report=asdict(report))
+            self._connection = Connection(request, 0, str(self._path))
         except OSError:
             self._lose(now)
 
@@ -60,10 +58,11 @@ class AgentLink:
             self.send(self._report, now)
         if self._connection is not None:
             try:
-                self._receive(self._connection)
+                if lines := self._connection.receive():
+                    self._view = parse_view(json.loads(lines[-1]))
             except BlockingIOError:
                 pass
-            except (OSError, EOFError, KeyError):  # the final reply of a degraded agent is no view
+            except (OSError, KeyError):  # the final reply of a degraded agent is no view
                 self._lose(now)
         if self._view == self._taken:
             return None
@@ -75,21 +74,7 @@ class AgentLink:
 
         An exit would stop the resource before the units that require it, and even during a pause.
         """
-        with socket.socket(socket.AF_UNIX) as connection, suppress(OSError):
-            connection.settimeout(_REPLY_SEC)
-            self._request(connection, "health-check-failed", unit=self._unit, reason=problem)
-            connection.recv(_READ_BYTES)
-
-    def _request(self, connection: socket.socket, method: str, **params: object) -> None:
-        connection.connect(str(self._path))
-        connection.sendall(json.dumps({"method": method, "params": params}).encode() + b"\n")
-
-    def _receive(self, connection: socket.socket) -> None:
-        if not (data := connection.recv(_READ_BYTES)):
-            raise EOFError
-        *lines, self._partial_line = (self._partial_line + data).split(b"\n")
-        if lines:
-            self._view = parse_view(json.loads(lines[-1]))
+        report_failed_check(self._unit, problem, _REPLY_SEC, str(self._path))
 
     def _lose(self, now: Usec) -> None:
         self.close()

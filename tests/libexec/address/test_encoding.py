@@ -6,7 +6,7 @@ import ipaddress
 import socket
 import struct
 import subprocess
-from types import ModuleType, SimpleNamespace
+from types import SimpleNamespace
 
 import pytest
 from hypothesis import given
@@ -14,17 +14,23 @@ from hypothesis import strategies as st
 from pyroute2.netlink import NLA_F_NESTED, NLMSG_DONE, NLMSG_ERROR
 from pyroute2.netlink.rtnl import RTM_DELADDR, RTM_NEWADDR, RTM_SETLINK
 
+from synod.early.address.interfaces import choose_link
+from synod.early.address.main import stop
+from synod.early.address.neighbours import claimant, frames
+from synod.early.address.netlink import Holding, Kernel, Link, attributes
+from synod.early.address.settings import AddressError, parse_instance, parse_probe
+
 MAC, OTHER = bytes.fromhex("020000000001"), bytes.fromhex("020000000002")
 V4, V6 = "192.0.2.10-24", "2001:db8::10-64"
 
 
-def link(module: ModuleType, index: int = 2, name: str = "eth0", kind: int = 1, flags: int = 0x10001):
-    return module.Link(index, name, kind, flags, MAC)
+def link(index: int = 2, name: str = "eth0", kind: int = 1, flags: int = 0x10001):
+    return Link(index, name, kind, flags, MAC)
 
 
-def holding(module: ModuleType, text: str, index: int = 2, *, is_ours: bool = False):
+def holding(text: str, index: int = 2, *, is_ours: bool = False):
     interface = ipaddress.ip_interface(text)
-    return module.Holding(index, interface.ip.packed, interface.network.prefixlen, is_ours)
+    return Holding(index, interface.ip.packed, interface.network.prefixlen, is_ours)
 
 
 # Instance strings
@@ -42,8 +48,8 @@ def holding(module: ModuleType, text: str, index: int = 2, *, is_ours: bool = Fa
         "fe80::1-10",
     ],
 )
-def test_instances(synod_address, text):
-    address = synod_address.parse_instance(text)
+def test_instances(text):
+    address = parse_instance(text)
     host, _, prefix = text.rpartition("-")
     assert (str(address), address.packed) == (f"{host}/{prefix}", ipaddress.ip_address(host).packed)
 
@@ -82,9 +88,9 @@ def test_instances(synod_address, text):
         ("192.0.2.255-24", "the network's broadcast address"),
     ],
 )
-def test_mistakes_are_named_in_one_line(synod_address, program, text, reason):
-    with pytest.raises(synod_address.AddressError, match=reason) as caught:
-        synod_address.parse_instance(text)
+def test_mistakes_are_named_in_one_line(program, text, reason):
+    with pytest.raises(AddressError, match=reason) as caught:
+        parse_instance(text)
     assert caught.value.status == 2
     done = subprocess.run([program, "start", text], capture_output=True, text=True, check=False, timeout=30)
     assert done.returncode == 2
@@ -93,10 +99,10 @@ def test_mistakes_are_named_in_one_line(synod_address, program, text, reason):
 
 
 @given(st.one_of(st.text(max_size=60), st.from_regex(r"[0-9a-f:.]{0,45}-?[0-9]{0,4}", fullmatch=True)))
-def test_any_text_is_understood_or_complained_about(synod_address, text):
+def test_any_text_is_understood_or_complained_about(text):
     try:
-        address = synod_address.parse_instance(text)
-    except synod_address.AddressError as error:
+        address = parse_instance(text)
+    except AddressError as error:
         shown, status = text, error.status
     else:
         shown, status = str(address).replace("/", "-"), 2
@@ -107,10 +113,10 @@ def test_any_text_is_understood_or_complained_about(synod_address, text):
     st.one_of(st.ip_addresses(v=4), st.ip_addresses(v=6)),
     st.integers(min_value=1, max_value=128),
 )
-def test_it_takes_what_the_library_calls_a_host(synod_address, host, prefix):
+def test_it_takes_what_the_library_calls_a_host(host, prefix):
     prefix = min(prefix, host.max_prefixlen)
     network = ipaddress.ip_interface(f"{host}/{prefix}").network
-    text = f"{synod_address.inet_ntop(10 if host.version == 6 else 2, host.packed)}-{prefix}"
+    text = f"{socket.inet_ntop(10 if host.version == 6 else 2, host.packed)}-{prefix}"
     edges = [network.network_address] + ([network.broadcast_address] if host.version == 4 else [])
     is_odd = (
         host.is_multicast
@@ -121,36 +127,36 @@ def test_it_takes_what_the_library_calls_a_host(synod_address, host, prefix):
         or (prefix < host.max_prefixlen - 1 and host in edges)
     )
     try:
-        synod_address.parse_instance(text)
-    except synod_address.AddressError:
+        parse_instance(text)
+    except AddressError:
         assert is_odd
     else:
         assert not is_odd
 
 
 @pytest.mark.parametrize(("text", "seconds"), [("", 0.02), ("0", 0), ("250", 0.25), ("5000", 5)])
-def test_probe_times(synod_address, text, seconds):
-    assert synod_address.parse_probe(text) == seconds
+def test_probe_times(text, seconds):
+    assert parse_probe(text) == seconds
 
 
 @pytest.mark.parametrize("text", ["5001", "-1", "1.5", "30ms", "٣", "99999"])
-def test_bad_probe_times(synod_address, text):
-    with pytest.raises(synod_address.AddressError, match="is not a number from 0 to 5000"):
-        synod_address.parse_probe(text)
+def test_bad_probe_times(text):
+    with pytest.raises(AddressError, match="is not a number from 0 to 5000"):
+        parse_probe(text)
 
 
 # Frames
 
 
-def test_an_arp_probe_is_that_of_rfc_5227(synod_address):
-    (frame,) = synod_address.frames(link(synod_address), synod_address.parse_instance(V4), True)
+def test_an_arp_probe_is_that_of_rfc_5227():
+    (frame,) = frames(link(), parse_instance(V4), True)
     assert frame.hex() == (
         "ffffffffffff0200000000010806000108000604000102000000000100000000000000000000c000020a"
     )
 
 
-def test_a_gratuitous_arp_is_sent_in_both_forms(synod_address):
-    request, reply = synod_address.frames(link(synod_address), synod_address.parse_instance(V4), False)
+def test_a_gratuitous_arp_is_sent_in_both_forms():
+    request, reply = frames(link(), parse_instance(V4), False)
     head = "ffffffffffff0200000000010806000108000604"
     assert request.hex() == head + "0001020000000001c000020a000000000000c000020a"
     assert reply.hex() == head + "0002020000000001c000020a020000000001c000020a"
@@ -165,8 +171,8 @@ def checksum(frame: bytes) -> int:
     return total ^ 0xFFFF
 
 
-def test_a_neighbour_solicitation_is_that_of_rfc_4862(synod_address):
-    (frame,) = synod_address.frames(link(synod_address), synod_address.parse_instance(V6), True)
+def test_a_neighbour_solicitation_is_that_of_rfc_4862():
+    (frame,) = frames(link(), parse_instance(V6), True)
     assert frame[:14].hex() == "3333ff00001002000000000186dd"
     assert frame[14:22].hex() == "6000000000183aff"
     assert ipaddress.ip_address(frame[22:38]).is_unspecified
@@ -176,8 +182,8 @@ def test_a_neighbour_solicitation_is_that_of_rfc_4862(synod_address):
     assert checksum(frame) == 0
 
 
-def test_an_unsolicited_advertisement_is_that_of_rfc_4861(synod_address):
-    (frame,) = synod_address.frames(link(synod_address), synod_address.parse_instance(V6), False)
+def test_an_unsolicited_advertisement_is_that_of_rfc_4861():
+    (frame,) = frames(link(), parse_instance(V6), False)
     assert frame[:14].hex() == "33330000000102000000000186dd"
     assert [str(ipaddress.ip_address(frame[at : at + 16])) for at in (22, 38)] == ["2001:db8::10", "ff02::1"]
     # Override and not solicited; router only where the kernel forwards.
@@ -187,57 +193,57 @@ def test_an_unsolicited_advertisement_is_that_of_rfc_4861(synod_address):
 
 
 @given(st.ip_addresses(v=6), st.binary(min_size=6, max_size=6))
-def test_checksums_are_right(synod_address, host, mac):
+def test_checksums_are_right(host, mac):
     address = SimpleNamespace(family=10, packed=host.packed)
     for is_probe in (True, False):
-        for frame in synod_address.frames(SimpleNamespace(mac=mac, name="none"), address, is_probe):
+        for frame in frames(SimpleNamespace(mac=mac, name="none"), address, is_probe):
             assert checksum(frame) == 0
 
 
-def test_who_claims_an_address_by_arp(synod_address):
-    address = synod_address.parse_instance(V4)
-    announcement, reply = synod_address.frames(SimpleNamespace(mac=OTHER), address, False)
-    (probe,) = synod_address.frames(SimpleNamespace(mac=OTHER), address, True)
+def test_who_claims_an_address_by_arp():
+    address = parse_instance(V4)
+    announcement, reply = frames(SimpleNamespace(mac=OTHER), address, False)
+    (probe,) = frames(SimpleNamespace(mac=OTHER), address, True)
     for frame in (announcement, reply, probe):
-        assert synod_address.claimant(address, frame, [MAC]) == OTHER
-        assert synod_address.claimant(address, frame, [MAC, OTHER]) is None
-        assert synod_address.claimant(synod_address.parse_instance("192.0.2.11-24"), frame, [MAC]) is None
+        assert claimant(address, frame, [MAC]) == OTHER
+        assert claimant(address, frame, [MAC, OTHER]) is None
+        assert claimant(parse_instance("192.0.2.11-24"), frame, [MAC]) is None
     # Somebody asks for the address without wanting it.
     question = probe[:28] + bytes([192, 0, 2, 7]) + probe[32:]
-    assert synod_address.claimant(address, question, [MAC]) is None
+    assert claimant(address, question, [MAC]) is None
 
 
-def test_who_claims_an_address_by_an_advertisement(synod_address):
-    address = synod_address.parse_instance(V6)
-    (frame,) = synod_address.frames(SimpleNamespace(mac=OTHER, name="none"), address, False)
+def test_who_claims_an_address_by_an_advertisement():
+    address = parse_instance(V6)
+    (frame,) = frames(SimpleNamespace(mac=OTHER, name="none"), address, False)
     message = frame[54:]
-    assert synod_address.claimant(address, message, [MAC]) == OTHER
-    assert synod_address.claimant(address, message, [OTHER]) is None
-    assert synod_address.claimant(address, message[:24], [MAC]) == bytes(6)
-    assert synod_address.claimant(synod_address.parse_instance("2001:db8::11-64"), message, [MAC]) is None
+    assert claimant(address, message, [MAC]) == OTHER
+    assert claimant(address, message, [OTHER]) is None
+    assert claimant(address, message[:24], [MAC]) == bytes(6)
+    assert claimant(parse_instance("2001:db8::11-64"), message, [MAC]) is None
 
 
 @given(st.sampled_from([V4, V6]), st.binary(max_size=100))
-def test_any_frame_is_digested(synod_address, text, packet):
-    found = synod_address.claimant(synod_address.parse_instance(text), packet, [])
+def test_any_frame_is_digested(text, packet):
+    found = claimant(parse_instance(text), packet, [])
     assert found in (None, bytes(6), packet[22:28], packet[26:32])
 
 
 # The choice of an interface
 
 
-def chosen(module, text, holdings, wanted=""):
-    links = {2: link(module), 3: link(module, 3, "eth1"), 1: link(module, 1, "lo", 772, 0x10009)}
-    return module.choose_link(module.parse_instance(text), links, holdings, wanted).name
+def chosen(text, holdings, wanted=""):
+    links = {2: link(), 3: link(3, "eth1"), 1: link(1, "lo", 772, 0x10009)}
+    return choose_link(parse_instance(text), links, holdings, wanted).name
 
 
-def test_the_interface_is_the_one_in_the_network(synod_address):
-    holdings = [holding(synod_address, "10.0.0.1/8"), holding(synod_address, "192.0.2.1/24", 3)]
-    assert chosen(synod_address, V4, holdings) == "eth1"
-    assert chosen(synod_address, V4, holdings, "eth0") == "eth0"
-    assert chosen(synod_address, "10.9.9.9-32", holdings) == "eth0"
-    holdings.append(holding(synod_address, "10.9.0.1/16", 3))
-    assert chosen(synod_address, "10.9.9.9-32", holdings) == "eth1"
+def test_the_interface_is_the_one_in_the_network():
+    holdings = [holding("10.0.0.1/8"), holding("192.0.2.1/24", 3)]
+    assert chosen(V4, holdings) == "eth1"
+    assert chosen(V4, holdings, "eth0") == "eth0"
+    assert chosen("10.9.9.9-32", holdings) == "eth0"
+    holdings.append(holding("10.9.0.1/16", 3))
+    assert chosen("10.9.9.9-32", holdings) == "eth1"
 
 
 @pytest.mark.parametrize(
@@ -250,23 +256,23 @@ def test_the_interface_is_the_one_in_the_network(synod_address):
         ([("192.0.2.1/24", 2)], "eth9", "no interface 'eth9'"),
     ],
 )
-def test_no_interface_is_guessed(synod_address, holdings, wanted, reason):
-    entries = [holding(synod_address, text, index) for text, index in holdings]
-    with pytest.raises(synod_address.AddressError, match=reason) as caught:
-        chosen(synod_address, V4, entries, wanted)
+def test_no_interface_is_guessed(holdings, wanted, reason):
+    entries = [holding(text, index) for text, index in holdings]
+    with pytest.raises(AddressError, match=reason) as caught:
+        chosen(V4, entries, wanted)
     assert caught.value.status == 6
 
 
-def test_tunnels_and_loopbacks_have_no_neighbours(synod_address):
-    assert link(synod_address).has_neighbours
-    assert not link(synod_address, kind=65534).has_neighbours
-    assert not link(synod_address, flags=0x10081).has_neighbours
-    assert not link(synod_address, kind=772, flags=0x10009).has_neighbours
+def test_tunnels_and_loopbacks_have_no_neighbours():
+    assert link().has_neighbours
+    assert not link(kind=65534).has_neighbours
+    assert not link(flags=0x10081).has_neighbours
+    assert not link(kind=772, flags=0x10009).has_neighbours
 
 
 @given(st.binary(max_size=80))
-def test_any_attributes_are_digested(synod_address, body):
-    assert all(len(value) <= len(body) for value in synod_address.attributes(body, 0).values())
+def test_any_attributes_are_digested(body):
+    assert all(len(value) <= len(body) for value in attributes(body, 0).values())
 
 
 @pytest.mark.parametrize("arguments", [[], ["start"], ["begin", V4], ["start", V4, "eth0"]])
@@ -279,9 +285,9 @@ def test_usage(program, arguments):
 # Netlink
 
 
-def requests_of_a_stop(synod_address, *, setlink_errno):
+def requests_of_a_stop(*, setlink_errno):
     """Stop an address, with a socket in place of the kernel. Return the bodies of the requests by type."""
-    address, kernel = synod_address.parse_instance(V4), synod_address.Kernel()
+    address, kernel = parse_instance(V4), Kernel()
     kernel.socket.close()
     kernel.socket, peer = socket.socketpair(type=socket.SOCK_SEQPACKET)
     held = struct.pack("=BBBBI HH4s HHc3x", socket.AF_INET, 24, 0, 0, 2, 8, 2, address.packed, 5, 11, b"S")
@@ -294,19 +300,19 @@ def requests_of_a_stop(synod_address, *, setlink_errno):
         for kind, sequence, body in (*replies, (NLMSG_ERROR, 3, bytes(4))):
             peer.send(struct.pack("=IHHII", 16 + len(body), kind, 0, sequence, 0) + body)
         with kernel.socket:
-            assert synod_address.stop(address, kernel, {}) == 0
+            assert stop(address, kernel) == 0
         return {
             struct.unpack_from("=H", data, 4)[0]: data[16:] for data in iter(lambda: peer.recv(999), b"")
         }
 
 
-def test_nested_attributes_have_their_flag(synod_address):
+def test_nested_attributes_have_their_flag():
     """Linux 7.2.7 answers EINVAL to an IFLA_INET_CONF without NLA_F_NESTED; 6.12 and 7.3 accept it."""
-    body = requests_of_a_stop(synod_address, setlink_errno=0)[RTM_SETLINK]
+    body = requests_of_a_stop(setlink_errno=0)[RTM_SETLINK]
     kinds = struct.unpack_from("=8H", body, 16)[1::2]
     assert [bool(kind & NLA_F_NESTED) for kind in kinds] == [True, True, True, False]
 
 
-def test_an_address_is_removed_although_the_interface_cannot_be_configured(synod_address, capfd):
-    assert RTM_DELADDR in requests_of_a_stop(synod_address, setlink_errno=errno.EINVAL)
+def test_an_address_is_removed_although_the_interface_cannot_be_configured(capfd):
+    assert RTM_DELADDR in requests_of_a_stop(setlink_errno=errno.EINVAL)
     assert "promote_secondaries" in capfd.readouterr().err

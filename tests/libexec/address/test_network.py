@@ -3,6 +3,7 @@
 
 import contextlib
 import os
+import signal
 import socket
 import subprocess
 from collections.abc import Iterator
@@ -181,6 +182,14 @@ def watching(cable, tmp_path, instance, timeout="infinity"):
                 yield process, says
             finally:
                 process.kill()
+
+
+def test_a_stop_needs_no_second_process(cable, tmp_path):
+    """During an upgrade, ExecStopPost= may be unable to import its modules."""
+    with watching(cable, tmp_path, V4) as (process, _):
+        process.terminate()
+        assert process.wait(30) == -signal.SIGTERM
+    assert V4.replace("-", "/") not in cable.ip("left", "addr")
 
 
 def test_it_is_ready_first_and_tells_the_neighbours_twice_more(cable, tmp_path):

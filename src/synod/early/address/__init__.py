@@ -1,0 +1,26 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Adds a virtual IP address to this node and removes it: the program of synod-address@.service(8).
+
+    synod-address start ADDRESS-PREFIXLEN      add it unless another host has it, and announce it
+    synod-address announce ADDRESS-PREFIXLEN   announce it to the neighbours again
+    synod-address stop ADDRESS-PREFIXLEN       remove it, if start has added it
+    synod-address status ADDRESS-PREFIXLEN     print its interface; exit with 3 if it is not on this node
+
+This program chooses the interface and checks that the address is free; the cluster chooses the node. It
+keeps no state. An address that it adds has a mark in the kernel (IFA_PROTO, Linux 5.18). An address without
+that mark, such as the node's own, is never changed. The exception is an address for which "synodctl handover
+prepare" has written a file: it exists already, and clients are using it.
+
+Under systemd, start keeps running and watches the address. It adds a lost address again. If the address or
+its link stays unusable, it reports a failed health check to the agent, or outside a cluster exits with 1.
+
+A start should take little longer than the probe, so only built-in modules are imported. The program builds
+the kernel's messages and the packets itself: rtnetlink(7), packet(7), ARP (RFC 826, RFC 5227) and neighbour
+discovery (RFC 4861, RFC 4862).
+
+Exit status: 1 the address is in use or the kernel refuses, 2 wrong usage, 4 not privileged, 6 no suitable
+interface.
+
+SYNOD_INTERFACE names the interface. SYNOD_PROBE_MSEC is how long to wait for a reply from another host that
+has the address; 0 disables the probe. SYNOD_LINK_TIMEOUT_SEC is how long the address may be unusable.
+"""

@@ -1,0 +1,135 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Watches an address that has been added, and repairs or reports its loss."""
+
+import posix
+import sys
+from _socket import (
+    AF_INET,
+    AF_NETLINK,
+    SOCK_CLOEXEC,
+    SOCK_RAW,
+    socket,
+)
+from time import monotonic, sleep
+
+from synod.early.address.interfaces import has_network, require_carrier, take
+from synod.early.address.neighbours import Segment, announce
+from synod.early.address.netlink import (
+    MESSAGES_MAX,
+    RTMGRP_IPV4_IFADDR,
+    RTMGRP_IPV6_IFADDR,
+    RTMGRP_LINK,
+    Holding,
+    Kernel,
+    Link,
+)
+from synod.early.address.settings import Address, AddressError, parse_probe, setting
+from synod.early.agent_call import report_failed_check
+from synod.early.notify import notify
+from synod.early.paths import MEMBER, root_directory
+
+# Neighbours may miss the first announcement, as a switch port that has just come up is still learning.
+REPEAT_SEC = (0.2, 1.2)
+# The interval between attempts to repair the address, unless the kernel reports a change.
+RETRY_SEC = 1
+# Changes come in bursts. The pause also limits the work if another program keeps removing the address.
+SETTLE_SEC = 0.1
+AGENT_SEC = 5
+
+
+class Watch:
+    """Keeps an address on its interface. An interface that is created again is recognized by its name."""
+
+    def __init__(self, address: Address, link: Link, kernel: Kernel) -> None:
+        self.address, self.link, self.kernel = address, link, kernel
+        self.problem, self.problem_since = "", 0.0
+        self.repeats = repeat_times()
+        self.changes = socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC, 0)
+        group = RTMGRP_IPV4_IFADDR if address.family == AF_INET else RTMGRP_IPV6_IFADDR
+        self.changes.bind((0, RTMGRP_LINK | group))
+
+    def run(self, timeout_sec: float) -> None:
+        """Watch until a signal ends the process. Outside a cluster, raises AddressError; see fail()."""
+        while True:
+            try:
+                self.repair()
+                self.set_problem("")
+            except AddressError as error:
+                self.set_problem(str(error))
+            except OSError as error:
+                self.set_problem(f"{self.address} on {self.link.name}: {error.strerror or error}")
+            if self.problem and monotonic() - self.problem_since >= timeout_sec:
+                fail(self.address, self.problem)
+            repeat_sec = max(self.repeats[0] - monotonic(), 0) if self.repeats else None
+            self.wait(RETRY_SEC if self.problem else repeat_sec)
+
+    def repair(self) -> None:
+        """Add and announce the address as necessary. Raises AddressError or OSError if it is not usable."""
+        address, old = self.address, self.link
+        links, holdings = self.kernel.links(), self.kernel.holdings(address.family)
+        link = next((links.get(one.index) for one in holdings if one.packed == address.packed), None)
+        is_lost = link is None
+        if link is None:
+            link = self.add_again(links, holdings)
+        require_carrier(address, link)
+        self.link = link
+        if is_lost or self.problem or link.mac != old.mac:
+            self.repeats = [0, *repeat_times()]
+        if self.repeats and self.repeats[0] <= monotonic():
+            del self.repeats[0]
+            announce(Segment(link, address) if link.has_neighbours else None)
+
+    def add_again(self, links: dict[int, Link], holdings: list[Holding]) -> Link:
+        """Add a lost address, and return its interface. Raises AddressError or OSError."""
+        address, name = self.address, self.link.name
+        link = next((link for link in links.values() if link.name == name), None)
+        if link is None:
+            raise AddressError(f"{address}: the interface {name} no longer exists")
+        require_carrier(address, link)
+        # Wait for the node's own address: the first IPv4 address is the source of outgoing connections.
+        if not setting("SYNOD_INTERFACE") and not has_network(address, link, holdings):
+            raise AddressError(f"{address}: {name} no longer has an address in that network")
+        seconds = parse_probe(setting("SYNOD_PROBE_MSEC"))
+        take(address, link, self.kernel, holdings, seconds, tuple(each.mac for each in links.values()))
+        print(f"{address} was removed from {name}, and has been added again", file=sys.stderr)
+        return link
+
+    def set_problem(self, problem: str) -> None:
+        """Report a change of the problem. An empty text means that the address is usable."""
+        if problem == self.problem:
+            return
+        if not self.problem:
+            self.problem_since = monotonic()
+        self.problem = problem
+        text = problem or f"{self.address} is on {self.link.name}"
+        print(text, file=sys.stderr)
+        notify(f"STATUS={text}")
+
+    def wait(self, seconds: float | None) -> None:
+        """Wait for a change of any link or address. The messages are dropped: repair() reads the tables."""
+        try:
+            self.changes.settimeout(seconds)
+            self.changes.recv(1)
+            sleep(SETTLE_SEC)
+            self.changes.settimeout(0)
+            for _ in range(MESSAGES_MAX):
+                self.changes.recv(1)
+        except OSError:
+            return  # a timeout, an empty queue, or a queue overflow
+
+
+def repeat_times() -> list[float]:
+    """Return the monotonic times at which to repeat an announcement that is sent now."""
+    now = monotonic()
+    return [now + seconds for seconds in REPEAT_SEC]
+
+
+def fail(address: Address, problem: str) -> None:
+    """Report a problem to the agent, which stops this unit. Outside a cluster, raise AddressError.
+
+    An exit would remove the address even during a pause, in which the cluster would not start it again.
+    """
+    if not posix.access(f"{root_directory()}/{MEMBER}", posix.F_OK):
+        raise AddressError(problem)
+    reason = problem.removeprefix(f"{address}: ").partition(";")[0]
+    report_failed_check(f"synod-address@{address.host}-{address.prefix}.service", reason, AGENT_SEC)
