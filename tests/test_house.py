@@ -61,9 +61,16 @@ def test_mypy() -> None:
     run(BIN / "mypy")
 
 
-def test_mypy_on_the_watchdog(tmp_path: Path) -> None:
-    """The watchdog is a single file outside the package, so that it can restart during any upgrade."""
-    run(BIN / "mypy", "--cache-dir", tmp_path, "libexec/synod-watchdog")
+def test_mypy_on_the_code_outside_the_package(tmp_path: Path) -> None:
+    """The watchdog and the generator's stub must work during any upgrade."""
+    run(
+        BIN / "mypy",
+        "--cache-dir",
+        tmp_path,
+        "--scripts-are-modules",
+        "libexec/synod-watchdog",
+        "generators/synod-generator",
+    )
 
 
 def test_import_contracts() -> None:

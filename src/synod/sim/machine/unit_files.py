@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The unit files that a member's PID 1 loads: the output of synod-generator, and the template units.
 
-This module has to be kept in step with generators/synod-generator and units/ by hand. Conditions are paths
+This module has to be kept in step with early/generator/ and units/ by hand. Conditions are paths
 below /run/synod.
 """
 
