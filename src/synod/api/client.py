@@ -16,6 +16,7 @@ from typing import Final, Generic
 from synod.api import wire
 from synod.api.access import NEEDS_ROOT
 from synod.api.methods import Method, ReplyT
+from synod.api.shapes import ShapeError
 from synod.api.validation import ParamsT
 from synod.api.wire import REPLY_BYTES_MAX, Reply
 from synod.base.errors import IndefiniteError, NoAgentError, NotPermittedError, SynodError, TimedOutError
@@ -104,7 +105,7 @@ def ask(
             else f"{text}; '{name}' may still take effect; see: synodctl status"
         ) from None
     except ValueError as error:
-        raise bad_reply(name, is_query=question.is_query) from error
+        raise bad_reply(name, is_query=question.is_query, cause=error) from error
     raise broken_off(name, is_query=question.is_query)
 
 
@@ -127,7 +128,7 @@ def stream(connection: socket.socket, question: Question[ParamsT, ReplyT]) -> It
         except TimeoutError:
             raise TimedOutError("no answer from the agent; see: systemctl status synod.service") from None
         except ValueError as error:
-            raise bad_reply(question.method.name, is_query=True) from error
+            raise bad_reply(question.method.name, is_query=True, cause=error) from error
         except ConnectionError:
             pass
     raise NoAgentError("the agent has closed the connection; see: systemctl status synod.service")
@@ -184,10 +185,11 @@ def broken_off(method: str, *, is_query: bool) -> SynodError:
     )
 
 
-def bad_reply(method: str, *, is_query: bool) -> SynodError:
+def bad_reply(method: str, *, is_query: bool, cause: ValueError | None = None) -> SynodError:
     """Return the error for a reply that is malformed, or not of its method's type."""
     if is_query:
-        return BadReplyError(f"{BAD_REPLY}; try: systemctl restart synod.service")
+        field = f" ({cause})" if isinstance(cause, ShapeError) else ""
+        return BadReplyError(f"{BAD_REPLY}{field}; try: systemctl restart synod.service")
     return IndefiniteError(
         f"cannot parse the agent's reply; '{method}' may have taken effect; see: synodctl status"
     )

@@ -1,12 +1,14 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The list of what is wrong with a cluster. ``status``, ``is-healthy`` and the web page all show it."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import Any, Final
+from typing import Final
 
 from synod.api.reasons import abridged, condensed
+from synod.api.replies import AlarmInfo, MemberStatus, NonMemberStatus, Status, UnitInfo
+from synod.base.errors import NotConfiguredError
 from synod.base.health import Health
 from synod.base.usec import USEC_PER_SEC
 
@@ -19,8 +21,6 @@ _PAUSED: Final = "paused: no automatic starts, stops, moves or recovery; end the
 _NO_WATCHDOG: Final = "this node's watchdog does not run; see: systemctl status synod-watchdog.service"
 _CRITICAL_ALARMS: Final = ("fencing-failed", "conflict", "stop-failed", "rogue")
 _NODE_STATES: Final = {"unknown": "unreachable", "unmanaged": "unmanaged: its agent was stopped"}
-
-Data = Mapping[str, Any]
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,13 +36,26 @@ class Problem:
         return f"{self.health.word.capitalize() if self.health else 'Acknowledged'}: {abridged(self.text)}"
 
 
-def list_problems(status: Data) -> list[Problem]:
+def list_problems(status: Status) -> list[Problem]:
     """List the problems in the agent's reply to ``status``, the worst first."""
-    if status.get("member") is not True:
-        return [Problem(Health.CRITICAL, str(status.get("trouble") or NO_MEMBER))]
-    alarms = map(alarm_problem, reversed(status.get("alarms", [])))
+    if status["member"] is not True:
+        return [Problem(Health.CRITICAL, _trouble(status))]
+    alarms = map(alarm_problem, reversed(status["alarms"]))
     found = [*_of_cluster(status), *_of_units(status), *alarms]
     return sorted(found, key=lambda problem: -problem.health)
+
+
+def require_member(status: Status) -> MemberStatus:
+    """Return a member's status. Raises NotConfiguredError for that of any other agent."""
+    if status["member"] is not True:
+        raise NotConfiguredError(_trouble(status))
+    return status
+
+
+def _trouble(status: NonMemberStatus) -> str:
+    if "trouble" in status:
+        return status["trouble"]
+    return NO_MEMBER
 
 
 def worst(problems: list[Problem]) -> Health:
@@ -56,49 +69,48 @@ def as_data(problems: list[Problem]) -> dict[str, object]:
     return {"health": worst(problems).word, "problems": listed}
 
 
-def _of_cluster(status: Data) -> Iterator[Problem]:
-    if status.get("quorate") is not True:
+def _of_cluster(status: MemberStatus) -> Iterator[Problem]:
+    if not status["quorate"]:
         yield Problem(Health.CRITICAL, NO_QUORUM)
-    if status.get("paused") is True:
+    if status["paused"]:
         yield Problem(Health.WARNING, _PAUSED)
-    if status.get("watchdog") == "missing":
+    if status["watchdog"] == "missing":
         yield Problem(Health.WARNING, _NO_WATCHDOG)
     by_state: dict[str, list[str]] = {}
     for row in status["nodes"]:
-        if row.get("state") not in ("online", "left"):
-            by_state.setdefault(str(row.get("state")), []).append(str(row.get("name")))
+        if row["state"] not in ("online", "left"):
+            by_state.setdefault(row["state"], []).append(row["name"])
     for state, names in by_state.items():
         verb = "are" if len(names) > 1 else "is"
         yield Problem(Health.WARNING, f"{', '.join(names)} {verb} {_NODE_STATES.get(state, state)}")
-    warnings = status.get("warnings")
-    for text in warnings if isinstance(warnings, list) else ():
-        yield Problem(Health.WARNING, str(text))
+    for text in status["warnings"]:
+        yield Problem(Health.WARNING, text)
 
 
-def _of_units(status: Data) -> Iterator[Problem]:
-    alarms = [row.get("text") for row in status.get("alarms", []) if not row.get("acknowledged")]
+def _of_units(status: MemberStatus) -> Iterator[Problem]:
+    alarms = [row["text"] for row in status["alarms"] if not row["acknowledged"]]
     for row in status["units"]:
-        if (health := health_of(row)) and row.get("reason") not in alarms:
-            unit, text = str(row.get("unit")), condensed(str(row.get("reason")))
+        if (health := health_of(row)) and row["reason"] not in alarms:
+            unit, text = row["unit"], condensed(row["reason"])
             for alarm in alarms:  # each alarm is printed on its own line
                 text = text.replace(f": {alarm}", ": see the alarm")
             yield Problem(health, text if unit in text else f"{unit}: {text}")
 
 
-def health_of(unit: Data) -> Health:
+def health_of(unit: UnitInfo) -> Health:
     """Return the health in a row of list-units. Unknown counts as OK: the missing quorum is the problem."""
-    return Health.__members__.get(str(unit.get("health")).upper(), Health.OK)
+    return Health.OK if unit["health"] == "unknown" else Health[unit["health"].upper()]
 
 
-def alarm_problem(alarm: Data) -> Problem:
+def alarm_problem(alarm: AlarmInfo) -> Problem:
     """Describe an alarm of the agent's reply, with its ID and its time."""
-    health = Health.CRITICAL if alarm.get("kind") in _CRITICAL_ALARMS else Health.WARNING
-    text = f"alarm {alarm.get('index')}{_time(alarm.get('time'))}: {alarm.get('text')}"
-    return Problem(Health.OK if alarm.get("acknowledged") is True else health, text)
+    health = Health.CRITICAL if alarm["kind"] in _CRITICAL_ALARMS else Health.WARNING
+    text = f"alarm {alarm['index']}{_time(alarm['time'])}: {alarm['text']}"
+    return Problem(Health.OK if alarm["acknowledged"] else health, text)
 
 
-def _time(usec: object) -> str:
-    if not isinstance(usec, int):
+def _time(usec: int | None) -> str:
+    if usec is None:
         return ""
     try:
         return f" at {datetime.fromtimestamp(usec // USEC_PER_SEC, UTC):%F %T} UTC"

@@ -2,7 +2,7 @@
 """The types of the agent's replies. Most are also the public format of synodctl(1), JSON OUTPUT.
 
 A client checks a reply once, with ``shapes.checked()``, and then reads its fields by subscript, which mypy
-verifies. mypy accepts any key in ``.get()``, so do not use that. Most changes reply without data.
+verifies. mypy accepts any key in ``.get()`` and ``in``, so tests/api/test_replies.py checks those.
 
 Spans are in microseconds, and times in microseconds since 1970. States and kinds are plain strings, because
 a later agent may know more of them. A field that a later release adds must be ``NotRequired``: during an
@@ -196,12 +196,19 @@ class Explanation(TypedDict):
     """The reply to ``why``."""
 
     unit: str
+    entry: NotRequired[int]
+    """The log entry. Only ``synodctl why --at`` sets it."""
     text: str
     nodes: dict[str, NodeScore]
     quorate: NotRequired[Literal[False]]
     """Present only without a quorum. ``nodes`` is then empty."""
     state: NotRequired[str]
     """The replicated state as in PublicState. synodctl removes it before it prints the reply."""
+
+
+def is_explained(reply: Explanation) -> bool:
+    """Return whether the node had the quorum that it needs to explain a placement."""
+    return "quorate" not in reply or reply["quorate"]
 
 
 class UnitBounds(TypedDict):
@@ -221,7 +228,7 @@ class UnitBounds(TypedDict):
     outage_usec: int | None
     """The same for an outage of the whole network."""
     inhibit_usec: int
-    """The delay that recovery inhibitors may cause."""
+    """The part of the bound that waits for recovery inhibitors."""
     hardware_wait_usec: int
     """The part of the bound that waits for a hardware watchdog."""
 
@@ -477,7 +484,7 @@ class TokenInfo(TypedDict):
     """The role that it admits; or any, or site."""
     expires: int
     node: str
-    """The node that has used it; empty if none has."""
+    """The node on which it was created."""
 
 
 # Plans and files
@@ -618,14 +625,19 @@ class HistoryEvent(_Occurrence):
     """If it is false, the time is only an upper bound."""
 
 
-class History(TypedDict):
-    """The reply to ``history``: a page of events, the oldest first."""
+class HistoryExcerpt(TypedDict):
+    """Events, the oldest first, as ``synodctl history`` prints them."""
 
     events: list[HistoryEvent]
     kept_since: int
     """The time before which events are not kept; 0 if the beginning is kept."""
     warnings: list[str]
     is_current: bool
+
+
+class History(HistoryExcerpt):
+    """The reply to ``history``: one page."""
+
     before: list[int] | None
     """The parameter that selects the previous page; None if there is none."""
 

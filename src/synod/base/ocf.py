@@ -11,7 +11,7 @@ The log gives each notification of a resource a *number*, by which the receivers
 from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Any
+from typing import Any, TypedDict
 
 
 class Role(StrEnum):
@@ -112,39 +112,77 @@ class View:
     """The number of that notification."""
 
 
+class _MembersData(TypedDict):
+    promoted: list[str]
+    unpromoted: list[str]
+    starting: list[str]
+    stopping: list[str]
+    demoted: list[str]
+
+
+class _NotificationData(TypedDict):
+    node: str
+    serial: int
+    operation: str
+    is_post: bool
+    members: _MembersData
+    is_recovery: bool
+
+
+class ViewData(TypedDict):
+    """A View in JSON: a line of the agent's stream ``ocf-report``."""
+
+    is_current: bool
+    serial: int
+    refusal: str
+    members: _MembersData
+    clone_max: int
+    promoted_elsewhere: list[str]
+    awaited: list[str]
+    notification: _NotificationData | None
+    number: int
+
+
 def parse_report(data: Mapping[str, Any]) -> Report:
     """Reverse dataclasses.asdict(). Raises KeyError, TypeError or ValueError."""
-    return Report(**{**data, "role": Role(data["role"]), "notification": _notification(data)})
+    return Report(
+        **{**data, "role": Role(data["role"]), "notification": _notification(data["notification"])}
+    )
 
 
-def parse_view(data: Mapping[str, Any]) -> View:
+def parse_view(data: ViewData) -> View:
     """Reverse dataclasses.asdict(). Unknown keys are ignored, because runners outlast an upgrade."""
     return View(
         is_current=data["is_current"],
         serial=data["serial"],
         refusal=data["refusal"],
-        members=_members(data),
+        members=_members(data["members"]),
         clone_max=data["clone_max"],
         awaited=tuple(data["awaited"]),
-        notification=_notification(data),
+        notification=_notification(data["notification"]),
         number=data["number"],
         promoted_elsewhere=tuple(data["promoted_elsewhere"]),
     )
 
 
-def _notification(parent: Mapping[str, Any]) -> Notification | None:
-    if (data := parent["notification"]) is None:
+def _notification(data: _NotificationData | None) -> Notification | None:
+    if data is None:
         return None
     return Notification(
         node=data["node"],
         serial=data["serial"],
         operation=Operation(data["operation"]),
         is_post=data["is_post"],
-        members=_members(data),
+        members=_members(data["members"]),
         is_recovery=data["is_recovery"],
     )
 
 
-def _members(parent: Mapping[str, Any]) -> Members:
-    keys = ("promoted", "unpromoted", "starting", "stopping", "demoted")
-    return Members(**{key: tuple(parent["members"][key]) for key in keys})
+def _members(data: _MembersData) -> Members:
+    return Members(
+        promoted=tuple(data["promoted"]),
+        unpromoted=tuple(data["unpromoted"]),
+        starting=tuple(data["starting"]),
+        stopping=tuple(data["stopping"]),
+        demoted=tuple(data["demoted"]),
+    )

@@ -12,6 +12,7 @@ from synod.api import methods
 from synod.api.async_client import AgentSocket
 from synod.api.methods import AnyMethod, Method, ReplyT
 from synod.api.parameters import MarkParams, NoParams
+from synod.api.replies import Snapshot
 from synod.api.validation import ParamsT
 from synod.api.wire import Reply
 from synod.base.errors import IndefiniteError, NoAgentError, SynodError, from_status
@@ -58,8 +59,8 @@ class Cache:
 
     def __init__(self, agent: AgentSocket) -> None:
         self._agent = agent
-        self.observers: list[Callable[[Reply[Any]], None]] = []
-        self._snapshot: Reply[Any] = Reply(status=ExitStatus.NO_AGENT, text="", data=None)
+        self.observers: list[Callable[[Reply[Snapshot | None]], None]] = []
+        self._snapshot: Reply[Snapshot | None] = Reply(status=ExitStatus.NO_AGENT, text="", data=None)
         self._requested_at = 0.0
         self._snapshots, self._refreshing = _PacedReader(agent), asyncio.Lock()
         self._queries, self._querying = _PacedReader(agent), asyncio.Lock()
@@ -71,7 +72,7 @@ class Cache:
     async def follow(self) -> None:
         """Refresh after each change, until cancelled."""
         while True:
-            if self._snapshot.status:
+            if self._snapshot.data is None:
                 await asyncio.sleep(RETRY_SEC)
             else:
                 with contextlib.suppress(SynodError):  # the next snapshot reports the problem
@@ -92,11 +93,11 @@ class Cache:
             for observer in self.observers:
                 observer(self._snapshot)
 
-    async def require(self) -> Any:
+    async def require(self) -> Snapshot:
         """Return the data of the snapshot. Raises NoAgentError or NotConfiguredError if there is none."""
-        if self._snapshot.status:
+        if self._snapshot.data is None:
             await self.refresh()
-        if self._snapshot.status:
+        if self._snapshot.data is None:
             raise from_status(self._snapshot.status, self._snapshot.text)
         return self._snapshot.data
 
@@ -112,8 +113,8 @@ class Cache:
                 return await self._history.read(method, params)
         unit = params.get("unit") or ""
         async with self._turns[uid], self._querying:
-            expiry, reply = self._replies.get((method, unit), (0.0, self._snapshot))
-            if expiry < time.monotonic():
+            expiry, reply = self._replies.get((method, unit), (0.0, None))
+            if reply is None or expiry < time.monotonic():
                 await self._queries.pause()
                 replies = self._replies  # a change during the request replaces the mapping
                 reply = await self._queries.read(method, params)

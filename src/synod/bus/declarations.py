@@ -56,6 +56,7 @@ class Declared:
     """The signature of each property. All are read-only, and announce their changes."""
 
     def __init_subclass__(cls) -> None:
+        super().__init_subclass__()
         cls.METHODS = {
             name.title().replace("_", ""): value.declared
             for name, value in vars(cls).items()

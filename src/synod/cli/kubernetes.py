@@ -17,7 +17,6 @@ from synod.api.parameters import NoParams
 from synod.base.errors import SynodError
 from synod.cli.common.client import query
 from synod.cli.common.output import clean
-from synod.cli.verbs.unit import objects
 
 TAINT: Final = {"key": "node.kubernetes.io/out-of-service", "value": "synod", "effect": "NoExecute"}
 """Kubernetes ignores the value, which tells this taint from an administrator's."""
@@ -58,10 +57,7 @@ def patch_for(node: Object, proofs: Proofs) -> Object | None:
 
 
 def _proofs() -> Proofs:
-    found = {
-        str(row["name"]): row.get("proved_off") for row in objects(query(methods.LIST_NODES, NoParams()))
-    }
-    return {name: value if isinstance(value, bool) else None for name, value in found.items()}
+    return {row["name"]: row["proved_off"] for row in query(methods.LIST_NODES, NoParams())}
 
 
 def _kubectl(*words: str) -> Any:

@@ -75,6 +75,15 @@ def test_is_healthy(agent: ScriptedAgent, synodctl: Synodctl, data: object, stat
     assert (quiet.status, quiet.out) == (status, "")
 
 
+def test_a_unit_without_a_health_is_not_ok(agent: ScriptedAgent, synodctl: Synodctl) -> None:
+    data = complete(Status, WELL | {"units": [FAILED]})
+    del data["units"][0]["health"]
+    agent.answers(final(data=data))
+    ran = synodctl("is-healthy")
+    assert (ran.status, ran.out.count("\n")) == (2, 1)
+    assert "'data.units.0.health' is missing" in ran.out
+
+
 def test_a_missing_agent_is_critical(root: Path, synodctl: Synodctl) -> None:
     assert synodctl("is-healthy").status == 2
 

@@ -19,6 +19,7 @@ from synod.api.parameters import (
     TicketParams,
     UnitsParams,
 )
+from synod.api.replies import EventInfo, Snapshot
 from synod.api.wire import Reply
 from synod.base.errors import NoSuchObjectError, SynodError
 from synod.base.exits import ExitStatus
@@ -27,7 +28,7 @@ from synod.bus.callers import Call
 from synod.bus.changes import change
 from synod.bus.declarations import method
 from synod.bus.interfaces.job import Job
-from synod.bus.interfaces.objects import Node, Row, Ticket, Unit
+from synod.bus.interfaces.objects import Node, Properties, Ticket, Unit
 from synod.bus.server import printable
 from synod.bus.service import Interface, Service
 from synod.client.connection import ROOT
@@ -36,8 +37,8 @@ from synod.loop.tasks import spawn
 
 _PRESENT: Final = ("online", "drained", "suspect", "leaving")
 """The states of the nodes in the property Members."""
-_WITHOUT_AGENT: Final[Row] = {"State": "no-agent", "Quorate": False, "Leader": "", "Members": []}
-_WITHOUT_CLUSTER: Final[Row] = {
+_WITHOUT_AGENT: Final[Properties] = {"State": "no-agent", "Quorate": False, "Leader": "", "Members": []}
+_WITHOUT_CLUSTER: Final[Properties] = {
     **_WITHOUT_AGENT,
     "State": "not-member",
     "ClusterName": "",
@@ -95,22 +96,23 @@ class Manager(Interface):
         await self.service.cache.refresh()
         spawn(self.service.cache.follow())
 
-    def _update(self, snapshot: Reply[Any]) -> None:
+    def _update(self, snapshot: Reply[Snapshot | None]) -> None:
         data, lists = snapshot.data, (self._nodes, self._tickets, self._units)
         if snapshot.status == ExitStatus.NOT_CONFIGURED:
             self._applied = 0
             for one in lists:
                 one.update((), self.emit)
             self.publish(ROOT, _WITHOUT_CLUSTER)
-        elif snapshot.status or (not data["registered"] and data["applied_index"] < self._applied):
+        elif data is None or (not data["registered"] and data["applied_index"] < self._applied):
             # A new agent passes through old states while it replays the log.
             for one in lists:
                 one.invalidate()
             self.publish(ROOT, {**_WITHOUT_AGENT, "State": "no-agent" if snapshot.status else "member"})
         else:
             self._applied = data["applied_index"]
-            for one in lists:
-                one.update(data[f"{one.NOUN}s"], self.emit)
+            self._nodes.update(data["nodes"], self.emit)
+            self._tickets.update(data["tickets"], self.emit)
+            self._units.update(data["units"], self.emit)
             self.publish(ROOT, _describe(data))
 
     async def _forward_events(self) -> None:
@@ -126,7 +128,7 @@ class Manager(Interface):
                         await self._emit_events(printable(line["events"]))
             await asyncio.sleep(RETRY_SEC)
 
-    async def _emit_events(self, events: list[Row]) -> None:
+    async def _emit_events(self, events: list[EventInfo]) -> None:
         if any(event["index"] > self._applied or not event["index"] for event in events):
             await self.service.cache.refresh()  # a receiver may read the properties next
         for event in events:
@@ -267,9 +269,9 @@ class Manager(Interface):
         await change(self.service, call, methods.ACKNOWLEDGE, AlarmsParams(ids=[number]))
 
 
-def _describe(status: Row) -> Row:
+def _describe(status: Snapshot) -> Properties:
     alarms = [
-        [one["index"], one["kind"], one["node"] or "", one["unit"] or "", one["text"], one["acknowledged"]]
+        [one["index"], one["kind"], one["node"], one["unit"] or "", one["text"], one["acknowledged"]]
         for one in status["alarms"]
     ]
     return {

@@ -3,7 +3,7 @@
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Mapping
-from typing import Any, ClassVar, Final
+from typing import Any, ClassVar, Final, Generic, TypeVar
 
 from pystemd.dbuslib import path_encode
 
@@ -17,6 +17,7 @@ from synod.api.parameters import (
     TicketParams,
     UnitsParams,
 )
+from synod.api.replies import NodeInfo, TicketInfo, UnitInfo, is_shared
 from synod.base.errors import NoSuchObjectError
 from synod.bus.callers import Call
 from synod.bus.changes import change
@@ -29,15 +30,16 @@ UNKNOWN: Final = "unknown"
 _PRECEDENCE: Final = ("active", "reloading", UNKNOWN, "activating", "auto-restart", "deactivating", "failed")
 """A unit's ActiveState is the first of these that some instance has."""
 
-Row = Mapping[str, Any]
+Properties = Mapping[str, object]
+_RowT = TypeVar("_RowT")
 
 
-class Listed(Interface, ABC):
+class Listed(Interface, ABC, Generic[_RowT]):
     """Objects that follow the snapshots. The property Id has the name of each."""
 
     IS_ON_ROOT = False
     NOUN: ClassVar[str]
-    WITHOUT_AGENT: ClassVar[Row]
+    WITHOUT_AGENT: ClassVar[Properties]
     """The values that replace those which nobody keeps up to date while the agent is absent."""
 
     def __init__(self, service: Service) -> None:
@@ -45,12 +47,12 @@ class Listed(Interface, ABC):
         self._jobs = service.find(Job)
 
     @abstractmethod
-    def describe(self, row: Row) -> Row:
+    def describe(self, row: _RowT) -> Properties:
         """Return the properties for a row in the JSON shape of synodctl(1)."""
 
-    def update(self, rows: Iterable[Row], announce: Callable[..., None]) -> None:
+    def update(self, rows: Iterable[_RowT], announce: Callable[..., None]) -> None:
         """Replace all objects, and announce those that are new or removed."""
-        described = {self._path(values["Id"]): values for values in map(self.describe, rows)}
+        described = {self._path(str(values["Id"])): values for values in map(self.describe, rows)}
         for path in [path for path in self.objects if path not in described]:
             announce(f"{self.NOUN.title()}Removed", self.objects.pop(path)["Id"], path)
         for path, values in described.items():
@@ -84,7 +86,7 @@ class Listed(Interface, ABC):
         return str(self.objects[call.path]["Id"])
 
 
-class Unit(Listed):
+class Unit(Listed[UnitInfo]):
     """The annotated units."""
 
     NAME = "org.synod1.Unit"
@@ -101,7 +103,7 @@ class Unit(Listed):
     }
     WITHOUT_AGENT = {"ActiveState": UNKNOWN, "Instances": {}, "Health": UNKNOWN, "Reason": ""}
 
-    def describe(self, row: Row) -> Row:
+    def describe(self, row: UnitInfo) -> Properties:
         """Return the properties for a row of ``list-units``."""
         instances = {one["node"]: one["state"] for one in row["instances"]}
         states = {*instances.values(), UNKNOWN if row["health"] == UNKNOWN else "inactive"}
@@ -144,7 +146,7 @@ class Unit(Listed):
         await change(self.service, call, methods.RESET_FAILED, UnitsParams(units=[self._name(call)]))
 
 
-class Node(Listed):
+class Node(Listed[NodeInfo]):
     """The nodes."""
 
     NAME = "org.synod1.Node"
@@ -161,11 +163,19 @@ class Node(Listed):
     }
     WITHOUT_AGENT = {"State": UNKNOWN}
 
-    def describe(self, row: Row) -> Row:
+    def describe(self, row: NodeInfo) -> Properties:
         """Return the properties for a row of ``list-nodes``."""
         links = [[link["address"], link["state"]] for link in row["links"]]
-        same = ("state", "role", "port", "parent", "attributes", "version")
-        return {"Id": row["name"], "Links": links} | {key.title(): row[key] for key in same}
+        return {
+            "Id": row["name"],
+            "Links": links,
+            "State": row["state"],
+            "Role": row["role"],
+            "Port": row["port"],
+            "Parent": row["parent"],
+            "Attributes": row["attributes"],
+            "Version": row["version"],
+        }
 
     @method("", "o job")
     async def drain(self, call: Call) -> str:
@@ -189,7 +199,7 @@ class Node(Listed):
         )
 
 
-class Ticket(Listed):
+class Ticket(Listed[TicketInfo]):
     """The tickets that were ever set, or that a unit needs."""
 
     NAME = "org.synod1.Ticket"
@@ -197,15 +207,16 @@ class Ticket(Listed):
     PROPERTIES = {"Id": "s", "State": "s", "Timestamp": "t", "Units": "as", "Holder": "s", "Tenure": "t"}
     WITHOUT_AGENT = {"State": UNKNOWN}
 
-    def describe(self, row: Row) -> Row:
+    def describe(self, row: TicketInfo) -> Properties:
         """Return the properties for a row of ``list-tickets``."""
+        holder, tenure = (row["holder"], row["tenure"]) if is_shared(row) else (None, None)
         return {
             "Id": row["ticket"],
             "State": row["state"],
             "Timestamp": max(row["since"] or 0, 0),
             "Units": row["units"],
-            "Holder": row.get("holder") or "",
-            "Tenure": row.get("tenure") or 0,
+            "Holder": holder or "",
+            "Tenure": tenure or 0,
         }
 
     @method("s site")

@@ -16,6 +16,7 @@ from synod.api.methods import METHODS, Method, ReplyT
 from synod.api.parameters import HistoryParams, NoParams, UnitParams
 from synod.api.problems import as_data, list_problems
 from synod.api.reasons import condensed
+from synod.api.replies import Explanation, PublicState, is_explained
 from synod.api.validation import ParamsT, fields_of
 from synod.base.errors import NotQuorateError, RefusedError, UsageError, from_status
 from synod.base.exits import ExitStatus
@@ -106,16 +107,16 @@ class Queries(Interface):
         return json.dumps(await self._ask(call, methods.HISTORY, params))
 
 
-def _dependencies(data: Any) -> Table:
+def _dependencies(data: PublicState) -> Table:
     rows = decode_state(b64decode(data["state"])).rows
     keys = {key: field for key, field in LIST_KEYS.items() if field in UNIT_LISTS}
     specs = [row.spec for _, row in sorted(rows.items()) if row.spec is not None and row.reports]
     return [[spec.unit, key, other] for spec in specs for key in keys for other in getattr(spec, keys[key])]
 
 
-def _explanation(why: Any) -> list[Any]:
+def _explanation(why: Explanation) -> list[Any]:
     suggestion = ""
-    if "quorate" not in why:  # the agent sets this member only without a quorum
+    if is_explained(why) and "state" in why:
         answer = counterfactual(DryRun(b64decode(why["state"])), UnitName(why["unit"]))
         suggestion = as_sentence(answer, None, is_past=False)
     nodes = [
@@ -131,11 +132,12 @@ def _explanation(why: Any) -> list[Any]:
     return list(printable([condensed(why["text"]), suggestion, nodes]))
 
 
-def _plan(data: Any, operation: Operation, subject: str, node: NodeName | None) -> tuple[str, Table]:
+def _plan(data: PublicState, operation: Operation, subject: str, node: NodeName | None) -> tuple[str, Table]:
     if not data["is_current"]:
         raise NotQuorateError("this node has no quorum, or has not caught up yet; ask another node")
     state = decode_state(b64decode(data["state"]))
-    command = command_for(state, operation, subject, node, here=data["node"], reachable=data["reachable"])
+    here, reachable = NodeName(data["node"]), set(map(NodeName, data["reachable"]))
+    command = command_for(state, operation, subject, node, here=here, reachable=reachable)
     outcomes = predict(state, command)
     units = [[one.unit, one.action.value, list(one.before), list(one.after), one.reason] for one in outcomes]
     return command.node if isinstance(command, MoveUnit) else "", printable(units)

@@ -48,6 +48,6 @@ def fetch(
     reply = query(method, params, session.timeout_usec or CHANGE_USEC)
     try:
         data = zlib.decompressobj(_ZLIB_OR_GZIP).decompress(b64decode(reply["data"]), EXPANDED_BYTES_MAX)
-        return data, int(reply["offset_usec"]), int(reply["error_usec"])
-    except (ValueError, TypeError, KeyError, zlib.error):
+        return data, reply["offset_usec"], reply["error_usec"]
+    except (ValueError, zlib.error):
         raise BadReplyError(BAD_REPLY) from None

@@ -7,7 +7,7 @@ systemctl(1), for unit names without a suffix.
 
 import ipaddress
 import re
-from collections.abc import Iterable
+from collections.abc import Callable
 from typing import Final
 
 import click
@@ -58,7 +58,7 @@ class Unit(click.ParamType):
         self, ctx: click.Context, param: click.Parameter, incomplete: str
     ) -> list[CompletionItem]:
         """Offer the units of the cluster."""
-        return _offer(methods.LIST_UNITS, "unit", incomplete)
+        return _offer(methods.LIST_UNITS, lambda row: row["unit"], incomplete)
 
 
 class Node(click.ParamType):
@@ -76,7 +76,7 @@ class Node(click.ParamType):
         self, ctx: click.Context, param: click.Parameter, incomplete: str
     ) -> list[CompletionItem]:
         """Offer the nodes of the cluster."""
-        return _offer(methods.LIST_NODES, "name", incomplete)
+        return _offer(methods.LIST_NODES, lambda row: row["name"], incomplete)
 
 
 class Ticket(click.ParamType):
@@ -94,7 +94,7 @@ class Ticket(click.ParamType):
         self, ctx: click.Context, param: click.Parameter, incomplete: str
     ) -> list[CompletionItem]:
         """Offer the tickets that are granted or needed."""
-        return _offer(methods.LIST_TICKETS, "ticket", incomplete)
+        return _offer(methods.LIST_TICKETS, lambda row: row["ticket"], incomplete)
 
 
 class Site(click.ParamType):
@@ -112,7 +112,7 @@ class Site(click.ParamType):
         self, ctx: click.Context, param: click.Parameter, incomplete: str
     ) -> list[CompletionItem]:
         """Offer the sites."""
-        return _offer(methods.LIST_SITES, "site", incomplete)
+        return _offer(methods.LIST_SITES, lambda row: row["site"], incomplete)
 
 
 class Address(click.ParamType):
@@ -181,14 +181,14 @@ def _is_ip(text: str) -> bool:
     return True
 
 
-def _offer(method: Method[NoParams, ReplyT], field: str, incomplete: str) -> list[CompletionItem]:
+def _offer(
+    method: Method[NoParams, list[ReplyT]], name_of: Callable[[ReplyT], str], incomplete: str
+) -> list[CompletionItem]:
     """Query the agent for names to complete. Errors yield no names, as completion cannot display them."""
     try:
-        data = query(method, NoParams(), COMPLETION_USEC)
+        rows = query(method, NoParams(), COMPLETION_USEC)
     except SynodError:
         return []
-    rows: Iterable[object] = data if isinstance(data, list) else ()
-    names = (row.get(field) for row in rows if isinstance(row, dict))
-    found = (name for name in names if isinstance(name, str) and name.startswith(incomplete))
+    found = (name for name in map(name_of, rows) if name.startswith(incomplete))
     # The shell reads one word per line.
     return [CompletionItem(name) for name in found if is_unit_name(name) or is_ticket_name(name)]

@@ -4,7 +4,6 @@
 import re
 import sys
 import time
-from collections.abc import Mapping
 from typing import BinaryIO
 
 import click
@@ -21,6 +20,8 @@ from synod.api.parameters import (
     RoleParams,
     TokenParams,
 )
+from synod.api.problems import require_member
+from synod.api.replies import NodeInfo
 from synod.base.errors import (
     NoSuchObjectError,
     RefusedError,
@@ -30,7 +31,6 @@ from synod.base.errors import (
 from synod.cli.common.names import Address, Node, Span
 from synod.cli.common.options import Session, data_options, json_option, pass_session, request_options
 from synod.cli.common.output import Output
-from synod.cli.verbs.unit import an_object, objects
 
 ROLES = ("automatic", "voter", "satellite", "witness")
 TOKEN_LINE_BYTES_MAX = 256
@@ -81,20 +81,19 @@ def _address_list(addresses: Addresses) -> tuple[str | None, int | None]:
 def init(session: Session, cluster: str, address: Addresses) -> None:
     """Create a cluster on this node, and print the command that adds another node."""
     host, port = _address_list(address)
-    data = an_object(session.change(methods.INIT, InitParams(cluster=cluster, address=host, port=port)).data)
+    data = session.change(methods.INIT, InitParams(cluster=cluster, address=host, port=port)).data
     if session.output.is_json:
         session.output.data(data)
         return
-    is_old = data.get("already") is True
+    is_old = data["already"]
     session.output.note(
         f"This node is already a member of the cluster '{cluster}'."
         if is_old
         else f"Created the cluster '{cluster}' with this node as its first member."
     )
-    if data.get("note"):
-        session.output.note(str(data["note"]))
+    session.output.note(data["note"])
     session.output.note("To add another node, run this command on it (the token is valid once, for 1 h):")
-    session.output.line(str(data.get("join", "")))
+    session.output.line(data["join"])
 
 
 @click.command()
@@ -119,11 +118,11 @@ def token(session: Session, role: str | None, ttl: int | None) -> None:
     limits = TokenParams() if role is None else TokenParams(role=role)
     if ttl is not None:
         limits["ttl_usec"] = ttl
-    data = an_object(session.change(methods.TOKEN, limits).data)
+    data = session.change(methods.TOKEN, limits).data
     if session.output.is_json:
         session.output.data(data)
     else:
-        session.output.line(str(data.get("token", "")))
+        session.output.line(data["token"])
 
 
 @click.command()
@@ -154,18 +153,16 @@ def join(
     own_address, own_port = _address_list(address)
     if own_port is not None:
         raise UsageError("a node that joins listens on the default port; give --address without a port")
-    data = an_object(
-        session.change(
-            methods.JOIN,
-            JoinParams(address=host, port=port, token=join_token, role=role, own_address=own_address),
-        ).data
-    )
-    is_old = data.get("already") is True
+    data = session.change(
+        methods.JOIN,
+        JoinParams(address=host, port=port, token=join_token, role=role, own_address=own_address),
+    ).data
+    is_old = data["already"]
     session.output.note(
-        f"This node {'is already' if is_old else 'is now'} a member of the cluster '{data.get('cluster')}'."
+        f"This node {'is already' if is_old else 'is now'} a member of the cluster '{data['cluster']}'."
     )
-    if data.get("note"):
-        session.output.note(str(data["note"]))
+    if "note" in data:
+        session.output.note(data["note"])
 
 
 @click.command()
@@ -307,10 +304,10 @@ def set_attribute(session: Session, node: str, name: str, value: str, runtime: b
 @pass_session
 def get_attribute(session: Session, node: str, name: str | None) -> None:
     """Print the value of one attribute of a node, or all of them as NAME=VALUE."""
-    rows = [row for row in objects(session.query(methods.LIST_NODES)) if row.get("name") == node]
+    rows = [row for row in session.query(methods.LIST_NODES) if row["name"] == node]
     if not rows:
         raise NoSuchObjectError(f"'{node}' is not a node of this cluster; see: synodctl list-nodes")
-    attributes = an_object(rows[0].get("attributes", {}))
+    attributes = rows[0]["attributes"]
     if name is not None and name not in attributes:
         raise NoSuchObjectError(f"'{node}' has no attribute '{name}'")
     if session.output.is_json:
@@ -318,7 +315,7 @@ def get_attribute(session: Session, node: str, name: str | None) -> None:
     elif name is None:
         session.output.properties(attributes)
     else:
-        session.output.line(str(attributes[name]))
+        session.output.line(attributes[name])
 
 
 @click.command("check-attribute")
@@ -336,9 +333,8 @@ def check_attribute(session: Session, conditions: tuple[str, ...]) -> None:
         raise UsageError(f"invalid condition: {error}") from None
     if built_in := [one.attribute for one in parsed.values() if is_built_in(one.attribute)]:
         raise UsageError(f"the attribute '{built_in[0]}' is built in; use Where= or Ticket= instead")
-    status = an_object(session.query(methods.STATUS))
-    own = next((row for row in objects(status.get("nodes", [])) if row.get("name") == status["node"]), {})
-    values = {name: str(value) for name, value in an_object(own.get("attributes", {})).items()}
+    status = require_member(session.query(methods.STATUS))
+    values = next((row["attributes"] for row in status["nodes"] if row["name"] == status["node"]), {})
     for text, condition in parsed.items():
         value = values.get(condition.attribute)
         if condition.holds(value) == text.startswith("!"):
@@ -378,31 +374,32 @@ COMMANDS = (
 )
 
 
-def print_nodes(output: Output, data: object, noun: str = "node") -> None:
+def print_nodes(output: Output, rows: list[NodeInfo], noun: str = "node") -> None:
     """Print the rows of list-nodes; without their number if ``noun`` is empty."""
-    rows = objects(data)
     columns: dict[str, list[object]] = {
-        "NODE": [row.get("name") for row in rows],
+        "NODE": [row["name"] for row in rows],
         "ADDRESS": [*map(_endpoint, rows)],
-        **{key.upper(): [row.get(key) for row in rows] for key in ("role", "state", "leader")},
+        "ROLE": [row["role"] for row in rows],
+        "STATE": [row["state"] for row in rows],
+        "LEADER": [row["leader"] for row in rows],
     }
-    if any(row.get("child") for row in rows):
-        columns["PARENT"] = [row.get("parent") for row in rows]
-        preferences = ["avoided" if row.get("avoided") else row.get("preferred_parent") for row in rows]
+    if any(row["child"] for row in rows):
+        columns["PARENT"] = [row["parent"] for row in rows]
+        preferences = ["avoided" if row["avoided"] else row["preferred_parent"] for row in rows]
         if any(preferences):
-            columns["PREFERENCE"] = preferences
+            columns["PREFERENCE"] = [*preferences]
     output.table(list(columns), zip(*columns.values(), strict=True), noun)
 
 
-def _endpoint(row: Mapping[str, object]) -> str:
+def _endpoint(row: NodeInfo) -> str:
     """Return the node's addresses as one word, each with the state of its link if that needs attention."""
     return ",".join(
-        _with_port(str(link.get("address", "")), row.get("port"))
-        + ("" if link.get("state") in (None, "up", "unknown") else f"({link['state']})")
-        for link in objects(row.get("links", [{"address": row.get("address", "")}]))
+        _with_port(link["address"], row["port"])
+        + ("" if link["state"] in ("up", "unknown") else f"({link['state']})")
+        for link in row["links"]
     )
 
 
-def _with_port(address: str, port: object) -> str:
+def _with_port(address: str, port: int) -> str:
     host = f"[{address}]" if ":" in address else address
     return f"{host}:{port}" if port else address

@@ -10,11 +10,10 @@ from collections import defaultdict
 import click
 
 from synod.api import methods
-from synod.api.client import BAD_REPLY, AgentError, BadReplyError
-from synod.api.problems import NO_MEMBER, Data
-from synod.base.errors import NotConfiguredError, NotQuorateError
+from synod.api.problems import require_member
+from synod.api.replies import MemberStatus, NodeInfo
+from synod.base.errors import NotQuorateError
 from synod.cli.common.options import Session, json_option, pass_session, request_options
-from synod.cli.verbs.unit import an_object, objects
 
 
 @click.command()
@@ -24,13 +23,8 @@ from synod.cli.verbs.unit import an_object, objects
 @pass_session
 def inventory(session: Session) -> None:
     """Print the nodes as an Ansible inventory, grouped by attribute and by unit."""
-    answer = session.inquire(methods.STATUS)
-    if answer.status and answer.data is None:
-        raise AgentError(answer.text or "the agent cannot answer 'status'", answer.status)
-    status = an_object(answer.data)
-    if status.get("member") is not True:
-        raise NotConfiguredError(str(status.get("trouble") or NO_MEMBER))
-    if status.get("is_current") is not True:
+    status = require_member(session.inquire(methods.STATUS).data)
+    if not status["is_current"]:
         raise NotQuorateError("this node has no quorum, or has not caught up yet; ask another node")
     data, warnings = build_inventory(status)
     for warning in warnings:
@@ -38,30 +32,23 @@ def inventory(session: Session) -> None:
     session.output.data(data)
 
 
-def build_inventory(status: Data) -> tuple[dict[str, object], list[str]]:
-    """Return the inventory of synodctl(1) for a reply to ``status``, and warnings. Raises BadReplyError."""
-    nodes = {str(row.get("name")): row for row in objects(status.get("nodes")) if row.get("state") != "left"}
-    units = {str(row.get("unit")): _placed_on(row) for row in objects(status.get("units"))}
+def build_inventory(status: MemberStatus) -> tuple[dict[str, object], list[str]]:
+    """Return the inventory of synodctl(1) for a reply to ``status``, and warnings."""
+    nodes = {row["name"]: row for row in status["nodes"] if row["state"] != "left"}
+    units = {row["unit"]: set(row["placed_on"]) for row in status["units"]}
     subjects: dict[str, list[str]] = defaultdict(list, leader=[])
     for name, row in nodes.items():
-        subjects[f"role {row.get('role')}"].append(name)
-        subjects[f"state {row.get('state')}"].append(name)
-        if row.get("leader") is True:
+        subjects[f"role {row['role']}"].append(name)
+        subjects[f"state {row['state']}"].append(name)
+        if row["leader"]:
             subjects["leader"].append(name)
-        for key, value in an_object(row.get("attributes")).items():
+        for key, value in row["attributes"].items():
             subjects[f"attribute {key}={value}"].append(name)
     subjects |= {f"unit {unit}": sorted(places & nodes.keys()) for unit, places in units.items()}
     groups, warnings = _name_groups(subjects)
     variables = {name: {"synod_node": _describe(row, units)} for name, row in nodes.items()}
     # With _meta, Ansible never passes --host, which has another meaning in synodctl.
     return {"synod": {"hosts": list(nodes)}, **groups, "_meta": {"hostvars": variables}}, warnings
-
-
-def _placed_on(unit: Data) -> set[str]:
-    nodes = unit.get("placed_on")
-    if not isinstance(nodes, list):
-        raise BadReplyError(BAD_REPLY)
-    return set(map(str, nodes))
 
 
 def _name_groups(subjects: dict[str, list[str]]) -> tuple[dict[str, object], list[str]]:
@@ -79,14 +66,16 @@ def _name_groups(subjects: dict[str, list[str]]) -> tuple[dict[str, object], lis
     )
 
 
-def _describe(node: Data, units: dict[str, set[str]]) -> dict[str, object]:
+def _describe(node: NodeInfo, units: dict[str, set[str]]) -> dict[str, object]:
     return {
-        **{key: _literal(node.get(key)) for key in ("address", "role", "state")},
-        "attributes": {key: _literal(value) for key, value in an_object(node.get("attributes")).items()},
-        "units": [unit for unit, places in units.items() if node.get("name") in places],
+        "address": _literal(node["address"]),
+        "role": _literal(node["role"]),
+        "state": _literal(node["state"]),
+        "attributes": {key: _literal(value) for key, value in node["attributes"].items()},
+        "units": [unit for unit, places in units.items() if node["name"] in places],
     }
 
 
-def _literal(value: object) -> object:
+def _literal(value: str) -> object:
     """Keep Ansible from evaluating a value that a node has reported as a template on the control machine."""
-    return {"__ansible_unsafe": value} if "{" in str(value) else value
+    return {"__ansible_unsafe": value} if "{" in value else value

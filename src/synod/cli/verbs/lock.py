@@ -21,7 +21,6 @@ from synod.cli.common.options import Session, data_options, pass_session, reques
 from synod.cli.common.output import error as print_error
 from synod.cli.common.progress import FIRST_SEC, REPEAT_SEC
 from synod.cli.common.unprivileged import password_agent
-from synod.cli.verbs.unit import objects
 from synod.client import Client, Lock
 from synod.client.cluster import MANAGER
 from synod.client.errors import LockBusyError
@@ -187,21 +186,21 @@ def list_locks(session: Session) -> None:
         COLUMNS,
         [
             (
-                row.get("name"),
-                "held" if row.get("token") else "waiting",
-                "shared" if row.get("shared") else "exclusive",
-                "advisory" if row.get("advisory") else "enforced",
-                row.get("node"),
-                row.get("uid"),
-                row.get("pid"),
-                row.get("token") or None,
-                row.get("value"),
+                row["name"],
+                "held" if row["token"] else "waiting",
+                "shared" if row["shared"] else "exclusive",
+                "advisory" if row["advisory"] else "enforced",
+                row["node"],
+                row["uid"],
+                row["pid"],
+                row["token"] or None,
+                row["value"],
             )
-            for row in objects(data)
+            for row in data
         ],
         "request",
     )
-    states = {row.get("node"): row.get("node_state") for row in objects(data) if row.get("token")}
+    states = {row["node"]: row["node_state"] for row in data if row["token"]}
     for node, state in states.items():
         if state in ("lost", "unmanaged"):
             session.output.note(f"'{node}' is {state} and cannot release its locks; see: synodctl status")

@@ -9,7 +9,6 @@ import click
 from synod.api import methods
 from synod.base.errors import IndefiniteError, SynodError
 from synod.cli.common.options import Session, pass_session, request_options
-from synod.cli.verbs.unit import an_object
 
 MOVE_SEC: Final = 60.0
 """How long to wait until this node has a quorum in the new log."""
@@ -36,10 +35,10 @@ def migrate(session: Session) -> None:
     session.output.note("The log was migrated.")
 
 
-def _moves(session: Session) -> object:
+def _moves(session: Session) -> int | None:
     """Return the number of migrations so far, or None while the agent restarts or has no quorum."""
     try:
-        data = an_object(session.inquire(methods.STATUS).data)
+        data = session.inquire(methods.STATUS).data
     except SynodError:
         return None
-    return data.get("log_moves") if data.get("quorate") is True else None
+    return data["log_moves"] if data["member"] is True and data["quorate"] else None

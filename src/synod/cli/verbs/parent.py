@@ -2,7 +2,7 @@
 """``synodctl set-parent``: commits a preference, and waits until the children have followed it."""
 
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from typing import Final
 
 import click
@@ -10,11 +10,11 @@ import click
 from synod.api import methods
 from synod.api.parameters import ParentParams
 from synod.api.reasons import abridged
+from synod.api.replies import NodeInfo
 from synod.base.errors import IndefiniteError, NoAgentError, TimedOutError, UsageError
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.cli.common.names import Node
 from synod.cli.common.options import Session, pass_session, request_options
-from synod.cli.verbs.unit import Rows, objects
 
 POLL_SEC: Final = 0.25
 """The interval between two queries, each of which lists all nodes."""
@@ -46,28 +46,28 @@ def set_parent(session: Session, names: tuple[str, ...], avoid: bool, reset: boo
 
 
 def _avoid(session: Session, parents: tuple[str, ...]) -> None:
-    before = {row.get("name") for row in _rows(session) if row.get("parent") in parents}
+    before = {row["name"] for row in _rows(session) if row["parent"] in parents}
     session.change(methods.SET_PARENT, ParentParams(nodes=parents, avoid=True))
 
-    def is_pending(row: Mapping[str, object]) -> bool:
-        return row.get("parent") in parents or (row.get("name") in before and not row.get("parent"))
+    def is_pending(row: NodeInfo) -> bool:
+        return row["parent"] in parents or (row["name"] in before and not row["parent"])
 
-    _report(session, [row for row in _wait(session, is_pending) if row.get("name") in before])
+    _report(session, [row for row in _wait(session, is_pending) if row["name"] in before])
     undo = f"synodctl set-parent --reset {' '.join(parents)}"
     session.output.note(f"Children avoid {', '.join(parents)} until you run: {undo}")
 
 
 def _prefer(session: Session, children: tuple[str, ...], parent: str) -> None:
     session.change(methods.SET_PARENT, ParentParams(nodes=children, parent=parent))
-    rows = _wait(session, lambda row: row.get("name") in children and row.get("parent") != parent)
-    _report(session, [row for row in rows if row.get("name") in children])
+    rows = _wait(session, lambda row: row["name"] in children and row["parent"] != parent)
+    _report(session, [row for row in rows if row["name"] in children])
 
 
-def _rows(session: Session) -> Rows:
-    return objects(session.query(methods.LIST_NODES))
+def _rows(session: Session) -> list[NodeInfo]:
+    return session.query(methods.LIST_NODES)
 
 
-def _wait(session: Session, is_pending: Callable[[Mapping[str, object]], bool]) -> Rows:
+def _wait(session: Session, is_pending: Callable[[NodeInfo], bool]) -> list[NodeInfo]:
     """Return the rows of list-nodes once no running child is pending."""
     deadline = time.monotonic() + (session.timeout_usec or WAIT_USEC) / USEC_PER_SEC
     with session.output.waiting("the children to move"):
@@ -76,7 +76,7 @@ def _wait(session: Session, is_pending: Callable[[Mapping[str, object]], bool]) 
                 rows = _rows(session)
             except NoAgentError:
                 raise IndefiniteError(f"this node's agent has stopped; {_KEPT}") from None
-            pending = [row for row in rows if row.get("state") in _AWAITED_STATES and is_pending(row)]
+            pending = [row for row in rows if row["state"] in _AWAITED_STATES and is_pending(row)]
             if not pending:
                 return rows
             if time.monotonic() >= deadline:
@@ -84,12 +84,12 @@ def _wait(session: Session, is_pending: Callable[[Mapping[str, object]], bool]) 
             time.sleep(POLL_SEC)
 
 
-def _report(session: Session, rows: Rows) -> None:
-    for parent in sorted({str(row.get("parent")) for row in rows}):
-        names = _names([row for row in rows if row.get("parent") == parent])
+def _report(session: Session, rows: list[NodeInfo]) -> None:
+    for parent in sorted({row["parent"] for row in rows}):
+        names = _names([row for row in rows if row["parent"] == parent])
         label = f"Attached to {parent}" if parent else "Not online, so the preference applies later"
         session.output.note(f"{label}: {names}.")
 
 
-def _names(rows: Rows) -> str:
-    return abridged(", ".join(str(row.get("name")) for row in rows))
+def _names(rows: list[NodeInfo]) -> str:
+    return abridged(", ".join(row["name"] for row in rows))

@@ -10,12 +10,13 @@ from base64 import b64encode
 from pathlib import Path
 
 from synod.api import methods
+from synod.api.problems import require_member
+from synod.api.replies import Explanation
 from synod.base.errors import NoSuchObjectError, SynodError, UsageError
 from synod.base.ids import Index, UnitName
 from synod.base.usec import USEC_PER_SEC
 from synod.cli.common.options import Session
 from synod.cli.common.times import parse_time
-from synod.cli.verbs.unit import an_object
 from synod.host.paths import Paths
 from synod.log.wal.inspect import look_back
 from synod.log.wal.times import moment_of, show
@@ -31,7 +32,7 @@ _ENTRY = re.compile(r"\d{1,8}|\d{16}", re.ASCII)
 """A log index, which has 16 digits after a recovery. A number of 9 to 15 digits is seconds since 1970."""
 
 
-def recall(session: Session, unit: UnitName, when: str) -> dict[str, object]:
+def recall(session: Session, unit: UnitName, when: str) -> Explanation:
     """Return the data of the agent's reply to ``why``, as of an earlier time or log entry."""
     paths = Paths.from_environment()
     log = next((path / FILE for path in (paths.log, paths.record) if (path / FILE).exists()), None)
@@ -77,10 +78,9 @@ def parse_when(text: str) -> Index | float:
 def _agreed(session: Session) -> int:
     """Return the agent's applied index. Without an agent return 0, so the log's own commit index is used."""
     try:
-        applied = an_object(session.inquire(methods.STATUS).data).get("applied_index")
+        return require_member(session.inquire(methods.STATUS).data)["applied_index"]
     except SynodError:
         return 0
-    return applied if isinstance(applied, int) else 0
 
 
 def _text(state: ClusterState, unit: UnitName, homes: list[str]) -> str:

@@ -14,16 +14,15 @@ from typing import Final
 import click
 
 from synod.api import methods
-from synod.api.client import BAD_REPLY, BadReplyError
-from synod.api.methods import Method, ReplyT
+from synod.api.client import BAD_REPLY, BadReplyError, bad_reply
 from synod.api.parameters import ConfirmationParams, RestoreParams
-from synod.api.validation import ParamsT
+from synod.api.problems import require_member
+from synod.api.replies import Consequences, NewGeneration, RestoreReply
 from synod.base.errors import ConfigError, IndefiniteError, RefusedError, SynodError, UsageError
 from synod.cli.common.options import Session, pass_session, request_options
 from synod.cli.verbs.files import checks
 from synod.cli.verbs.files.apply import require_gates_kept
 from synod.cli.verbs.files.plan import propose
-from synod.cli.verbs.unit import an_object
 from synod.host.paths import Paths
 from synod.net.files import write_file
 
@@ -42,11 +41,9 @@ def backup(session: Session, file: Path) -> None:
     """Write the cluster's state to a file."""
     if not file.parent.is_dir() or file.is_symlink() or (file.exists() and not file.is_file()):
         raise UsageError(f"cannot write '{file}'; name a regular file in a directory that exists")
-    data = an_object(session.query(methods.BACKUP))
-    if not isinstance(text := data.get("backup"), str):
-        raise BadReplyError(BAD_REPLY)
-    write_file(file, b64decode(text))
-    if data.get("current") is not True:
+    data = session.query(methods.BACKUP)
+    write_file(file, b64decode(data["backup"]))
+    if not data["current"]:
         session.output.note("This node has no quorum, so the backup may lack the latest changes.")
 
 
@@ -64,15 +61,18 @@ def restore(session: Session, file: Path, yes: bool) -> None:
     with tempfile.NamedTemporaryFile(dir=Paths.from_environment().state, prefix="restore.") as copy:
         shutil.copyfile(file, copy.name)
         params = RestoreParams(path=copy.name, name=str(file))
-        files = an_object(_describe(session, methods.RESTORE, params).get("files", {}))
+        plan = _describe(session, session.check(methods.RESTORE, params))
         _confirm(yes=yes)
-        if files:  # check after the prompt, because a unit may start before the user answers
-            _check_files(session, {name: b64decode(str(text)) for name, text in files.items()})
+        # Check after the prompt, because a unit may start before the user answers.
+        if "files" in plan and (files := plan["files"]):
+            _check_files(session, {name: b64decode(text) for name, text in files.items()})
         params["confirmed"] = True
-        data = an_object(session.change(methods.RESTORE, params).data)
+        data = session.change(methods.RESTORE, params).data
     if "generation" in data:
         _wait_for_generation(session, data)
-    elif data.get("changes"):
+    elif "changes" not in data:
+        raise bad_reply(methods.RESTORE.name, is_query=False)
+    elif data["changes"]:
         session.output.note("The backup was restored.")
 
 
@@ -84,24 +84,23 @@ def restore(session: Session, file: Path, yes: bool) -> None:
 def recover(session: Session, force: bool, yes: bool) -> None:
     """Continue with this node alone, after the majority of the voters is lost for good."""
     session.output.is_verbose = True
-    _describe(session, methods.RECOVER, ConfirmationParams())
+    _describe(session, session.check(methods.RECOVER, ConfirmationParams()))
     if not force:
         raise RefusedError("nothing was changed; when those machines are off, run: synodctl recover --force")
     _confirm(yes=yes)
-    data = an_object(session.change(methods.RECOVER, ConfirmationParams(confirmed=True)).data)
+    data = session.change(methods.RECOVER, ConfirmationParams(confirmed=True)).data
+    if "generation" not in data:
+        raise bad_reply(methods.RECOVER.name, is_query=False)
     _wait_for_generation(session, data)
 
 
-def _describe(session: Session, method: Method[ParamsT, ReplyT], params: ParamsT) -> Mapping[str, object]:
-    """Let the agent check a request, print what the request would do, and return the agent's reply."""
-    reply = an_object(session.check(method, params))
-    for line in _texts(reply.get("lines")):
+def _describe(session: Session, reply: RestoreReply) -> Consequences:
+    """Print what a request would do, given the reply to it without a confirmation."""
+    if "lines" not in reply:
+        raise BadReplyError(BAD_REPLY)
+    for line in reply["lines"]:
         session.output.line(line)
     return reply
-
-
-def _texts(value: object) -> list[str]:
-    return list(map(str, value)) if isinstance(value, list) else []
 
 
 def _check_files(session: Session, contents: Mapping[str, bytes]) -> None:
@@ -119,19 +118,19 @@ def _confirm(*, yes: bool) -> None:
         raise RefusedError("nothing was changed; to confirm the above, repeat this command with --yes")
 
 
-def _wait_for_generation(session: Session, reply: Mapping[str, object]) -> None:
+def _wait_for_generation(session: Session, reply: NewGeneration) -> None:
     session.output.progress("Waiting for the agent to restart.")
     deadline = time.monotonic() + RESTART_SEC
     with session.output.waiting("the agent to restart"):
         while time.monotonic() < deadline:
             with contextlib.suppress(SynodError):
-                data = an_object(session.inquire(methods.STATUS).data)
-                if data.get("generation") == reply.get("generation") and data.get("quorate") is True:
+                data = require_member(session.inquire(methods.STATUS).data)
+                if data["generation"] == reply["generation"] and data["quorate"]:
                     session.output.note(
                         "The cluster has a quorum again, with only this node. To add a former member, run "
                         "'synodctl leave --force' and 'synodctl join' on it."
                     )
-                    for step in _texts(reply.get("steps")):
+                    for step in reply["steps"]:
                         session.output.note(step)
                     return
             time.sleep(POLL_SEC)

@@ -7,8 +7,6 @@ from synod.api import methods
 from synod.api.parameters import RevocationParams
 from synod.base.usec import USEC_PER_SEC
 from synod.cli.common.options import Session, data_options, pass_session, request_options
-from synod.cli.common.output import NOTHING
-from synod.cli.verbs.unit import objects
 from synod.log.wal.times import show
 
 COLUMNS = ("ID", "ROLE", "EXPIRES", "CREATED-ON")
@@ -26,10 +24,7 @@ def list_tokens(session: Session) -> None:
         return
     session.output.table(
         COLUMNS,
-        [
-            (row.get("id"), row.get("role"), _time(row.get("expires")), row.get("node"))
-            for row in objects(data)
-        ],
+        [(row["id"], row["role"], show(row["expires"] / USEC_PER_SEC), row["node"]) for row in data],
         "token",
     )
 
@@ -49,7 +44,3 @@ def revoke_token(session: Session, token: str) -> None:
 def rotate_keys(session: Session) -> None:
     """Replace the key that encrypts gossip, without downtime."""
     session.change(methods.ROTATE_KEYS)
-
-
-def _time(value: object) -> str:
-    return show(value / USEC_PER_SEC) if isinstance(value, int) else NOTHING

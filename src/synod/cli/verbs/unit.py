@@ -4,15 +4,17 @@
 import contextlib
 import os
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
+from typing import Final
 
 import click
 
 from synod.api import methods
-from synod.api.client import BAD_REPLY, AgentError, BadReplyError
+from synod.api.client import AgentError
 from synod.api.methods import Method
 from synod.api.parameters import AdoptParams, JobParams, MoveParams, UnitParams
 from synod.api.reasons import NAMES_MAX, first_names, without_subject
+from synod.api.replies import UnitBounds, UnitInfo, is_shared
 from synod.base.errors import IndefiniteError, NoAgentError, TimedOutError
 from synod.base.usec import Usec, format_span
 from synod.cli.common.names import Node, Unit
@@ -25,11 +27,13 @@ unit_argument = click.argument("unit", type=Unit())
 units_argument = click.argument("units", metavar="UNIT...", type=Unit(), nargs=-1, required=True)
 
 BOUND_COLUMNS = ("UNIT", "MAX-TAKEOVER", "MAX-TAKEOVER-FROM-LEADER", "MAX-PAUSE", "MAX-OUTAGE", "REASON")
+TICKET_COLUMNS = ("TICKET", "STOP-AFTER", "KILL-AFTER", "RESET-AFTER", "TAKEOVER-AFTER")
 UNIT_COLUMNS = ("UNIT", "DESIRED", "PLACED", "STATE", "REASON")
 UNKNOWN = "unknown"
 LOCAL_ONLY = "state on this node only; the cluster's state is unknown"
+_LOCAL_PROPERTIES: Final = ("unit", "desired", "instances", "placed_on", "reason", "failed")
 
-Rows = list[Mapping[str, object]]
+Rows = list[UnitInfo]
 
 
 @click.command("list-units")
@@ -41,10 +45,10 @@ def list_units(session: Session, failed: bool) -> None:
     """List the units that the cluster manages, where they are placed and why."""
 
     def selected(rows: Rows) -> Rows:
-        return [row for row in rows if not failed or row.get("failed") is True]
+        return [row for row in rows if not failed or row["failed"]]
 
     with local_fallback(session.output, lambda output, rows: print_units(output, selected(rows))):
-        data = selected(objects(session.query(methods.LIST_UNITS)))
+        data = selected(session.query(methods.LIST_UNITS))
     if session.output.is_json:
         session.output.data(data)
     else:
@@ -62,14 +66,14 @@ def show(session: Session, unit: str) -> None:
     def print_local(output: Output, rows: Rows) -> None:
         for row in rows:
             if row["unit"] == unit:
-                output.properties(row)
+                output.properties({key: row[key] for key in _LOCAL_PROPERTIES})
 
     with local_fallback(session.output, print_local):
         data = session.query(methods.SHOW, UnitParams(unit=unit))
     if session.output.is_json:
         session.output.data(data)
     else:
-        session.output.properties(an_object(data))
+        session.output.properties(data)
 
 
 @click.command()
@@ -171,14 +175,14 @@ def list_bounds(session: Session) -> None:
         return
     rows = [
         (
-            str(row["unit"]),
+            row["unit"],
             span(row["lease_usec"]),
             span(row["lease_of_leader_usec"]),
             span(row["pause_usec"]),
             "any" if row["outage_usec"] is None else span(row["outage_usec"]),
             _bound_reason(row),
         )
-        for row in map(an_object, data if isinstance(data, list) else [])
+        for row in data
     ]
     session.output.table(BOUND_COLUMNS, rows, "unit")
     if session.output.has_legend:  # without headers, a script could not tell two tables apart
@@ -186,35 +190,33 @@ def list_bounds(session: Session) -> None:
 
 
 def _show_ticket_bounds(session: Session) -> None:
-    data, steps = session.query(methods.LIST_TICKETS), ("stop", "kill", "reset", "takeover")
     rows = [
-        (row["ticket"], *(span(an_object(row["bounds"])[f"{step}_usec"]) for step in steps))
-        for row in map(an_object, data if isinstance(data, list) else [])
-        if row.get("bounds")
+        (
+            row["ticket"],
+            *map(span, (one["stop_usec"], one["kill_usec"], one["reset_usec"], one["takeover_usec"])),
+        )
+        for row in session.query(methods.LIST_TICKETS)
+        if is_shared(row) and (one := row["bounds"])
     ]
     if rows:
         session.output.line("")
-        session.output.table(("TICKET", *(f"{step.upper()}-AFTER" for step in steps)), rows, "ticket")
+        session.output.table(TICKET_COLUMNS, rows, "ticket")
 
 
-def _bound_reason(row: Mapping[str, object]) -> str:
+def _bound_reason(row: UnitBounds) -> str:
     """Name the waits that a bound includes, and why one is "never". A unit can have both."""
     waits = {
-        "inhibit_usec": "recovery inhibitors",
-        "hardware_wait_usec": f"the hardware watchdog of {row.get('slowest')}",
+        "recovery inhibitors": row["inhibit_usec"],
+        f"the hardware watchdog of {row['slowest']}": row["hardware_wait_usec"],
     }
-    parts = [f"{span(row[key])} for {cause}" for key, cause in waits.items() if row.get(key)]
+    parts = [f"{span(usec)} for {cause}" for cause, usec in waits.items() if usec]
     included = f"includes {' and '.join(parts)}" if parts and row["lease_usec"] is not None else ""
-    return "; ".join(str(text) for text in (included, row.get("why_never")) if text) or NOTHING
+    return "; ".join(text for text in (included, row["why_never"]) if text) or NOTHING
 
 
-def span(value: object) -> str:
+def span(usec: int | None) -> str:
     """Format a number of microseconds from the agent's reply; None is printed as "never"."""
-    if value is None:
-        return "never"
-    if not isinstance(value, int):
-        raise BadReplyError(BAD_REPLY)
-    return format_span(Usec(value))
+    return "never" if usec is None else format_span(Usec(usec))
 
 
 COMMANDS = (list_units, show, list_bounds, start, stop, restart, move, adopt)
@@ -244,42 +246,29 @@ def _local_rows() -> Rows:
             "unit": unit,
             "desired": UNKNOWN,
             "instances": [{"node": node, "state": state, "role": ""}],
-            "placed_on": UNKNOWN,
+            "placed_on": [UNKNOWN],
+            "conflict": False,
             "reason": LOCAL_ONLY,
             "failed": state == "failed",
+            "health": "unknown",
         }
         for unit, state in active_states(Paths.from_environment()).items()
     ]
 
 
-def print_units(output: Output, data: object, noun: str = "unit") -> None:
+def print_units(output: Output, rows: Rows, noun: str = "unit") -> None:
     """Print the rows of list-units; without their number if ``noun`` is empty."""
-    output.table(UNIT_COLUMNS, [_unit_row(row) for row in objects(data)], noun)
+    output.table(UNIT_COLUMNS, map(_unit_row, rows), noun)
 
 
-def an_object(value: object) -> Mapping[str, object]:
-    """Return the value if it is a JSON object; otherwise raise BadReplyError."""
-    if not isinstance(value, dict):
-        raise BadReplyError(BAD_REPLY)
-    return value
-
-
-def objects(value: object) -> list[Mapping[str, object]]:
-    """Return the value if it is an array of JSON objects; otherwise raise BadReplyError."""
-    if not isinstance(value, list):
-        raise BadReplyError(BAD_REPLY)
-    return [an_object(item) for item in value]
-
-
-def _unit_row(row: Mapping[str, object]) -> tuple[object, ...]:
-    unit, instances = str(row.get("unit")), objects(row.get("instances") or [])
-    states = {str(one.get("node")): str(one.get("state") or NOTHING) for one in instances}
-    counts, placed = Counter(states.values()), row.get("placed_on")
+def _unit_row(row: UnitInfo) -> tuple[object, ...]:
+    unit, instances = row["unit"], row["instances"]
+    states = {one["node"]: one["state"] or NOTHING for one in instances}
+    counts = Counter(states.values())
     labeled = [(f"{count}x", state) for state, count in counts.items()] if len(states) > NAMES_MAX else None
     state = ",".join(counts if len(counts) == 1 else map(":".join, labeled or states.items()))
-    reason = without_subject(unit, str(row.get("reason") or ""))
-    if row.get("health") == UNKNOWN:
+    reason = without_subject(unit, row["reason"])
+    if row["health"] == UNKNOWN:
         return unit, UNKNOWN, UNKNOWN, state or UNKNOWN, reason
-    state = "conflict" if row.get("conflict") is True else state
-    placed = first_names(placed, " ") if isinstance(placed, list) else placed
-    return unit, row.get("desired"), placed, state, reason
+    state = "conflict" if row["conflict"] else state
+    return unit, row["desired"], first_names(row["placed_on"], " "), state, reason

@@ -14,13 +14,14 @@ from synod.api import methods
 from synod.api.client import BAD_REPLY, BadReplyError
 from synod.api.parameters import UnitParams
 from synod.api.reasons import condensed
+from synod.api.replies import NodeScore, is_explained
 from synod.base.codec import MalformedError
 from synod.base.errors import NoSuchObjectError, NotQuorateError
 from synod.base.ids import NodeName, UnitName
 from synod.cli.common.names import Node
 from synod.cli.common.options import Session, data_options, pass_session, request_options
 from synod.cli.verbs.past_state import recall
-from synod.cli.verbs.unit import an_object, objects, unit_argument
+from synod.cli.verbs.unit import unit_argument
 from synod.model.attributes import format_score
 from synod.planner.whatif.counterfactual import Answer, Counterfactual, as_sentence, counterfactual
 from synod.planner.whatif.dry_run import DryRun
@@ -50,26 +51,26 @@ def why(session: Session, unit: str, node: str | None, when: str | None) -> None
     if when is not None:
         answer = recall(session, UnitName(unit), when)
     else:
-        answer = dict(an_object(session.query(methods.WHY, UnitParams(unit=unit))))
-    if answer.get("quorate") is False:
-        _print_without_quorum(session, unit, str(answer.get("text", "")))
+        answer = session.query(methods.WHY, UnitParams(unit=unit))
+    if not is_explained(answer):
+        _print_without_quorum(session, unit, answer["text"])
         raise NotQuorateError("no quorum, so the placement is unknown; ask a node that has the quorum")
-    nodes = an_object(answer.get("nodes", {}))
+    nodes = answer["nodes"]
     if node is not None and node not in nodes:
         raise NoSuchObjectError(f"'{node}' is not a node of this cluster; see: synodctl list-nodes")
     image = answer.pop("state", None)
     least = Answer(found=None, is_proved=False)
-    if isinstance(image, str):
+    if image is not None:
         with session.output.waiting("the planner"):
             least = _find(image, unit, node)
     if session.output.is_json:
         data = _data(least.found) if least.found is not None else None
-        session.output.data(answer | {"counterfactual": data, "proved": least.is_proved})
+        session.output.data({**answer, "counterfactual": data, "proved": least.is_proved})
         return
-    session.output.line(condensed(str(answer.get("text", ""))))
+    session.output.line(condensed(answer["text"]))
     if said := as_sentence(least, node, is_past=when is not None):
         session.output.line(said)
-    rows = [_node_row(name, an_object(row)) for name, row in nodes.items()]
+    rows = [_node_row(name, row) for name, row in nodes.items()]
     if rows:
         session.output.line("")
         session.output.table(("NODE", "SCORE", "PLACED", "REASONS"), rows, "node")
@@ -98,14 +99,8 @@ def _data(found: Counterfactual) -> Mapping[str, object]:
     return {"node": found.node, "constraints": constraints}
 
 
-def _node_row(name: str, node: Mapping[str, object]) -> tuple[object, ...]:
+def _node_row(name: str, node: NodeScore) -> tuple[object, ...]:
     """Return a node's table row: its score and the reasons for it, or why the node is ruled out."""
-    reasons = [
-        f"{_score(reason.get('points'))} {reason.get('text')}" for reason in objects(node.get("reasons"))
-    ]
-    said = node.get("blocked") or "; ".join(reasons) or "no preference applies"
-    return name, _score(node.get("score")), node.get("placed"), said
-
-
-def _score(points: object) -> str:
-    return format_score(points) if isinstance(points, int) else str(points)
+    reasons = [f"{format_score(reason['points'])} {reason['text']}" for reason in node["reasons"]]
+    said = node["blocked"] or "; ".join(reasons) or "no preference applies"
+    return name, format_score(node["score"]), node["placed"], said

@@ -2,10 +2,9 @@
 """The events of a cluster, and the cursors that mark a reader's place among them (synod-events(7))."""
 
 import re
-from collections.abc import Mapping
-from dataclasses import dataclass, fields
+from dataclasses import dataclass
 from enum import StrEnum
-from typing import Any, Final
+from typing import Final
 
 from synod.api.replies import EventInfo
 from synod.base.errors import UsageError
@@ -71,12 +70,21 @@ class Event:
         }
 
     @staticmethod
-    def from_data(data: Mapping[str, Any]) -> "Event":
-        """Invert as_data(), ignoring the fields of later versions. Raises KeyError for a missing field."""
-        return Event(**{name: data[name] for name in _FIELDS})
+    def from_data(data: EventInfo) -> "Event":
+        """Invert as_data(), ignoring the fields of later versions."""
+        return Event(
+            kind=data["kind"],
+            text=data["text"],
+            node=data["node"],
+            unit=data["unit"],
+            ticket=data["ticket"],
+            source=data["source"],
+            reason=data["reason"],
+            index=data["index"],
+            time=data["time"],
+            cursor=data["cursor"],
+        )
 
-
-_FIELDS: Final = tuple(field.name for field in fields(Event))
 
 NOW: Final = "now"
 AGENT: Final = "agent"

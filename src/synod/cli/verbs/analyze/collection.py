@@ -5,10 +5,9 @@ from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from itertools import islice
-from typing import Any, Final
+from typing import Final
 
 from synod.api import methods
-from synod.api.client import BAD_REPLY, BadReplyError
 from synod.api.parameters import HistoryParams
 from synod.base.errors import NoSuchObjectError, NotPermittedError, SynodError
 from synod.base.usec import USEC_PER_SEC
@@ -18,7 +17,6 @@ from synod.cli.verbs.analyze.graph import ORDERINGS, Graph
 from synod.cli.verbs.analyze.incident import Incident, PastEvent, find_incident
 from synod.cli.verbs.analyze.timeline import REPORT_USEC, Timeline, build_timeline
 from synod.cli.verbs.history.listing import read_history
-from synod.cli.verbs.unit import objects
 from synod.model.events.causes import CauseKind
 from synod.model.events.records import EventKind
 
@@ -35,11 +33,7 @@ _ABSENT: Final = ("lost", "fenced", "off", "left")
 
 def read_graph(session: Session) -> Graph:
     """Return the present graph. Raises SynodError."""
-    rows = objects(session.query(methods.LIST_DEPENDENCIES))
-    try:
-        return Graph.from_data(rows)
-    except (KeyError, TypeError, AttributeError):
-        raise BadReplyError(BAD_REPLY) from None
+    return Graph.from_data(session.query(methods.LIST_DEPENDENCIES))
 
 
 def read_timeline(session: Session, unit: str | None, node: str | None, since: int, until: int) -> Timeline:
@@ -59,21 +53,17 @@ class _Reader:
 
     def __init__(self, session: Session) -> None:
         self._session = session
-        self._nodes = {str(row.get("name")): row for row in objects(session.query(methods.LIST_NODES))}
+        self._nodes = {row["name"]: row for row in session.query(methods.LIST_NODES)}
         self.warnings: list[str] = []
 
     def _pages(self, params: HistoryParams) -> Iterator[list[PastEvent]]:
         """Return the pages of the history, the newest first."""
         while True:
-            data: Any = self._session.query(methods.HISTORY, params)
-            try:
-                events = list(map(PastEvent.from_data, data["events"]))
-                params = {**params, "before": data["before"]}
-            except (KeyError, TypeError):
-                raise BadReplyError(BAD_REPLY) from None
-            yield events
-            if not params["before"]:
+            data = self._session.query(methods.HISTORY, params)
+            yield list(map(PastEvent.from_data, data["events"]))
+            if not data["before"]:
                 return
+            params = {**params, "before": data["before"]}
 
     def last_start(self, unit: str | None, node: str | None, since: int, until: int) -> PastEvent:
         for page in self._pages({"name": unit or node or "", "since": since, "until": until}):
@@ -107,7 +97,7 @@ class _Reader:
         nodes = [
             name
             for name, row in self._nodes.items()
-            if row.get("state") not in _ABSENT and (name in named or not row.get("child"))
+            if row["state"] not in _ABSENT and (name in named or not row["child"])
         ]
         # A period is given on the node's own clock, so read an empty period first to learn the offset.
         probes = self._from_each(nodes, lambda node: read_journal(session, node, 1, 1, ()))

@@ -4,9 +4,10 @@
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from synod.api.reasons import first_names
+from synod.api.replies import UnitDependencies
 from synod.base.errors import NoSuchObjectError
 
 REQUIREMENTS: Final = ("Requires", "Requisite", "BindsTo", "RequiresAny", "Wants", "Upholds", "ConsistsOf")
@@ -42,7 +43,7 @@ class Graph:
     """False if the agent has no quorum."""
 
     @staticmethod
-    def from_data(rows: Sequence[Mapping[str, Any]]) -> "Graph":
+    def from_data(rows: Sequence[UnitDependencies]) -> "Graph":
         """Convert the reply to the agent's ``list-dependencies``."""
         forward: Edges = {}
         backward: Edges = {}

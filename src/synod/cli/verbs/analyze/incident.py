@@ -1,10 +1,11 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Selects the events of the history that have led to the start of a unit. Pure."""
 
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, fields
-from typing import Any, Final
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Final
 
+from synod.api.replies import HistoryEvent
 from synod.base.usec import USEC_PER_SEC
 from synod.model.events.causes import REQUEST, CauseKind
 from synod.model.events.records import EventKind
@@ -30,9 +31,21 @@ class PastEvent:
     is_time_exact: bool
 
     @staticmethod
-    def from_data(data: Mapping[str, Any]) -> "PastEvent":
+    def from_data(data: HistoryEvent) -> "PastEvent":
         """Convert an object of the agent's reply."""
-        return PastEvent(**{field.name: data[field.name] for field in fields(PastEvent)})
+        return PastEvent(
+            kind=data["kind"],
+            text=data["text"],
+            node=data["node"],
+            unit=data["unit"],
+            ticket=data["ticket"],
+            reason=data["reason"],
+            cause=data["cause"],
+            index=data["index"],
+            time=data["time"],
+            clock=data["clock"],
+            is_time_exact=data["is_time_exact"],
+        )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

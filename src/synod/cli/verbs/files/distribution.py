@@ -7,17 +7,16 @@ The nodes install the files from the log, so the change goes on if synodctl ends
 import time
 from base64 import b64decode, b64encode
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import asdict, astuple, dataclass
+from dataclasses import dataclass
 from typing import Final
 
-from synod.api import methods
+from synod.api import methods, replies
 from synod.api.client import BAD_REPLY, BadReplyError
 from synod.api.parameters import FilesParams, SetFilesParams
 from synod.base.errors import IndefiniteError, NoAgentError, RefusedError, SynodError, TimedOutError
 from synod.base.usec import USEC_PER_SEC
 from synod.cli.common.client import CHANGE_USEC
 from synod.cli.common.options import Session
-from synod.cli.verbs.unit import an_object
 from synod.host.paths import Paths
 from synod.host.unit_files import path_of
 from synod.model.files.store import Files
@@ -28,39 +27,26 @@ _GOES_ON: Final = "the nodes go on installing the files; repeat the command to s
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Progress:
-    """Which version of some files a node has. synodctl(1) lists the values under ``apply``."""
-
-    node: str
-    files: str
-    state: str
-    reason: str
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
 class Stored:
     """Some of the distributed files by name, and the progress of each node that gets files."""
 
     contents: Mapping[str, bytes]
-    nodes: Sequence[Progress]
+    nodes: Sequence[replies.FileProgress]
 
     def nodes_in(self, *states: str) -> str:
         """Return the names of the nodes in one of these states, separated by commas."""
-        return ", ".join(one.node for one in self.nodes if one.state in states)
+        return ", ".join(one["node"] for one in self.nodes if one["state"] in states)
 
 
 def query(session: Session, *, names: Iterable[str] = (), stems: Iterable[str] = ()) -> Stored:
     """Query the agent for the files with these names, and for all files of the units in ``stems``."""
-    answer = an_object(session.query(methods.FILES, FilesParams(names=list(names), stems=list(stems))))
-    contents, nodes = an_object(answer.get("contents")), answer.get("nodes")
-    if not isinstance(nodes, list):
-        raise BadReplyError(BAD_REPLY)
+    answer = session.query(methods.FILES, FilesParams(names=list(names), stems=list(stems)))
     try:
         return Stored(
-            contents={name: b64decode(str(text)) for name, text in contents.items()},
-            nodes=[Progress(**one) for one in nodes],
+            contents={name: b64decode(text) for name, text in answer["contents"].items()},
+            nodes=answer["nodes"],
         )
-    except (TypeError, ValueError):
+    except ValueError:
         raise BadReplyError(BAD_REPLY) from None
 
 
@@ -112,7 +98,7 @@ def report(
     session: Session,
     files: Files,
     changed: Sequence[str],
-    nodes: Sequence[Progress],
+    nodes: Sequence[replies.FileProgress],
     *,
     is_dry: bool = False,
 ) -> None:
@@ -120,7 +106,7 @@ def report(
     paths = {name: str(path_of(Paths.from_environment(), name)) for name in changed}
     output = session.output
     if output.is_json:
-        output.data({"changed": bool(paths), "files": [*paths.values()], "nodes": [*map(asdict, nodes)]})
+        output.data({"changed": bool(paths), "files": [*paths.values()], "nodes": nodes})
         return
     for name, path in paths.items():
         action = "Would distribute" if is_dry else "Removed" if files[name] is None else "Distributed"
@@ -128,4 +114,5 @@ def report(
     if not changed:
         output.line("Nothing to do: the cluster already has the files.")
     if nodes:
-        output.table(("NODE", "FILES", "STATE", "REASON"), map(astuple, nodes), "node")
+        rows = [(one["node"], one["files"], one["state"], one["reason"]) for one in nodes]
+        output.table(("NODE", "FILES", "STATE", "REASON"), rows, "node")

@@ -67,8 +67,8 @@ def cat(session: Session, units: tuple[str, ...]) -> None:
             raise NoSuchObjectError(f"no files found for '{unit}'")
         texts.append(_listing(files))
         for one in stored.nodes:
-            if one.files != "new":
-                session.output.note(f"{one.node} may have other files for {unit}: {one.reason}")
+            if one["files"] != "new":
+                session.output.note(f"{one['node']} may have other files for {unit}: {one['reason']}")
     sys.stdout.buffer.write(b"\n".join(texts))
 
 

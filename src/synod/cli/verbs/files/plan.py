@@ -13,13 +13,13 @@ import click
 from synod.api import methods
 from synod.api.client import BAD_REPLY, BadReplyError
 from synod.api.parameters import UnitsParams
+from synod.api.replies import Duration
 from synod.base.codec import MalformedError
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC, Usec, format_span
 from synod.cli.common.options import Session, data_options, pass_session, request_options
 from synod.cli.verbs.files import checks
-from synod.cli.verbs.unit import an_object
 from synod.config.edits import Edit, edits, subject
 from synod.config.settings import load_host
 from synod.host.paths import Paths
@@ -60,21 +60,16 @@ def propose(
 
     ``Proposal.active`` covers the units of these files, and ``units``.
     """
-    answer = an_object(
-        session.query(methods.STATE, UnitsParams(units=[*dict.fromkeys(map(subject, files)), *units]))
-    )
-    image, here, active = answer.get("image"), answer.get("node"), answer.get("active")
-    if not isinstance(image, str) or not isinstance(here, str) or not isinstance(active, list):
-        raise BadReplyError(BAD_REPLY)
+    answer = session.query(methods.STATE, UnitsParams(units=[*dict.fromkeys(map(subject, files)), *units]))
     try:
-        state = decode_state(b64decode(image, validate=True))
+        state = decode_state(b64decode(answer["image"], validate=True))
     except (MalformedError, ValueError):
         raise BadReplyError(BAD_REPLY) from None
     root = Paths.from_environment().root
     return Proposal(
         state=state,
-        here=NodeName(here),
-        active=[UnitName(str(name)) for name in active],
+        here=NodeName(answer["node"]),
+        active=[UnitName(name) for name in answer["active"]],
         files=contents,
         edits=edits(root, files, list(state.rows), load_host(root)),
     )
@@ -107,20 +102,15 @@ def show(session: Session, found: Proposal, *, has_id: bool = True) -> list[Outc
 
 def query_times(session: Session, units: Sequence[UnitName]) -> Mapping[UnitName, Times]:
     """Query the stop and start durations of those of the units that this node has."""
-    answer = an_object(session.query(methods.TIMES, UnitsParams(units=units))) if units else {}
-    known = {UnitName(unit): an_object(one) for unit, one in answer.items()}
+    answer = session.query(methods.TIMES, UnitsParams(units=units)) if units else {}
     return {
-        unit: Times(stop=_span(one.get("stop")), start=_span(one.get("start")))
-        for unit, one in known.items()
+        UnitName(unit): Times(stop=_span(one["stop"]), start=_span(one["start"]))
+        for unit, one in answer.items()
     }
 
 
-def _span(data: object) -> Span | None:
-    match data:
-        case {"usec": int(usec), "is_measured": bool(is_measured)}:
-            return Span(usec=Usec(usec), is_measured=is_measured)
-        case _:
-            return None
+def _span(data: Duration | None) -> Span | None:
+    return None if data is None else Span(usec=Usec(data["usec"]), is_measured=data["is_measured"])
 
 
 def _plain_reason(unit: UnitName) -> str:

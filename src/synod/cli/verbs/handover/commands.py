@@ -10,12 +10,13 @@ import click
 
 from synod.api import methods
 from synod.api.parameters import AttributeParams, JobParams, NoParams
+from synod.api.problems import require_member
+from synod.api.replies import MemberStatus
 from synod.base.errors import RefusedError, UsageError
 from synod.cli.common.options import Session, data_options, pass_session, request_options
 from synod.cli.verbs.handover import programs
 from synod.cli.verbs.handover.programs import PACEMAKER
 from synod.cli.verbs.handover.steps import Step, Survey
-from synod.cli.verbs.unit import an_object, objects
 from synod.host.paths import Paths
 from synod.importers.cib.handover import ATTRIBUTE, Entry, Handover, dropin_of, read
 from synod.ocf.handover import write_record
@@ -53,10 +54,10 @@ def plan(session: Session, daemons: tuple[str, ...]) -> None:
 def prepare(session: Session, daemons: tuple[str, ...]) -> None:
     """Show the plan, and allow the units to adopt the resources of this node."""
     paths, named = Paths.from_environment(), _parse_daemons(daemons)
-    imported, status = _read(paths), an_object(session.query(methods.STATUS))
+    imported, status = _read(paths), require_member(session.query(methods.STATUS))
 
     def set_attribute(name: str, value: str) -> None:
-        params = AttributeParams(node=str(status["node"]), name=name, value=value, runtime=True)
+        params = AttributeParams(node=status["node"], name=name, value=value, runtime=True)
         session.long_change(methods.SET_ATTRIBUTE, params)
 
     if not status["paused"]:
@@ -87,7 +88,7 @@ def finish(session: Session, force: bool) -> None:
     if not paths.handover.exists():
         session.output.note("Nothing to do: no handover is in progress on this node.")
         return
-    imported, status = _read(paths), an_object(session.query(methods.STATUS))
+    imported, status = _read(paths), require_member(session.query(methods.STATUS))
     if not force:
         _require_adopted(imported, status)
     if not programs.is_down(PACEMAKER) or programs.unit_property(PACEMAKER, "UnitFileState") == "enabled":
@@ -108,7 +109,7 @@ def finish(session: Session, force: bool) -> None:
 
 def _restart(session: Session, entry: Entry) -> None:
     """Restart the local instance, and wait for the units that restart with it."""
-    running = {unit for unit, _ in _active(an_object(session.query(methods.STATUS)))}
+    running = {unit for unit, _ in _active(require_member(session.query(methods.STATUS)))}
     session.output.note(f"Restarting {entry.unit}, because its daemon is outside of the unit.")
     with session.output.waiting(f"the restart of {entry.unit}"):
         programs.run("systemctl", "try-restart", "--", entry.unit)
@@ -116,12 +117,12 @@ def _restart(session: Session, entry: Entry) -> None:
         session.long_change(methods.START, JobParams(unit=unit, wait=True))
 
 
-def _active(status: Mapping[str, object]) -> set[tuple[object, object]]:
+def _active(status: MemberStatus) -> set[tuple[str, str]]:
     """Return the unit and the node of each active instance."""
     return {
         (row["unit"], one["node"])
-        for row in objects(status["units"])
-        for one in objects(row["instances"])
+        for row in status["units"]
+        for one in row["instances"]
         if one["state"] == "active"
     }
 
@@ -160,9 +161,9 @@ def _survey(
     return survey, steps
 
 
-def _require_adopted(imported: Handover, status: Mapping[str, object]) -> None:
+def _require_adopted(imported: Handover, status: MemberStatus) -> None:
     """Raise RefusedError unless Synod knows of every running resource, on all nodes."""
-    attributes = {row["name"]: an_object(row["attributes"]) for row in objects(status["nodes"])}
+    attributes = {row["name"]: row["attributes"] for row in status["nodes"]}
     for node in imported.nodes:
         if attributes.get(node, {}).get(ATTRIBUTE) != imported.id:
             raise RefusedError(

@@ -1,9 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """``synodctl history``: prints what has happened, why, and who asked for it."""
 
-from collections.abc import Mapping
 from contextlib import suppress
-from typing import Any
 
 import click
 from click.shell_completion import CompletionItem
@@ -11,11 +9,11 @@ from click.shell_completion import CompletionItem
 from synod.api import methods
 from synod.api.client import AgentError
 from synod.api.parameters import HistoryParams
+from synod.api.replies import HistoryEvent, HistoryExcerpt
 from synod.cli.common.names import Node, Unit
 from synod.cli.common.options import Session, data_options, pass_session, request_options
 from synod.cli.common.times import format_time, parse_period, period_options
 from synod.cli.verbs.status.monitor import FAULTS, KIND_WIDTH
-from synod.cli.verbs.unit import an_object, objects
 
 
 def _complete(context: click.Context, parameter: click.Parameter, incomplete: str) -> list[CompletionItem]:
@@ -63,22 +61,27 @@ def _is_known(session: Session, name: str) -> bool:
     return False
 
 
-def read_history(session: Session, name: str, since: int, until: int, lines: int = 0) -> dict[str, Any]:
+def read_history(session: Session, name: str, since: int, until: int, lines: int = 0) -> HistoryExcerpt:
     """Return the JSON OUTPUT of synod-history(7). An empty or 0 argument is no limit. Raises SynodError."""
     params = HistoryParams(name=name, since=since, until=until, lines=lines)
-    data: dict[str, Any] = dict(an_object(session.query(methods.HISTORY, params)))
-    events, before = objects(data.get("events")), data.pop("before", None)
+    data = session.query(methods.HISTORY, params)
+    events, before = data["events"], data["before"]
     while before and len(events) != lines:
         params |= {"before": before, "lines": max(lines - len(events), 0)}
         page = session.query(methods.HISTORY, params)
-        events[:0], before = objects(page.get("events")), page.get("before")
-    return data | {"events": events}
+        events[:0], before = page["events"], page["before"]
+    return {
+        "events": events,
+        "kept_since": data["kept_since"],
+        "warnings": data["warnings"],
+        "is_current": data["is_current"],
+    }
 
 
-def format_event(event: Mapping[str, Any]) -> str:
+def format_event(event: HistoryEvent) -> str:
     """Return the line of an event."""
     notes = [
-        f"{label}{event[key]}" for label, key in (("cause: ", "cause"), ("by ", "requester")) if event[key]
+        label + text for label, text in (("cause: ", event["cause"]), ("by ", event["requester"])) if text
     ]
     notes += [] if event["is_time_exact"] else ["at or before this time"]
     line = f"{format_time(event['time'])} {event['kind']:<{KIND_WIDTH}} {event['text']}"

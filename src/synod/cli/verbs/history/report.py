@@ -28,7 +28,6 @@ from synod.cli.common.output import clean
 from synod.cli.common.times import format_time, parse_period, parse_time, period_options
 from synod.cli.verbs.history.listing import format_event, read_history
 from synod.cli.verbs.history.node_report import collect, mask
-from synod.cli.verbs.unit import objects
 from synod.host.paths import Paths
 
 DEFAULT_PERIOD_USEC: Final = parse_span("1d")
@@ -54,12 +53,12 @@ def report(session: Session, file: str | None, since: str | None, until: str | N
     file = file or time.strftime(f"{FOLDER}-%Y%m%dT%H%M%SZ.tar.gz", time.gmtime())
     with _new_archive(file) as archive:
         try:
-            nodes = [] if local else objects(session.query(methods.LIST_NODES))
+            nodes = [] if local else session.query(methods.LIST_NODES)
         except SynodError as error:
             nodes = []
             problems.append(f"The report has only this node: {error}")
         if nodes:
-            names = [str(node["name"]) for node in nodes if node["state"] != "left"]
+            names = [node["name"] for node in nodes if node["state"] != "left"]
             problems += _add_history(session, archive, begin, end)
             problems += _add_nodes(session, archive, names, begin, end)
         else:

@@ -10,7 +10,6 @@ from synod.api import methods
 from synod.base.errors import SynodError
 from synod.cli.common.options import Session, pass_session, request_options
 from synod.cli.verbs.metrics.families import Scrape
-from synod.cli.verbs.unit import an_object
 
 
 @click.command()
@@ -19,7 +18,7 @@ from synod.cli.verbs.unit import an_object
 def metrics(session: Session) -> None:
     """Print the metrics of this node and its cluster, in the format of Prometheus."""
     try:
-        _print(Scrape(an_object(session.query(methods.METRICS))))
+        _print(Scrape(session.query(methods.METRICS)))
     except SynodError:
         _print(Scrape(None))  # a file for a collector must show the failure too
         raise

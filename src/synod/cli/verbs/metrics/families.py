@@ -5,17 +5,17 @@ An unknown value has no sample, so that Prometheus ends its series instead of re
 """
 
 from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from itertools import accumulate
-from typing import Any, Final
+from typing import Final
 
 from prometheus_client import CollectorRegistry
 from prometheus_client.metrics_core import HistogramMetricFamily, Metric
 
 from synod.api.client import BAD_REPLY, BadReplyError
-from synod.api.problems import health_of, worst
+from synod.api.problems import health_of, list_problems, worst
+from synod.api.replies import CommitLatency, Metrics, is_shared
 from synod.base.usec import USEC_PER_SEC
-from synod.cli.verbs.status.problems import find_problems
 
 PREFIX: Final = "synod_"
 HELP: Final = {
@@ -50,7 +50,6 @@ HELP: Final = {
     "site_reachable": "Whether this cluster reaches a site.",
 }
 
-Data = Mapping[str, Any]
 Sample = tuple[str, dict[str, str], float | None]
 """A key of HELP, the labels, and the value."""
 
@@ -58,18 +57,18 @@ Sample = tuple[str, dict[str, str], float | None]
 class Scrape(CollectorRegistry):
     """The metrics of a single reply, for the encoders of prometheus_client."""
 
-    def __init__(self, reply: Data | None) -> None:
+    def __init__(self, reply: Metrics | None) -> None:
         """None stands for an agent that has not answered. Raises BadReplyError."""
         super().__init__()
         self._families: dict[str, Metric] = {}
         self._add("up", {}, reply is not None)
         if reply is None:
             return
+        for sample in (*_of_node(reply), *(_of_cluster(reply) if reply["is_current"] else ())):
+            self._add(*sample)
         try:
-            for sample in (*_of_node(reply), *(_of_cluster(reply) if reply["is_current"] else ())):
-                self._add(*sample)
             self._add_histogram("commit_duration_seconds", reply["commits"])
-        except (KeyError, TypeError, ValueError):
+        except ValueError:  # the counts do not match the buckets
             raise BadReplyError(BAD_REPLY) from None
 
     def collect(self) -> Iterator[Metric]:
@@ -84,7 +83,7 @@ class Scrape(CollectorRegistry):
             self._families[name] = Metric(PREFIX + name.removesuffix("_total"), HELP[name], kind)
         self._families[name].add_sample(PREFIX + name, labels, float(value))
 
-    def _add_histogram(self, name: str, data: Data) -> None:
+    def _add_histogram(self, name: str, data: CommitLatency) -> None:
         bounds = [*(str(_seconds(usec)) for usec in data["bounds_usec"]), "+Inf"]
         buckets = list(zip(bounds, accumulate(data["counts"]), strict=True))
         total = _seconds(data["sum_usec"])
@@ -95,15 +94,12 @@ def _seconds(usec: int | None) -> float | None:
     return None if usec is None else usec / USEC_PER_SEC
 
 
-def _labels(row: Data, *names: str, **more: str) -> dict[str, str]:
-    return {name: str(row[name]) for name in names} | more
-
-
-def _of_node(reply: Data) -> Iterator[Sample]:
+def _of_node(reply: Metrics) -> Iterator[Sample]:
     """Yield what a node knows also without a quorum."""
-    yield "agent_info", _labels(reply, "node", "version", "log", cluster_name=reply["cluster"]), 1
+    names = {"node": reply["node"], "cluster_name": reply["cluster"]}
+    yield "agent_info", names | {"version": reply["version"], "log": reply["log"]}, 1
     if reply["is_current"] or not reply["quorate"]:  # otherwise the problems are those of an old state
-        yield "health", {}, worst(find_problems(reply))
+        yield "health", {}, worst(list_problems(reply))
     yield "quorate", {}, reply["quorate"]
     yield "state_current", {}, reply["is_current"]
     yield "is_leader", {}, reply["is_leading"] and reply["quorate"]
@@ -118,29 +114,29 @@ def _of_node(reply: Data) -> Iterator[Sample]:
     yield "certificate_expiry_timestamp_seconds", {}, _seconds(reply["certificate_expires"])
     for node in reply["nodes"]:
         for number, link in enumerate(node["links"]):
-            yield "link_state", _labels(link, "state", node=node["name"], link=str(number)), 1
-    for row in reply["fencings"]:
-        yield "fencings_total", _labels(row, "node", "proof"), row["count"]
+            yield "link_state", {"state": link["state"], "node": node["name"], "link": str(number)}, 1
+    for fencing in reply["fencings"]:
+        yield "fencings_total", {"node": fencing["node"], "proof": fencing["proof"]}, fencing["count"]
 
 
-def _of_cluster(reply: Data) -> Iterator[Sample]:
+def _of_cluster(reply: Metrics) -> Iterator[Sample]:
     yield "paused", {}, reply["paused"]
     yield "tolerated_voter_losses", {}, reply["quorum"]["losses_at_once"]
     for kind, count in Counter(row["kind"] for row in reply["alarms"] if not row["acknowledged"]).items():
         yield "alarms", {"kind": kind}, count
-    for row in reply["nodes"]:
-        yield "node_state", _labels(row, "role", "state", node=row["name"]), 1
+    for node in reply["nodes"]:
+        yield "node_state", {"role": node["role"], "state": node["state"], "node": node["name"]}, 1
     for row in reply["units"]:
         unit = {"unit": row["unit"]}
         yield "unit_health", unit, health_of(row)
         yield "unit_desired_started", unit, row["desired"] == "started"
         for instance in row["instances"]:
-            yield "unit_state", _labels(instance, "node", "state", **unit), 1
-    for row in reply["fail_counts"]:
-        yield "unit_failures", _labels(row, "unit", "node"), row["count"]
-    for row in reply["tickets"]:
-        yield "ticket_state", _labels(row, "ticket", "state"), 1
-        if row.get("current") and row["holder"]:
-            yield "ticket_holder", _labels(row, "ticket", site=row["holder"]), 1
-    for row in reply["sites"]:
-        yield "site_reachable", _labels(row, "site"), row["reachable"]
+            yield "unit_state", {"node": instance["node"], "state": instance["state"], **unit}, 1
+    for failed in reply["fail_counts"]:
+        yield "unit_failures", {"unit": failed["unit"], "node": failed["node"]}, failed["count"]
+    for ticket in reply["tickets"]:
+        yield "ticket_state", {"ticket": ticket["ticket"], "state": ticket["state"]}, 1
+        if is_shared(ticket) and ticket["current"] and ticket["holder"]:
+            yield "ticket_holder", {"ticket": ticket["ticket"], "site": ticket["holder"]}, 1
+    for site in reply["sites"]:
+        yield "site_reachable", {"site": site["site"]}, site["reachable"]

@@ -22,7 +22,6 @@ from synod.base.errors import SynodError
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.cli.common.client import query
 from synod.cli.verbs.metrics.families import Scrape
-from synod.cli.verbs.unit import an_object
 
 PATH: Final = "/metrics"
 AGENT_USEC: Final = Usec(4 * USEC_PER_SEC)
@@ -77,7 +76,7 @@ class Server(BaseServer):
     def scrape(self) -> Scrape:
         """Return the present metrics; only ``synod_up 0`` if the agent does not provide them."""
         try:
-            scrape, problem = Scrape(an_object(query(methods.METRICS, NoParams(), AGENT_USEC))), ""
+            scrape, problem = Scrape(query(methods.METRICS, NoParams(), AGENT_USEC)), ""
         except SynodError as error:
             scrape, problem = Scrape(None), str(error)
         if problem != self._problem:

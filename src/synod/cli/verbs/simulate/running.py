@@ -4,12 +4,11 @@
 from collections.abc import Iterator
 
 from synod.api import methods
-from synod.api.client import BAD_REPLY, BadReplyError
+from synod.api.problems import require_member
 from synod.base.errors import NotQuorateError, RefusedError
 from synod.base.ids import NodeName
 from synod.cli.common.options import Session
 from synod.cli.verbs.files.plan import propose, query_times
-from synod.cli.verbs.unit import an_object
 from synod.config.schema import ETCD
 from synod.config.settings import load_settings
 from synod.host.paths import Paths
@@ -23,24 +22,23 @@ def read_cluster(session: Session) -> tuple[ClusterModel, list[str]]:
 
     Raises SynodError without an agent or a quorum, and if etcd keeps the log.
     """
-    status = an_object(session.inquire(methods.STATUS).data)
+    reply = session.inquire(methods.STATUS).data
     state = propose(session, {}, ()).state
-    if status.get("is_current") is False:
+    status = require_member(reply)
+    if not status["is_current"]:
         raise RefusedError("this node has not caught up with the log yet; try again, or ask another node")
-    voters, leader = status.get("voters"), status.get("leader")
-    if status.get("log") == ETCD:
+    voters, leader = status["voters"], status["leader"]
+    if status["log"] == ETCD:
         raise RefusedError(
             "etcd keeps this cluster's log, and the simulator has no model of etcd; "
             "to simulate the units with the embedded log, give a directory with their files"
         )
-    if not isinstance(voters, list) or not isinstance(leader, str):
-        raise BadReplyError(BAD_REPLY)
     if not leader or not {leader, *voters} <= state.nodes.keys():
         raise NotQuorateError("the cluster's leader or voters have just changed; try again")
     times = query_times(session, [unit for unit, row in state.rows.items() if row.spec is not None]).items()
     model = ClusterModel(
         state=state,
-        voters=tuple(voters),
+        voters=tuple(map(NodeName, voters)),
         leader=NodeName(leader),
         timing=load_settings(Paths.from_environment().root).settings.timing(),
         oneshots=frozenset(unit for unit, row in state.rows.items() if row.is_done),

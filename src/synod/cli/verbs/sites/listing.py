@@ -4,11 +4,12 @@
 import click
 
 from synod.api import methods
+from synod.api.replies import SiteInfo
 from synod.cli.common.options import Session, data_options, pass_session, request_options
 from synod.cli.common.output import Output
-from synod.cli.verbs.unit import UNKNOWN, Rows, objects
+from synod.cli.verbs.unit import UNKNOWN
 
-_CONTACT: dict[object, str] = {True: "online", False: "unreachable"}
+_CONTACT: dict[bool | None, str] = {True: "online", False: "unreachable"}
 
 
 @click.command("list-sites")
@@ -21,18 +22,20 @@ def list_sites(session: Session) -> None:
     if session.output.is_json:
         session.output.data(data)
     else:
-        print_sites(session.output, objects(data), "site")
+        print_sites(session.output, data, "site")
 
 
-def print_sites(output: Output, rows: Rows, noun: str) -> None:
+def print_sites(output: Output, rows: list[SiteInfo], noun: str) -> None:
     """Print the rows of ``list-sites``, with a total unless ``noun`` is empty."""
     output.table(
         ("SITE", "ROLE", "STATE", "CONTACT", "TICKETS"),
         [
             (
-                *map(row.get, ("site", "role", "state")),
-                "local" if row.get("local") else _CONTACT.get(row.get("reachable"), UNKNOWN),
-                row.get("tickets"),
+                row["site"],
+                row["role"],
+                row["state"],
+                "local" if row["local"] else _CONTACT.get(row["reachable"], UNKNOWN),
+                row["tickets"],
             )
             for row in rows
         ],

@@ -8,7 +8,6 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from synod.api import methods
-from synod.api.client import BAD_REPLY, BadReplyError
 from synod.api.parameters import PushSendParams
 from synod.base.errors import RefusedError, UsageError
 from synod.cli.common.options import Session
@@ -17,7 +16,6 @@ from synod.cli.verbs.files.plan import Proposal, propose
 from synod.cli.verbs.sites.push_message import Push, PushedUnit, encode_push, version
 from synod.cli.verbs.sites.push_receiver import certificate_of, commit
 from synod.cli.verbs.sites.push_tree import differences, modified, staged
-from synod.cli.verbs.unit import an_object
 from synod.host.paths import Paths
 from synod.host.unit_files import path_of
 from synod.model.commands import Desired, NodeState
@@ -119,11 +117,8 @@ def _send(session: Session, push: Push, values: Mapping[str, str]) -> bool:
         commit(session, replace(push.record, changes=()))
     params = PushSendParams(site=push.receiver, data=b64encode(encode_push(push, authority)).decode())
     with session.output.waiting(f"the site '{push.receiver}'"):
-        reply = an_object(session.long_change(methods.PUSH_SEND, params).data)
-    changes, warnings = reply.get("changes"), reply.get("warnings")
-    if not isinstance(changes, list) or not isinstance(warnings, list):
-        raise BadReplyError(BAD_REPLY)
-    theirs = {key: str(value) for key, value in an_object(reply.get("values")).items()}
+        reply = session.long_change(methods.PUSH_SEND, params).data
+    changes, warnings, theirs = reply["changes"], reply["warnings"], reply["values"]
     kept = [f"keep {key} as {there} (here: {here})" for key, here, there in differences(values, theirs)]
     output = session.output
     for warning in (*warnings, *(f"{key} is not set" for key in values if key not in theirs)):
@@ -132,7 +127,7 @@ def _send(session: Session, push: Push, values: Mapping[str, str]) -> bool:
         output.data({"changed": bool(changes), "changes": changes, "kept": kept if push.is_dry else []})
     else:
         for line in (*changes, *kept) if push.is_dry else changes:
-            output.line(str(line))
+            output.line(line)
     if not changes:
         output.note(f"Nothing to do: {push.receiver} already has the files.")
     return bool(changes)

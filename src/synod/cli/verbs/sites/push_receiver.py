@@ -4,11 +4,12 @@
 import contextlib
 import sys
 from base64 import b64encode
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 
 from synod.api import methods
 from synod.api.parameters import PushCommitParams
+from synod.api.replies import PushResult
 from synod.base.codec import TooLargeError
 from synod.base.errors import IndefiniteError, NoSuchObjectError, RefusedError, SynodError, UsageError
 from synod.cli.common.options import Session
@@ -69,8 +70,8 @@ def list_subscriptions(session: Session) -> None:
         session.output.table(("SITE", "TICKETS"), [(site, [*one[1]]) for site, one in known], "subscription")
 
 
-def receive(session: Session, publisher: str, data: bytes) -> Mapping[str, object]:
-    """Check a push, and install it unless it is a dry run. Return ``changes``, ``warnings`` and ``values``.
+def receive(session: Session, publisher: str, data: bytes) -> PushResult:
+    """Check a push, and install it unless it is a dry run.
 
     Raises SynodError. If the error is definite, nothing was changed.
     """
@@ -91,7 +92,7 @@ def receive(session: Session, publisher: str, data: bytes) -> Mapping[str, objec
             _complete(session, push, result)
         except SynodError as error:
             raise IndefiniteError(f"it has stored the push, but {error}") from None
-    return {"changes": result.lines, "warnings": result.warnings, "values": result.site_values}
+    return {"changes": [*result.lines], "warnings": [*result.warnings], "values": {**result.site_values}}
 
 
 def _complete(session: Session, push: Push, result: Review) -> None:

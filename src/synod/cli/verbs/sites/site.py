@@ -11,7 +11,6 @@ from synod.cli.common.names import Address, Site, Span
 from synod.cli.common.options import Session, json_option, pass_session, request_options
 from synod.cli.verbs.cluster import read_token, token_file_option
 from synod.cli.verbs.sites.push import PUSH_COMMANDS
-from synod.cli.verbs.unit import an_object
 
 _name = click.option(
     "--name", type=Site(), metavar="SITE", help="Name of this site. By default, the name of the cluster."
@@ -40,13 +39,11 @@ def init(session: Session, name: str | None) -> None:
 @pass_session
 def token(session: Session, ttl: int | None) -> None:
     """Print a new single-use token for 'synodctl site join' in another cluster."""
-    data = an_object(
-        session.change(methods.SITE_TOKEN, LifetimeParams(ttl_usec=ttl) if ttl else LifetimeParams()).data
-    )
+    data = session.change(methods.SITE_TOKEN, LifetimeParams(ttl_usec=ttl) if ttl else LifetimeParams()).data
     if session.output.is_json:
         session.output.data(data)
     else:
-        session.output.line(str(data.get("token", "")))
+        session.output.line(data["token"])
 
 
 @site.command()

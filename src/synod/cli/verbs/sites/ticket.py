@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Verbs for tickets, the rights that units with Ticket= need in order to run."""
 
-from collections.abc import Mapping
 from typing import Unpack
 
 import click
@@ -14,11 +13,12 @@ from synod.api.parameters import (
     TicketParams,
     TicketSettings,
 )
+from synod.api.replies import SharedTicket, TicketInfo, is_shared
 from synod.base.usec import USEC_PER_SEC
 from synod.cli.common.names import Site, Span, Ticket
 from synod.cli.common.options import Command, Session, data_options, pass_session, request_options
 from synod.cli.common.output import NOTHING, Output
-from synod.cli.verbs.unit import UNKNOWN, Rows, objects, span
+from synod.cli.verbs.unit import UNKNOWN, span
 from synod.log.wal.times import show
 
 _name = click.argument("name", type=Ticket(), metavar="TICKET")
@@ -164,46 +164,48 @@ def list_tickets(session: Session) -> None:
     if session.output.is_json:
         session.output.data(data)
     else:
-        _print_tickets(session.output, objects(data))
+        _print_tickets(session.output, data)
 
 
-def _print_tickets(output: Output, rows: Rows) -> None:
+def _print_tickets(output: Output, rows: list[TicketInfo]) -> None:
     """Print the columns of shared tickets only if some ticket has a value for them."""
-    cells = [_shared_cells(row) if "manual" in row else {} for row in rows]
-    more = [title for title in _shared_cells({}) if any(one.get(title) for one in cells)]
+    cells = [_shared_cells(row) if is_shared(row) else {} for row in rows]
+    more = [title for title in next(filter(None, cells), {}) if any(one.get(title) for one in cells)]
     output.table(
         ("TICKET", "STATE", *more, "SINCE", "UNITS"),
         [
-            (row.get("ticket"), _state(row), *map(one.get, more), _since(row), row.get("units"))
+            (row["ticket"], _state(row), *map(one.get, more), _since(row), row["units"])
             for row, one in zip(rows, cells, strict=True)
         ],
         "ticket",
     )
 
 
-def _may_have_expired(row: Mapping[str, object]) -> bool:
-    return row.get("current") is False and not row.get("manual")
+def _may_have_expired(row: SharedTicket) -> bool:
+    return not row["current"] and not row["manual"]
 
 
-def _state(row: Mapping[str, object]) -> object:
-    state = row.get("state")
+def _state(row: TicketInfo) -> str:
+    state = row["state"]
+    if not is_shared(row):
+        return state
     if state == "granted" and _may_have_expired(row):
         return "unconfirmed"
-    return "revoked,standby" if state == "revoked" and row.get("standby") else state
+    return "revoked,standby" if state == "revoked" and row["standby"] else state
 
 
-def _shared_cells(row: Mapping[str, object]) -> dict[str, object]:
-    holder = UNKNOWN if _may_have_expired(row) else row.get("holder") or NOTHING
+def _shared_cells(row: SharedTicket) -> dict[str, object]:
+    holder = UNKNOWN if _may_have_expired(row) else row["holder"] or NOTHING
     return {
-        "HOLDER": f"{holder}->{row.get('target') or 'none'}" if row.get("releasing") else holder,
-        "TENURE": row.get("tenure") or NOTHING,
-        "EXPIRY": "manual" if row.get("manual") else span(row.get("expiry")),
-        "ACQUIRE-AFTER": span(row.get("acquire_after")) if row.get("acquire_after") else None,
-        "PREFER": row.get("preferred"),
-        "CONDITIONS": row.get("conditions"),
+        "HOLDER": f"{holder}->{row['target'] or 'none'}" if row["releasing"] else holder,
+        "TENURE": row["tenure"] or NOTHING,
+        "EXPIRY": "manual" if row["manual"] else span(row["expiry"]),
+        "ACQUIRE-AFTER": span(row["acquire_after"]) if row["acquire_after"] else None,
+        "PREFER": row["preferred"],
+        "CONDITIONS": row["conditions"],
     }
 
 
-def _since(row: Mapping[str, object]) -> str:
-    usec = row.get("since")
-    return show(usec / USEC_PER_SEC) if isinstance(usec, int) else NOTHING
+def _since(row: TicketInfo) -> str:
+    usec = row["since"]
+    return show(usec / USEC_PER_SEC) if usec is not None else NOTHING

@@ -13,7 +13,7 @@ from typing import Final
 import click
 
 from synod.api import methods
-from synod.api.client import BAD_REPLY, AgentError, BadReplyError
+from synod.api.client import AgentError
 from synod.api.parameters import CursorParams
 from synod.base.errors import ConfigError, IndefiniteError, NoAgentError, NotPermittedError, UsageError
 from synod.base.exits import ExitStatus
@@ -22,7 +22,6 @@ from synod.cli.common.options import Session, data_options, pass_session, reques
 from synod.cli.common.output import Output
 from synod.cli.common.times import format_time
 from synod.cli.verbs.status.hooks import Hooks
-from synod.cli.verbs.unit import objects
 from synod.model.events.records import Event, EventKind, parse_cursor
 
 RETRY_SEC: Final = 0.5
@@ -102,9 +101,7 @@ def _batches(session: Session, cursor: str) -> Iterator[Batch]:
     timeout = session.timeout_usec or QUERY_USEC
     try:
         for line in stream(methods.EVENTS, CursorParams(cursor=cursor), timeout):
-            yield list(map(Event.from_data, objects(line["events"]))), str(line["cursor"]), str(line["node"])
-    except KeyError:
-        raise BadReplyError(BAD_REPLY) from None
+            yield list(map(Event.from_data, line["events"])), line["cursor"], line["node"]
     except NotPermittedError:
         yield from _batches_from_bus(cursor)
 

@@ -4,20 +4,11 @@
 import click
 
 from synod.api import methods
-from synod.api.problems import Data, Problem, as_data, list_problems, worst
+from synod.api.problems import Problem, as_data, list_problems, worst
 from synod.api.reasons import abridged
 from synod.base.errors import SynodError
 from synod.base.health import Health
 from synod.cli.common.options import Session, json_option, pass_session, request_options
-from synod.cli.verbs.unit import an_object, objects
-
-
-def find_problems(status: Data) -> list[Problem]:
-    """Like list_problems(), but raise BadReplyError if the agent's reply has another shape."""
-    if status.get("member") is True:
-        for table in status.get("alarms", []), status.get("nodes"), status.get("units"):
-            objects(table)
-    return list_problems(status)
 
 
 @click.command("is-healthy")
@@ -32,9 +23,7 @@ def is_healthy(session: Session) -> int:
     output, is_quiet = session.output, session.output.is_quiet
     output.is_quiet = True  # a monitoring system may merge both streams, and shows only the first line
     try:
-        problems = [
-            one for one in find_problems(an_object(session.inquire(methods.STATUS).data)) if one.health
-        ]
+        problems = [one for one in list_problems(session.inquire(methods.STATUS).data) if one.health]
     except SynodError as error:
         problems = [Problem(Health.CRITICAL, str(error))]
     health = worst(problems)

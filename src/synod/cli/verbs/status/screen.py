@@ -12,9 +12,9 @@ import click
 from synod.api import methods, problems
 from synod.api.client import AgentError
 from synod.api.parameters import UnitParams
-from synod.api.problems import Data, Problem
+from synod.api.problems import Problem
 from synod.api.reasons import without_subject
-from synod.api.replies import Status
+from synod.api.replies import InhibitorInfo, MemberStatus, NodeInfo, Status, UnitDetails, UnitInfo
 from synod.api.wire import Reply
 from synod.base.errors import NotConfiguredError, NotQuorateError
 from synod.base.exits import ExitStatus
@@ -24,9 +24,8 @@ from synod.cli.common.options import Session, data_options, pass_session, reques
 from synod.cli.common.output import Output
 from synod.cli.verbs.cluster import print_nodes
 from synod.cli.verbs.sites.listing import print_sites
-from synod.cli.verbs.status.problems import find_problems
 from synod.cli.verbs.status.watch import watch
-from synod.cli.verbs.unit import UNKNOWN, Rows, an_object, local_fallback, objects, print_units, span
+from synod.cli.verbs.unit import UNKNOWN, local_fallback, print_units, span
 
 NODES_MAX: Final = 20
 UNITS_MAX: Final = 20
@@ -53,7 +52,7 @@ def status(session: Session, unit: str | None, is_watching: bool) -> int:
     if unit is not None:
         return _show_unit(session, unit)
     answer = _show_cluster(session)
-    if an_object(answer.data).get("quorate") is not True:
+    if not problems.require_member(answer.data)["quorate"]:
         raise NotQuorateError(problems.NO_QUORUM)
     if answer.status:
         raise AgentError(answer.text or "the agent reports a problem", answer.status)
@@ -64,9 +63,9 @@ def _show_cluster(session: Session, *, is_brief: bool = False) -> Reply[Status]:
     output = session.output
     with local_fallback(output, _print_local):
         answer = session.inquire(methods.STATUS)
-    data = an_object(answer.data)
-    found = find_problems(data)
-    if data.get("member") is not True:
+    data = answer.data
+    found = problems.list_problems(data)
+    if data["member"] is not True:
         if output.is_json:
             output.data(data)
         raise NotConfiguredError(found[0].text)
@@ -75,45 +74,45 @@ def _show_cluster(session: Session, *, is_brief: bool = False) -> Reply[Status]:
     else:
         _print_problems(output, found, has_alarms=_has_new_alarms(data))
         _print_summary(output, data, problems.worst(found).word, is_brief=is_brief)
-        _print_some_nodes(output, objects(data.get("nodes")), data.get("node"))
-        if sites := objects(data.get("sites", [])):
+        _print_some_nodes(output, data["nodes"], data["node"])
+        if sites := data["sites"]:
             output.line("")
             print_sites(output, sites, "")
-        _print_some_units(output, objects(data.get("units")))
-        _print_some_inhibitors(output, objects(data.get("inhibitors", [])))
+        _print_some_units(output, data["units"])
+        _print_some_inhibitors(output, data["inhibitors"])
     return answer
 
 
 def _show_unit(session: Session, unit: str) -> ExitStatus:
-    def print_local(output: Output, rows: Rows) -> None:
+    def print_local(output: Output, rows: list[UnitInfo]) -> None:
         _print_local(output, [row for row in rows if row["unit"] == unit])
 
     with local_fallback(session.output, print_local):
-        data = an_object(session.query(methods.SHOW, UnitParams(unit=unit)))
-    states = {str(one.get("node")): one.get("state") for one in objects(data.get("instances"))}
+        data = session.query(methods.SHOW, UnitParams(unit=unit))
+    states = {one["node"]: one["state"] for one in data["instances"]}
     if session.output.is_json:
         session.output.data(data)
     else:
         _print_unit(session.output, data, states)
-    if data.get("health") == UNKNOWN:
+    if data["health"] == UNKNOWN:
         return ExitStatus.NOT_QUORATE
     return ExitStatus.SUCCESS if "active" in states.values() else ExitStatus.NOT_ACTIVE
 
 
-def _print_unit(output: Output, data: Data, states: Data) -> None:
-    unit, is_known = str(data.get("unit")), data.get("health") != UNKNOWN
-    alarms = [problems.alarm_problem(alarm) for alarm in objects(data.get("alarms", []))]
+def _print_unit(output: Output, data: UnitDetails, states: Mapping[str, str]) -> None:
+    unit, is_known = data["unit"], data["health"] != UNKNOWN
+    alarms = [problems.alarm_problem(alarm) for alarm in data["alarms"]]
     _print_problems(output, alarms, has_alarms=_has_new_alarms(data))
     output.fields(
         (
             ("Unit", unit),
-            ("Health", data.get("health")),
-            ("Desired", data.get("desired") if is_known else UNKNOWN),
-            ("Placed", data.get("placed_on") if is_known else UNKNOWN),
-            ("Reason", without_subject(unit, str(data.get("reason")))),
+            ("Health", data["health"]),
+            ("Desired", data["desired"] if is_known else UNKNOWN),
+            ("Placed", data["placed_on"] if is_known else UNKNOWN),
+            ("Reason", without_subject(unit, data["reason"])),
         )
     )
-    counts = an_object(data.get("failures", {}))
+    counts = data["failures"]
     output.line("")
     output.table(
         ("NODE", "STATE", "FAILURES"),
@@ -121,14 +120,14 @@ def _print_unit(output: Output, data: Data, states: Data) -> None:
             (node, states.get(node, "inactive"), counts.get(node))
             if is_known
             else (node, states.get(node, UNKNOWN), UNKNOWN)
-            for node in sorted({*states, *an_object(data.get("reports", {}))})
+            for node in sorted({*states, *data["reports"]})
         ],
         "",
     )
 
 
-def _has_new_alarms(data: Data) -> bool:
-    return not all(alarm.get("acknowledged") for alarm in objects(data.get("alarms", [])))
+def _has_new_alarms(data: MemberStatus | UnitDetails) -> bool:
+    return not all(alarm["acknowledged"] for alarm in data["alarms"])
 
 
 def _print_problems(output: Output, found: list[Problem], *, has_alarms: bool) -> None:
@@ -140,86 +139,89 @@ def _print_problems(output: Output, found: list[Problem], *, has_alarms: bool) -
         output.line("")
 
 
-def _print_local(output: Output, rows: Rows) -> None:
+def _print_local(output: Output, rows: list[UnitInfo]) -> None:
     output.fields((("Cluster", "unknown: no agent answers; systemd reports these units on this node"),))
     output.line("")
     print_units(output, rows)
 
 
-def _print_summary(output: Output, data: Data, health: str, *, is_brief: bool) -> None:
-    refused = [f"{kind} {count}" for kind, count in an_object(data.get("refused", {})).items() if count]
+def _print_summary(output: Output, data: MemberStatus, health: str, *, is_brief: bool) -> None:
+    refused = [f"{kind} {count}" for kind, count in data["refused"].items() if count]
+    expiry = datetime.fromtimestamp(data["certificate_expires"] / USEC_PER_SEC, UTC)
     brief = (
-        ("Cluster", f"{data.get('cluster')} ({data.get('cluster_id')})"),
+        ("Cluster", f"{data['cluster']} ({data['cluster_id']})"),
         ("Health", health),
-        ("Node", data.get("node")),
-        ("Leader", data.get("leader") if data.get("quorate") is True else UNKNOWN),
+        ("Node", data["node"]),
+        ("Leader", data["leader"] if data["quorate"] else UNKNOWN),
     )
     output.fields(
         brief
         if is_brief
         else (
             *brief,
-            ("Quorate", data.get("quorate")),
-            ("Voters", data.get("voters")),
+            ("Quorate", data["quorate"]),
+            ("Voters", data["voters"]),
             *_tier_fields(data),
-            *([("Watchdog", _watchdog(data))] if "watchdog" in data else []),
-            *([("Hardware", _hardware_watchdogs(data))] if "hardware_watchdog" in data else []),
-            *an_object(data.get("properties", {})).items(),
+            ("Watchdog", _watchdog(data)),
+            ("Hardware", _hardware_watchdogs(data)),
+            *data["properties"].items(),
             (
                 "Log",
-                f"{data.get('log')}, term {data.get('term')}, applied up to {data.get('applied_index')}",
+                f"{data['log']}, term {data['term']}, applied up to {data['applied_index']}",
             ),
-            ("Version", data.get("version")),
+            ("Version", data["version"]),
             *([("Refused", ", ".join(refused))] if refused else []),
-            *_certificate_field(data.get("certificate_expires")),
+            ("Certificate", f"valid until {expiry:%F}"),
         )
     )
 
 
-def _tier_fields(data: Data) -> list[tuple[str, object]]:
-    nodes = objects(data.get("nodes"))
-    children = {row.get("name"): row.get("parent") for row in nodes if row.get("child")}
+def _tier_fields(data: MemberStatus) -> list[tuple[str, object]]:
+    nodes = data["nodes"]
+    children = {row["name"]: row["parent"] for row in nodes if row["child"]}
     if not children:
         return []
     counts = Counter(children.values())
     loads = ", ".join(
-        f"{counts[row.get('name')]} on {row.get('name')}{' (avoided)' if row.get('avoided') else ''}"
+        f"{counts[row['name']]} on {row['name']}{' (avoided)' if row['avoided'] else ''}"
         for row in nodes
-        if not row.get("child")
+        if not row["child"]
     )
-    if data.get("node") not in children:
+    if data["node"] not in children:
         return [("Children", loads)]
-    lease = str(data.get("lease")).replace("-", " ")
-    reason = ": this node runs no exclusive unit" if data.get("lease") == "not-needed" else ""
-    return [("Children", loads), ("Parent", children[data.get("node")] or "none"), ("Lease", lease + reason)]
+    lease = data["lease"].replace("-", " ")
+    reason = ": this node runs no exclusive unit" if data["lease"] == "not-needed" else ""
+    return [("Children", loads), ("Parent", children[data["node"]] or "none"), ("Lease", lease + reason)]
 
 
-def _print_some_nodes(output: Output, nodes: Rows, me: object) -> None:
+def _print_some_nodes(output: Output, nodes: list[NodeInfo], me: str) -> None:
     """Print all nodes; of a large cluster the parents, this node, and then those that are not online."""
     shown = nodes
     if len(nodes) > NODES_MAX:
-        first = [row for row in nodes if not row.get("child") or row.get("name") == me]
-        ill = [row for row in nodes if row.get("state") not in ("online", "left") and row not in first]
+        first = [row for row in nodes if not row["child"] or row["name"] == me]
+        ill = [row for row in nodes if row["state"] not in ("online", "left") and row not in first]
         shown = (first + ill)[:NODES_MAX]
     output.line("")
     print_nodes(output, shown, "")
-    if states := Counter(row.get("state") for row in nodes if row not in shown):
+    if states := Counter(row["state"] for row in nodes if row not in shown):
         counts = ", ".join(f"{count} {state}" for state, count in states.most_common())
         output.line(f"... and {states.total()} more ({counts}); see: synodctl list-nodes")
 
 
-def _print_some_units(output: Output, units: Rows) -> None:
+def _print_some_units(output: Output, units: list[UnitInfo]) -> None:
     if not units:
         return
-    shown = sorted(units, key=lambda row: (-problems.health_of(row), row.get("desired") != "started"))
-    rows = [{**row, "reason": "see above"} if problems.health_of(row) else row for row in shown[:UNITS_MAX]]
+    shown = sorted(units, key=lambda row: (-problems.health_of(row), row["desired"] != "started"))
+    rows: list[UnitInfo] = [
+        {**row, "reason": "see above"} if problems.health_of(row) else row for row in shown[:UNITS_MAX]
+    ]
     output.line("")
     print_units(output, rows, "")
     if len(units) > UNITS_MAX:
         output.line(f"... and {len(units) - UNITS_MAX} more; see: synodctl list-units")
 
 
-def _print_some_inhibitors(output: Output, inhibitors: Rows) -> None:
+def _print_some_inhibitors(output: Output, inhibitors: list[InhibitorInfo]) -> None:
     if not inhibitors:
         return
     output.line("")
@@ -227,12 +229,14 @@ def _print_some_inhibitors(output: Output, inhibitors: Rows) -> None:
         ("INHIBITOR", "NODE", "UID", "MAX-DELAY", "DELAYING", "WHY"),
         [
             (
-                *map(row.get, ("who", "node", "uid")),
-                span(row.get("delay_usec")),
-                row.get("delaying"),
-                row.get("why"),
+                row["who"],
+                row["node"],
+                row["uid"],
+                span(row["delay_usec"]),
+                row["delaying"],
+                row["why"],
             )
-            for row in sorted(inhibitors, key=lambda row: not row.get("delaying"))[:NODES_MAX]
+            for row in sorted(inhibitors, key=lambda row: not row["delaying"])[:NODES_MAX]
         ],
         "",
     )
@@ -240,24 +244,18 @@ def _print_some_inhibitors(output: Output, inhibitors: Rows) -> None:
         output.line(f"... and {len(inhibitors) - NODES_MAX} more; see: synodctl status --json")
 
 
-def _certificate_field(expiry_usec: object) -> list[tuple[str, str]]:
-    if not isinstance(expiry_usec, int):
-        return []
-    return [("Certificate", f"valid until {datetime.fromtimestamp(expiry_usec / USEC_PER_SEC, UTC):%F}")]
-
-
-def _watchdog(data: Mapping[str, object]) -> str:
-    if data.get("watchdog") == "missing":
+def _watchdog(data: MemberStatus) -> str:
+    if data["watchdog"] == "missing":
         return "missing: its process does not run; see: systemctl status synod-watchdog.service"
-    return str(data.get("watchdog"))
+    return data["watchdog"]
 
 
-def _hardware_watchdogs(data: Data) -> str:
+def _hardware_watchdogs(data: MemberStatus) -> str:
     """Name the nodes with each timeout, and those without a hardware watchdog. A witness needs none."""
-    groups: dict[object, list[str]] = {}
-    for row in objects(data.get("nodes")):
-        if row.get("state") != "left" and row.get("role") != "witness":
-            groups.setdefault(row.get("hardware_watchdog_usec"), []).append(str(row.get("name")))
+    groups: dict[int | None, list[str]] = {}
+    for row in data["nodes"]:
+        if row["state"] != "left" and row["role"] != "witness":
+            groups.setdefault(row["hardware_watchdog_usec"], []).append(row["name"])
     parts = []
     for usec, names in groups.items():
         more = f" and {len(names) - NAMES_MAX} more" if len(names) > NAMES_MAX else ""
@@ -265,4 +263,4 @@ def _hardware_watchdogs(data: Data) -> str:
         parts.append(f"{kind} on {', '.join(names[:NAMES_MAX])}{more}")
     if any(groups):
         parts.append("for the delay of a takeover, see: synodctl bounds")
-    return "; ".join(filter(None, (*parts, HARDWARE_HINTS.get(str(data.get("hardware_watchdog"))))))
+    return "; ".join(filter(None, (*parts, HARDWARE_HINTS.get(data["hardware_watchdog"]))))
