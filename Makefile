@@ -6,7 +6,8 @@ BUILD := build
 VENV := $(BUILD)/venv
 # Debian's interpreter and modules, so that the tests run with the same versions as the package.
 PYTHON := /usr/bin/python3
-PYTEST := $(VENV)/bin/python -B -m pytest -q -p no:cacheprovider
+# Without cached bytecode, each worker and each program that a test starts would compile the sources again.
+PYTEST := env -u PYTHONDONTWRITEBYTECODE $(VENV)/bin/python -m pytest -q -p no:cacheprovider
 
 HOST_PACKAGES := \
 	build-essential dbus dbus-daemon debhelper debian-archive-keyring devscripts dh-python dpkg-dev \
@@ -29,8 +30,22 @@ IS_ROOT := $(filter 0,$(shell id -u))
 
 .PHONY: help demo check check-fast soak soak-scenarios deb setup bench-generator bench-compaction bench-failover bench-log bench-ordering bench-planner conformance faults faults-crowd faults-log faults-phases faults-survival clean
 
+COMMON := demo deb rpm check-fast check check-full soak faults bench-failover clean
+
+# usage: group TITLE PATTERN... Each target is listed under the first pattern that matches its name.
 help: ## list the targets
-	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 20
+	@rest=$$(sed -n 's/^\([a-z-]*\):.*## /  \1\t/p' $(MAKEFILE_LIST) | expand -t 22); \
+	group() { \
+		printf '%b:\n' "$$1"; shift; \
+		for name; do echo "$$rest" | grep "^  $$name "; rest=$$(echo "$$rest" | sed "/^  $$name /d"); done; \
+	}; \
+	group 'Common targets' $(COMMON); \
+	group '\nMore demonstrations' 'demo-.*'; \
+	group '\nTests outside check-full' 'check-.*' conformance; \
+	group '\nFuzz runs' 'soak-.*' fuzz; \
+	group '\nFault runs' 'faults-.*'; \
+	group '\nBenchmarks' 'bench-.*'; \
+	group '\nOther targets' '.*'
 
 demo: containers host deb ## show ordering and failover on three nodes with PostgreSQL and a web service (under 90 s)
 	@tools/host-setup curl
@@ -45,35 +60,18 @@ demo-sites: containers charts deb ## show a ticket that moves and fails over bet
 demo-migrate: containers deb ## migrate a Pacemaker cluster with a database, without a restart (2 minutes)
 	@PYTHONPATH=src:tools $(PYTHON) -B -m demo.migrate --output $(BUILD)/demo-migrate
 
-# tests/tiers.py selects the tests of each tier.
-TIER := $(PYTEST) --durations=20 --tier
-RUN_TIERS := PYTEST="$(PYTEST) --durations=20" tools/run-tiers $(BUILD)
-SHARDS := no-nodes trixie bookworm own-labs
-.PHONY: check-full $(SHARDS:%=check-%) containers
+# tests/tiers.py selects the tests of each tier. make check JOBS=2 limits the number of processes.
+RUN_TIER := PYTEST="$(PYTEST)" tools/run-tier $(BUILD)
+.PHONY: check-full containers
 
 check-fast: setup ## linters, types, contracts, unit tests and a few seeds; no scenarios, no real nodes
-	@$(TIER) fast
+	@$(RUN_TIER) fast
 
-# The scenarios run after the smoke tests: leases expire if two busy processes compete with the nodes.
-# Where containers cannot boot, no package is built, and a single pytest run reports the omitted tests.
-check: setup ## the CI run: all tests that need no nodes, with reduced sweeps, and smoke tests on real nodes (20 minutes)
-	@if tools/can-boot 2>/dev/null; then packaging/build-deb $(BUILD) && $(RUN_TIERS) thinned-rest smoke thinned-scenarios; \
-	else $(TIER) thinned,smoke; fi
+check: setup ## the CI run: check-fast, a case of every scenario, and smoke tests on real nodes
+	@$(RUN_TIER) check
 
-check-full: containers setup-full deb ## the whole suite, which consists of the next four shards (two hours or more)
-	@$(RUN_TIERS) $(SHARDS)
-
-check-no-nodes: containers setup-full ## shard: every test that boots no node, with all sweep values and seeds
-	@$(TIER) no-nodes
-
-check-trixie: containers setup deb ## shard: the tests on the shared lab of Debian 13
-	@$(TIER) trixie
-
-check-bookworm: containers setup deb ## shard: the tests on the shared lab of Debian 12
-	@$(TIER) bookworm
-
-check-own-labs: containers setup-full deb ## shard: the test modules that boot their own lab
-	@$(TIER) own-labs
+check-full: containers setup-full ## the whole suite; an interrupted run continues where it stopped
+	@$(RUN_TIER) full
 
 # Not part of check-full, because Debian unstable changes without a commit of ours.
 .PHONY: check-sid
@@ -275,5 +273,6 @@ $(VENV)/.ready: tools/requirements.txt | host
 	$(VENV)/bin/pip install -q --disable-pip-version-check -r tools/requirements.txt
 	touch $@
 
-clean: ## remove the build directory; the lab's cached root file systems are kept
+clean: ## remove the build directory and the bytecode; the lab's cached root file systems are kept
 	rm -rf $(BUILD)
+	find . -name __pycache__ -prune -exec rm -r {} +

@@ -1,20 +1,44 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Disables the deadlines of Hypothesis, and collects the garbage of each asyncio test when it ends."""
+"""Settings for all tests: the plugins, Hypothesis, the event loop and the garbage collector."""
 
-import contextlib
+import asyncio
 import gc
 import inspect
-import os
-from collections.abc import Generator
+from collections.abc import Callable, Generator
+from typing import Final
 
 import pytest
 from hypothesis import HealthCheck, settings
 
-pytest_plugins = ["tests.tiers"]
+from tests.virtual_clock import VirtualClockLoop
+
+pytest_plugins = ["tests.tiers", "tests.results"]
+
+YOUNG_MAX: Final = 50_000
+"""New objects between two garbage collections. Most objects of a simulated cluster live until its end."""
 
 # A machine that is busy with other things finds no faults that are not there.
 settings.register_profile("untimed", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("untimed")
+
+
+def pytest_asyncio_loop_factories(item: pytest.Item) -> dict[str, Callable[[], asyncio.AbstractEventLoop]]:
+    if item.get_closest_marker("real_clock") or item.get_closest_marker("system"):
+        return {"real": asyncio.SelectorEventLoop}
+    return {"virtual": VirtualClockLoop}
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Generator[None, object, object]:
+    """Keep the garbage collector from searching the modules and the tests, which stay until the end."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.collect()
+        gc.freeze()
+        gc.set_threshold(YOUNG_MAX)
+        gc.enable()
 
 
 @pytest.hookimpl(wrapper=True)
@@ -23,19 +47,9 @@ def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object
 
     One that is collected with an error logs a traceback, and formatting that calls ast.parse(). In the
     middle of another ast.parse(), Python 3.11.2 answers with a SystemError (CPython issue 106905).
-
-    Such a test runs on the real clock, so it is not nice, whatever "make check" says: after half a second
-    without a processor a peer counts as lost.
     """
-    if not inspect.iscoroutinefunction(getattr(item, "function", None)):
-        return (yield)
-    gc.freeze()  # so that only what the test makes is searched
-    nice = os.getpriority(os.PRIO_PROCESS, 0)
-    with contextlib.suppress(PermissionError):
-        os.setpriority(os.PRIO_PROCESS, 0, min(nice, 0))
     try:
         return (yield)
     finally:
-        os.setpriority(os.PRIO_PROCESS, 0, nice)
-        gc.collect()
-        gc.unfreeze()
+        if inspect.iscoroutinefunction(getattr(item, "function", None)):
+            gc.collect()

@@ -1,15 +1,15 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A pytest plugin that selects the tests of a tier: ``--tier NAME[,NAME...]``. HACKING.md lists the tiers.
+"""A pytest plugin that selects tests by ``--tier`` and ``--phase``; see "Test tiers" in HACKING.md.
 
-Markers and fixtures decide the tier of a test, so moving or renaming a test file changes nothing; the one
-exception is SCENARIOS. No tier has a test or a seed that a run without ``--tier`` lacks.
+Markers decide the tier of a test, except that the tests in SCENARIOS need none. No tier has a test or a seed
+that a run without ``--tier`` lacks.
 """
 
 import hashlib
 import os
 import shlex
 import subprocess
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from enum import StrEnum
 from pathlib import Path
@@ -20,82 +20,74 @@ from hypothesis import settings
 
 SCENARIOS: Final = "tests/scenarios"
 """The folder of the scenario tests, relative to pytest's root directory."""
+NODES: Final = "tests/nodes"
 PROBE: Final = "tools/can-boot"
 CANNOT_BOOT: Final = 77
 """Exit status of the probe on a machine that cannot boot containers."""
-SWEEP_VALUES_MIN: Final = 3
-"""Without the marker ``sweep``, two numbers such as the exit statuses 0 and 1 are two different cases."""
 SMOKE_RELEASE: Final = "trixie"
+NODES_TIMEOUT_SEC: Final = 1800
+"""Replaces the timeout of pyproject.toml for a test on nodes, which may build an image of its own."""
 
 
 class Tier(StrEnum):
-    """A selection of tests. The last four are the shards of the whole suite."""
+    """A selection of tests. Each contains the one before it."""
 
     FAST = "fast"
-    THINNED = "thinned"
-    THINNED_SCENARIOS = "thinned-scenarios"
-    THINNED_REST = "thinned-rest"
-    SMOKE = "smoke"
+    CHECK = "check"
+    FULL = "full"
+
+
+class Phase(StrEnum):
+    """A part of a tier. Every test is in exactly one, and tools/run-tier runs one after the other."""
+
     NO_NODES = "no-nodes"
-    TRIXIE = "trixie"
-    BOOKWORM = "bookworm"
-    OWN_LABS = "own-labs"
+    NODES = "nodes"
 
-
-RELEASES: Final = (Tier.TRIXIE, Tier.BOOKWORM)
-HALVES: Final = (Tier.THINNED_SCENARIOS, Tier.THINNED_REST)
-"""Together they are the tier THINNED; ``make check`` runs one on each processor."""
-SHARDS: Final = (Tier.NO_NODES, *RELEASES, Tier.OWN_LABS)
 
 _COMMIT: Final = pytest.StashKey[str]()
 _LEFT_OUT: Final = pytest.StashKey[str]()
 
 
-def shard(item: pytest.Item) -> Tier:
-    """Return the shard of a test. Every test has exactly one, so the shards together are the whole suite."""
-    if not item.get_closest_marker("system"):
-        return Tier.NO_NODES
-    for fixture, release in _releases(item).items():
-        # pytest has no public way to ask for the scope of a test's fixture.
-        definitions = item._fixtureinfo.name2fixturedefs[fixture]
-        if definitions[-1].scope == "session":
-            return Tier(release)
-    return Tier.OWN_LABS
-
-
 def select(tier: Tier, items: Sequence[pytest.Item], commit: str) -> list[pytest.Item]:
-    """Return the tests of a tier, in any order; ``commit`` is any text, and picks the values of sweeps."""
-    if tier in SHARDS:
-        return [item for item in items if shard(item) is tier]
-    if tier is Tier.SMOKE:
-        return [item for item in items if _is_smoke(item)]
-    if tier in HALVES:
-        thinned = select(Tier.THINNED, items, commit)
-        return [item for item in thinned if _is_scenario(item) == (tier is Tier.THINNED_SCENARIOS)]
-    tests = [item for item in items if shard(item) is Tier.NO_NODES]
+    """Return the tests of a tier, in any order; ``commit`` is any text, and picks the cases of sweeps."""
+    if tier is Tier.FULL:
+        return list(items)
+    tests = [item for item in items if not item.get_closest_marker("system")]
     if tier is Tier.FAST:
         tests = [item for item in tests if not _is_scenario(item) and not _is_slow(item)]
-    selected = []
+    selected = [item for item in items if tier is Tier.CHECK and _is_smoke(item)]
     for sweep in _sweeps(tests):
         marker = sweep[0].get_closest_marker("sweep")
-        keep = marker.kwargs.get("keep", 1) if marker and tier is Tier.THINNED else 1
+        keep = marker.kwargs.get("keep", 1) if marker else 1
         sweep.sort(key=lambda item: hashlib.sha256(f"{commit} {item.nodeid}".encode()).digest())
-        selected += sweep[:keep]
+        selected += sweep[: keep if tier is Tier.CHECK else min(keep, 1)]
     return selected
+
+
+def _may_boot_nodes(config: pytest.Config, module: Path) -> bool:
+    """Whether the phase NODES imports a module. Importing all modules would take as long as a few tests."""
+    return module.is_relative_to(config.rootpath / NODES) or "mark.system" in module.read_text()
+
+
+def _phase(item: pytest.Item) -> Phase:
+    is_on_nodes = item.get_closest_marker("system") and _may_boot_nodes(item.config, item.path)
+    return Phase.NODES if is_on_nodes else Phase.NO_NODES
+
+
+def _put_long_modules_first(items: list[pytest.Item]) -> None:
+    """Let the workers end together: the small modules of scenarios, which are many, come last."""
+    long = {item.path for item in items if _is_slow(item) or item.get_closest_marker("sweep")}
+    scenarios = Counter(item.path for item in items if _is_scenario(item))
+    items.sort(key=lambda item: (item.path not in long, item.path in scenarios, -scenarios[item.path]))
 
 
 def _parameters(item: pytest.Item) -> dict[str, object]:
     return item.callspec.params if hasattr(item, "callspec") else {}
 
 
-def _releases(item: pytest.Item) -> dict[str, str]:
-    """Return the parameters of a test that name a Debian release."""
-    return {name: str(value) for name, value in _parameters(item).items() if value in RELEASES}
-
-
 def _is_smoke(item: pytest.Item) -> bool:
-    marker = item.get_closest_marker("smoke")
-    return bool(marker) and set(_releases(item).values()) <= {marker.kwargs.get("release", SMOKE_RELEASE)}
+    release = _parameters(item).get("release", SMOKE_RELEASE)
+    return bool(item.get_closest_marker("smoke")) and release == SMOKE_RELEASE
 
 
 def _is_slow(item: pytest.Item) -> bool:
@@ -105,7 +97,7 @@ def _is_slow(item: pytest.Item) -> bool:
 
 
 def _is_scenario(item: pytest.Item) -> bool:
-    return item.path.is_relative_to(item.config.rootpath / SCENARIOS)
+    return item.nodeid.startswith(f"{SCENARIOS}/")
 
 
 def _sweeps(items: Sequence[pytest.Item]) -> Iterator[list[pytest.Item]]:
@@ -124,17 +116,13 @@ def _sweeps(items: Sequence[pytest.Item]) -> Iterator[list[pytest.Item]]:
 
 def _swept_parameters(cases: Sequence[pytest.Item]) -> set[str]:
     marker = cases[0].get_closest_marker("sweep")
-    if marker and marker.kwargs.get("over_all"):
-        return set(_parameters(cases[0]))
-    is_marked = bool(marker)
-    if not is_marked and not _is_scenario(cases[0]):
+    names = set(_parameters(cases[0]))
+    if _is_scenario(cases[0]) or (marker and marker.kwargs.get("over_all")):
+        return names
+    if not marker:
         return set()
-    columns = {name: [_parameters(case).get(name) for case in cases] for name in _parameters(cases[0])}
     return {
-        name
-        for name, values in columns.items()
-        if all(type(value) in (int, float) for value in values)
-        and (is_marked or len(set(values)) >= SWEEP_VALUES_MIN)
+        name for name in names if all(type(_parameters(case).get(name)) in (int, float) for case in cases)
     }
 
 
@@ -154,60 +142,78 @@ def _why_no_containers(root: Path) -> str:
     return probe.stderr.strip() if probe.returncode else ""
 
 
-def _tiers(config: pytest.Config) -> list[Tier]:
-    names = config.getoption("tier")
-    try:
-        return [Tier(name) for name in names.split(",")] if names else []
-    except ValueError:
-        raise pytest.UsageError(f"--tier {names}: the tiers are {', '.join(Tier)}") from None
-
-
 def _runnable(config: pytest.Config, items: set[pytest.Item]) -> set[pytest.Item]:
-    """Return the tests that this machine can run. A shard runs completely or fails."""
+    """Return the tests that this machine can run."""
     on_nodes = {item for item in items if item.get_closest_marker("system")}
     as_root = {item for item in items if item.get_closest_marker("root")} - on_nodes
     reason = _why_no_containers(config.rootpath) if on_nodes or as_root else ""
     if not reason:
         return items
-    if any(tier in SHARDS for tier in _tiers(config)):
-        raise pytest.UsageError(f"--tier {config.getoption('tier')} cannot run: {reason}")
     config.stash[_LEFT_OUT] = (
         f"Left out {len(on_nodes)} tests on real nodes and {len(as_root)} that need root: {reason}"
     )
+    if hasattr(config, "workeroutput"):
+        config.workeroutput["left_out"] = config.stash[_LEFT_OUT]
     return items - on_nodes - as_root
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--tier", metavar="NAME[,NAME...]", help=f"run only these tiers: {', '.join(Tier)}")
+    parser.addoption("--tier", choices=[tier.value for tier in Tier], help="run only this tier")
+    parser.addoption("--phase", choices=[phase.value for phase in Phase], help="run only this phase")
 
 
 def pytest_configure(config: pytest.Config) -> None:
     for marker in (
         "root: needs root, with the right to create namespaces and to mount, but boots no node",
         "slow: `make check-fast` leaves it out",
-        "smoke(release='trixie'): `make check` runs this test on real nodes, on one release only",
+        "smoke: `make check` runs this test on real nodes, but only on Debian 13",
         "sweep(keep=1, over_all=False): `make check` keeps so many values of the numeric or all parameters",
     ):
         config.addinivalue_line("markers", marker)
-    if {Tier.FAST, Tier.THINNED, *HALVES} & set(_tiers(config)):
+    tier = config.getoption("tier")
+    if tier and not hasattr(config, "workerinput"):  # an error in a worker would be a traceback
+        reason = _why_no_containers(config.rootpath)
+        if reason and tier == Tier.FULL:
+            raise pytest.UsageError(f"--tier {tier} cannot run: {reason}")
+    if tier in (Tier.FAST, Tier.CHECK):
         config.stash[_COMMIT] = _commit(config.rootpath)
-        # A commit that passed must pass again. The shards of `make check-full` draw new examples each time.
+        # A commit that passed must pass again. `make check-full` draws new examples each time.
         settings.register_profile("repeatable", settings(), derandomize=True)
         settings.load_profile("repeatable")
 
 
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    if config.getoption("phase") == Phase.NODES and collection_path.match("test_*.py"):
+        return None if _may_boot_nodes(config, collection_path) else True
+    return None
+
+
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    selected = set(items)
-    if tiers := _tiers(config):
-        commit = config.stash.get(_COMMIT, "")
-        selected = {item for tier in tiers for item in select(tier, items, commit)}
-    selected = _runnable(config, selected)
+    in_tier = select(Tier(config.getoption("tier") or Tier.FULL), items, config.stash.get(_COMMIT, ""))
+    phase = config.getoption("phase")
+    selected = _runnable(config, {item for item in in_tier if phase in (None, _phase(item))})
     config.hook.pytest_deselected(items=[item for item in items if item not in selected])
     items[:] = [item for item in items if item in selected]
+    for item in items:
+        if item.get_closest_marker("system") and not item.get_closest_marker("timeout"):
+            item.add_marker(pytest.mark.timeout(NODES_TIMEOUT_SEC))
+    if hasattr(config, "workerinput"):
+        _put_long_modules_first(items)
+
+
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    if item.get_closest_marker("system") and _phase(item) is Phase.NO_NODES:
+        pytest.fail(f"move this test to {NODES}, or write pytest.mark.system in its module", pytrace=False)
+
+
+@pytest.hookimpl(optionalhook=True)
+def pytest_testnodedown(node) -> None:
+    """With pytest-xdist the workers select the tests, but the controlling process writes the summary."""
+    node.config.stash[_LEFT_OUT] = getattr(node, "workeroutput", {}).get("left_out", "")
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
-    if _LEFT_OUT in config.stash:
+    if config.stash.get(_LEFT_OUT, None):
         terminalreporter.write_line(config.stash[_LEFT_OUT])
     failures = [*terminalreporter.getreports("failed"), *terminalreporter.getreports("error")]
     if failures and _COMMIT in config.stash:

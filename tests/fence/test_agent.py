@@ -99,18 +99,16 @@ async def test_without_verification_the_result_of_the_agent_counts(agents, rack)
 @pytest.mark.parametrize("action", ["off", "status"])
 async def test_what_hangs_is_unknown_and_never_a_proof(agents, rack, action):
     agents.make(f"[ $action = {action} ] && {{ trap '' TERM; sleep 987; }}; exit 0")
-    start = time.monotonic()
     result = await fence(agents, rack, "TimeoutSec=500ms")
     how = "did not end within 500ms and was killed; check that the device is reachable"
     assert said(result) == f"unknown: {WHO}: '{action}' of 'node1' {how}"
-    assert time.monotonic() - start < 5
 
 
+@pytest.mark.real_clock
 async def test_one_time_is_for_all_of_it(agents, rack):
-    agents.make("[ $action = off ] && sleep 0.4 && exit 0; sleep 987")
-    start = time.monotonic()
-    assert (await fence(agents, rack, "TimeoutSec=600ms")).outcome == "unknown"
-    assert time.monotonic() - start < 5
+    """Either action alone would end in time."""
+    agents.make("[ $action = off ] && sleep 2 && exit 0; sleep 2; exit 2")
+    assert (await fence(agents, rack, "TimeoutSec=2500ms")).outcome == "unknown"
 
 
 async def test_endless_talk_is_no_proof(agents, rack):

@@ -15,7 +15,7 @@ from synod.loop.process import Ended, run
 from tests.agent.local.test_fencer import A, Bench
 from tests.paths import ROOT
 
-pytestmark = [pytest.mark.root, pytest.mark.slow, pytest.mark.sweep(keep=0)]
+pytestmark = [pytest.mark.root, pytest.mark.slow, pytest.mark.sweep(keep=0), pytest.mark.real_clock]
 
 MSGWAIT_SEC = 600
 

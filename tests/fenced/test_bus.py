@@ -19,6 +19,8 @@ from tests.fence.agents import Agents
 from tests.fenced.test_daemon import DELAYED, saved
 from tests.test_man import bold, section, terms
 
+pytestmark = pytest.mark.real_clock
+
 
 @pytest.fixture
 async def client(daemon: FenceDaemon, address: str) -> AsyncIterator[BusConnection]:  # noqa: F811

@@ -20,6 +20,8 @@ from synod.fenced.history import RECORDS_MAX, History, Record
 from synod.fenced.protocol import ask, boottime
 from tests.fence.agents import ALWAYS_OFF, HONEST, Agents, until
 
+pytestmark = pytest.mark.real_clock
+
 HELD = f"""[ $action = off ] && for _ in $(seq 400); do [ -e $0.go ] && break; sleep 0.05; done\n{HONEST}"""
 DELAYED = "[Topology]\nNodes=a\nDelaySec=60\n"
 

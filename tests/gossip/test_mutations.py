@@ -212,7 +212,7 @@ def hunt() -> ViolationError:
     raise AssertionError("no trouble broke a property")
 
 
-@pytest.mark.sweep(keep=5, over_all=True)
+@pytest.mark.sweep(keep=0)
 @pytest.mark.parametrize("name", sorted(_MUTATIONS))
 def test_the_checker_catches_the_mutation(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     mutate, properties = _MUTATIONS[name]

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 import asyncio
 import os
+import signal
 import time
 
 import pytest
@@ -23,9 +24,9 @@ def is_running(pid: int) -> bool:
 
 
 async def gone(pid: int) -> bool:
-    deadline = time.monotonic() + 5
-    while is_running(pid) and time.monotonic() < deadline:
-        os.sched_yield()
+    deadline = time.monotonic() + 60
+    while is_running(pid) and time.monotonic() < deadline:  # noqa: ASYNC110 (it is not our child)
+        await asyncio.sleep(0.01)
     return not is_running(pid)
 
 
@@ -54,12 +55,10 @@ async def test_only_the_last_of_much_output_is_kept():
 
 
 async def test_what_hangs_is_killed_with_its_children(tmp_path):
-    start = time.monotonic()
     killed = await shell(
         f"sleep 987 & echo $! >{tmp_path}/pid; trap '' TERM INT; wait; sleep 987", seconds=0.5
     )
     assert killed == Killed(is_gone=True)
-    assert time.monotonic() - start < 5
     assert await gone(int((tmp_path / "pid").read_text()))
 
 
@@ -70,10 +69,13 @@ async def test_a_child_that_is_left_behind_is_not_waited_for(tmp_path):
 
 
 async def test_a_child_in_a_session_of_its_own_is_not_waited_for(tmp_path):
-    start = time.monotonic()
-    ended = await shell(f"setsid sleep 20 & echo $! >{tmp_path}/pid; echo done")
+    ended = await shell(
+        f"cd {tmp_path}; mkfifo up; setsid sh -c 'echo $$ >up; exec sleep 987' & cat up >pid; echo done"
+    )
     assert ended == Ended(status=0, stdout="done\n", stderr="")
-    assert time.monotonic() - start < 10
+    pid = int((tmp_path / "pid").read_text())
+    assert is_running(pid)
+    os.kill(pid, signal.SIGKILL)
 
 
 async def test_endless_talk_is_ended(tmp_path):

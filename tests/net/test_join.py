@@ -6,7 +6,6 @@ import contextlib
 import dataclasses
 import datetime
 import ssl
-import time
 from collections.abc import AsyncIterator
 
 import pytest
@@ -292,10 +291,10 @@ async def test_another_tls_server_is_no_synod_node(protocols: list[str]) -> None
 
 async def test_a_server_that_says_nothing_is_given_up_in_time() -> None:
     async with stranger(None) as port:
-        parameters, begin = join_parameters(TokenStore().new_token()), time.monotonic()
+        parameters, begin = join_parameters(TokenStore().new_token()), asyncio.get_running_loop().time()
         with pytest.raises(SynodError, match=r"no answer from 127\.0\.0\.1 port"):
             await join(LOOPBACK, port, parameters, reach=SHORT, busy_usec=Usec(0))
-        assert time.monotonic() - begin < 2
+        assert asyncio.get_running_loop().time() - begin < 2
 
 
 async def test_no_answer_after_the_secret_was_told_is_an_unknown_outcome(cluster: Cluster) -> None:

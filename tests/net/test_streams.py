@@ -10,7 +10,6 @@ import random
 import resource
 import socket
 import ssl
-import time
 
 import pytest
 
@@ -78,8 +77,8 @@ async def test_the_larger_name_opens_the_stream_if_it_cannot_be_called_back(clus
 async def until(condition: "object") -> None:
     """Let the loop run until the condition holds; the caller bounds it."""
     assert callable(condition)
-    while not condition():
-        await asyncio.get_running_loop().run_in_executor(None, lambda: None)
+    while not condition():  # noqa: ASYNC110 (there is no signal)
+        await asyncio.sleep(0.001)
 
 
 async def test_a_large_message_passes_and_a_too_large_one_is_never_sent(cluster: Cluster) -> None:
@@ -104,11 +103,11 @@ async def test_a_killed_peer_is_lost_within_100_ms_and_reconnected(cluster: Clus
     a.knows(wire)
     await b.log.has("connected a")
     await a.log.has("connected b")
-    begin = time.monotonic()
+    begin = asyncio.get_running_loop().time()
     wire.reset()
     await a.log.has("lost b")
     await b.log.has("lost a")
-    assert time.monotonic() - begin < 0.1
+    assert asyncio.get_running_loop().time() - begin < 0.1
     await a.log.has("connected b", 2)
     await b.log.has("connected a", 2)
 
@@ -120,10 +119,10 @@ async def test_a_half_open_connection_is_lost_by_both_sides(cluster: Cluster, is
     a.knows(wire)
     await b.log.has("connected a")
     await a.log.has("connected b")
-    begin = time.monotonic()
+    begin = asyncio.get_running_loop().time()
     wire.cut()
     await (a.log.has("lost b: no heartbeat") if is_caller else b.log.has("lost a: no heartbeat"))
-    assert 0.15 < time.monotonic() - begin < 1.0  # five intervals of 50 ms, and room for a busy machine
+    assert 0.15 < asyncio.get_running_loop().time() - begin < 0.5  # five intervals of 50 ms
     wire.heal()
     await a.log.has("connected b", 2)
 
@@ -173,7 +172,7 @@ async def test_only_who_wants_to_know_is_told_that_a_kernel_does_not_answer(
 
 async def test_a_stalled_loop_does_not_take_its_own_sleep_for_its_peers_silence(cluster: Cluster) -> None:
     a, b = await cluster.pair()
-    time.sleep(0.6)  # noqa: ASYNC251  far beyond what a silent peer is given
+    asyncio.get_running_loop().clock.advance(0.6)  # far beyond what a silent peer is given
     assert a.pool.send(B, 1, b"after")
     await b.log.has("message a 1 b'after'")
     assert not any(line.startswith("lost") for line in (*a.log.lines, *b.log.lines))
@@ -414,10 +413,10 @@ async def test_a_client_in_clear_learns_nothing_and_is_hung_up_on(cluster: Clust
 async def test_a_caller_that_says_nothing_is_hung_up_on(cluster: Cluster) -> None:
     node = cluster.add("b")
     reader, writer = await asyncio.open_connection(LOOPBACK, node.pool.server.port)
-    begin = time.monotonic()
+    begin = asyncio.get_running_loop().time()
     async with asyncio.timeout(WAIT_SEC):
         assert await reader.read() == b""
-    assert 0.3 < time.monotonic() - begin < 2.0
+    assert 0.3 < asyncio.get_running_loop().time() - begin < 2.0
     writer.close()
 
 
@@ -580,9 +579,9 @@ async def test_running_out_of_descriptors_delays_callers_and_ends_nothing(cluste
 async def test_whoever_is_refused_after_the_handshake_comes_back_more_slowly(cluster: Cluster) -> None:
     a, b = cluster.add("a"), cluster.add("b")
     del cluster.members["a"]
-    begin = time.monotonic()
+    begin = asyncio.get_running_loop().time()
     a.knows(b)
     await b.log.has("refused 127.0.0.1: 'a' with this certificate is not a member", 10)
-    elapsed = time.monotonic() - begin
+    elapsed = asyncio.get_running_loop().time() - begin
     assert elapsed > 0.13  # at least half of 5, 10, 20 and six times 40 ms
     assert a.log.lines == []  # it was never told that it is connected

@@ -132,7 +132,7 @@ class RuleCluster:
         )
 
 
-@pytest.mark.sweep(keep=20, over_all=True)
+@pytest.mark.sweep(keep=20)
 @pytest.mark.parametrize("rule", RULES, ids=lambda rule: rule.name)
 @pytest.mark.parametrize("kind", ["notify", "oneshot", "target"])
 def test_a_rule_means_across_nodes_what_it_means_on_one(kind: str, rule: Rule) -> None:
@@ -141,7 +141,7 @@ def test_a_rule_means_across_nodes_what_it_means_on_one(kind: str, rule: Rule) -
         assert bool(found) == bool(intended(cell)), f"{cell.title}: {found or 'no difference'}"
 
 
-@pytest.mark.sweep(keep=20, over_all=True)
+@pytest.mark.sweep(keep=20)
 @pytest.mark.parametrize("rule", RULES, ids=lambda rule: rule.name)
 @pytest.mark.parametrize("per_node", [("db",), ("web",), ("db", "web", "app")], ids="+".join)
 def test_a_rule_means_the_same_for_per_node_units(per_node: tuple[str, ...], rule: Rule) -> None:

@@ -214,7 +214,7 @@ CASES = {
 }  # fmt: skip
 
 
-@pytest.mark.sweep(keep=6, over_all=True)
+@pytest.mark.sweep(keep=6)
 @pytest.mark.parametrize("name", CASES)
 def test_an_agent_may_die_after_any_step(monkeypatch: pytest.MonkeyPatch, name: str) -> None:
     case, last, is_over = CASES[name], 0, False

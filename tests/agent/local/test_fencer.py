@@ -22,6 +22,8 @@ from synod.host.paths import Paths
 from tests.fence.agents import ALWAYS_OFF, HONEST, Agents, metadata, until
 from tests.host.test_journal import decode
 
+pytestmark = pytest.mark.real_clock
+
 A, B, ME = NodeName("a"), NodeName("b"), NodeName("me")
 NONE = DevicesLoaded(targets=())
 

@@ -142,7 +142,7 @@ async def test_a_node_whose_stream_is_lost_answers_a_probe_at_once(make: Make) -
     before = asyncio.get_running_loop().time()
     a.gossip_service.stream_ended(B)
     await a.hears(PeerAnsweredProbe(peer=B))
-    # Below the failure detector's SILENT_USEC, with room for load; the first period alone takes 1 s.
+    # Below the failure detector's SILENT_USEC; the first period alone takes 1 s.
     assert asyncio.get_running_loop().time() - before < 0.9
 
 

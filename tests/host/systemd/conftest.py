@@ -385,7 +385,7 @@ def eventually() -> Callable[[Callable[[], object]], Awaitable[None]]:
     async def eventually(condition: Callable[[], object]) -> None:
         async with asyncio.timeout(10):
             while not condition():  # noqa: ASYNC110
-                await asyncio.sleep(0)
+                await asyncio.sleep(0.001)
 
     return eventually
 

@@ -12,11 +12,7 @@ import pytest
 HERE = Path(__file__).parent
 
 
-@pytest.fixture
-def _bounded() -> None:
-    """Overrides the time limit of tests/host: it applies to each of the tests in the child process."""
-
-
+@pytest.mark.sweep(keep=0)
 @pytest.mark.skipif(importlib.util.find_spec("dbus_next") is None, reason="dbus-next is not installed")
 def test_bus_and_manager_work_on_dbus_next():
     command = [

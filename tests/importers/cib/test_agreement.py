@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Compares plans with the expected states of an external suite of scheduler tests, if it is present.
+"""Compares plans with the expected states of an external suite of scheduler tests.
 
 The suite is looked for beside the repository, and none of its text is copied here. It provides the expected
-states and its own checker.
+states and its own checker. Without it these tests fail in ``make check-full``, and are skipped elsewhere.
 """
 
 import importlib.util
@@ -22,11 +22,19 @@ from synod.importers.cib.translate.annotate import translate
 from synod.importers.cib.translate.machine import Machine
 from synod.importers.cib.translate.nodes import node_name
 from tests.paths import ROOT
+from tests.tiers import Tier
 
 SUITE = ROOT.parent / "shared" / "peers" / "pacemaker-scheduler"
 GOALS = {1: 1.0, 2: 0.97, 3: 0.85}
 
-pytestmark = pytest.mark.skipif(not (SUITE / "index.json").exists(), reason="the suite is not there")
+
+@pytest.fixture(scope="module", autouse=True)
+def _require_suite(pytestconfig: pytest.Config) -> None:
+    if not (SUITE / "index.json").exists():
+        reason = f"the comparison with Pacemaker needs its scheduler tests in {SUITE}; see HACKING.md"
+        if pytestconfig.getoption("tier") == Tier.FULL:
+            pytest.fail(reason, pytrace=False)
+        pytest.skip(reason)
 
 
 @pytest.fixture(scope="module")

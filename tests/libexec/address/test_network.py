@@ -48,7 +48,7 @@ class Cable:
     program: Path
 
     def name(self, side: str) -> str:
-        return f"synod-address-{side}"
+        return f"synod-address-{os.getpid()}-{side}"
 
     def remove(self) -> None:
         for side in MACS:

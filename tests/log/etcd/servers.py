@@ -5,6 +5,7 @@ import contextlib
 import http.client
 import itertools
 import json
+import os
 import random
 import socket
 import subprocess
@@ -137,8 +138,13 @@ def running(directory: Path, count: int, certificates: Certificates | None = Non
 
 
 def _free_ports() -> Iterator[int]:
-    """Yield ports that nobody has now, none twice."""
-    for port in random.SystemRandom().sample(PORTS, 100):
+    """Yield ports that nobody has now, none twice.
+
+    Each worker of pytest-xdist has its own share, because the port of a killed server looks free.
+    """
+    workers = int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))
+    share = PORTS[int(os.environ.get("PYTEST_XDIST_WORKER", "0").removeprefix("gw")) % workers :: workers]
+    for port in random.SystemRandom().sample(share, len(share)):
         with socket.socket() as probe:
             try:
                 probe.bind((LOOPBACK, port))

@@ -22,6 +22,8 @@ from synod.log.protocol.events import Persisted, Tick
 from synod.loop.clock import now
 from tests.log.etcd.servers import Servers
 
+pytestmark = pytest.mark.real_clock
+
 NAMES = tuple(map(NodeName, "abc"))
 CLOSED = LogClosed(
     successor=ETCD, index=Index(70), term=Term(9), voters=NAMES[:1], state=bytes(600_000) + b"the state"

@@ -23,7 +23,7 @@ from synod.log.protocol.entries import ReqId
 from tests.log.etcd.checks import ViolationError
 from tests.log.etcd.test_fuzz import play_seed
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.sweep(keep=0)]
 
 Mutate = Callable[[pytest.MonkeyPatch], None]
 _MUTATIONS: dict[str, tuple[Mutate, str]] = {}

@@ -5,6 +5,8 @@ import contextlib
 from collections.abc import AsyncIterator
 from pathlib import Path
 
+import pytest
+
 from synod.log.etcd.keys import Keys
 from synod.log.etcd.requests import COMPACTION, TXN, compaction, read, txn
 from synod.log.protocol.entries import ReqId
@@ -12,6 +14,8 @@ from synod.log.protocol.events import ReadIndexRequest, TransferLeadership
 from tests.log.etcd.checks import SafetyChecker
 from tests.log.etcd.members import Member, until
 from tests.log.etcd.servers import Servers, running
+
+pytestmark = pytest.mark.real_clock
 
 KEYS = Keys("/synod/test")
 

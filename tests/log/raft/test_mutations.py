@@ -45,7 +45,7 @@ def finding(name: str) -> str:
         return hunt(SEEDS[FIRST_SEED.get(name, 0) :]).partition(":")[0]
 
 
-@pytest.mark.sweep(keep=15, over_all=True)
+@pytest.mark.sweep(keep=0)
 @pytest.mark.parametrize("name", sorted(MUTATIONS))
 def test_the_checker_catches_the_mutation(name: str) -> None:
     assert finding(name) in MUTATIONS[name][1]

@@ -105,7 +105,6 @@ def chosen(world: CheckedWorld, who: str) -> str:
     return {"leader": leader.name, "follower": follower, "all": "".join(world.machines)}[who]
 
 
-@pytest.mark.sweep(over_all=True)
 @pytest.mark.parametrize("setup", SETUPS)
 def test_an_outage_of_the_whole_network(setup: str) -> None:
     world = running(*SETUPS[setup])
@@ -117,7 +116,7 @@ def test_an_outage_between_a_single_voter_and_another_node() -> None:
     survives(world, lambda: outage(world, 3 * SEC))
 
 
-@pytest.mark.sweep(keep=2, over_all=True)
+@pytest.mark.sweep(keep=2)
 @pytest.mark.parametrize("who", ["leader", "follower", "all"])
 @pytest.mark.parametrize("setup", SETUPS)
 def test_a_pause(setup: str, who: str) -> None:
@@ -125,7 +124,7 @@ def test_a_pause(setup: str, who: str) -> None:
     survives(world, lambda: pause(world, chosen(world, who), 2 * SEC))
 
 
-@pytest.mark.sweep(keep=2, over_all=True)
+@pytest.mark.sweep(keep=2)
 @pytest.mark.parametrize("who", ["leader", "follower", "all"])
 @pytest.mark.parametrize("setup", SETUPS)
 def test_a_hung_agent_is_restarted_in_time(setup: str, who: str) -> None:
@@ -141,7 +140,6 @@ def test_a_hung_agent_is_restarted_in_time(setup: str, who: str) -> None:
     survives(world, hang, trials=4)
 
 
-@pytest.mark.sweep(over_all=True)
 @pytest.mark.parametrize("setup", SETUPS)
 def test_the_tolerances_that_bounds_reports_hold(setup: str) -> None:
     world = running(*SETUPS[setup])

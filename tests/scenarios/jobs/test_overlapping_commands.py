@@ -53,7 +53,6 @@ def run_command(world: CheckedWorld, command: str) -> Call:
     return world.synodctl("a", request(unit=u(name), is_waiting=False))
 
 
-@pytest.mark.sweep(over_all=True)
 @pytest.mark.parametrize("per_node", ["", *HOMES])
 @pytest.mark.parametrize("later_usec", MOMENTS)
 def test_the_later_command_wins(per_node: str, later_usec: int) -> None:

@@ -106,14 +106,14 @@ def test_no_case_is_missing() -> None:
     assert len(set(PARTITIONS)) == 1 + 4 + 14 + 51  # the Bell numbers, without the single side
 
 
-@pytest.mark.sweep(keep=4, over_all=True)
+@pytest.mark.sweep(keep=4)
 @pytest.mark.parametrize("fencing", FENCING)
 @pytest.mark.parametrize("case", PARTITIONS)
 def test_a_partition_reboots_no_winner_and_no_node_twice(case: str, fencing: str) -> None:
     play_partition(running(case, fencing), case, fencing)
 
 
-@pytest.mark.sweep(keep=4, over_all=True)
+@pytest.mark.sweep(keep=4)
 @pytest.mark.parametrize("fencing", FENCING)
 @pytest.mark.parametrize("order", ORDERS)
 def test_nodes_boot_in_any_order_and_none_goes_down_again(order: str, fencing: str) -> None:
@@ -133,7 +133,6 @@ def test_nodes_boot_in_any_order_and_none_goes_down_again(order: str, fencing: s
     recovers(world, len(before))
 
 
-@pytest.mark.sweep(over_all=True)
 @pytest.mark.parametrize("setting", ["FenceLostNodes=always", "VotersMin=1"])
 @pytest.mark.parametrize("case", ["a|b", "a|bc", "ad|bc", "ab|cde"])
 def test_the_cluster_properties_cause_no_fence_loop(case: str, setting: str) -> None:

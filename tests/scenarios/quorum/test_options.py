@@ -95,7 +95,6 @@ def test_wait_for_all_of_a_larger_cluster_is_a_pause() -> None:
     becomes(world, lambda: where(world, "db") == "c", "db runs")
 
 
-@pytest.mark.sweep(over_all=True)
 @pytest.mark.parametrize(("nodes", "lost"), [("abcde", "abc"), ("abcde", "edc"), ("abcdefg", "abcde")])
 def test_last_man_standing_goes_down_to_two_nodes_and_back(nodes: str, lost: str) -> None:
     world = formed(nodes, DB)
@@ -183,7 +182,7 @@ HALVES = [
 ]
 
 
-@pytest.mark.sweep(keep=3, over_all=True)
+@pytest.mark.sweep(keep=3)
 @pytest.mark.parametrize("role", ["automatic", "voter"])
 @pytest.mark.parametrize(("nodes", "lost", "half"), HALVES)
 def test_auto_tie_breaker_leaves_one_winner(nodes: str, lost: str, half: str, role: str) -> None:
@@ -194,7 +193,6 @@ def test_auto_tie_breaker_leaves_one_winner(nodes: str, lost: str, half: str, ro
     assert winner(world, half) in (half, "".join(name for name in nodes if name not in half + lost))
 
 
-@pytest.mark.sweep(over_all=True)
 @pytest.mark.parametrize(
     ("nodes", "lost", "half"),
     [("ab", "", "b"), ("abcd", "", "cd"), ("abcdef", "", "def"), ("abcde", "b", "de")],

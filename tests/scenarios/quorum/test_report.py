@@ -18,7 +18,7 @@ def numbers(world: CheckedWorld, node: str) -> tuple[object, ...]:
     return tuple(map(describe_quorum(node_of(world, node)).get, NUMBERS))
 
 
-@pytest.mark.sweep(keep=3, over_all=True)
+@pytest.mark.sweep(keep=3)
 @pytest.mark.parametrize(
     ("nodes", "has_devices", "setting", "at_once", "in_turn"),
     [

@@ -54,7 +54,6 @@ def test_an_idle_child_takes_over_within_the_bound(setup: str, victim: str) -> N
     assert failover(world, victim, "db") <= most
 
 
-@pytest.mark.sweep(over_all=True)
 @pytest.mark.parametrize("setup", SETUPS)
 def test_the_tolerances_hold(setup: str) -> None:
     world, row = running(setup, "x")

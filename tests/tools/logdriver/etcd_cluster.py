@@ -39,6 +39,7 @@ class EtcdCluster(Cluster):
     """Its machines share this one's disk and clock."""
 
     def __init__(self, directory: Path) -> None:
+        asyncio.get_running_loop().use_real_clock()  # the leases of etcd expire in real time
         self._servers = Servers(directory, len(self.names))
         self._members: dict[NodeName, tuple[Cable, Driver]] = {}
 

@@ -30,6 +30,8 @@ from tests.tools.logdriver.cluster import Cluster, EmbeddedCluster
 
 from . import test_contract as contract
 
+pytestmark = pytest.mark.sweep(keep=0)
+
 Patch = pytest.MonkeyPatch
 Test = Callable[[Cluster], Awaitable[None]]
 _BREACHES: list[tuple[Callable[[Patch], None], Test]] = []

@@ -12,7 +12,7 @@ FIRST = int(os.environ.get("SYNOD_FIRST_SEED", "0"))
 PER_TEST = 20
 
 
-@pytest.mark.sweep(keep=5)
+@pytest.mark.sweep(keep=2)
 @pytest.mark.parametrize("first", range(FIRST, FIRST + SEEDS, PER_TEST))
 def test_no_schedule_breaks_an_invariant_and_all_comes_to_rest(first: int) -> None:
     for seed in range(first, min(first + PER_TEST, FIRST + SEEDS)):
