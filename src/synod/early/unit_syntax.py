@@ -50,11 +50,20 @@ class Problem:
     """A line that systemd would not accept. After a fatal problem, the rest of the file is not parsed."""
 
     def __init__(
-        self, line: int, section: str, message: str, *, summary: str = "", is_fatal: bool = False
+        self,
+        line: int,
+        section: str,
+        message: str,
+        *,
+        summary: str = "",
+        header: str = "",
+        is_fatal: bool = False,
     ) -> None:
         self.line, self.section, self.message, self.is_fatal = line, section, message, is_fatal
         self.summary = summary or message
         """For a fatal problem, a message that quotes nothing from the file."""
+        self.header = header
+        """The line itself if it is a malformed section header."""
 
 
 class IniFile:
@@ -121,7 +130,8 @@ def _parse_into(file: IniFile, data: bytes) -> Problem | None:
             name = text[1:-1]
             if len(text) < 2 or text[-1] != "]" or not _UNSAFE.isdisjoint(name):
                 message = f"'{text[:80]}' is not a section header"
-                return Problem(line, section, message, summary="this is not a section header", is_fatal=True)
+                summary = "this is not a section header"
+                return Problem(line, section, message, summary=summary, header=text, is_fatal=True)
             section = name
             file.headers.append(Header(name, line))
             continue

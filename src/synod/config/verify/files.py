@@ -69,11 +69,7 @@ def section_typos(unit: LoadedUnit) -> Iterator[Finding]:
             for head in file.headers
             if is_section_typo(head.name)
         ]
-        typos += [
-            (one.line, one.message)
-            for one in file.problems
-            if one.is_fatal and f"'[{SECTION}" in one.message
-        ]
+        typos += [(one.line, one.message) for one in file.problems if one.header.startswith(f"[{SECTION}")]
         for line, message in typos:
             yield finding("section-typo", message, file=file.path, line=line, unit=unit.name, hint=hint)
 
