@@ -4,12 +4,12 @@
 from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import Final
+from typing import Final, TypedDict
 
 from synod.api.reasons import abridged, condensed
 from synod.api.replies import AlarmInfo, MemberStatus, NonMemberStatus, Status, UnitInfo
 from synod.base.errors import NotConfiguredError
-from synod.base.health import Health
+from synod.base.health import Health, HealthWord
 from synod.base.usec import USEC_PER_SEC
 
 NO_QUORUM: Final = "no quorum: nothing can be changed until a majority of voters is reachable"
@@ -34,6 +34,20 @@ class Problem:
     def line(self) -> str:
         """The text, prefixed with its severity."""
         return f"{self.health.word.capitalize() if self.health else 'Acknowledged'}: {abridged(self.text)}"
+
+
+class ProblemInfo(TypedDict):
+    """A Problem in JSON."""
+
+    health: HealthWord
+    text: str
+
+
+class HealthSummary(TypedDict):
+    """The JSON of ``is-healthy``, which the clients also add to that of ``status``."""
+
+    health: HealthWord
+    problems: list[ProblemInfo]
 
 
 def list_problems(status: Status) -> list[Problem]:
@@ -63,9 +77,9 @@ def worst(problems: list[Problem]) -> Health:
     return max((problem.health for problem in problems), default=Health.OK)
 
 
-def as_data(problems: list[Problem]) -> dict[str, object]:
+def as_data(problems: list[Problem]) -> HealthSummary:
     """Return the JSON members ``health`` and ``problems``, without the acknowledged alarms."""
-    listed = [{"health": one.health.word, "text": one.text} for one in problems if one.health]
+    listed = [ProblemInfo(health=one.health.word, text=one.text) for one in problems if one.health]
     return {"health": worst(problems).word, "problems": listed}
 
 

@@ -115,10 +115,7 @@ class Recovery:
         """Set when the agent must re-execute itself to begin a new generation."""
 
     async def backup(self, member: RunningMember) -> BackupFile:
-        """Return ``{"backup": the file in base64, "current": bool}``.
-
-        ``current`` is true if the backup is known to include every committed entry.
-        """
+        """Return a backup of the replicated state and the authority. It needs no quorum."""
         is_current = member.node.log_core.quorate
         if is_current:
             await _commit(member, NoOp())
