@@ -23,7 +23,7 @@ from harness.witness import journal
 from harness.witness.copies import Event, Interval, Loss, intervals
 from synod.api import client
 from synod.api.client import AgentError, Question
-from synod.api.methods import METHODS
+from synod.api.methods import METHODS, Method
 from synod.base.errors import NoAgentError, NotPermittedError, SynodError, TimedOutError
 from synod.base.exits import ExitStatus
 from synod.base.usec import USEC_PER_SEC, Usec
@@ -314,9 +314,12 @@ class Cluster:
     ) -> tuple[int, Any]:
         """Call a method of api/methods.py; return exit status and data, or NO_AGENT and None.
 
-        Raises UsageError for an invalid parameter, and BadReplyError for a reply of the wrong type.
+        Raises UsageError for an invalid parameter. The data is not checked, because bench.scale also asks
+        the agents of an old commit. A request that waits for units gets ``wait_sec`` in addition.
         """
-        declared, usec = METHODS[method], Usec(int((timeout or self.ask_sec) * USEC_PER_SEC))
+        declared = Method(method, METHODS[method].params, object)
+        seconds = timeout or self.ask_sec + (self.wait_sec if params.get("wait") else 0)
+        usec = Usec(int(seconds * USEC_PER_SEC))
         question = Question(
             method=declared, params=declared.validate(params), timeout_usec=usec, is_query=True
         )
