@@ -192,3 +192,40 @@ def test_quadlet_and_postgresql_of_debian(new_lab: Cluster) -> None:
             "the server is recovered",
             timeout=30,
         )
+
+
+@needs(nodes=1)
+def test_without_the_modules_of_the_generator_nothing_stops_and_nothing_starts(new_lab: Cluster) -> None:
+    def shell(script: str) -> str:
+        return new_lab.ok("node1", "sh", "-ec", script, timeout=120)
+
+    def running() -> dict[str, str]:
+        return {unit: new_lab.invocation("node1", unit) for unit in units if new_lab.active(unit)}
+
+    modules = "/usr/lib/python3/dist-packages/synod/early/generator"
+    units = {
+        "db.service": f"{SERVICE}Restart=always\n[X-Synod]\n",
+        "every.service": f"{SERVICE}[X-Synod]\nInstances=all\nBindsTo=db.service\nAfter=db.service\n",
+    }
+    shell("synodctl init --name upgrade")
+    new_lab.write_units(units, ["node1"])
+    new_lab.wait(lambda: set(units) <= set(new_lab.rows("node1")), "the cluster knows the units")
+    shell("systemctl start every.service")
+    before = running()
+    assert list(before) == list(units)
+
+    shell(f"mv {modules} /root/modules")
+    units["new.service"] = f"{SERVICE}[X-Synod]\n"
+    new_lab.write_units(units, ["node1"])
+    shell("systemctl start new.service")
+    new_lab.wait(
+        lambda: "reinstall python3-synod" in new_lab.journal("node1", "-u", "synod"), "the agent's warning"
+    )
+    assert "grant/db.service" in new_lab.property("node1", "db.service", "ExecCondition")
+    assert running() == before
+
+    shell("systemctl mask synod.service; sync")  # the agent may lack its modules too
+    new_lab.cut_power("node1")
+    new_lab.power_on(["node1"])
+    shell(f"systemctl start {' '.join(units)}")
+    assert running() == {}
