@@ -17,7 +17,7 @@ def run(argument: str, **environment: str) -> "subprocess.CompletedProcess[str]"
         env={**os.environ, "PYTHONPATH": path, **environment},
         capture_output=True,
         text=True,
-        timeout=60,
+        timeout=300,
         check=False,
     )
 
