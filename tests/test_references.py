@@ -4,6 +4,7 @@
 A path may omit leading directories, as jobs/start.py does for src/synod/engine/jobs/start.py.
 """
 
+import ast
 import re
 from collections.abc import Iterable, Iterator
 from pathlib import PurePosixPath
@@ -45,7 +46,8 @@ def prose(name: str) -> str:
     if not name.endswith(".py"):
         return ""
     text = (ROOT / name).read_text()
-    docstrings = re.findall(r'(?ms)^ *r?"""(?=\S)(.*?)"""$', text)
+    bare = (node.value for node in ast.walk(ast.parse(text)) if isinstance(node, ast.Expr))
+    docstrings = [str(one.value) for one in bare if isinstance(one, ast.Constant)]
     return "\n".join(docstrings + re.findall(r"(?m)(?:^|  )# (.*)", text))
 
 
