@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """A pytest plugin that records a run while it goes on, so that an interrupted run can continue.
 
-With ``--results FILE``, each failure is printed and appended to FILE at once. Other results are appended
+With ``--results=FILE``, each failure is printed and appended to FILE at once. Other results are appended
 when the run leaves their module, because the tests of a module may build on each other. A test that FILE
 already has does not run again, and its result counts as part of this run. tools/run-tier decides whether a
 run may use the file of an earlier one.

@@ -323,9 +323,9 @@ def test_annotations_that_differ_from_the_start() -> None:
     world.form()
     world.run(SEC)
     call = systemctl(world, "c", "start", "db")
-    # The first report is adopted; the others differ from it.
-    assert call.status in (0, 1)
-    assert len(where(world, "db")) <= 1
+    # The founder has reported first, so its annotation is adopted, and only it may run the unit.
+    assert row(world, "db").spec == spec("db", instances=1)
+    assert (call.status, where(world, "db")) == (0, "a")
 
 
 def test_a_new_annotation_is_adopted_when_all_nodes_have_it() -> None:

@@ -479,3 +479,19 @@ def test_no_instance_is_granted_while_a_lost_node_may_run_one_without_a_grant() 
     assert synodctl(world, "a", ConfirmOff(node=C)).status == 0
     assert synodctl(world, "a", StartUnits(unit=u("db"), is_waiting=False)).status == 0
     becomes(world, lambda: where(world, "db") == "ab", "the conflict is over, and a gets its grant")
+
+
+def test_an_instance_that_came_up_without_its_annotation_is_reported_when_that_returns() -> None:
+    db = spec("db", instances=None)
+    world = cluster(db)
+    world.synodctl("a", StartUnits(unit=db.unit, is_waiting=False))
+    world.run_until(lambda: world["c"].services.show(db.unit).active == "activating", "db starts")
+    world["c"].reload({})
+    world.run(SEC)
+    # A new start request makes the log forget the instances that it lists as down.
+    assert synodctl(world, "a", StartUnits(unit=db.unit, is_waiting=True)).status == 0
+    world.run(SEC)
+    assert where(world, "db") == "abc"
+    assert C not in row(world, "db").observed
+    annotate(world, db, "c")
+    assert row(world, "db").observed.get(C) == "active"

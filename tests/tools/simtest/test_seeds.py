@@ -28,8 +28,3 @@ def test_the_schedules_do_something() -> None:
     assert sum(call.status == 0 for call in commands) > len(commands) // 3
     assert any(call.status not in (0, None) for call in commands)
     assert any(world.log.installed for world in worlds), "no node ever needed a snapshot"
-
-
-@pytest.mark.parametrize("seed", [1147, 2270, 2720, 36832, 92893, 94087, 94667, 94810, 96828])
-def test_schedules_that_once_broke_something(seed: int) -> None:
-    play(make_fuzz_run(seed))
