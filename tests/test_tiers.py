@@ -165,8 +165,10 @@ def test_check_repeats_its_property_examples_and_the_full_tier_draws_new_ones(pr
         assert result.returncode == 0, result.stdout
         return re.findall(r"example (\S+)", result.stdout)
 
-    assert examples("check") == examples("check")
-    assert examples("full") != examples("full")
+    check, full = examples("check"), examples("full")
+    assert (len(check), len(full)) == (4, 20)
+    assert examples("check") == check
+    assert examples("full") != full
 
 
 def test_the_scenario_folder_has_tests() -> None:

@@ -6,6 +6,7 @@ that a run without ``--tier`` lacks.
 """
 
 import hashlib
+import math
 import os
 import shlex
 import subprocess
@@ -25,6 +26,8 @@ PROBE: Final = "tools/can-boot"
 CANNOT_BOOT: Final = 77
 """Exit status of the probe on a machine that cannot boot containers."""
 SMOKE_RELEASE: Final = "trixie"
+EXAMPLES_DIVISOR: Final = 5
+"""In the tier CHECK, a property test draws one in so many of its examples."""
 NODES_TIMEOUT_SEC: Final = 1800
 """Replaces the timeout of pyproject.toml for a test on nodes, which may build an image of its own."""
 
@@ -81,6 +84,18 @@ def _put_long_modules_first(items: list[pytest.Item]) -> None:
     items.sort(key=lambda item: (item.path not in long, item.path in scenarios, -scenarios[item.path]))
 
 
+def _draw_fewer_examples(items: Sequence[pytest.Item]) -> None:
+    # A profile does not override the @settings of a test, and Hypothesis has no public way to change those.
+    for test in {item.function for item in items if _is_property_test(item)}:
+        own = test._hypothesis_internal_use_settings
+        count = math.ceil(own.max_examples / EXAMPLES_DIVISOR)
+        test._hypothesis_internal_use_settings = settings(own, max_examples=count)
+
+
+def _is_property_test(item: pytest.Item) -> bool:
+    return hasattr(getattr(item, "function", None), "hypothesis")
+
+
 def _parameters(item: pytest.Item) -> dict[str, object]:
     return item.callspec.params if hasattr(item, "callspec") else {}
 
@@ -92,8 +107,7 @@ def _is_smoke(item: pytest.Item) -> bool:
 
 def _is_slow(item: pytest.Item) -> bool:
     """Property tests count as slow: they are few, and take most of the time of the unit tests."""
-    is_property_test = hasattr(getattr(item, "function", None), "hypothesis")
-    return is_property_test or bool(item.get_closest_marker("slow"))
+    return _is_property_test(item) or bool(item.get_closest_marker("slow"))
 
 
 def _is_scenario(item: pytest.Item) -> bool:
@@ -197,6 +211,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     for item in items:
         if item.get_closest_marker("system") and not item.get_closest_marker("timeout"):
             item.add_marker(pytest.mark.timeout(NODES_TIMEOUT_SEC))
+    if config.getoption("tier") == Tier.CHECK:
+        _draw_fewer_examples(items)
     if hasattr(config, "workerinput"):
         _put_long_modules_first(items)
 

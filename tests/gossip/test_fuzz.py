@@ -21,6 +21,7 @@ def test_no_fuzz_run_breaks_a_property_and_the_members_converge(first: int) -> N
         play_seed(seed)
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("nodes", [3, 4, 5, 10, 30])
 def test_a_dead_node_and_other_news_are_known_to_all_in_time(nodes: int) -> None:
     for seed in range(5):
@@ -29,6 +30,7 @@ def test_a_dead_node_and_other_news_are_known_to_all_in_time(nodes: int) -> None
         death(world, list(world.hosts.values())[seed % nodes])
 
 
+@pytest.mark.sweep(keep=0)
 @pytest.mark.parametrize("nodes", [100, 200])
 def test_the_same_in_a_large_cluster(nodes: int) -> None:
     world = cluster(nodes, 1)
@@ -39,12 +41,14 @@ def test_the_same_in_a_large_cluster(nodes: int) -> None:
     assert (world.packets - packets) / nodes / 5 < 20  # a second, of each node, in the wake of a death
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("nodes", [3, 4, 7])
 def test_with_streams_nobody_is_slandered_at_five_percent_loss(nodes: int) -> None:
     for seed in range(4):
         loss(nodes, seed, 120 * SEC)
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("nodes", [3, 5, 20, 60])
 def test_without_streams_nobody_is_buried_at_five_percent_loss(nodes: int) -> None:
     """The checker would raise; suspicions there are, few, and each refuted in time."""
@@ -55,6 +59,7 @@ def test_without_streams_nobody_is_buried_at_five_percent_loss(nodes: int) -> No
     world.run_until(world.is_content, 10 * SEC)
 
 
+@pytest.mark.sweep(over_all=True)
 @pytest.mark.parametrize("has_streams", [True, False])
 @pytest.mark.parametrize("is_timer_first", [True, False])
 def test_a_node_that_stalls_accuses_nobody(has_streams: bool, is_timer_first: bool) -> None:
@@ -68,6 +73,7 @@ def test_a_starved_node_accuses_nobody() -> None:
         starvation(seed)
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("nodes", [3, 10, 30])
 def test_who_was_cut_off_refutes_and_is_alive_for_all_again(nodes: int) -> None:
     partition(nodes)

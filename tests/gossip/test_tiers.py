@@ -99,7 +99,7 @@ class Tiers(World):
         assert max(self.wakeups[host.name] for host in self.children) / 100 < 1.5
 
 
-@pytest.mark.parametrize("nodes", [20, pytest.param(200, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("nodes", [20, pytest.param(200, marks=pytest.mark.sweep(keep=0))])
 def test_a_cluster_forms_loses_a_tenth_of_its_nodes_and_is_idle_again(nodes: int) -> None:
     world = Tiers(nodes)
     world.run_until(lambda: all(map(world.knows_all, world.running())), 60 * SEC)

@@ -18,7 +18,7 @@ DB = UnitName("db.service")
 WEB = UnitName("web.service")
 
 
-@pytest.mark.sweep(keep=4)
+@pytest.mark.sweep(keep=2)
 @pytest.mark.parametrize("seed", range(40))
 def test_no_schedule_breaks_an_invariant_and_all_comes_to_rest(seed: int) -> None:
     fuzz_run, _ = make_etcd_fuzz_run(seed)

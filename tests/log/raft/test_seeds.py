@@ -12,7 +12,7 @@ SEEDS = int(os.environ.get("SYNOD_SEEDS", "1000"))
 PER_TEST = 25
 
 
-@pytest.mark.sweep(keep=8)
+@pytest.mark.sweep(keep=2)
 @pytest.mark.parametrize("first", range(0, SEEDS, PER_TEST))
 def test_no_fuzz_run_breaks_a_property_and_the_cluster_recovers(first: int) -> None:
     for seed in range(first, min(first + PER_TEST, SEEDS)):

@@ -12,7 +12,7 @@ import pytest
 
 from soak.compiled import IMPLEMENTATIONS, REMEMBERED, compile_modules
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.sweep(keep=0)]
 
 MODULES = ("synod", "synod.names", "synod.records")
 RECORDS = """

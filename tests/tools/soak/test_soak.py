@@ -15,7 +15,7 @@ from simtest.log import fuzz
 from soak import soak as tool
 from soak.soak import CHUNK, Played, Progress, chunks, follow, is_same, judge, play_chunk
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.sweep(keep=0)]
 
 
 def soak(*arguments: str) -> "subprocess.CompletedProcess[str]":

@@ -27,7 +27,7 @@ MUTATIONS = {
 DISARM = SetTicketWatchdog(until=None)
 
 
-@pytest.mark.sweep(keep=2)
+@pytest.mark.sweep(keep=1)
 @pytest.mark.parametrize("seed", range(FIRST, FIRST + SEEDS))
 def test_no_schedule_breaks_an_invariant_and_the_units_run_again(seed: int) -> None:
     play(make_fuzz_run(seed))
