@@ -397,7 +397,8 @@ def test_interrupt_is_130_and_quiet(agent: ScriptedAgent) -> None:
 
 
 def test_a_reader_that_leaves_ends_it_quietly(agent: ScriptedAgent) -> None:
-    agent.answers(final(data=complete(list[UnitInfo], [{"unit": f"u{n}.service"} for n in range(50_000)])))
+    units = [{"unit": f"u{n:0200}.service"} for n in range(1000)]  # more than a pipe holds
+    agent.answers(final(data=complete(list[UnitInfo], units)))
     process = program("list-units", stdout=subprocess.PIPE)
     assert process.stdout is not None
     process.stdout.close()

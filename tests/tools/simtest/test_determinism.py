@@ -5,9 +5,13 @@ import os
 import subprocess
 import sys
 
+import pytest
+
 from simtest.fuzz import make_fuzz_run, play
 
-SEED = 7
+SEED = 3
+SEEDS = [SEED, pytest.param(7, marks=pytest.mark.sweep(keep=0))]
+"""Seed 7 has two tiers, and is a long run."""
 
 
 def run(argument: str, **environment: str) -> "subprocess.CompletedProcess[str]":
@@ -22,20 +26,22 @@ def run(argument: str, **environment: str) -> "subprocess.CompletedProcess[str]"
     )
 
 
-def trace_of(hash_seed: str) -> str:
-    result = run(str(SEED), PYTHONHASHSEED=hash_seed)
+def trace_of(seed: int, hash_seed: str) -> str:
+    result = run(str(seed), PYTHONHASHSEED=hash_seed)
     assert result.returncode == 0, result.stdout[-1000:]
     return result.stdout.rpartition("trace=")[2].strip()
 
 
-def test_a_seed_gives_the_same_run_again() -> None:
-    first, second = play(make_fuzz_run(SEED)), play(make_fuzz_run(SEED))
+@pytest.mark.parametrize("seed", SEEDS)
+def test_a_seed_gives_the_same_run_again(seed: int) -> None:
+    first, second = play(make_fuzz_run(seed)), play(make_fuzz_run(seed))
     assert first.trace == second.trace
     assert first.steps == second.steps > 500
 
 
-def test_the_hash_seed_of_the_interpreter_changes_nothing() -> None:
-    assert trace_of("1") == trace_of("4242") == play(make_fuzz_run(SEED)).trace
+@pytest.mark.parametrize("seed", SEEDS)
+def test_the_hash_seed_of_the_interpreter_changes_nothing(seed: int) -> None:
+    assert trace_of(seed, "1") == trace_of(seed, "4242") == play(make_fuzz_run(seed)).trace
 
 
 def test_another_seed_is_another_run() -> None:

@@ -18,6 +18,7 @@ def test_a_hundred_engines_with_300_units(capsys: pytest.CaptureFixture[str]) ->
     assert 0 < results["reattach_sec"] <= 2
 
 
+@pytest.mark.sweep(keep=0)
 def test_a_shared_replica_changes_no_event_and_no_effect() -> None:
     traces = []
     for is_shared in (False, True):

@@ -19,6 +19,7 @@ def test_no_schedule_breaks_an_invariant_and_all_comes_to_rest(first: int) -> No
         play(make_fuzz_run(seed))
 
 
+@pytest.mark.sweep(keep=0)
 def test_the_schedules_do_something() -> None:
     fuzz_runs = [make_fuzz_run(seed) for seed in range(0, 300, 10)]
     faults = {fault.name for fuzz_run in fuzz_runs for fault in fuzz_run.faults}

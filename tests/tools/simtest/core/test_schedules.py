@@ -48,6 +48,7 @@ def test_a_fuzz_run_over_a_broken_log_is_shrunk(monkeypatch: pytest.MonkeyPatch)
     assert str(again.value).partition(":")[0] == str(whole.value).partition(":")[0]
 
 
+@pytest.mark.sweep(keep=0)
 def test_a_fuzz_run_over_broken_machines_is_shrunk(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(StopRequests, "_may_request_stop", lambda self, unit: True)
     monkeypatch.setattr(StopCauses, "at_arrival", lambda self, request: StopCause.USER)
