@@ -102,6 +102,8 @@ class Application:
     site: Site
 
 
+Message = OpenLink | LinkReply | OpenCall | Greeting | Call | Result | Application
+"""All that MESSAGES encodes; tools/fuzz draws its inputs from this type."""
 MESSAGES: Final = Codec(
     {1: OpenLink, 2: LinkReply, 3: OpenCall, 4: Greeting, 5: Call, 6: Result, 7: Application},
     max_bytes=MESSAGE_BYTES_MAX - 1,
