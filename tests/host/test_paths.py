@@ -11,6 +11,7 @@ def names(paths):
 def test_these_names_are_what_units_and_the_generator_use():
     assert {name: str(path) for name, path in names(Paths()).items()} == {
         "runtime": "/run/synod",
+        "member": "/etc/synod/member",
         "grants": "/run/synod/grant",
         "up": "/run/synod/up",
         "environments": "/run/synod/env",
