@@ -67,6 +67,10 @@ def _way(item: pytest.Item) -> str | None:
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     if "release" in metafunc.fixturenames:
         releases = _marked(metafunc.definition).get("releases", RELEASES[-1:])
+        if metafunc.definition.get_closest_marker("smoke"):
+            is_plain = not _needs(metafunc.definition, RELEASES[-1]).packages
+            assert is_plain, "make check builds only the plain image"
+            assert RELEASES[-1] in releases, "make check runs only the newer release"
         metafunc.parametrize("release", releases, indirect=True)
 
 

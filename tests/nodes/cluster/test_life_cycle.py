@@ -238,6 +238,7 @@ def guest(cluster: Cluster) -> Iterator[Cluster]:
         cluster.wait(
             lambda: "node4" not in cluster.states() or remove(cluster, "node4"), "node4 is forgotten"
         )
+        cluster.stop("seat.service")
         for node in (*NODES, "node4"):
             cluster.ok(node, "rm", "-f", "/etc/systemd/system/seat.service")
             cluster.ok(node, "systemctl", "daemon-reload")
