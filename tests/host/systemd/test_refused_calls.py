@@ -70,3 +70,24 @@ async def test_calls_that_have_timed_out_do_not_exhaust_the_limit_of_the_bus(run
     for message in systemd.unanswered:
         systemd.connection.send(Message.new_method_return(message))
     assert (await read).is_up
+
+
+async def test_a_unit_is_not_down_before_its_parts_have_been_read(runner, manager, systemd, events):
+    systemd.add("all.service")
+    runner.parts.load({"db.service": ("all.service",)}, ())
+    systemd.errors["GetAll"] = ERROR + "NoMemory"
+    assert (await runner.read("all.service")).is_unclear
+    systemd.errors.clear()
+    runner.seen(await manager.unit_state("all.service"))
+    while (unit := (await asyncio.wait_for(events.get(), 10)).unit).is_unclear:
+        pass
+    assert not unit.is_gone
+
+
+async def test_a_failed_read_that_is_reported_late_is_repeated_again(runner, systemd, events):
+    systemd.errors["GetAll"] = ERROR + "NoMemory"
+    early = await runner.read("db.service")
+    systemd.errors.clear()
+    assert (await asyncio.wait_for(events.get(), 10)).unit.is_up
+    assert runner.latest(early).is_unclear
+    assert (await asyncio.wait_for(events.get(), 10)).unit.is_up

@@ -27,6 +27,7 @@ from synod.host.systemd.durations import durations
 from synod.host.systemd.jobs import JobMissedError
 from synod.host.systemd.manager import Manager
 from synod.host.systemd.unitstate import UnitState, may_kill
+from synod.host.systemd.watches import RETRY_SEC
 from synod.loop.tasks import spawn
 from synod.model.unit_state import AUTO_RESTART, DOWN_STATES, LocalUnit, subject_of, unclear, with_parts
 from synod.planner.whatif.downtime import Times
@@ -94,6 +95,8 @@ class JobRunner:
         self._feed = feed
         self.parts: Final = Parts(manager)
         self._lingering: dict[UnitName, None] = {}
+        self._rereading: dict[UnitName, None] = {}
+        """The units that were reported as unclear, until a later read has been reported."""
         self._killing: dict[UnitName, None] = {}
         self._prepared: dict[UnitName, asyncio.Event] = {}
         """The units that are kept loaded, each with an event that is set after the unit's next job."""
@@ -206,13 +209,30 @@ class JobRunner:
 
     async def read(self, unit: UnitName) -> LocalUnit:
         """Read a unit and its parts. It is inactive if PID 1 does not know it, unclear if a query fails."""
+        return self._reread_if_unclear(await self._read_with_parts(unit))
+
+    def _reread_if_unclear(self, unit: LocalUnit) -> LocalUnit:
+        """Ensure that a state follows an unclear one. The engine waits for that, and no signal may come."""
+        if unit.is_unclear and unit.unit not in self._rereading:
+            self._rereading[unit.unit] = None
+            spawn(self._reread(unit))
+        return unit
+
+    async def _reread(self, seen: LocalUnit) -> None:
+        unit = seen.unit
+        while seen.is_unclear:
+            await asyncio.sleep(RETRY_SEC)
+            seen = await self._read_with_parts(unit)
+        del self._rereading[unit]
+        self._feed(UnitObserved(unit=seen))
+
+    async def _read_with_parts(self, unit: UnitName) -> LocalUnit:
         seen = await self._read_alone(unit)
         if seen.is_unclear or not self.parts.may_have(unit):
             return seen
         try:
             names = await self.parts.find(unit)
         except SynodError:
-            self._read_later(unit)  # the unit's own read has succeeded, so its watch does not repeat it
             return unclear(unit)
         if any(part.is_unclear for part in await asyncio.gather(*map(self._read_alone, names))):
             return unclear(unit)
@@ -276,7 +296,9 @@ class JobRunner:
     def latest(self, unit: LocalUnit) -> LocalUnit:
         """Return the unit's most recently reported state, which may be newer than the read ``unit``."""
         state = self._manager.last_state(unit.unit)
-        return unit if state is None or unit.is_unclear else self._unread(local_unit(state))
+        if state is None or unit.is_unclear:
+            return self._reread_if_unclear(unit)
+        return self._unread(local_unit(state))
 
     def seen(self, state: UnitState) -> None:
         """Pass a state change from a signal to the engine."""
@@ -297,6 +319,8 @@ class JobRunner:
 
         The last report of a part may be a failure from before the start that has just brought the unit up.
         """
+        if unit.unit in self._rereading and self.parts.may_have(unit.unit):
+            return unclear(unit.unit)  # the failed read may have missed a part
         whole = self._with_parts(unit)
         if not whole.failed_part:
             return whole
@@ -320,13 +344,9 @@ class JobRunner:
 
     def linger(self, unit: LocalUnit) -> None:
         """If a unit is down but still has processes, poll it until they have exited."""
-        if unit.is_populated:
-            self._read_later(unit.unit)
-
-    def _read_later(self, unit: UnitName) -> None:
-        if unit not in self._lingering:
-            self._lingering[unit] = None
-            spawn(self._linger(unit))
+        if unit.is_populated and unit.unit not in self._lingering:
+            self._lingering[unit.unit] = None
+            spawn(self._linger(unit.unit))
 
     async def _linger(self, unit: UnitName) -> None:
         await asyncio.sleep(RECHECK_SEC)
