@@ -213,7 +213,7 @@ HISTORY: Final = Method("history", parameters.HistoryParams, replies.History, Ac
 JOURNAL: Final = Method("journal", parameters.DiagnosticParams, replies.Collected)
 REPORT: Final = Method("report", parameters.DiagnosticParams, replies.Collected)
 INHIBIT: Final = Method(
-    "inhibit", parameters.InhibitParams, replies.Inhibition, Access.BUS, inhibit_recovery
+    "inhibit", parameters.InhibitParams, str | replies.LimitExceeded, Access.BUS, inhibit_recovery
 )
 ACKNOWLEDGE_FENCING: Final = Method(
     "acknowledge-fencing", parameters.FencingAcknowledgmentParams, str, Access.BUS

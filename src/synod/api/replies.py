@@ -642,13 +642,10 @@ class History(HistoryExcerpt):
     """The parameter that selects the previous page; None if there is none."""
 
 
-class Inhibition(TypedDict):
-    """The outcome of a request for a recovery inhibitor."""
+class LimitExceeded(TypedDict):
+    """The data of a refused ``inhibit``, if the user, the node or the cluster has too many inhibitors."""
 
-    cursor: str
-    """The cursor from before the change. It is valid only after a success."""
     is_limit_exceeded: bool
-    """Whether it was refused because the user, the node or the cluster has too many inhibitors."""
 
 
 class Collected(TypedDict):

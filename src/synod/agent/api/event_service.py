@@ -18,7 +18,7 @@ from synod.api.parameters import (
     HistoryParams,
     InhibitParams,
 )
-from synod.api.replies import Collected, History, Inhibition
+from synod.api.replies import Collected, History, LimitExceeded
 from synod.api.wire import Reply
 from synod.base.errors import NoSuchObjectError, NotQuorateError, UsageError
 from synod.base.exits import ExitStatus
@@ -88,7 +88,7 @@ class EventService:
         return await self._diagnostics.fetch(methods.REPORT.name, params)
 
     @serves(methods.INHIBIT)
-    async def inhibit(self, call: Call, params: InhibitParams) -> Reply[Inhibition]:
+    async def inhibit(self, call: Call, params: InhibitParams) -> Reply[str | LimitExceeded]:
         """Add a recovery inhibitor."""
         await _catch_up(call.member)
         view, command = self._member.node.view, self._addition(params)
@@ -100,7 +100,7 @@ class EventService:
         )
         # Look at the limits only now, because a concurrent request may have taken the last place.
         is_full = status == ExitStatus.REFUSED and view.state.applications.inhibitors.limit_refusal(command)
-        return Reply(status, text, Inhibition(cursor=cursor, is_limit_exceeded=bool(is_full)))
+        return Reply(status, text, LimitExceeded(is_limit_exceeded=True) if is_full else cursor)
 
     @serves(methods.ACKNOWLEDGE_FENCING)
     async def acknowledge_fencing(self, call: Call, params: FencingAcknowledgmentParams) -> Reply[str]:

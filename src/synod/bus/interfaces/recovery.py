@@ -83,11 +83,11 @@ class Recovery(Interface):
             held = _create_socket(self.service.paths.inhibitors / name)
             try:
                 status, text, data = await self.service.agent.request(methods.INHIBIT, params)
-                if data is not None and data["is_limit_exceeded"]:
+                if isinstance(data, dict) and data["is_limit_exceeded"]:
                     raise LimitExceededError(text)
-                if status or data is None:
+                if status or not isinstance(data, str):
                     raise from_status(status, text)
-                return os.dup(held), name, data["cursor"]
+                return os.dup(held), name, data
             finally:
                 os.close(held)
 
