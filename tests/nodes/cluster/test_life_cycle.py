@@ -322,10 +322,11 @@ def test_an_upgrade_of_the_package_touches_no_unit(running: Cluster) -> None:
     before = running.invocation("node1", "db.service"), running.invocation("node2", "web.service")
     for node in NODES[:2]:
         copy_packages(running, node, deb())
-        agent = running.agent(node)
+        agent, watchdog = running.agent(node), running.invocation(node, "synod-watchdog.service")
         running.ok(node, *DPKG_INSTALL, timeout=180)
         running.settle()
         assert running.agent(node) != agent
+        assert running.invocation(node, "synod-watchdog.service") not in ("", watchdog)
         assert before == (
             running.invocation("node1", "db.service"),
             running.invocation("node2", "web.service"),
