@@ -99,6 +99,19 @@ def test_a_reload_changes_nothing_for_the_units_that_the_agent_knows(paths, dama
     assert agent.parts() == {}
 
 
+def test_a_gated_fstab_entry_stays_detached_from_the_boot(paths):
+    program = "usr/lib/systemd/system-generators/systemd-fstab-generator"
+    (paths.root / program).parent.mkdir(parents=True)
+    (paths.root / program).symlink_to(f"/{program}")
+    write(paths.root / "etc/fstab", "data /data tmpfs defaults 0 0\n")
+    write(paths.local_units / "data.mount.d/cluster.conf", "[X-Synod]\n")
+    assert reload(paths).returncode == 0
+    Generated(paths).check()
+    assert reload(paths, DAMAGES["missing"]).returncode == 1
+    assert (paths.generator_output / "local-fs.target.requires/data.mount").readlink() == Path("/dev/null")
+    assert "local-fs.target" not in (paths.generator_output / "data.mount").read_text()
+
+
 def test_nothing_is_gated_outside_a_cluster(paths):
     paths.member.unlink()
     done = reload(paths, DAMAGES["missing"])

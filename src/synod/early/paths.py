@@ -22,6 +22,7 @@ FALLBACK = "zzzz-synod-fallback.conf"
 # These three are in the generator's output directory; see synod-generator(8).
 UNITS_FILE = "synod-units"
 PARTS_FILE = "synod-parts"
+OVERRIDES_FILE = "synod-overrides"
 PROBLEMS_FILE = "synod-problems"
 
 

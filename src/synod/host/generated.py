@@ -26,6 +26,7 @@ from synod.early.paths import (
     DROPIN,
     FALLBACK,
     GRANTS,
+    OVERRIDES_FILE,
     PARTS_FILE,
     PROBLEMS_FILE,
     UNITS_FILE,
@@ -34,6 +35,8 @@ from synod.host.paths import Paths
 
 FILE_BYTES_MAX: Final = 1 << 20
 """Larger than any drop-in or list that Synod writes. A larger file is treated as missing."""
+_TABLES: Final = (PARTS_FILE, OVERRIDES_FILE)
+"""The files of the generator that are saved together with the drop-ins."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -109,7 +112,8 @@ class Generated:
             return self._check()
 
     def _check(self) -> Check:
-        parts, listed = _read(self._paths.generator_output / PARTS_FILE), self.units()
+        tables = {name: _read(self._paths.generator_output / name) for name in _TABLES}
+        listed = self.units()
         present = _drop_ins(self._paths.generator_output)
         kept = _copies(self._paths.last_generated)
         installed = _drop_ins(self._paths.runtime_units)
@@ -123,7 +127,7 @@ class Generated:
             _remove(self._drop_in(self._paths.runtime_units, unit, DROPIN))
         if listed is not None:
             self._keep({**present, **wanted}, kept)
-            self._keep_parts(parts)
+            self._keep_tables(tables)
         return Check(
             has_run=listed is not None,
             restored=tuple(restored),
@@ -168,7 +172,7 @@ class Generated:
 
     def _forget(self) -> None:
         _remove(self._paths.root / CLUSTER_ALIASES)
-        self._keep_parts(None)
+        self._keep_tables(dict.fromkeys(_TABLES))
         for unit in _copies(self._paths.last_generated):
             _remove(self._paths.last_generated / unit)
         for unit in _drop_ins(self._paths.runtime_units):
@@ -189,12 +193,13 @@ class Generated:
             if unit not in good:
                 _remove(self._paths.last_generated / unit)
 
-    def _keep_parts(self, data: bytes | None) -> None:
-        path = self._paths.last_generated / PARTS_FILE
-        if data is None:
-            _remove(path)
-        elif data != _read(path):
-            _write(path, data)
+    def _keep_tables(self, tables: Mapping[str, bytes | None]) -> None:
+        for name, data in tables.items():
+            path = self._paths.last_generated / name
+            if data is None:
+                _remove(path)
+            elif data != _read(path):
+                _write(path, data)
 
 
 def _fallback(grants: Sequence[str]) -> bytes:

@@ -15,6 +15,7 @@ Argument 1 is the output directory. SYNOD_ROOT is prepended to every path that i
 
     UNIT.d/zzzz-synod.conf   the drop-in; it sorts last, so that no other drop-in can reset its conditions
     synod-units              annotated units and templates, one per line; shows that the generator has run
+    synod-overrides          Plan.early as a Python literal, for the stub; written only if it is not empty
     synod-parts              "PART UNIT..." for each part of exclusive units; written only if there are any
     synod-problems           errors as "FILE:LINE: UNIT: reason"; written only if there are any
     synod-preview/           the output of the other generators; systemd does not read it

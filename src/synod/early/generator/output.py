@@ -6,7 +6,7 @@ import posix
 from synod.early.generator.annotation import NEEDS_GRANT, NEEDS_LEASE
 from synod.early.generator.plan import Plan
 from synod.early.generator.tree import Tree
-from synod.early.paths import DROPIN, FALLBACK, PARTS_FILE, PROBLEMS_FILE, UNITS_FILE
+from synod.early.paths import DROPIN, FALLBACK, OVERRIDES_FILE, PARTS_FILE, PROBLEMS_FILE, UNITS_FILE
 from synod.early.unit_names import template_of
 
 
@@ -28,6 +28,8 @@ def write_all(output: str, early: str, tree: Tree, planned: Plan) -> bool:
         except OSError as error:
             is_complete = False
             tree.problem(early + "/" + path, 0, "", str(error.strerror))
+    if planned.early:
+        write(f"{output}/{OVERRIDES_FILE}", ascii(planned.early))
     if planned.parts:
         write(f"{output}/{PARTS_FILE}", "".join(line + "\n" for line in planned.parts))
     # By rename, because an empty list on a full /run would tell the agent that no unit is annotated.
