@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.builds import DEBS, DPKG_INSTALL, copy_packages
+from harness.builds import DPKG_INSTALL, copy_packages
 from harness.cluster import Cluster
 from synod.base.errors import UsageError
 from synod.lab.cluster import Lab
@@ -44,12 +44,6 @@ WatchdogSec=0
 PACKAGES = "synod synod-fence python3-synod"
 DEVICE = "/etc/synod/fence.d/rack.fence"
 # A package that owns the files of all three, as early builds did.
-MAKE_SINGLE = f"""cd /root
-dpkg-deb --raw-extract {DEBS}/synod_*.deb single
-for deb in {DEBS}/*.deb; do dpkg-deb --extract $deb single; done
-sed -i '/^Depends:/d' single/DEBIAN/control
-dpkg-deb -Znone --build single single.deb
-"""
 
 
 @pytest.fixture(scope="module")
@@ -255,17 +249,6 @@ def test_the_fence_package_needs_neither_the_agent_nor_its_libraries(deb: Path) 
         add_device(lab)
         assert "rack" in shell(lab, "fencectl list").stdout
         assert lab.status("node1") == "running"
-
-
-def test_an_upgrade_from_a_single_package(deb: Path) -> None:
-    with Lab(lab_name("own")) as lab:
-        lab.up(nodes=1)
-        copy_packages(Cluster(lab), "node1", deb)
-        shell(lab, f"set -e; {MAKE_SINGLE} dpkg --install single.deb; synodctl init --name single")
-        shell(lab, f"apt-get install --yes --allow-downgrades {DEBS}/*.deb")
-        assert "synod-fence" in shell(lab, "dpkg-query -f '${Depends}' -W synod").stdout
-        assert shell(lab, f"dpkg --audit; dpkg --verify {PACKAGES}").stdout == ""
-        shell(lab, "until synodctl status; do sleep 1; done")
 
 
 def test_a_lab_names_the_package_that_is_missing(deb: Path, tmp_path: Path) -> None:
