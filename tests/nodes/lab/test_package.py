@@ -43,7 +43,6 @@ WatchdogSec=0
 """
 PACKAGES = "synod synod-fence python3-synod"
 DEVICE = "/etc/synod/fence.d/rack.fence"
-# A package that owns the files of all three, as early builds did.
 
 
 @pytest.fixture(scope="module")
