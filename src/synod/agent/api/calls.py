@@ -8,7 +8,6 @@ PENDING. It refuses a request by raising a SynodError.
 import inspect
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from enum import Enum, auto
 from typing import Any, Final, Generic, Protocol, TypeVar, overload
 
 from synod.agent.api.long_waits import LongWaits
@@ -85,14 +84,15 @@ class Agent(Protocol):
         """Schedule the deletion of this node's membership."""
 
 
-class Pending(Enum):
-    """The result of a handler that has left the reply to the engine or to a task, or has sent it itself."""
+class Pending(Generic[ReplyT]):
+    """The result of a handler that has left the reply to the engine or to a task, or has sent it itself.
 
-    PENDING = auto()
+    The type is that of the reply's data, so that mypy refuses submit() for a method that declares any.
+    """
 
 
-PENDING: Final = Pending.PENDING
-Outcome = Awaitable[ReplyT | Reply[ReplyT] | Pending]
+PENDING: Final = Pending[Any]()
+Outcome = Awaitable[ReplyT | Reply[ReplyT] | Pending[ReplyT]]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -110,7 +110,7 @@ class Call:
         """The running member. Raises NotConfiguredError if this machine is not a member."""
         return self.agent.require_member()
 
-    def submit(self, request: Request) -> Pending:
+    def submit(self, request: Request) -> Pending[None]:
         """Pass a request to the engine, which replies without data. The client learns why it waits."""
         self.member.feed(RequestReceived(client=self.client.number, request=request))
         self.long_waits.watch(self.client)

@@ -18,7 +18,7 @@ from synod.api.parameters import (
     HistoryParams,
     InhibitParams,
 )
-from synod.api.replies import Collected, History, LimitExceeded
+from synod.api.replies import Collected, EventBatch, History, LimitExceeded
 from synod.api.wire import Reply
 from synod.base.errors import NoSuchObjectError, NotQuorateError, UsageError
 from synod.base.exits import ExitStatus
@@ -63,7 +63,7 @@ class EventService:
             self._history.notice()
 
     @serves(methods.EVENTS)
-    async def events(self, call: Call, params: CursorParams) -> Pending:
+    async def events(self, call: Call, params: CursorParams) -> Pending[EventBatch]:
         """Begin a stream of events."""
         call.agent.require_member()
         self._streams.serve(call.client, params.get("cursor", ""))

@@ -27,7 +27,7 @@ async def daemon_reload(call: Call, _: NoParams) -> None:
 
 
 @serves(methods.SET_FILES)
-async def set_files(call: Call, params: SetFilesParams) -> Pending:
+async def set_files(call: Call, params: SetFilesParams) -> Pending[None]:
     """Store or remove files. Raises UsageError for an invalid name or content."""
     if not (given := params["files"]):
         raise UsageError("'files' is missing")

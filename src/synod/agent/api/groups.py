@@ -72,7 +72,7 @@ class GroupService:
         self._changed = asyncio.Event()
 
     @serves(methods.GROUP_COMMIT)
-    async def group_commit(self, call: Call, params: GroupCommandParams) -> Pending:
+    async def group_commit(self, call: Call, params: GroupCommandParams) -> Pending[None]:
         """Commit a command of the daemon. Raises UsageError, or RefusedError above the permitted rate."""
         member, command = call.member, parse_command(params["command"])
         (self._registrations if isinstance(command, AddGroupDaemon) else self._others).take(now())
@@ -80,7 +80,7 @@ class GroupService:
         return PENDING
 
     @serves(methods.GROUP_VIEW)
-    async def group_view(self, call: Call, _: NoParams) -> Pending:
+    async def group_view(self, call: Call, _: NoParams) -> Pending[GroupUpdate]:
         """Begin the stream of views, and end that of an earlier daemon."""
         member, client = call.member, call.client
         if member is not self._observed:

@@ -53,7 +53,7 @@ class LockService:
         return None if holder is None else _as_data(member, holder)
 
     @serves(methods.LOCK)
-    async def lock(self, call: Call, params: LockParams) -> Pending:
+    async def lock(self, call: Call, params: LockParams) -> Pending[None]:
         """Pass a descriptor to the client. REFUSED means that a limit is reached."""
         self._last_id = max(self._last_id + 1, now())
         lock = LocalLock(request=replace(LockRequest(**params), id=self._last_id))

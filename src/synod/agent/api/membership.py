@@ -48,12 +48,12 @@ class MembershipService:
         )
 
     @serves(methods.CHECK_LEAVE)
-    async def check_leave(self, call: Call, params: ForceParams) -> Pending:
+    async def check_leave(self, call: Call, params: ForceParams) -> Pending[None]:
         """Ask the engine whether this node may leave."""
         return call.submit(requests.Leave(is_forced=params.get("force", False), is_trial=True))
 
     @serves(methods.LEAVE, in_degraded_mode=True)
-    async def leave(self, call: Call, params: ForceParams) -> Pending:
+    async def leave(self, call: Call, params: ForceParams) -> Pending[None]:
         """Leave the cluster. In degraded mode that needs ``force``, and the cluster is not told."""
         agent, is_forced = call.agent, params.get("force", False)
         if agent.degraded_mode is None:
@@ -68,7 +68,7 @@ class MembershipService:
         return PENDING
 
     @serves(methods.REMOVE)
-    async def remove(self, call: Call, params: NodeParams) -> Pending:
+    async def remove(self, call: Call, params: NodeParams) -> Pending[None]:
         """Remove a node that runs nothing."""
         return call.submit(requests.Remove(node=NodeName(params["node"])))
 
@@ -84,7 +84,7 @@ class MembershipService:
         return views.list_tokens(call.member.node, wall_clock_usec())
 
     @serves(methods.REVOKE_TOKEN)
-    async def revoke_token(self, call: Call, params: RevocationParams) -> Pending:
+    async def revoke_token(self, call: Call, params: RevocationParams) -> Pending[None]:
         """Revoke the token of a node or of a site."""
         text = params["id"]
         if not is_token_id(text.removeprefix(SITE_TOKEN_PREFIX)):

@@ -27,20 +27,20 @@ async def list_nodes(call: Call, _: NoParams) -> list[NodeInfo]:
 
 
 @serves(methods.DRAIN)
-async def drain(call: Call, params: DrainParams) -> Pending:
+async def drain(call: Call, params: DrainParams) -> Pending[None]:
     """Move the units off a node, and keep them off."""
     node = NodeName(params["node"])
     return call.submit(requests.Drain(node=node, is_drained=True, is_waiting=params.get("wait", False)))
 
 
 @serves(methods.UNDRAIN)
-async def undrain(call: Call, params: NodeParams) -> Pending:
+async def undrain(call: Call, params: NodeParams) -> Pending[None]:
     """Let a node run units again."""
     return call.submit(requests.Drain(node=NodeName(params["node"]), is_drained=False, is_waiting=False))
 
 
 @serves(methods.SET_ATTRIBUTE)
-async def set_attribute(call: Call, params: AttributeParams) -> Pending:
+async def set_attribute(call: Call, params: AttributeParams) -> Pending[None]:
     """Set or remove an attribute."""
     request = requests.AttributeRequest(
         node=NodeName(params["node"]),
@@ -52,13 +52,13 @@ async def set_attribute(call: Call, params: AttributeParams) -> Pending:
 
 
 @serves(methods.SET_ROLE)
-async def set_role(call: Call, params: RoleParams) -> Pending:
+async def set_role(call: Call, params: RoleParams) -> Pending[None]:
     """Change whether a node votes."""
     return call.submit(requests.RoleRequest(node=NodeName(params["node"]), role=parse_role(params["role"])))
 
 
 @serves(methods.SET_PARENT)
-async def set_parent(call: Call, params: ParentParams) -> Pending:
+async def set_parent(call: Call, params: ParentParams) -> Pending[None]:
     """Change the parent that some children prefer."""
     nodes, parent = tuple(map(NodeName, params["nodes"])), params.get("parent", "")
     command = PreferParent(nodes=nodes, parent=parent, is_avoided=params.get("avoid", False))
@@ -66,7 +66,7 @@ async def set_parent(call: Call, params: ParentParams) -> Pending:
 
 
 @serves(methods.FENCE)
-async def fence(call: Call, params: FenceParams) -> Pending:
+async def fence(call: Call, params: FenceParams) -> Pending[None]:
     """Have a device power a node off. The text of the reply describes the proof."""
     node, action = NodeName(params["node"]), params.get("action") or ""
     return call.submit(
@@ -75,7 +75,7 @@ async def fence(call: Call, params: FenceParams) -> Pending:
 
 
 @serves(methods.CONFIRM_OFF)
-async def confirm_off(call: Call, params: NodeParams) -> Pending:
+async def confirm_off(call: Call, params: NodeParams) -> Pending[None]:
     """Accept the administrator's word that a node is off."""
     return call.submit(requests.ConfirmOff(node=NodeName(params["node"])))
 

@@ -9,7 +9,7 @@ import asyncio
 import contextlib
 from collections import defaultdict
 from dataclasses import asdict, replace
-from typing import Final
+from typing import Final, Literal
 
 from synod.agent.api.calls import PENDING, Call, Pending, serves
 from synod.agent.api.ocf_programs import NOT_PERMITTED, Answer, Caller, run_program
@@ -36,13 +36,13 @@ class OcfService:
         self._resources: _Resources | None = None
 
     @serves(methods.OCF_REPORT)
-    async def ocf_report(self, call: Call, params: OcfReportParams) -> Pending:
+    async def ocf_report(self, call: Call, params: OcfReportParams) -> Pending[dict[str, object]]:
         """Commit a report, and begin the stream of views. Raises UsageError."""
         self._of(call.member).report(call.client, params)
         return PENDING
 
     @serves(methods.OCF_PROGRAM)
-    async def ocf_program(self, call: Call, params: OcfProgramParams) -> Pending:
+    async def ocf_program(self, call: Call, params: OcfProgramParams) -> Pending[Literal["answered"]]:
         """Answer the call of a program. synod-crm reads a single line, so no status may be sent."""
         spawn(self._of(call.member).run(call.client, params))
         return PENDING

@@ -43,7 +43,7 @@ async def list_sites(call: Call, _: NoParams) -> list[SiteInfo]:
 
 
 @serves(methods.SITE_INIT)
-async def site_init(call: Call, params: SiteInitParams) -> Pending:
+async def site_init(call: Call, params: SiteInitParams) -> Pending[None]:
     """Make this cluster the first site."""
     site = call.member.sites.describe(params.get("site") or call.member.membership.cluster)
     return call.submit(requests.InitSites(site=site))
@@ -56,7 +56,7 @@ async def site_token(call: Call, params: LifetimeParams) -> NewToken:
 
 
 @serves(methods.SITE_JOIN)
-async def site_join(call: Call, params: SiteJoinParams) -> Pending | None:
+async def site_join(call: Call, params: SiteJoinParams) -> Pending[None] | None:
     """Make this cluster a site."""
     sites, own = call.member.sites, call.member.membership
     site = sites.describe(params.get("site") or own.cluster, is_arbitrator=params.get("arbitrator", False))
@@ -67,13 +67,13 @@ async def site_join(call: Call, params: SiteJoinParams) -> Pending | None:
 
 
 @serves(methods.SITE_LEAVE)
-async def site_leave(call: Call, params: ForceParams) -> Pending:
+async def site_leave(call: Call, params: ForceParams) -> Pending[None]:
     """Unlink this cluster from the other sites."""
     return call.submit(requests.LeaveSites(is_forced=params.get("force", False)))
 
 
 @serves(methods.SITE_REMOVE)
-async def site_remove(call: Call, params: SiteParams) -> Pending:
+async def site_remove(call: Call, params: SiteParams) -> Pending[None]:
     """Remove another site."""
     return call.submit(requests.RegistryRequest(operation=operations.RemoveSite(site=params["site"])))
 
@@ -85,7 +85,7 @@ async def push_send(call: Call, params: PushSendParams) -> PushResult:
 
 
 @serves(methods.PUSH_COMMIT)
-async def push_commit(call: Call, params: PushCommitParams) -> Pending:
+async def push_commit(call: Call, params: PushCommitParams) -> Pending[None]:
     """Commit a command of a push to this site's log."""
     return call.submit(pushes.request(params["data"]))
 
@@ -100,26 +100,26 @@ async def list_tickets(call: Call, _: NoParams) -> list[TicketInfo]:
 
 
 @serves(methods.TICKET)
-async def ticket(call: Call, params: TicketParams) -> Pending:
+async def ticket(call: Call, params: TicketParams) -> Pending[None]:
     """Change who holds a ticket, or whether its units may run."""
     return call.submit(_operation(params, is_forced=False))
 
 
 @serves(methods.FORCE_TICKET)
-async def force_ticket(call: Call, params: TicketParams) -> Pending:
+async def force_ticket(call: Call, params: TicketParams) -> Pending[None]:
     """Grant or revoke a shared ticket without the confirmation of its holder."""
     return call.submit(_operation(params, is_forced=True))
 
 
 @serves(methods.CREATE_TICKET)
-async def create_ticket(call: Call, params: CreateTicketParams) -> Pending:
+async def create_ticket(call: Call, params: CreateTicketParams) -> Pending[None]:
     """Create a shared ticket."""
     operation = operations.CreateTicket(ticket=params["ticket"], settings=_settings(params))
     return call.submit(requests.RegistryRequest(operation=operation))
 
 
 @serves(methods.SET_TICKET)
-async def set_ticket(call: Call, params: SetTicketParams) -> Pending:
+async def set_ticket(call: Call, params: SetTicketParams) -> Pending[None]:
     """Change at least one setting of a shared ticket."""
     if (operation := _change(params)) == operations.ChangeTicket(ticket=params["ticket"]):
         raise UsageError("give --expiry, --acquire-after, --prefer or --condition")
@@ -127,7 +127,7 @@ async def set_ticket(call: Call, params: SetTicketParams) -> Pending:
 
 
 @serves(methods.DELETE_TICKET)
-async def delete_ticket(call: Call, params: TicketNameParams) -> Pending:
+async def delete_ticket(call: Call, params: TicketNameParams) -> Pending[None]:
     """Delete a shared ticket."""
     return call.submit(requests.RegistryRequest(operation=operations.DeleteTicket(ticket=params["ticket"])))
 

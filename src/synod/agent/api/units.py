@@ -79,7 +79,7 @@ async def why(call: Call, params: UnitParams) -> Explanation:
 
 
 @serves(methods.START)
-async def start(call: Call, params: JobParams) -> Pending:
+async def start(call: Call, params: JobParams) -> Pending[None]:
     """Start a unit, which PID 1 need not have loaded yet."""
     unit = await _introduced(call, params)
     await call.agent.know(unit)
@@ -87,20 +87,20 @@ async def start(call: Call, params: JobParams) -> Pending:
 
 
 @serves(methods.STOP)
-async def stop(call: Call, params: JobParams) -> Pending:
+async def stop(call: Call, params: JobParams) -> Pending[None]:
     """Stop every instance of a unit."""
     unit = await _introduced(call, params)
     return call.submit(requests.StopUnits(unit=unit, is_waiting=params.get("wait", False), user=call.user))
 
 
 @serves(methods.RESTART)
-async def restart(call: Call, params: JobParams) -> Pending:
+async def restart(call: Call, params: JobParams) -> Pending[None]:
     """Restart every instance of a unit."""
     return call.submit(requests.RestartUnits(unit=await _introduced(call, params), user=call.user))
 
 
 @serves(methods.MOVE)
-async def move(call: Call, params: MoveParams) -> Pending:
+async def move(call: Call, params: MoveParams) -> Pending[None]:
     """Move a unit, and those that are colocated with it."""
     unit, name = await _introduced(call, params), params.get("node")
     node = None if name is None else NodeName(name)
@@ -108,7 +108,7 @@ async def move(call: Call, params: MoveParams) -> Pending:
 
 
 @serves(methods.RESET_FAILED)
-async def reset_failed(call: Call, params: UnitsParams) -> Pending:
+async def reset_failed(call: Call, params: UnitsParams) -> Pending[None]:
     """Forget the failures of some units, or of all."""
     units = tuple(map(UnitName, params.get("units", ())))
     await call.member.unit_names.introduce(units)
@@ -116,7 +116,7 @@ async def reset_failed(call: Call, params: UnitsParams) -> Pending:
 
 
 @serves(methods.ADOPT)
-async def adopt(call: Call, params: AdoptParams) -> Pending:
+async def adopt(call: Call, params: AdoptParams) -> Pending[None]:
     """Put one node's annotation of a unit into force."""
     return call.submit(requests.Adopt(unit=await _introduced(call, params), node=NodeName(params["node"])))
 
@@ -132,13 +132,13 @@ async def health_check(call: Call, params: UnitParams) -> HealthCheck | None:
 
 
 @serves(methods.HEALTH_CHECK_FAILED)
-async def health_check_failed(call: Call, params: FailedCheckParams) -> Pending:
+async def health_check_failed(call: Call, params: FailedCheckParams) -> Pending[None]:
     """Have the engine recover a unit."""
     unit = await _introduced(call, params)
     return call.submit(requests.HealthCheckFailed(unit=unit, reason=params["reason"][:80]))
 
 
 @serves(methods.MOUNT_BUSY)
-async def mount_busy(call: Call, params: BusyMountParams) -> Pending:
+async def mount_busy(call: Call, params: BusyMountParams) -> Pending[None]:
     """Ask the engine whether the users of a mount may be ended."""
     return call.submit(requests.MountBusy(unit=await _introduced(call, params), users=params["users"]))
