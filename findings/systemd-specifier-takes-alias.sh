@@ -8,10 +8,17 @@
 #   real.service: FILE=real.service DROPIN=real.service
 #   other.service: FILE=other.service DROPIN=real.service
 #
-# Run on Debian 12 with systemd. The script fails if the behaviour has changed.
+# Run on Debian 12 with the libraries that systemd needs. The script fails if the behaviour has changed.
 set -eu
 units=$(mktemp -d)
 trap 'rm -r "$units"' EXIT
+cd "$units"
+apt-get -qq -o APT::Sandbox::User="$(id -un)" download systemd=252.39-1~deb12u2 libsystemd-shared=252.39-1~deb12u2
+for deb in ./*.deb; do dpkg-deb --extract "$deb" root; done
+PATH=$units/root/usr/bin:$PATH
+LD_LIBRARY_PATH=$(echo "$units"/root/usr/lib/*/systemd)
+export LD_LIBRARY_PATH
+cd /
 mkdir "$units/real.service.d"
 printf '[Service]\nExecStart=/bin/true\nEnvironment=FILE=%%n\n' >"$units/real.service"
 printf '[Service]\nEnvironment=DROPIN=%%n\n' >"$units/real.service.d/more.conf"
