@@ -7,6 +7,7 @@ states and its own checker. Without it these tests fail in ``make check-full``, 
 
 import importlib.util
 import json
+import os
 from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
@@ -24,7 +25,7 @@ from synod.importers.cib.translate.nodes import node_name
 from tests.paths import ROOT
 from tests.tiers import Tier
 
-SUITE = ROOT.parent / "shared" / "peers" / "pacemaker-scheduler"
+SUITE = Path(os.environ.get("SYNOD_PACEMAKER_SUITE") or ROOT.parent / "shared/peers/pacemaker-scheduler")
 GOALS = {1: 1.0, 2: 0.97, 3: 0.85}
 
 
