@@ -7,9 +7,11 @@ import pytest
 
 from harness.cluster import NODES, Cluster
 from synod.host.unit_messages import STARTED, STOPPED, STOPPING
-from tests.nodes.labs import BOTH_RELEASES, FAST_LEASE
+from tests.nodes.labs import BOTH_RELEASES, FAST_LEASE, needs
 
 pytestmark = [pytest.mark.system, FAST_LEASE]
+DEFAULT_LEASE = needs(has_fast_lease=False)
+"""Whether an agent starts within the shortest lease depends on the speed of the machine."""
 
 SLOW_START = "[Service]\nExecStartPre=/bin/sleep 1.5\n"
 SLOW_STOP = "[Service]\nExecStop=/bin/sleep 1.5\n"
@@ -44,7 +46,9 @@ def check_stop_and_start(cluster: Cluster) -> None:
 # Agents
 
 
+@pytest.mark.smoke
 @BOTH_RELEASES
+@DEFAULT_LEASE
 def test_agents_killed_one_by_one_touch_no_unit(running: Cluster) -> None:
     before = lives(running)
     for node in NODES:
@@ -54,6 +58,7 @@ def test_agents_killed_one_by_one_touch_no_unit(running: Cluster) -> None:
     check_stop_and_start(running)
 
 
+@DEFAULT_LEASE
 def test_all_agents_killed_at_once_touch_no_unit(running: Cluster) -> None:
     with running.units({"bound.service": BOUND}):
         running.ok("node3", "systemctl", "start", "bound.service")

@@ -195,7 +195,6 @@ def test_what_is_frozen_costs_the_node_its_units(pair: Cluster, what: str) -> No
     pair.settle()
 
 
-@pytest.mark.smoke
 @BOTH_RELEASES
 def test_a_killed_agent_moves_nothing(pair: Cluster) -> None:
     home, before = holder(pair), newest(pair, "web")
