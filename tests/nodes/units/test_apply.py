@@ -103,15 +103,15 @@ def test_a_mask_delays_only_the_file_of_its_unit(trio: Cluster) -> None:
 
 
 def test_aliases_and_templates_that_only_another_node_has(trio: Cluster) -> None:
-    trio.path("node2", f"{UNIT_DIRECTORY}/mysql.service").symlink_to("maria.service")
-    needs = "BindsTo=mysql.service\nRequires=pool@a.service\nAfter=mysql.service pool@a.service\n"
+    trio.path("node2", f"{UNIT_DIRECTORY}/sql.service").symlink_to("maria.service")
+    needs = "BindsTo=sql.service\nRequires=pool@a.service\nAfter=sql.service pool@a.service\n"
     trio.place({"shop.service": f"{SLEEP}[X-Synod]\n{needs}"}, ["node1"])
     trio.place(dict.fromkeys(("maria.service", "pool@.service"), f"{SLEEP}[X-Synod]\n"), ["node2"])
     trio.wait(lambda: "maria.service" in str(trio.show("shop.service")), "node1 has replaced the alias")
     trio.wait_reported(["pool@a.service"], ["node2"])
     trio.ok("node1", "systemctl", "start", "shop")
     assert trio.active("maria") == trio.active("pool@a") == ["node2"]
-    trio.ok("node3", "synodctl", "stop", "--wait", "mysql")
+    trio.ok("node3", "synodctl", "stop", "--wait", "sql")
     assert trio.active("maria") == trio.active("shop") == []
     trio.ok("node3", "synodctl", "start", "--wait", "pool@b")
     trio.ok("node2", "synodctl", "restart", "pool@c")
