@@ -66,7 +66,8 @@ def test_all_agents_killed_at_once_touch_no_unit(running: Cluster) -> None:
         for node in NODES:
             running.kill_agent(node)
         running.settle()
-        assert (*lives(running), running.invocation("node3", "bound.service")) == before
+        after = (*lives(running), running.invocation("node3", "bound.service"))
+        assert after == before, running.diagnostics()
         running.ok("node1", "systemctl", "kill", "--signal=KILL", "db.service")
         running.wait(
             lambda: (
