@@ -19,7 +19,7 @@ from tests.log.etcd.servers import Servers
 from tests.log.etcd.world import Host, Rng
 
 WAIT_SEC = 120.0
-"""Only a bound for a test that hangs. On a busy machine, 300 entries and an election took over 20 s."""
+"""Only a bound for a test that hangs. A run at the lowest CPU priority has exceeded 20 s."""
 
 
 def now() -> Usec:
