@@ -64,6 +64,21 @@ def reload(paths, damage="true"):
 
 
 @pytest.mark.parametrize("damage", DAMAGES)
+def test_with_the_archive_a_boot_has_the_same_gates(paths, damage):
+    """The other tests have no archive, as if it failed too."""
+    archive = paths.root / "usr/lib/synod/generator.zip"
+    archive.parent.mkdir(parents=True)
+    subprocess.run([ROOT / "packaging/zip-generator", archive], check=True, timeout=60)
+    write(paths.local_units / "nightly.service", SERVICE)
+    write(paths.local_units / "nightly.timer", "[Timer]\nOnCalendar=daily\n[X-Synod]\n")
+    assert reload(paths).returncode == 0
+    before = contents(paths.generator_output)
+    assert reload(paths, DAMAGES[damage]).returncode == 0
+    assert contents(paths.generator_output) == before
+    assert loaded_by_systemd(paths.root, ["part.service"])["part.service"]["ConditionPathExists"]
+
+
+@pytest.mark.parametrize("damage", DAMAGES)
 def test_at_boot_each_annotated_unit_needs_a_grant(paths, damage):
     closed = ["db.service", "every@one.service", "shop-web.service"]
     for number, directory in enumerate(one for one in SEARCH_PATH if not is_generated(f"/{one}")):

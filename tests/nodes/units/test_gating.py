@@ -214,7 +214,12 @@ def test_without_the_modules_of_the_generator_nothing_stops_and_nothing_starts(n
     before = running()
     assert list(before) == list(units)
 
-    shell(f"mv {modules} /root/modules")
+    generated = "grep -r ^ /run/systemd/generator | sort"
+    intact = shell(generated)
+    shell(f"mv {modules} /root/modules; systemctl daemon-reload")
+    assert shell(generated) == intact
+
+    shell("rm /usr/lib/synod/generator.zip")
     units["new.service"] = f"{SERVICE}[X-Synod]\n"
     new_lab.write_units(units, ["node1"])
     shell("systemctl start new.service")
