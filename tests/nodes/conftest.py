@@ -4,7 +4,7 @@
 - ``cluster`` and ``running``: a cluster of three that all tests with the same needs share. It is discarded
   after a test that fails or does not leave it as new.
 - ``module_lab``: new machines, which a fixture of the module sets up. They are discarded after a test that
-  fails, unless the tests build on each other.
+  fails or changes the cluster's configuration, unless the tests build on each other.
 - ``new_lab``: new machines for a single test.
 
 A traceback of Synod in a journal is an error of the test that caused it.
@@ -20,7 +20,7 @@ import pytest
 from harness.cluster import Cluster, join_all
 from synod.base.errors import SynodError
 from synod.lab import rootfs
-from tests.nodes.inspection import differences, facts
+from tests.nodes.inspection import configuration, differences, facts
 from tests.nodes.labs import RELEASES, Labs, Needs, remove_orphans
 
 DB = """[Unit]
@@ -145,6 +145,22 @@ def no_traceback(request: pytest.FixtureRequest) -> Iterator[None]:
         labs.check_journals()
 
 
+@pytest.fixture(autouse=True)
+def same_configuration(request: pytest.FixtureRequest) -> Iterator[None]:
+    """Compare a module's lab before and after a test. pytest sets up the fixtures of the module first.
+
+    Machines and units are not compared: the module's fixtures start those that the next test needs.
+    """
+    labs = request.config.stash.get(_LABS, None)
+    if _way(request.node) != "module_lab" or (lab := labs.current).needs.in_order:
+        yield
+        return
+    before = configuration(lab.cluster)
+    yield
+    if not lab.is_spoiled and (found := differences(configuration, lab.cluster, before)):
+        labs.spoil(request.node.nodeid, "; ".join(found))
+
+
 @pytest.fixture
 def new_lab(request: pytest.FixtureRequest, labs: Labs, release: str) -> Iterator[Cluster]:
     """New machines without a cluster."""
@@ -195,7 +211,7 @@ def _left_behind(cluster: Cluster, as_new: set[str]) -> list[str]:
         _stop_units(cluster)
     except SynodError as error:
         return [str(error)]
-    return differences(cluster, as_new)
+    return differences(facts, cluster, as_new)
 
 
 @pytest.fixture

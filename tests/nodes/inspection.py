@@ -1,29 +1,29 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Finds what a test has left in a lab: differences from the new cluster, and tracebacks in the journals."""
 
+from collections.abc import Callable
 from typing import Final
 
 from harness.cluster import Cluster, at_once, clock
 from harness.witness import journal
 from synod.base.errors import SynodError
 from synod.lab.process import wait_until
+from synod.model.state import ClusterState
 
 _CONVERGE_SEC: Final = 5.0
 """How long the agents get to notice the last steps of a test. If they need longer, that costs a boot."""
-_NODE_FIELDS: Final = (
+_CONFIGURED_FIELDS: Final = (
     "address",
     "voting_role",
-    "state",
     "is_drained",
-    "has_watchdog",
-    "fences",
     "attributes",
     "runtime_attributes",
     "cluster_attributes",
     "lease_usec",
     "preferred_parent",
-    "is_avoided",
 )
+"""The fields of a node that an administrator or a resource agent sets."""
+_OBSERVED_FIELDS: Final = ("state", "has_watchdog", "fences", "is_avoided")
 
 # Each line of the output is a fact. The daemons of Synod and systemd are left out of the units, because
 # several start on demand.
@@ -38,6 +38,33 @@ grep -E ' /(mnt|srv|run/synod|var/lib/synod)' /proc/1/mounts
 systemctl list-units --plain --no-legend --type=service --state=running,activating,deactivating |
     cut -d' ' -f1 | grep -Ev '^(synod|systemd)-[a-z]*[.]service'
 """
+
+
+def _of_nodes(state: ClusterState, fields: tuple[str, ...]) -> set[str]:
+    return {
+        f"{name}: {field} {value}"
+        for name, node in state.nodes.items()
+        for field in fields
+        if (value := getattr(node, field))
+    }
+
+
+def configuration(cluster: Cluster) -> set[str]:
+    """Describe members, roles, drains, attributes, properties and tickets, as all agents that answer do."""
+
+    def of_agent(node: str) -> set[str]:
+        try:
+            state = cluster.state(node)
+        except SynodError:  # the node is off, or no member
+            return set()
+        return {
+            f"paused {state.is_paused}",
+            *(f"property {name}={value}" for name, value in state.properties.items()),
+            *(f"ticket {name}" for name in state.tickets),
+            *_of_nodes(state, _CONFIGURED_FIELDS),
+        }
+
+    return set().union(*at_once(of_agent, cluster.lab.state.nodes))
 
 
 def facts(cluster: Cluster) -> set[str]:
@@ -56,12 +83,8 @@ def facts(cluster: Cluster) -> set[str]:
 
     found = set().union(*at_once(of_machine, lab.state.nodes))
     state = cluster.state()
-    found |= {f"paused {state.is_paused}", f"members {cluster.members}"}
-    found |= {f"property {name}={value}" for name, value in state.properties.items()}
-    found |= {f"ticket {name}" for name in state.tickets}
+    found |= configuration(cluster) | _of_nodes(state, _OBSERVED_FIELDS) | {f"members {cluster.members}"}
     found |= {f"alarm {alarm['text']}" for alarm in cluster.status().get("alarms", ())}
-    for name, node in state.nodes.items():
-        found |= {f"{name}: {field} {value}" for field in _NODE_FIELDS if (value := getattr(node, field))}
     for name, row in state.rows.items():
         if row.reports or row.grants or row.desired == "started":
             found.add(f"unit {name} known to {sorted(row.reports)}, granted {len(row.grants)} times")
@@ -69,12 +92,12 @@ def facts(cluster: Cluster) -> set[str]:
     return found
 
 
-def differences(cluster: Cluster, new: set[str]) -> list[str]:
-    """Return how the ``facts`` differ from ``new``: "+FACT" and "-FACT", or why they cannot be read."""
+def differences(describe: Callable[[Cluster], set[str]], cluster: Cluster, new: set[str]) -> list[str]:
+    """Return how a description differs from ``new``: "+FACT" and "-FACT", or why it cannot be read."""
     found: list[str] = []
 
     def is_as_new() -> bool:
-        now = facts(cluster)
+        now = describe(cluster)
         found[:] = sorted(f"{'+' if fact in now else '-'}{fact}" for fact in now ^ new)
         return not found
 

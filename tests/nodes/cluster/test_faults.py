@@ -58,6 +58,7 @@ def test_agents_killed_one_by_one_touch_no_unit(running: Cluster) -> None:
     check_stop_and_start(running)
 
 
+@DEFAULT_LEASE  # the shortest lease leaves 3 s, which three agents on two processors need for their imports
 def test_all_agents_killed_at_once_touch_no_unit(running: Cluster) -> None:
     with running.units({"bound.service": BOUND}):
         running.ok("node3", "systemctl", "start", "bound.service")

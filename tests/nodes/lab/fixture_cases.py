@@ -24,6 +24,8 @@ def act(cluster: Cluster, action: str) -> None:
     print(f"\nmachine {cluster.ok('node1', 'cat', '/etc/machine-id')}")
     if action == "changes":
         cluster.ok("node1", "sh", "-ec", LEAVE_MUCH)
+    if action == "forms":
+        cluster.ok("node1", "synodctl", "init", "--name", "forgotten")
     if action == "traceback":
         cluster.run(
             "node1", "systemd-run", "--wait", "--unit=synod-bad", "sh", "-c", "python3 -c 1/0; sleep 1"
@@ -43,7 +45,7 @@ def test_shared(running: Cluster, action: str) -> None:
     act(running, action)
 
 
-@pytest.mark.parametrize("action", ["first", "fails", "traceback", "last"])
+@pytest.mark.parametrize("action", ["first", "fails", "traceback", "forms", "last"])
 def test_of_module(prepared: Cluster, action: str) -> None:
     prepared.ok("node1", "test", "-d", "/run/prepared")
     act(prepared, action)

@@ -39,10 +39,10 @@ def test_a_change_a_failure_and_a_traceback_each_cost_the_lab_and_no_other_test(
     said = subprocess.run(argv, cwd=ROOT, capture_output=True, text=True, timeout=900, check=False).stdout
     print(said)
     machines = re.findall(r"^machine (\w+)$", said, re.M)
-    assert [machines.index(one) for one in machines] == [0, 0, 2, 3, 3, 5, 6]
+    assert [machines.index(one) for one in machines] == [0, 0, 2, 3, 3, 5, 6, 7]
     outcomes = re.findall(r"^(ERROR|FAILED) \S+-(\w+)\]", said, re.M)
     assert outcomes == [("ERROR", "traceback"), ("FAILED", "fails")]
     assert "ZeroDivisionError" in said
-    assert re.search(r"labs: 5 booted in \d+ s, 3 discarded", said)
+    assert re.search(r"labs: 6 booted in \d+ s, 4 discarded", said)
     assert [fact for fact in LEFT if fact not in said] == []
     assert set(remains.labs()) <= before
