@@ -42,8 +42,12 @@ KNOW_SEC: Final = 30.0
 """How long a request for a newly annotated unit waits for the annotation. 1,000 units take 10 s to read."""
 TOGETHER: Final = 8
 """The number of concurrent unit queries to PID 1. A start job waits behind at most this many."""
-LINT_SEC: Final = 1.0
-"""How long annotations must stay unchanged before they are checked. Reloads often come in bursts."""
+LINT_SEC: Final = 10.0
+"""How long annotations must stay unchanged before ``synodctl verify`` looks for warnings.
+
+It computes for a second or more, and its nice value does not count against other services. A reload is
+usually followed by further reloads and by starts, which need that time. Errors are logged at once.
+"""
 ERROR_CHARACTERS_MAX: Final = 500
 """How much of an error goes into the log. The text of a cycle names all of its units."""
 MENTION_ROUNDS_MAX: Final = 8
