@@ -78,10 +78,13 @@ def _phase(item: pytest.Item) -> Phase:
 
 
 def _put_long_modules_first(items: list[pytest.Item]) -> None:
-    """Let the workers end together: the small modules of scenarios, which are many, come last."""
+    """Let the workers end together: modules with few tests come last.
+
+    This order also mixes the packages, so that the workers seldom all wait for daemons at the same time.
+    """
     long = {item.path for item in items if _is_slow(item) or item.get_closest_marker("sweep")}
-    scenarios = Counter(item.path for item in items if _is_scenario(item))
-    items.sort(key=lambda item: (item.path not in long, item.path in scenarios, -scenarios[item.path]))
+    sizes = Counter(item.path for item in items)
+    items.sort(key=lambda item: (item.path not in long, -sizes[item.path]))
 
 
 def _draw_fewer_examples(items: Sequence[pytest.Item]) -> None:
