@@ -39,7 +39,8 @@ class Recorder:
             file.truncate(path.read_bytes().rfind(b"\n") + 1)
         self._earlier = _read(config, path)
         self.finished = sorted({report.nodeid for report in self._earlier})
-        self._pending: dict[str, list[pytest.TestReport]] = defaultdict(list)
+        self._pending: dict[tuple[str, str], list[pytest.TestReport]] = defaultdict(list)
+        """By worker and module: when one worker leaves a module, another may be in the middle of a test."""
         self._seconds: Counter[str] = Counter()
 
     @property
@@ -89,13 +90,14 @@ class Recorder:
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         self._seconds[report.nodeid] += report.duration
+        key = getattr(report, "worker_id", ""), report.fspath
         if report.failed:
             self._append([report])
             self._show(report)
         else:
-            self._pending[report.fspath].append(report)
+            self._pending[key].append(report)
         if getattr(report, "ends_module", False):
-            self._append(self._pending.pop(report.fspath, []))
+            self._append(self._pending.pop(key, []))
 
     def pytest_sessionfinish(self) -> None:
         lines = [f"{seconds:.3f}\t{test}\n" for test, seconds in self._seconds.most_common()]

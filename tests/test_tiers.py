@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from tests.paths import ROOT, TESTS
-from tests.tiers import CANNOT_BOOT, PROBE, SCENARIOS, Phase, Tier
+from tests.tiers import CANNOT_BOOT, PROBE, SCENARIOS, SEEDS_MODULE, Phase, Tier
 
 pytestmark = pytest.mark.slow
 
@@ -339,6 +339,30 @@ def test_an_interrupted_module_starts_again_and_a_completed_run_is_not_reused(st
     result = steps.run_tier("full")
     assert (result.returncode, summary(result), ran(steps)) == (0, ["4 passed"] * 2, "d1 d2")
     assert (steps.run_tier("full", d2="fail").returncode, ran(steps)) == (1, ALL_STEPS)
+
+
+TWO_SEEDS = """
+import os, pathlib, signal, time
+def test_first():
+    while not os.path.exists("begun"):
+        time.sleep(0.01)
+def test_second():
+    assert not os.path.exists("begun"), "it runs again"
+    open("begun", "w").close()
+    while not pathlib.Path("results").read_text().endswith("\\n"):
+        time.sleep(0.01)
+    os.killpg(0, signal.SIGKILL)
+"""
+
+
+@pytest.mark.sweep(keep=0)
+def test_workers_share_the_seeds_and_an_interrupted_seed_runs_again(steps: Project) -> None:
+    steps.write(SEEDS_MODULE, TWO_SEEDS)
+    command = *PYTEST, "--results=results", SEEDS_MODULE
+    steps.run(*command, "--numprocesses=2", "--dist=loadfile")
+    output = steps.run(*command).stdout
+    assert "it runs again" in output
+    assert "1 failed, 1 passed" in output
 
 
 @pytest.mark.sweep(keep=0)

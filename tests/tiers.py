@@ -18,10 +18,13 @@ from typing import Final
 
 import pytest
 from hypothesis import settings
+from xdist.scheduler import LoadFileScheduling
 
 SCENARIOS: Final = "tests/scenarios"
 """The folder of the scenario tests, relative to pytest's root directory."""
 NODES: Final = "tests/nodes"
+SEEDS_MODULE: Final = "test_seeds.py"
+"""The name of the modules whose tests are independent, and together too long for a single worker."""
 PROBE: Final = "tools/can-boot"
 CANNOT_BOOT: Final = 77
 """Exit status of the probe on a machine that cannot boot containers."""
@@ -45,6 +48,14 @@ class Phase(StrEnum):
 
     NO_NODES = "no-nodes"
     NODES = "nodes"
+
+
+class _Scheduler(LoadFileScheduling):
+    """Gives each module to one worker, but shares the tests of a SEEDS_MODULE among all workers."""
+
+    def _split_scope(self, nodeid: str) -> str:
+        module = super()._split_scope(nodeid)
+        return nodeid if Path(module).name == SEEDS_MODULE else module
 
 
 _COMMIT: Final = pytest.StashKey[str]()
@@ -223,6 +234,11 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 def pytest_runtest_setup(item: pytest.Item) -> None:
     if item.get_closest_marker("system") and _phase(item) is Phase.NO_NODES:
         pytest.fail(f"move this test to {NODES}, or write pytest.mark.system in its module", pytrace=False)
+
+
+@pytest.hookimpl(optionalhook=True)
+def pytest_xdist_make_scheduler(config: pytest.Config, log) -> LoadFileScheduling | None:
+    return _Scheduler(config, log) if config.getoption("dist") == "loadfile" else None
 
 
 @pytest.hookimpl(optionalhook=True)
