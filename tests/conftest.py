@@ -42,14 +42,22 @@ def pytest_collection() -> Generator[None, object, object]:
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object]:
+def pytest_runtest_protocol(
+    item: pytest.Item, nextitem: pytest.Item | None
+) -> Generator[None, object, object]:
     """Collect a test's futures when it is over.
 
     One that is collected with an error logs a traceback, and formatting that calls ast.parse(). In the
     middle of another ast.parse(), Python 3.11.2 answers with a SystemError (CPython issue 106905).
+
+    Objects that outlive a module, such as reports and caches, are frozen, or each collection would take
+    longer than the one before.
     """
     try:
         return (yield)
     finally:
-        if inspect.iscoroutinefunction(getattr(item, "function", None)):
+        if nextitem is not None and nextitem.path != item.path:
+            gc.collect()
+            gc.freeze()
+        elif inspect.iscoroutinefunction(getattr(item, "function", None)):
             gc.collect()
