@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Settings for all tests: the plugins, Hypothesis, the event loop and the garbage collector."""
+"""Settings for all tests: the plugins, Hypothesis, traces, the event loop and the garbage collector."""
 
 import asyncio
 import gc
 import inspect
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Iterator
 from typing import Final
 
 import pytest
@@ -20,6 +20,25 @@ YOUNG_MAX: Final = 50_000
 # A machine that is busy with other things finds no faults that are not there.
 settings.register_profile("untimed", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("untimed")
+
+
+class NoTrace:
+    """Replaces the trace of a simulated world. It has no digest, so a test that reads one fails."""
+
+    def __init__(self, *unions: object) -> None:
+        pass
+
+    def add(self, *values: object) -> None:
+        pass
+
+
+@pytest.fixture(scope="module")
+def no_traces() -> Iterator[None]:
+    """Save the time that the digests of traces take, in a module that simulates much and reads none."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("synod.sim.world.Trace", NoTrace)
+        patch.setattr("simtest.log.world.Trace", NoTrace)
+        yield
 
 
 def pytest_asyncio_loop_factories(item: pytest.Item) -> dict[str, Callable[[], asyncio.AbstractEventLoop]]:

@@ -14,21 +14,10 @@ from synod.sim import world
 from synod.sim.clock import Rng
 
 
-class NoTrace:
-    """Replaces the trace of a world. No scenario reads its digest, which costs a few percent of the time."""
-
-    def __init__(self, *unions: object) -> None:
-        pass
-
-    def add(self, *values: object) -> None:
-        pass
-
-
 @pytest.fixture(scope="module", autouse=True)
-def _worlds() -> Iterator[None]:
+def _worlds(no_traces: None) -> Iterator[None]:
     salt = os.environ.get("SYNOD_SALT", "")
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(world, "Trace", NoTrace)
         if salt:
             patch.setattr(world, "Rng", lambda *seed: Rng(*seed, salt))
         yield

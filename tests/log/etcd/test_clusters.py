@@ -14,6 +14,8 @@ from synod.log.etcd.timing import VACANCY_USEC
 from synod.model.spec import UnitSpec
 from tests.log.etcd.cluster import Service, make_etcd_fuzz_run
 
+pytestmark = pytest.mark.usefixtures("no_traces")
+
 DB = UnitName("db.service")
 WEB = UnitName("web.service")
 

@@ -10,7 +10,7 @@ from tests.log.raft import host_mutations, snapshot_mutations
 from tests.log.raft.core_mutations import MUTATIONS
 from tests.log.raft.test_machine import SCRIPTS, play
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("no_traces")]
 
 REGISTERED = host_mutations, snapshot_mutations  # each registers its own in MUTATIONS
 

@@ -8,6 +8,8 @@ import pytest
 from simtest.core.schedules import endure
 from simtest.log.fuzz import make_fuzz_run, play
 
+pytestmark = pytest.mark.usefixtures("no_traces")
+
 SEEDS = int(os.environ.get("SYNOD_SEEDS", "1000"))
 PER_TEST = 25
 

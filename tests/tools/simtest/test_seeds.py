@@ -7,6 +7,8 @@ import pytest
 
 from simtest.fuzz import make_fuzz_run, play
 
+pytestmark = pytest.mark.usefixtures("no_traces")
+
 SEEDS = int(os.environ.get("SYNOD_SEEDS", "1000"))
 FIRST = int(os.environ.get("SYNOD_FIRST_SEED", "0"))
 PER_TEST = 20

@@ -77,7 +77,7 @@ from tests.tools.simtest.checks.scenarios import (
     web_on_b_and_db_on_a,
 )
 
-pytestmark = [pytest.mark.slow, pytest.mark.sweep(keep=0)]
+pytestmark = [pytest.mark.slow, pytest.mark.sweep(keep=0), pytest.mark.usefixtures("no_traces")]
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ from synod.engine.protocol.effects import SetTicketWatchdog
 from synod.engine.sites import deadman, holding
 from tests.scenarios.helpers import SEC, u
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("no_traces")]
 
 SEEDS = int(os.environ.get("SYNOD_SITE_SEEDS", "12"))
 FIRST = int(os.environ.get("SYNOD_FIRST_SEED", "0"))
