@@ -23,7 +23,8 @@ from synod.host.systemd.shim import (
 def test_only_the_shim_imports_a_library():
     found = set()
     for path in Path(synod.__file__).parent.rglob("*.py"):
-        for node in ast.walk(ast.parse(path.read_text())):
+        text = path.read_text()
+        for node in ast.walk(ast.parse(text)) if "dbus_" in text else ():
             names = [alias.name for alias in node.names] if isinstance(node, ast.Import) else []
             names += [node.module or ""] if isinstance(node, ast.ImportFrom) else []
             if any(name.split(".")[0] in ("dbus_fast", "dbus_next") for name in names):

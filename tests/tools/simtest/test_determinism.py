@@ -4,6 +4,7 @@
 import os
 import subprocess
 import sys
+from functools import cache
 
 import pytest
 
@@ -32,20 +33,27 @@ def trace_of(seed: int, hash_seed: str) -> str:
     return result.stdout.rpartition("trace=")[2].strip()
 
 
+@cache
+def first_run(seed: int) -> tuple[str, int]:
+    """Return the trace and the number of steps with which the tests compare other runs."""
+    world = play(make_fuzz_run(seed))
+    return world.trace, world.steps
+
+
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_seed_gives_the_same_run_again(seed: int) -> None:
-    first, second = play(make_fuzz_run(seed)), play(make_fuzz_run(seed))
-    assert first.trace == second.trace
-    assert first.steps == second.steps > 500
+    (trace, steps), second = first_run(seed), play(make_fuzz_run(seed))
+    assert trace == second.trace
+    assert steps == second.steps > 500
 
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_the_hash_seed_of_the_interpreter_changes_nothing(seed: int) -> None:
-    assert trace_of(seed, "1") == trace_of(seed, "4242") == play(make_fuzz_run(seed)).trace
+    assert trace_of(seed, "1") == trace_of(seed, "4242") == first_run(seed)[0]
 
 
 def test_another_seed_is_another_run() -> None:
-    assert play(make_fuzz_run(SEED)).trace != play(make_fuzz_run(SEED + 1)).trace
+    assert first_run(SEED)[0] != first_run(SEED + 1)[0]
 
 
 def test_a_wrong_call_is_a_usage_error() -> None:
