@@ -399,7 +399,8 @@ class NodeView:
 
     def spec(self, unit: UnitName) -> UnitSpec | None:
         """Return the effective annotation: the adopted annotation if there is any, else this node's."""
-        return self.row(unit).spec or self.specs.get(unit)
+        row = self.state.rows.get(unit)
+        return (row.spec if row else None) or self.specs.get(unit)
 
     def is_exclusive(self, unit: UnitName) -> bool:
         """Whether the effective annotation or this node's annotation makes the unit exclusive."""
