@@ -13,6 +13,7 @@ A traceback of Synod in a journal is an error of the test that caused it.
 from collections.abc import Generator, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
+from functools import partial
 from typing import Any, Final
 
 import pytest
@@ -155,9 +156,10 @@ def same_configuration(request: pytest.FixtureRequest) -> Iterator[None]:
     if _way(request.node) != "module_lab" or (lab := labs.current).needs.in_order:
         yield
         return
-    before = configuration(lab.cluster)
+    describe = partial(configuration, varying=lab.needs.varying)
+    before = describe(lab.cluster)
     yield
-    if not lab.is_spoiled and (found := differences(configuration, lab.cluster, before)):
+    if not lab.is_spoiled and (found := differences(describe, lab.cluster, before)):
         labs.spoil(request.node.nodeid, "; ".join(found))
 
 

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Finds what a test has left in a lab: differences from the new cluster, and tracebacks in the journals."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import Final
 
 from harness.cluster import Cluster, at_once, clock
@@ -40,7 +40,7 @@ systemctl list-units --plain --no-legend --type=service --state=running,activati
 """
 
 
-def _of_nodes(state: ClusterState, fields: tuple[str, ...]) -> set[str]:
+def _of_nodes(state: ClusterState, fields: Collection[str]) -> set[str]:
     return {
         f"{name}: {field} {value}"
         for name, node in state.nodes.items()
@@ -49,8 +49,11 @@ def _of_nodes(state: ClusterState, fields: tuple[str, ...]) -> set[str]:
     }
 
 
-def configuration(cluster: Cluster) -> set[str]:
-    """Describe members, roles, drains, attributes, properties and tickets, as all agents that answer do."""
+def configuration(cluster: Cluster, varying: Collection[str] = ()) -> set[str]:
+    """Describe members, roles, drains, attributes, properties and tickets, as all agents that answer do.
+
+    ``varying`` names fields of a node to leave out.
+    """
 
     def of_agent(node: str) -> set[str]:
         try:
@@ -61,7 +64,7 @@ def configuration(cluster: Cluster) -> set[str]:
             f"paused {state.is_paused}",
             *(f"property {name}={value}" for name, value in state.properties.items()),
             *(f"ticket {name}" for name in state.tickets),
-            *_of_nodes(state, _CONFIGURED_FIELDS),
+            *_of_nodes(state, set(_CONFIGURED_FIELDS) - set(varying)),
         }
 
     return set().union(*at_once(of_agent, cluster.lab.state.nodes))

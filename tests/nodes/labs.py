@@ -74,6 +74,8 @@ class Needs:
     """Whether node2 has dbus-broker instead of dbus-daemon."""
     in_order: bool = False
     """Whether the module's tests build on each other. It then keeps its lab after a failure."""
+    varying: tuple[str, ...] = ()
+    """Fields of a node that may differ after a test, because the module's fixtures or services set them."""
 
     @property
     def packages(self) -> tuple[str, ...]:

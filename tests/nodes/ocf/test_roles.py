@@ -9,7 +9,11 @@ from harness import pgsqlms
 from harness.cluster import NODES, Cluster, join_all
 from tests.nodes.labs import needs
 
-pytestmark = [pytest.mark.system, needs(image="pacemaker", daemons=("postgresql",))]
+pytestmark = [
+    pytest.mark.system,
+    needs(image="pacemaker", daemons=("postgresql",)),
+    needs(varying=("runtime_attributes",)),
+]
 
 BASE, ROLE = "synod-ocf@s.service", "synod-ocf-promoted@s.service"
 DB, DB_ROLE = "synod-ocf@db.service", "synod-ocf-promoted@db.service"

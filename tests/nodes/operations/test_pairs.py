@@ -18,7 +18,11 @@ from harness.examples.pairs import EXAMPLES, PAIRS, PEER, PGSQL, PLAIN, Pair
 from harness.examples.writer import Writer, both_writable, writing
 from tests.nodes.labs import needs
 
-pytestmark = [pytest.mark.system, needs(image="services", daemons=("postgresql", "redis-server"))]
+pytestmark = [
+    pytest.mark.system,
+    needs(image="services", daemons=("postgresql", "redis-server")),
+    needs(varying=("attributes", "runtime_attributes", "cluster_attributes")),
+]
 
 SYNCHRONOUS = pytest.mark.parametrize("pair", [PLAIN.name, PGSQL.name], indirect=True)
 ONLY_PLAIN = pytest.mark.parametrize("pair", [PLAIN.name], indirect=True)

@@ -11,7 +11,7 @@ from synod.base.exits import ExitStatus
 from synod.lab import machine
 from tests.nodes.labs import needs
 
-pytestmark = [pytest.mark.system, needs(nodes=7)]
+pytestmark = [pytest.mark.system, needs(nodes=7), needs(varying=("preferred_parent",))]
 
 MEMBERS = tuple(f"node{number}" for number in range(1, 8))
 VOTERS, CHILDREN = MEMBERS[:3], MEMBERS[3:]
