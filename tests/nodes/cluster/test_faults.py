@@ -58,7 +58,7 @@ def test_agents_killed_one_by_one_touch_no_unit(running: Cluster) -> None:
     check_stop_and_start(running)
 
 
-@DEFAULT_LEASE  # the shortest lease leaves 3 s, which three agents on two processors need for their imports
+@DEFAULT_LEASE
 def test_all_agents_killed_at_once_touch_no_unit(running: Cluster) -> None:
     with running.units({"bound.service": BOUND}):
         running.ok("node3", "systemctl", "start", "bound.service")
@@ -71,8 +71,8 @@ def test_all_agents_killed_at_once_touch_no_unit(running: Cluster) -> None:
         running.ok("node1", "systemctl", "kill", "--signal=KILL", "db.service")
         running.wait(
             lambda: (
-                running.active("bound.service") == ["node3"]
-                and running.invocation("node3", "bound.service") != before[-1]
+                running.invocation("node3", "bound.service") not in ("", before[-1])
+                and running.active("bound.service") == ["node3"]
             ),
             "bound goes down with db, and comes back with it",
         )
