@@ -70,7 +70,7 @@ check-fast: setup ## linters, types, contracts, unit tests and a few seeds; no s
 check: setup ## the CI run: check-fast, a case of every scenario, and smoke tests on real nodes
 	@$(RUN_TIER) check
 
-check-full: containers setup-full ## the whole suite; an interrupted run continues where it stopped
+check-full: containers setup-full ## check, with all cases and all tests on nodes (hours); continues after an interruption
 	@$(RUN_TIER) full
 
 # Not part of check-full, because Debian unstable changes without a commit of ours.
@@ -118,7 +118,7 @@ soak-scale: setup ## simulate 100 nodes with 300 units, and the loss of a parent
 
 # make soak-scenarios SALTS=1 FROM=17 repeats salt 17. To repeat it for a single test, set SYNOD_SALT=17.
 SALTS := 20
-soak-scenarios: setup ## run the engine's scenarios with SALTS different timings (5 minutes each, one per processor)
+soak-scenarios: setup ## run the engine's scenarios with SALTS=20 different timings (5 minutes each, one per processor)
 	@seq $(FROM) $$(($(FROM) + $(SALTS) - 1)) | xargs -P $$(nproc) -I SALT sh -c \
 		'SYNOD_SALT=SALT $(PYTEST) --tb=short tests/scenarios >$(BUILD)/salt-SALT.log 2>&1; status=$$?; \
 		sed -n "/^FAILED\|^ERROR/s/^/salt SALT: /p; \$$s/^/salt SALT: /p" $(BUILD)/salt-SALT.log; [ $$status = 0 ]'
@@ -217,7 +217,7 @@ KINDS :=
 LOAD := 0
 # make faults RELEASE=sid chooses the Debian release of the nodes: bookworm, trixie or sid.
 RELEASE := trixie
-faults: host deb ## inject FAULTS faults into real nodes, and check for duplicate instances and late failovers (15 minutes)
+faults: host deb ## inject FAULTS=104 faults into real nodes, and check for duplicate instances and late failovers (15 minutes)
 	@PYTHONPATH=src:tools $(PYTHON) -B -m faults.cluster --runs $(FAULTS) --kinds "$(KINDS)" --load $(LOAD) \
 		--release $(RELEASE) --deb $(BUILD)/synod_*_all.deb --output $(BUILD)/faults
 
@@ -225,7 +225,7 @@ UNITS := 1000
 # make faults-crowd LOAD=4 LEASE=15 adds four busy loops and sets LeaseSec=15. Without LEASE=, the
 # nodes have the shortest lease, of 5 s.
 LEASE :=
-faults-crowd: host deb ## inject reloads, agent crashes and a power loss while UNITS units run on three real nodes (6 minutes)
+faults-crowd: host deb ## inject reloads, agent crashes and a power loss while UNITS=1000 units run on three real nodes (6 minutes)
 	@PYTHONPATH=src:tools $(PYTHON) -B -m faults.scale --units $(UNITS) --load $(LOAD) --lease "$(LEASE)" \
 		--deb $(BUILD)/synod_*_all.deb --output $(BUILD)/faults-crowd
 
@@ -245,7 +245,7 @@ faults-guest: containers host deb ## pause a QEMU guest that has a hardware watc
 	@PYTHONPATH=src:tools $(PYTHON) -B -m faults.guest --deb $(BUILD)/synod_*_all.deb --output $(BUILD)/faults-guest
 
 LOG_FAULTS := 85
-faults-log: host ## inject LOG_FAULTS faults into the log alone, built-in and etcd, and check the clients' histories (16 minutes)
+faults-log: host ## inject LOG_FAULTS=85 faults into the log alone, built-in and etcd, and check the clients' histories (16 minutes)
 	@PYTHONPATH=src:tools $(PYTHON) -B -m faults.log --runs $(LOG_FAULTS) --output $(BUILD)/faults-log
 
 # make faults-phases PHASE_FAULTS=kill-all,cut-both runs only these two faults.
