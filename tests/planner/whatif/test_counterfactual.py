@@ -130,6 +130,13 @@ def test_one_change_comes_before_two_that_are_cheaper() -> None:
     )
 
 
+def test_a_drain_is_not_in_the_way_of_a_unit_that_stays_without_its_ticket() -> None:
+    made = stage("start db.service", "lost a", nodes="a")
+    made.state.rows[DB].lacks = {"north": False}  # as with LossPolicy=freeze
+    made.happen(["drain", "a"])
+    assert ask(made, DB) == ("a", ["a were online"], [""])
+
+
 def test_what_cannot_be_helped_is_not_promised() -> None:
     assert ask(stage("start db.service", nodes="a"), DB) is None
     assert ask(stage(), UnitName("ghost.service")) is None

@@ -157,7 +157,9 @@ class _Search:
             return
         for name in self._sites:
             obstacles = list(by_itself(state, self._unit, name))
-            if all(obstacles):
+            if row.grant_on(name) is not None:
+                yield ()  # the planner may leave an instance on a node on which it would place none
+            elif all(obstacles):
                 yield self._note(suggestion for (suggestion,) in obstacles)
 
     def _note(self, suggestions: Iterable[Suggestion]) -> Chosen:
