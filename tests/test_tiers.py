@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from tests.paths import ROOT, TESTS
-from tests.tiers import CANNOT_BOOT, PROBE, SCENARIOS, SEEDS_MODULE, Phase, Tier
+from tests.tiers import CANNOT_BOOT, PROBE, SCENARIOS, SEEDS_MODULE, SIMULATIONS, Phase, Tier
 
 pytestmark = pytest.mark.slow
 
@@ -128,8 +128,11 @@ def functions(cases: list[str]) -> Counter[str]:
 
 
 def test_the_phases_of_the_full_tier_are_exactly_the_whole_suite(project: Project) -> None:
-    no_nodes, nodes = (project.collect("--tier", "full", "--phase", phase) for phase in Phase)
-    assert sorted(no_nodes + nodes) == project.collect()
+    project.write(f"{SCENARIOS}/test_property.py", PROPERTY)
+    project.write(f"{SCENARIOS}/test_child.py", "import subprocess\ndef test_child(): pass")
+    no_nodes, nodes, simulations = (project.collect("--tier", "full", "--phase", phase) for phase in Phase)
+    assert sorted(no_nodes + nodes + simulations) == project.collect()
+    assert set(functions(simulations)) == {"race", "long"}
     assert set(functions(nodes)) == {"start", "one_release", "failover"}
 
 
@@ -171,7 +174,8 @@ def test_check_repeats_its_property_examples_and_the_full_tier_draws_new_ones(pr
     assert examples("full") != full
 
 
-def test_the_scenario_folder_has_tests() -> None:
+def test_the_named_folders_and_modules_exist() -> None:
+    assert [name for name in SIMULATIONS if not (ROOT / name).exists()] == []
     assert list((ROOT / SCENARIOS).rglob("test_*.py"))
 
 
@@ -302,6 +306,7 @@ def steps(tmp_path: Path) -> Project:
     made.write("conftest.py", "import signal\nsignal.signal(signal.SIGINT, signal.default_int_handler)")
     for name in "abcd":
         made.write(f"test_{name}.py", STEPS + ("pytestmark = pytest.mark.system" if name in "cd" else ""))
+    made.write(f"{SCENARIOS}/test_scenario.py", "def test_scenario(): pass")
     made.set_probe(0)
     made.write_script("packaging/build-deb", "")
     made.run("git", "init")
@@ -339,6 +344,33 @@ def test_an_interrupted_module_starts_again_and_a_completed_run_is_not_reused(st
     result = steps.run_tier("full")
     assert (result.returncode, summary(result), ran(steps)) == (0, ["4 passed"] * 2, "d1 d2")
     assert (steps.run_tier("full", d2="fail").returncode, ran(steps)) == (1, ALL_STEPS)
+
+
+MEETING = """
+import os, pathlib, time, pytest
+def meet(me, other):
+    pathlib.Path("build", me).write_text(pathlib.Path("/proc/self/cgroup").read_text())
+    while not os.path.exists(f"build/{other}"):
+        time.sleep(0.01)
+"""
+
+
+@pytest.mark.root
+@pytest.mark.sweep(keep=0)
+def test_simulations_run_beside_the_nodes_in_an_idle_group_and_can_fail_the_run(steps: Project) -> None:
+    if not list(Path("/sys/fs/cgroup").glob("*/cpu.idle")):
+        pytest.skip("this machine has no cpu.idle, so the simulations follow the nodes")
+    simulation = """def test_simulation():
+    meet("simulation", "node")
+    (group,) = pathlib.Path("/sys/fs/cgroup").glob("**/synod-idle/cpu.idle")
+    pytest.fail("cpu.idle is " + group.read_text())"""
+    steps.write(f"{SCENARIOS}/test_scenario.py", MEETING + simulation)
+    steps.write("test_e.py", MEETING + "@pytest.mark.system\ndef test_node(): meet('node', 'simulation')")
+    result = steps.run_tier("full")
+    assert (result.returncode, summary(result)) == (1, ["4 passed", "5 passed"])
+    assert "cpu.idle is 1" in result.stdout
+    assert "/synod-idle" in (steps.root / "build/simulation").read_text()
+    assert "/synod-idle" not in (steps.root / "build/node").read_text()
 
 
 TWO_SEEDS = """

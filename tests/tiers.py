@@ -23,6 +23,16 @@ from xdist.scheduler import LoadFileScheduling
 SCENARIOS: Final = "tests/scenarios"
 """The folder of the scenario tests, relative to pytest's root directory."""
 NODES: Final = "tests/nodes"
+SIMULATIONS: Final = (
+    SCENARIOS,
+    "tests/gossip",
+    "tests/groups/test_simulation.py",
+    "tests/log/etcd/test_clusters.py",
+    "tests/log/raft",
+    "tests/sim",
+    "tests/tools/simtest",
+)
+"""The folders and modules whose tests compute for long in simulated time, so that load cannot fail them."""
 SEEDS_MODULE: Final = "test_seeds.py"
 """The name of the modules whose tests are independent, and together too long for a single worker."""
 PROBE: Final = "tools/can-boot"
@@ -44,10 +54,12 @@ class Tier(StrEnum):
 
 
 class Phase(StrEnum):
-    """A part of a tier. Every test is in exactly one, and tools/run-tier runs one after the other."""
+    """A part of a tier. Every test is in exactly one; tools/run-tier says when each runs."""
 
     NO_NODES = "no-nodes"
     NODES = "nodes"
+    SIMULATIONS = "simulations"
+    """Only in the tier FULL. In the others, these tests are part of NO_NODES."""
 
 
 class _Scheduler(LoadFileScheduling):
@@ -83,9 +95,19 @@ def _may_boot_nodes(config: pytest.Config, module: Path) -> bool:
     return module.is_relative_to(config.rootpath / NODES) or "mark.system" in module.read_text()
 
 
+def _may_simulate(config: pytest.Config, module: Path) -> bool:
+    """Whether the phase SIMULATIONS imports a module."""
+    return f"{module}/".startswith(tuple(f"{config.rootpath}/{name}/" for name in SIMULATIONS))
+
+
 def _phase(item: pytest.Item) -> Phase:
-    is_on_nodes = item.get_closest_marker("system") and _may_boot_nodes(item.config, item.path)
-    return Phase.NODES if is_on_nodes else Phase.NO_NODES
+    if item.get_closest_marker("system"):
+        return Phase.NODES if _may_boot_nodes(item.config, item.path) else Phase.NO_NODES
+    if item.config.getoption("tier") != Tier.FULL or not _may_simulate(item.config, item.path):
+        return Phase.NO_NODES
+    # A child process has a real timeout. A new example of a property test should fail early in the run.
+    is_early = hasattr(item.module, "subprocess") or _is_property_test(item)
+    return Phase.NO_NODES if is_early else Phase.SIMULATIONS
 
 
 def _put_long_modules_first(items: list[pytest.Item]) -> None:
@@ -211,8 +233,9 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    if config.getoption("phase") == Phase.NODES and collection_path.match("test_*.py"):
-        return None if _may_boot_nodes(config, collection_path) else True
+    imports = {Phase.NODES: _may_boot_nodes, Phase.SIMULATIONS: _may_simulate}.get(config.getoption("phase"))
+    if imports and collection_path.match("test_*.py"):
+        return None if imports(config, collection_path) else True
     return None
 
 
