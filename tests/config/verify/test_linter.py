@@ -214,6 +214,8 @@ SOUND = {
         "a.service~": annotated(),
         "a.service.bak": annotated(),
         "a.service.d/x.conf.old": "[X-Synod]\n",
+        "a.service.d/x.conf.dpkg-dist": "[X-Synod]\n",
+        "a.service.d/x.bak": "[X-Synod]\n",
         "README": "Put [X-Synod] sections into drop-ins.\n",
     },
     "local-dependency": {

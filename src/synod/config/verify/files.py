@@ -2,6 +2,7 @@
 """Finds annotations that are ignored, and drop-ins that remove the generated gate."""
 
 import difflib
+import re
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
@@ -18,6 +19,9 @@ from synod.early.unit_search import is_generated
 
 _UNITS_FILE: Final = f"run/systemd/generator/{UNITS_FILE}"
 """The last file that synod-generator writes."""
+
+_BACKUP: Final = re.compile(r"\.conf(?![a-z])|\.(bak|disabled|off|old|orig)$|~$")
+"""Found in the name of a drop-in that was set aside on purpose, such as a.conf.dpkg-old or a.bak."""
 
 _OURS: Final = (
     "ColocateWith",
@@ -186,7 +190,7 @@ def right_name(path: Path) -> str:
     if directory.suffix != ".d":
         return f"rename it to {_with_type(path.name)}" if _with_type(path.name) else ""
     if is_unit_name(stem) or stem in UNIT_TYPES:
-        return "" if path.suffix else f"rename it to {path.name}.conf"
+        return "" if _BACKUP.search(path.name) else f"rename it to {path.stem}.conf"
     return f"rename its directory to {_with_type(stem)}.d" if _with_type(stem) else ""
 
 
