@@ -158,7 +158,7 @@ class _Search:
         for name in self._sites:
             obstacles = list(by_itself(state, self._unit, name))
             if row.grant_on(name) is not None:
-                yield ()  # the planner may leave an instance on a node on which it would place none
+                yield ()  # a running instance may stay despite an obstacle, such as a drain
             elif all(obstacles):
                 yield self._note(suggestion for (suggestion,) in obstacles)
 
