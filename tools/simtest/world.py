@@ -24,6 +24,7 @@ from synod.engine.node import Node
 from synod.engine.protocol import effects, events
 from synod.engine.protocol.requests import Admit, InitRequest, KeepToken, Request, StopUnits
 from synod.model.commands import RequestedRole
+from synod.model.levels import SUPPORTED_LEVEL
 from synod.model.spec import UnitSpec
 from synod.sim.clock import Clock
 from synod.sim.machine.machine import Machine, MakeNode
@@ -150,11 +151,15 @@ class CheckedWorld(World):
         )
         self.wait(self.synodctl(name, found))
 
-    def join(self, name: str, by: str, role: RequestedRole = RequestedRole.AUTOMATIC) -> Call:
+    def join(
+        self, name: str, by: str, role: RequestedRole = RequestedRole.AUTOMATIC, level: int = SUPPORTED_LEVEL
+    ) -> Call:
         """Let a node join through the member ``by``, and return the finished Admit request."""
-        return self.join_all([name], by, role)[0]
+        return self.join_all([name], by, role, level)[0]
 
-    def join_all(self, names: Iterable[str], by: str, role: RequestedRole) -> list[Call]:
+    def join_all(
+        self, names: Iterable[str], by: str, role: RequestedRole, level: int = SUPPORTED_LEVEL
+    ) -> list[Call]:
         """Let several nodes join at the same time, and return their finished Admit requests."""
         tokens, secret = {NodeName(name): f"token-{name}-{self.steps}" for name in names}, b"secret"
         for call in [self.synodctl(by, KeepToken(token=one, secret_hash=secret)) for one in tokens.values()]:
@@ -170,6 +175,7 @@ class CheckedWorld(World):
                     port=PORT,
                     fingerprint=f"cert-{name}",
                     role=role,
+                    level=level,
                 ),
             )
             for name, token in tokens.items()

@@ -16,7 +16,7 @@ from synod.base.codec import SINCE
 from synod.model.commands import NodeState
 from synod.model.state import ClusterState
 
-SUPPORTED_LEVEL: Final = 1
+SUPPORTED_LEVEL: Final = 2
 """The highest level that this version can apply. It rises by one in a release that changes the log."""
 
 

@@ -11,11 +11,13 @@ from synod.base.ids import NodeName
 from synod.engine.protocol.requests import Admit, DropToken, KeepToken
 from synod.engine.status import cluster as status
 from synod.model.commands import RequestedRole
+from synod.model.levels import SUPPORTED_LEVEL
 from tests.log.etcd.cluster import Service
 from tests.scenarios.helpers import MSEC, SEC, cluster, node_of, state, synodctl
 
 TOKEN = KeepToken(token="t", secret_hash=b"secret", role=RequestedRole.SATELLITE, at_usec=1, expires_usec=9)
 ADMIT = Admit(
+    level=SUPPORTED_LEVEL,
     token="t",
     secret_hash=b"secret",
     node=NodeName("d"),

@@ -100,7 +100,7 @@ def test_an_annotation_with_a_new_key_waits_and_holds_back_no_other(
 def test_a_version_that_is_too_old_neither_joins_nor_registers(versions: Versions) -> None:
     world = versions.world
     versions.install("abcd", 2)
-    assert world.join("e", "a").answer.endswith("the cluster has level 2; upgrade Synod on e")
+    assert world.join("e", "a", level=1).answer.endswith("the cluster has level 2; upgrade Synod on e")
     since = state(world).nodes[NodeName("c")].since
     with pytest.raises(ViolationError, match=r"on c: .* supports only level 1; .* upgrade Synod on it"):
         versions.install("c", 1)

@@ -31,6 +31,7 @@ from synod.log.protocol.effects import Persist
 from synod.loop.clock import now
 from synod.loop.host import Host
 from synod.model.commands import RequestedRole
+from synod.model.levels import SUPPORTED_LEVEL
 from synod.net.authority import fingerprint
 from synod.net.keys import load_identity
 
@@ -119,6 +120,7 @@ class Agent:
                     port=PORT,
                     fingerprint=one.fingerprint,
                     role=RequestedRole.AUTOMATIC,
+                    level=SUPPORTED_LEVEL,
                 )
             )
 
