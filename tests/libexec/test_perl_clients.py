@@ -69,3 +69,9 @@ async def test_synod_ask_reads_the_reply_without_its_fallback(paths: Paths) -> N
 
 async def test_synod_crm_reads_the_reply(paths: Paths) -> None:
     assert await run(paths, ROOT / "libexec/synod-crm", "-G") == (105, f"synod-crm: {TEXT}\n")
+
+
+@pytest.mark.parametrize("closed", [">&-", "<&- >&-", ">&- 2>&-", "<&- >&- 2>&-"])
+async def test_synod_ask_needs_no_standard_output(paths: Paths, closed: str) -> None:
+    shell = ("sh", "-c", f'exec "$@" {closed}', "sh")
+    assert await run(paths, *shell, ROOT / "libexec/synod-ask", "place", "web.service") == (3, "")

@@ -9,6 +9,7 @@ import sys
 from importlib import import_module
 from typing import Final
 
+from synod.early.standard_streams import ensure_standard_streams
 from synod.host.priority import lock_memory, share_nice_value
 
 IMPORTS_NICE: Final = -8
@@ -23,6 +24,7 @@ REQUIRED: Final = ("os.memfd_create", "os.pidfd_open", "signal.pidfd_send_signal
 
 def start() -> None:
     """Check the interpreter and raise the scheduling priority, then import and run the agent."""
+    ensure_standard_streams()
     parts = {name: name.split(".") for name in REQUIRED}
     missing = [name for name, (module, key) in parts.items() if not hasattr(import_module(module), key)]
     if missing:

@@ -16,6 +16,7 @@ from synod.bus.declarations import Declared, Method, types_of
 from synod.bus.limits import UserLimit
 from synod.client.connection import DAEMON, PROPERTIES, BusConnection
 from synod.client.errors import STANDARD, LimitExceededError, name_of
+from synod.early.standard_streams import ensure_standard_streams
 from synod.host.systemd.shim import UNREQUESTED_BYTES_MAX, Message, MessageFlag, MessageType, Variant
 from synod.loop.tasks import spawn
 
@@ -195,6 +196,7 @@ class Server:
 
 def run_server(program: str, make: Callable[[BusConnection], Server]) -> None:
     """Be the main function of a program: serve on the system bus until that closes the connection."""
+    ensure_standard_streams()
 
     async def run() -> None:
         asyncio.get_running_loop().set_exception_handler(handle_error)

@@ -9,10 +9,12 @@ from pystemd.daemon import LISTEN_FDS_START, listen_fds
 
 from synod.base.exits import ExitStatus
 from synod.cli.common import output
+from synod.early.standard_streams import ensure_standard_streams
 
 
 def main() -> int:
     """Serve the sockets that systemd has passed. Returns only if that is impossible."""
+    ensure_standard_streams()
     log = partial(output.error, program="synod-exporter")
     try:
         from synod.cli.verbs.metrics.server import Server  # the package only recommends its library

@@ -17,6 +17,7 @@ from synod.api.parameters import NoParams
 from synod.base.errors import SynodError
 from synod.cli.common.client import query
 from synod.cli.common.output import clean
+from synod.early.standard_streams import ensure_standard_streams
 
 TAINT: Final = {"key": "node.kubernetes.io/out-of-service", "value": "synod", "effect": "NoExecute"}
 """Kubernetes ignores the value, which tells this taint from an administrator's."""
@@ -115,6 +116,7 @@ def _log(text: str, prefix: str = "") -> None:
 
 def main() -> None:
     """Run until a signal ends the process. A summary or an error is logged when it differs from the last."""
+    ensure_standard_streams()
     applied: Proofs | None = None
     due, text, logged = 0.0, "", ""
     while True:

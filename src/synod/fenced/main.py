@@ -11,6 +11,7 @@ import sys
 from typing import Any, Final
 
 from synod.base.exits import ExitStatus
+from synod.early.standard_streams import ensure_standard_streams
 from synod.fenced.daemon import Daemon
 from synod.fenced.protocol import LINE_BYTES_MAX
 from synod.host.journal import Journal, JournalHandler
@@ -28,6 +29,7 @@ _logger: Final = logging.getLogger(__name__)
 
 def main() -> None:
     """Run the daemon until it is stopped, or is not needed."""
+    ensure_standard_streams()
     if (os.environ.get("LISTEN_PID"), os.environ.get("LISTEN_FDS")) != (str(os.getpid()), "1"):
         sys.exit("synod-fenced: systemd has passed no socket; try: systemctl start synod-fenced.service")
     paths = Paths.from_environment()

@@ -12,6 +12,7 @@ from pystemd.daemon import LISTEN_FDS_START, listen_fds
 from synod.api.async_client import AgentSocket
 from synod.base.usec import USEC_PER_SEC
 from synod.bus.server import handle_error
+from synod.early.standard_streams import ensure_standard_streams
 from synod.groups.daemon import Daemon
 from synod.host.notify import Notifier
 from synod.host.paths import Paths
@@ -22,6 +23,7 @@ _PINGS_PER_TIMEOUT = 4
 
 def main() -> None:
     """Run the daemon."""
+    ensure_standard_streams()
     if listen_fds(True) != 1:
         sys.exit("synod-groups: no socket was passed; try: systemctl start synod-groups.socket")
     logging.basicConfig(level=logging.INFO, format="%(message)s")

@@ -20,6 +20,7 @@ from synod.base.errors import ConfigError
 from synod.base.exits import ExitStatus
 from synod.base.ids import is_unit_name
 from synod.config.ocf import is_resource, is_role
+from synod.early.standard_streams import ensure_standard_streams
 from synod.host.paths import Paths
 from synod.ocf import handover, requests, saved
 from synod.ocf.actions import log
@@ -32,6 +33,7 @@ _REQUESTS: Final = {"reload": requests.reload, "promote": requests.promote, "dem
 
 def main() -> int:
     """Run the command line, and return the exit status of the man page."""
+    ensure_standard_streams()
     match sys.argv[1:]:
         case ["run" | "reload" | "stop" as verb, unit] if is_unit_name(unit) and is_resource(unit):
             paths = Paths.from_environment()

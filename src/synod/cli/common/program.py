@@ -15,6 +15,7 @@ from synod.base.errors import SynodError
 from synod.base.exits import ExitStatus
 from synod.cli.common import output
 from synod.cli.common.options import with_json_mode
+from synod.early.standard_streams import ensure_standard_streams
 
 INTERRUPTED: Final = 128 + signal.SIGINT
 _OUTPUT_FAILED: Final = "cannot write to standard output; is the disk full?"
@@ -25,6 +26,7 @@ Dispatch = Callable[[Sequence[str]], object]
 
 def run_and_exit(program: str, dispatch: Dispatch) -> NoReturn:
     """Run a program with the arguments of this process, and exit."""
+    ensure_standard_streams()
     gc.freeze()  # otherwise the exit searches all modules for garbage, which takes a tenth of a short run
     # Exit silently when the reader closes the pipe, as other command-line tools do.
     signal.signal(signal.SIGPIPE, signal.SIG_DFL)

@@ -189,7 +189,7 @@ def remove(session: Session, node: str) -> None:
 def fence(session: Session, node: str, action: str | None, force: bool, yes: bool) -> None:
     """Power a node off with a fence device, so that its units can start elsewhere."""
     risk = f"cuts the power of '{node}' without a shutdown"
-    if not (yes or (sys.stdin and sys.stdin.isatty() and click.confirm(f"This {risk}. Go on?", err=True))):
+    if not (yes or (sys.stdin.isatty() and click.confirm(f"This {risk}. Go on?", err=True))):
         raise RefusedError(f"this {risk}; nothing was switched; to confirm, repeat this command with --yes")
     proof = session.long_change(methods.FENCE, FenceParams(node=node, action=action, force=force)).text
     if proof:

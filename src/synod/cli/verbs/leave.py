@@ -52,7 +52,7 @@ def _boot_units(session: Session, *, is_required: bool) -> list[str]:
 
 def _confirm(risk: str) -> None:
     """Raise RefusedError unless the user agrees on a terminal."""
-    if not (sys.stdin and sys.stdin.isatty()):
+    if not sys.stdin.isatty():
         raise RefusedError(
             f"after leaving, {risk}, so a unit may run twice; nothing was changed; run 'systemctl disable' "
             "first, or repeat this command with --yes"

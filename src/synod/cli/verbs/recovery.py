@@ -114,7 +114,7 @@ def _check_files(session: Session, contents: Mapping[str, bytes]) -> None:
 
 
 def _confirm(*, yes: bool) -> None:
-    if not (yes or (sys.stdin and sys.stdin.isatty() and click.confirm("Continue?", err=True))):
+    if not (yes or (sys.stdin.isatty() and click.confirm("Continue?", err=True))):
         raise RefusedError("nothing was changed; to confirm the above, repeat this command with --yes")
 
 
