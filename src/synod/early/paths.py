@@ -14,6 +14,7 @@ BOOTED = "run/synod/booted"
 GRANTS = "run/synod/grant"
 LEASE = "run/synod/lease"
 ENVIRONMENTS = "run/synod/env"
+ADDRESSES = "run/synod-address"
 HANDOVER = "run/synod-handover"
 
 DROPIN = "zzzz-synod.conf"

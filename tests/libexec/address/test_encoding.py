@@ -11,7 +11,7 @@ from types import SimpleNamespace
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from pyroute2.netlink import NLA_F_NESTED, NLMSG_DONE, NLMSG_ERROR
+from pyroute2.netlink import NLA_F_NESTED, NLM_F_DUMP_INTR, NLMSG_DONE, NLMSG_ERROR
 from pyroute2.netlink.rtnl import RTM_DELADDR, RTM_NEWADDR, RTM_SETLINK
 
 from synod.early.address.interfaces import choose_link
@@ -297,13 +297,25 @@ def requests_of_a_stop(*, setlink_errno):
         (NLMSG_ERROR, 2, struct.pack("=i", -setlink_errno)),
     )
     with peer:
-        for kind, sequence, body in (*replies, (NLMSG_ERROR, 3, bytes(4))):
+        for kind, sequence, body in (*replies, (NLMSG_ERROR, 3, bytes(4)), (NLMSG_DONE, 4, b"")):
             peer.send(struct.pack("=IHHII", 16 + len(body), kind, 0, sequence, 0) + body)
         with kernel.socket:
             assert stop(address, kernel) == 0
         return {
             struct.unpack_from("=H", data, 4)[0]: data[16:] for data in iter(lambda: peer.recv(999), b"")
         }
+
+
+def test_an_interrupted_dump_is_no_proof_of_absence():
+    address, kernel = parse_instance(V4), Kernel()
+    kernel.socket.close()
+    kernel.socket, peer = socket.socketpair(type=socket.SOCK_SEQPACKET)
+    held = struct.pack("=BBBBI HH4s", socket.AF_INET, 24, 0, 0, 2, 8, 2, address.packed)
+    replies = (NLMSG_DONE, NLM_F_DUMP_INTR, 1, b""), (RTM_NEWADDR, 0, 2, held), (NLMSG_DONE, 0, 2, b"")
+    with peer, kernel.socket:
+        for kind, flags, sequence, body in replies:
+            peer.send(struct.pack("=IHHII", 16 + len(body), kind, flags, sequence, 0) + body)
+        assert [each.packed for each in kernel.holdings(socket.AF_INET)] == [address.packed]
 
 
 def test_nested_attributes_have_their_flag():

@@ -6,11 +6,14 @@ import os
 import signal
 import socket
 import subprocess
+import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
+
+from tests.paths import SRC
 
 pytestmark = pytest.mark.root
 
@@ -46,6 +49,10 @@ class Cable:
     """Two machines; the program is run on one of them."""
 
     program: Path
+    roots: Path
+
+    def environment(self, side: str) -> dict[str, str]:
+        return os.environ | {"SYNOD_ROOT": str(self.roots / side)}
 
     def name(self, side: str) -> str:
         return f"synod-address-{os.getpid()}-{side}"
@@ -64,7 +71,7 @@ class Cable:
     def run(self, side: str, verb: str, instance: str, **environment: str) -> Done:
         return subprocess.run(
             ("ip", "netns", "exec", self.name(side), self.program, verb, instance),
-            env=os.environ | environment,
+            env=self.environment(side) | environment,
             capture_output=True,
             text=True,
             timeout=30,
@@ -96,11 +103,12 @@ class Cable:
 
 
 @pytest.fixture
-def cable(program: Path) -> Iterator[Cable]:
-    made = Cable(program)
+def cable(program: Path, tmp_path: Path) -> Iterator[Cable]:
+    made = Cable(program, tmp_path)
     made.remove()  # what a run that was killed has left
     try:
         for side in MACS:
+            (tmp_path / side / "run").mkdir(parents=True)
             subprocess.run(("ip", "netns", "add", made.name(side)), check=True, timeout=30)
         ends = [("netns", made.name(side), "address", mac) for side, mac in MACS.items()]
         pair = ("eth0", *ends[0], "type", "veth", "peer", "name", "eth0", *ends[1])
@@ -176,7 +184,7 @@ def watching(cable, tmp_path, instance, timeout="infinity"):
         def says(text):
             assert any(text in manager.recv(1000).decode() for _ in range(20))
 
-        with subprocess.Popen(argv, env=os.environ | environment) as process:
+        with subprocess.Popen(argv, env=cable.environment("left") | environment) as process:
             try:
                 says(f"READY=1\nSTATUS={instance.replace('-', '/')} is on eth0")
                 yield process, says
@@ -190,6 +198,83 @@ def test_a_stop_needs_no_second_process(cable, tmp_path):
         process.terminate()
         assert process.wait(30) == -signal.SIGTERM
     assert V4.replace("-", "/") not in cable.ip("left", "addr")
+
+
+CHANGES = {
+    "rewritten": ["addr replace {host}/{prefix} dev eth0"],
+    "other prefix": ["addr del {host}/{prefix} dev eth0", "addr add {host} dev eth0"],
+    "other interface": ["addr del {host}/{prefix} dev eth0", "addr add {host}/{prefix} dev spare0"],
+    "with a peer": ["addr del {host}/{prefix} dev eth0", "addr add {host} peer {host}0 dev spare0"],
+    "copied": ["addr add {host} dev lo", "addr add {host}/{prefix} dev spare0"],
+}
+
+
+@pytest.mark.parametrize("instance", [V4, V6])
+@pytest.mark.parametrize("change", CHANGES)
+def test_a_stop_removes_the_address_whoever_has_touched_it(cable, tmp_path, instance, change):
+    host, prefix = instance.split("-")
+    before = cable.ip("left", "-o", "addr", "show", "scope", "global")
+    with watching(cable, tmp_path, instance):
+        pass  # the main process is killed
+    for line in CHANGES[change]:
+        cable.ip("left", *line.format(host=host, prefix=prefix).split())
+    cable.ok("left", "stop", instance)
+    assert cable.ip("left", "-o", "addr", "show", "scope", "global") == before
+    # From now on, the address is not the unit's.
+    cable.ip("left", "addr", "add", host, "dev", "eth0")
+    assert "Synod did not add it" in cable.refused("left", instance)
+    cable.ok("left", "stop", instance)
+    assert host in cable.ip("left", "addr")
+
+
+def test_a_start_recognizes_its_address_without_the_mark(cable):
+    cable.ok("left", "start", V4)
+    cable.ip("left", "addr", "replace", "192.0.2.10/24", "dev", "eth0")
+    cable.ok("left", "start", V4)
+
+
+def test_a_stop_fails_if_the_address_comes_back(cable, tmp_path):
+    """strace pauses the program after its third request, which is the removal."""
+    cable.ok("left", "start", V4)
+    pause = ("strace", "-o", tmp_path / "trace", "-e", "inject=sendto:signal=STOP:when=3")
+    argv = ("ip", "netns", "exec", cable.name("left"), *pause, cable.program, "stop", V4)
+    options = {"env": cable.environment("left"), "stderr": subprocess.PIPE, "start_new_session": True}
+    with subprocess.Popen(argv, text=True, **options) as process:
+        try:
+            deadline = time.monotonic() + 30
+            while "192.0.2.10" in cable.ip("left", "addr") or "stopped by" not in pause[2].read_text():
+                assert time.monotonic() < deadline
+            cable.ip("left", "addr", "add", "192.0.2.10/24", "dev", "eth0")
+        finally:
+            os.killpg(process.pid, signal.SIGCONT)
+        assert process.communicate(timeout=30)[1].startswith("192.0.2.10 is on eth0 again")
+    assert process.returncode == 1
+    cable.ok("left", "stop", V4)
+    assert "192.0.2.10" not in cable.ip("left", "addr")
+
+
+def presence(cable, instance):
+    """Return what the agent's check prints in a process without capabilities."""
+    code = "import synod.early.address.presence as p, sys; i = sys.argv[1]"
+    code += "; print(*p.interfaces_with(i), p.is_foreign(i))"
+    argv = ("ip", "netns", "exec", cable.name("left"), "setpriv", "--bounding-set=-all", "/usr/bin/python3")
+    environment = cable.environment("left") | {"PYTHONPATH": str(SRC)}
+    return subprocess.check_output((*argv, "-Bc", code, instance), env=environment, text=True, timeout=30)
+
+
+@pytest.mark.parametrize("instance", [V4, V6])
+def test_the_check_of_the_agent_sees_every_interface(cable, instance):
+    host = instance.partition("-")[0]
+    assert presence(cable, instance) == "False\n"
+    for name in ("spare0", "lo"):
+        cable.ip("left", "addr", "add", host, "dev", name)
+    assert presence(cable, instance) == "lo spare0 False\n"
+    cable.refused("left", instance)
+    assert presence(cable, instance) == "lo spare0 True\n"
+    for name in ("spare0", "lo"):
+        cable.ip("left", "addr", "flush", "dev", name, "scope", "global")
+    cable.ok("left", "start", instance)
+    assert presence(cable, instance) == "eth0 False\n"
 
 
 def test_it_is_ready_first_and_tells_the_neighbours_twice_more(cable, tmp_path):
@@ -312,6 +397,7 @@ def test_what_the_kernel_refuses_is_one_line(cable):
     bare = ("setpriv", "--bounding-set=-net_admin,-net_raw", "--inh-caps=-all")
     done = subprocess.run(
         ("nsenter", f"--net=/run/netns/{cable.name('left')}", *bare, cable.program, "start", V4),
+        env=cable.environment("left"),
         capture_output=True,
         text=True,
         timeout=30,

@@ -6,10 +6,11 @@
     synod-address stop ADDRESS-PREFIXLEN       remove it, if start has added it
     synod-address status ADDRESS-PREFIXLEN     print its interface; exit with 3 if it is not on this node
 
-This program chooses the interface and checks that the address is free; the cluster chooses the node. It
-keeps no state. An address that it adds has a mark in the kernel (IFA_PROTO, Linux 5.18). An address without
-that mark, such as the node's own, is never changed. The exception is an address for which "synodctl handover
-prepare" has written a file: it exists already, and clients are using it.
+This program chooses the interface and checks that the address is free; the cluster chooses the node. A file
+in /run records that the unit has added the address, or has adopted it from Pacemaker (records.py). stop then
+removes it wherever it is, and fails unless the kernel shows it on no interface. Any other address, such as
+the node's own, is never changed. An added address also has a mark in the kernel (IFA_PROTO, Linux 5.18). The
+agent makes its own check after a stop (presence.py).
 
 Under systemd, start keeps running and watches the address. It adds a lost address again. If the address or
 its link stays unusable, it reports a failed health check to the agent, or outside a cluster exits with 1.

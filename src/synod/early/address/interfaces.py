@@ -1,15 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Chooses the interface for an address, and adds the address there."""
 
-import posix
+from errno import EEXIST
 
 from synod.early.address.neighbours import Segment, show_mac
 from synod.early.address.netlink import IFF_LOOPBACK, IFF_LOWER_UP, IFF_UP, Holding, Kernel, Link
+from synod.early.address.records import ADOPTABLE, FOREIGN, OWNED
 from synod.early.address.settings import Address, AddressError
-from synod.early.paths import HANDOVER
-
-ADOPTED = "/" + HANDOVER + "/synod-address@{0.host}-{0.prefix}.service"
-STARTED = ADOPTED + ".started"
 
 
 def is_inside(address: Address, holding: Holding) -> bool:
@@ -57,29 +54,32 @@ def choose_link(address: Address, links: dict[int, Link], holdings: list[Holding
     return next(link for link in links.values() if link.name == names[0])
 
 
-def is_adopted(address: Address, holding: Holding) -> bool:
-    """Return whether Pacemaker has added the address. It may have chosen another prefix length."""
-    return not holding.is_ours and posix.access(ADOPTED.format(address), posix.F_OK)
-
-
 def existing(address: Address, links: dict[int, Link], holdings: list[Holding]) -> Link | None:
-    """Return the interface that has the address from an earlier start, or None."""
+    """Return the interface that has the address from an earlier start or from Pacemaker, or None.
+
+    Raises AddressError if this node has the address from another source.
+    """
     for holding in holdings:
-        if holding.packed == address.packed:
-            if is_adopted(address, holding):
-                return links[holding.index]
-            name = links[holding.index].name if holding.index in links else "?"
-            if not holding.is_ours:
-                raise AddressError(
-                    f"{address.host} is already on {name}, and Synod did not add it; use another address,"
-                    f" or remove it with: ip address del {address.host}/{holding.prefix} dev {name}"
-                )
-            if holding.prefix != address.prefix:
+        if holding.packed == address.packed and holding.index in links:
+            link = links[holding.index]
+            if OWNED.exists(address) or is_marked(address, holding):
+                return link
+            if holding.is_ours:
                 other = f"synod-address@{address.host}-{holding.prefix}.service"
-                reason = f"was already added to {name} by {other}; stop that unit, or use it instead"
+                reason = f"was already added to {link.name} by {other}; stop that unit, or use it instead"
                 raise AddressError(f"{address.host} {reason}")
-            return links[holding.index]
+            if ADOPTABLE.exists(address):
+                return link
+            raise AddressError(
+                f"{address.host} is already on {link.name}, and Synod did not add it; use another address,"
+                f" or remove it with: ip address del {address.host}/{holding.prefix} dev {link.name}"
+            )
     return None
+
+
+def is_marked(address: Address, holding: Holding) -> bool:
+    """Return whether the kernel says that this unit has added the address. Version 0.1.0 kept no record."""
+    return holding.is_ours and (holding.packed, holding.prefix) == (address.packed, address.prefix)
 
 
 def require_carrier(address: Address, link: Link) -> None:
@@ -108,7 +108,15 @@ def take(
                 f"{address.host} is already in use on the network: {who} answers for it on {link.name};"
                 " remove the address from that host, then start this unit again"
             )
-    kernel.add(address, link, has_network(address, link, holdings))
+    was_owned = OWNED.exists(address)
+    OWNED.write(address)  # first, because this process may be killed at any time
+    try:
+        kernel.add(address, link, has_network(address, link, holdings))
+    except OSError as error:
+        if error.errno == EEXIST and not was_owned:  # another program has added it during the probe
+            OWNED.remove(address)
+            FOREIGN.write(address)
+        raise
     for holding in kernel.holdings(address.family):
         if holding.packed == address.packed and not holding.is_ours:
             kernel.delete(address, link.index)

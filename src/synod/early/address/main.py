@@ -7,11 +7,12 @@ import sys
 from _socket import (
     AF_INET,
 )
-from errno import EPERM
+from errno import EACCES, EPERM
 
-from synod.early.address.interfaces import ADOPTED, STARTED, choose_link, existing, take
+from synod.early.address.interfaces import choose_link, existing, is_marked, take
 from synod.early.address.neighbours import Segment, announce
 from synod.early.address.netlink import Kernel
+from synod.early.address.records import ADOPTABLE, FOREIGN, OWNED
 from synod.early.address.settings import (
     Address,
     AddressError,
@@ -44,7 +45,9 @@ def main(arguments: list[str]) -> int:
         text, code = f"{arguments[2]}: the kernel does not answer", 1
     except OSError as error:
         text, code = f"cannot {verb} {arguments[2]}: {error.strerror}", 1
-        if error.errno == EPERM:
+        if error.filename:
+            text = f"cannot {verb} {arguments[2]}: {error.filename}: {error.strerror}"
+        if error.errno in (EPERM, EACCES):
             text, code = f"{text}; run it as root", 4
     print(text, file=sys.stderr)
     # systemctl status shows it.
@@ -54,11 +57,16 @@ def main(arguments: list[str]) -> int:
 
 def start(address: Address, kernel: Kernel) -> int:
     """Add and announce the address. Under systemd, then watch it until the process ends."""
+    links, holdings = kernel.links(), kernel.holdings(address.family)
+    FOREIGN.remove(address)
+    try:
+        link = existing(address, links, holdings)
+    except AddressError:
+        FOREIGN.write(address)
+        raise
     seconds = parse_probe(setting("SYNOD_PROBE_MSEC"))
     timeout_sec = parse_link_timeout(setting("SYNOD_LINK_TIMEOUT_SEC"))
     wanted = setting("SYNOD_INTERFACE")
-    links, holdings = kernel.links(), kernel.holdings(address.family)
-    link = existing(address, links, holdings)
     if link is None:
         link = choose_link(address, links, holdings, wanted)
         take(address, link, kernel, holdings, seconds, tuple(each.mac for each in links.values()))
@@ -67,8 +75,7 @@ def start(address: Address, kernel: Kernel) -> int:
         raise AddressError(f"{address} {reason}")
     segment = Segment(link, address) if link.has_neighbours else None
     announce(segment)
-    if posix.access(ADOPTED.format(address), posix.F_OK):
-        posix.close(posix.open(STARTED.format(address), posix.O_CREAT, 0o644))
+    OWNED.write(address)  # only now after a handover: a failed adoption leaves the address to Pacemaker
     _signal.signal(_signal.SIGTERM, lambda *_: terminate(address))
     notify(f"READY=1\nSTATUS={address} is on {link.name}")
     del segment  # closing its socket later would delay the stop
@@ -100,18 +107,23 @@ def announce_again(address: Address, kernel: Kernel) -> int:
 
 
 def stop(address: Address, kernel: Kernel) -> int:
-    """Remove the address if start() has added or adopted it."""
-    was_adopted = posix.access(STARTED.format(address), posix.F_OK)  # a failed adoption leaves the address
-    for holding in kernel.holdings(address.family):
-        is_added = holding.is_ours and holding.prefix == address.prefix
-        if holding.packed == address.packed and (is_added or (was_adopted and not holding.is_ours)):
-            if address.family == AF_INET:
-                # The setting is not restored: another instance may be removing its address right now.
-                kernel.promote_secondaries(holding.index)
-            kernel.delete(Address(address.family, address.packed, holding.prefix), holding.index)
-    for path in (ADOPTED.format(address), STARTED.format(address)):
-        if was_adopted and posix.access(path, posix.F_OK):
-            posix.unlink(path)
+    """Remove every copy of an address that start() has added or adopted, and check that none is left."""
+    copies = [each for each in kernel.holdings(address.family) if each.packed == address.packed]
+    if not (OWNED.exists(address) or any(is_marked(address, each) for each in copies)):
+        return 0
+    for holding in copies:
+        if address.family == AF_INET:
+            # The setting is not restored: another instance may be removing its address right now.
+            kernel.promote_secondaries(holding.index)
+        kernel.delete(Address(address.family, address.packed, holding.prefix), holding.index)
+    names = kernel.interfaces_with(address)
+    if names:
+        raise AddressError(
+            f"{address.host} is on {' and '.join(names)} again after its removal;"
+            " remove it from the configuration of the program that adds it"
+        )
+    ADOPTABLE.remove(address)
+    OWNED.remove(address)
     return 0
 
 

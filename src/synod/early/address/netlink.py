@@ -12,18 +12,21 @@ from _socket import (
     socket,
 )
 from _struct import pack, unpack_from
-from errno import EADDRNOTAVAIL, ENODEV
+from errno import EADDRNOTAVAIL, EAGAIN, ENODEV
 
 from synod.early.address.settings import Address
 
 KERNEL_SEC = 5
 MESSAGES_MAX = 1000
+DUMPS_MAX = 100
+"""How often a table is read while other programs keep changing it."""
 
 # linux/rtnetlink.h, linux/netlink.h
 NLMSG_ERROR, NLMSG_DONE = 2, 3
 RTM_GETLINK, RTM_SETLINK, RTM_NEWADDR, RTM_DELADDR, RTM_GETADDR = 18, 19, 20, 21, 22
 RTMGRP_LINK, RTMGRP_IPV4_IFADDR, RTMGRP_IPV6_IFADDR = 0x1, 0x10, 0x100
 NLM_REQUEST, NLM_ACK, NLM_DUMP, NLM_EXCL, NLM_CREATE = 0x1, 0x4, 0x300, 0x200, 0x400
+NLM_DUMP_INTR = 0x10
 NLA_F_NESTED = 0x8000
 # linux/if_link.h, linux/if_addr.h, linux/if_arp.h, linux/if.h
 IFLA_ADDRESS, IFLA_IFNAME, IFLA_AF_SPEC, IFLA_INET_CONF = 1, 3, 26, 1
@@ -63,25 +66,33 @@ class Kernel:
 
     def ask(self, kind: int, flags: int, body: bytes) -> list[bytes]:
         """Send a request and return the bodies of the replies. Raises OSError if the kernel refuses."""
+        for _ in range(DUMPS_MAX):
+            answers, is_consistent = self.ask_once(kind, flags, body)
+            if is_consistent:
+                return answers
+        raise OSError(EAGAIN, "the kernel's tables keep changing")
+
+    def ask_once(self, kind: int, flags: int, body: bytes) -> tuple[list[bytes], bool]:
+        """Like ask(). The flag is false if a table has changed during its dump, which may then lack rows."""
         self.sequence += 1
         header = pack("=IHHII", 16 + len(body), kind, flags | NLM_REQUEST, self.sequence, 0)
         self.socket.send(header + body)
         answers: list[bytes] = []
+        is_consistent = True
         for _ in range(MESSAGES_MAX):
             data, offset = self.socket.recv(65536), 0
             while offset + 16 <= len(data):
-                size, kind, _, sequence, _ = unpack_from("=IHHII", data, offset)
+                size, kind, flags, sequence, _ = unpack_from("=IHHII", data, offset)
                 body = data[offset + 16 : offset + size]
                 offset += max(size + 3 & ~3, 16)
                 if sequence != self.sequence:
                     continue
-                if kind == NLMSG_ERROR:
-                    code = -unpack_from("=i", body)[0]
+                is_consistent &= not flags & NLM_DUMP_INTR
+                if kind in (NLMSG_ERROR, NLMSG_DONE):
+                    code = -unpack_from("=i", body)[0] if body else 0
                     if code:
                         raise OSError(code, posix.strerror(code))
-                    return answers
-                if kind == NLMSG_DONE:
-                    return answers
+                    return answers, is_consistent
                 answers.append(body)
         raise OSError(0, "the kernel's reply is too long")
 
@@ -107,6 +118,12 @@ class Kernel:
                 found.append(Holding(index, packed, prefix, values.get(IFA_PROTO) == MARK))
         return found
 
+    def interfaces_with(self, address: Address) -> list[str]:
+        """Return the sorted names of the interfaces that have the address, with any prefix length."""
+        indexes = {each.index for each in self.holdings(address.family) if each.packed == address.packed}
+        links = self.links() if indexes else {}
+        return sorted(links[index].name if index in links else f"interface {index}" for index in indexes)
+
     def add(self, address: Address, link: Link, is_network_there: bool) -> None:
         """Add an address with MARK. ``is_network_there`` says that the link already has the route."""
         values = [(IFA_LOCAL, address.packed), (IFA_ADDRESS, address.packed), (IFA_PROTO, MARK)]
@@ -121,7 +138,7 @@ class Kernel:
 
     def delete(self, address: Address, index: int) -> None:
         """Remove an address from an interface, unless either is gone already."""
-        values = [(IFA_LOCAL, address.packed), (IFA_ADDRESS, address.packed)]
+        values = [(IFA_LOCAL, address.packed)]  # IFA_ADDRESS would have to be the peer's, if there is one
         try:
             self.ask(RTM_DELADDR, NLM_ACK, self.address_body(address, index, values))
         except OSError as error:
