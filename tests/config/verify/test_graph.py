@@ -66,6 +66,12 @@ def test_targets_come_after_what_they_pull_in():
     assert ("t.target", "a.service") not in found
 
 
+def test_a_target_does_not_come_after_a_service_that_implicitly_follows_it():
+    """systemd's sysinit.target wants systemd-pcrphase.service, which has the default dependencies."""
+    found = pairs(sysinit_target="[Unit]\nWants=a.service\n", a_service="")
+    assert found == {("a.service", "sysinit.target"), ("a.service", "basic.target")}
+
+
 def circle(*names, annotated=(0,)):
     steps = zip(names, (*names[1:], names[0]), strict=True)
     return [Edge(later=a, earlier=b, is_annotated=n in annotated) for n, (a, b) in enumerate(steps)]

@@ -153,8 +153,10 @@ def _implicit(
     for name in (*pulled, *(other for _, other in unit.pulled_in)):
         other = units.get(UnitName(name))
         # As in systemd: not if either unit has DefaultDependencies=no, or the opposite order is given.
-        is_opposite = name in later or (other and unit.name in _names(other, "After", host))
-        if other and not is_opposite and _has_default_dependencies(other, gated):
+        if other is None or name in later or not _has_default_dependencies(other, gated):
+            continue
+        earlier = (*_names(other, "After", host), *_IMPLICIT_AFTER.get(split_name(name).suffix, ()))
+        if unit.name not in earlier:
             yield Edge(later=unit.name, earlier=name)
 
 
