@@ -102,6 +102,7 @@ def test_all_pages_are_there() -> None:
         "synod-security.7.rst",
         "synod-simulate.7.rst",
         "synod-sites.7.rst",
+        "synod-storage.7.rst",
         "synod-unit.5.rst",
         "synod.3.rst",
         "synod.7.rst",
