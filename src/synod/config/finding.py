@@ -116,6 +116,10 @@ CODES: Final[dict[str, tuple[Severity, str]]] = {
         Severity.WARNING,
         "An exclusive unit from /etc/fstab lacks noauto, so mount -a or swapon -a bypasses its gate.",
     ),
+    "nfs-locks": (
+        Severity.WARNING,
+        "An exclusive nfs-server.service whose clients lose their locks when it moves.",
+    ),
     "refuse-manual": (
         Severity.ERROR,
         "RefuseManualStart= or RefuseManualStop=: the agent's own jobs are refused.",

@@ -35,6 +35,7 @@ from synod.config.verify.files import (
     type_wide,
 )
 from synod.config.verify.local import local_dependencies, loose_services
+from synod.config.verify.nfs import lost_locks
 from synod.config.verify.ocf import resource
 from synod.config.verify.placement import placement
 from synod.config.verify.settings import pausable, provider, settings
@@ -243,6 +244,7 @@ def _check(view: View, unit: LoadedUnit) -> Iterator[Finding]:
         yield from loose_services(view, unit)
         yield from provider(view, unit)
         yield from not_enabled(view, unit)
+        yield from lost_locks(view, annotation)
     yield from local_dependencies(view, unit)
     yield from triggers(view, unit)
 
