@@ -15,7 +15,7 @@ HOST_PACKAGES := \
 	nftables openipmi pybuild-plugin-pyproject python3-all python3-click python3-cryptography \
 	python3-dbus-fast python3-dbus-next python3-dev python3-docutils python3-msgpack python3-pyroute2 \
 	libsystemd-dev python3-dateutil python3-h11 python3-psycopg2 python3-redis python3-tabulate resource-agents \
-	python3-prometheus-client strace \
+	kmod psmisc python3-prometheus-client strace \
 	python3-pexpect python3-pystemd python3-setuptools python3-uvloop python3-venv systemd-container
 
 # Only the package and real nodes need these, so a user who is not root can run the other tests without them.

@@ -2,6 +2,7 @@
 """The program synod-ocf with Debian's resource agents, without systemd."""
 
 import json
+import re
 import socket
 from pathlib import Path
 
@@ -147,6 +148,64 @@ def test_the_environment_and_its_secrets(host):
         assert f"OCF_RESKEY_{variable}\n" in seen
     assert "NOTIFY_SOCKET" not in seen
     assert "HA_debug=0\n" in seen
+
+
+def meta_of_a_start(host, *lines):
+    host.faulty("start) env >env;;", *lines)
+    assert stop(host.start())[0] == 0
+    found = dict(
+        re.findall(r"^OCF_RESKEY_CRM_meta_(\w+)=(.*)", (host.root / "env").read_text(), re.MULTILINE)
+    )
+    return {name: found[name] for name in found.keys() - {"on_node", "name", "timeout", "interval"}}
+
+
+@pytest.mark.parametrize(
+    ("values", "count"), [((), None), (("3",), "3"), (("all",), "1"), (("2", ""), None)]
+)
+def test_the_attributes_of_a_clone_follow_from_instances(host, values, count):
+    anonymous = {"clone": "0", "clone_node_max": "1", "globally_unique": "false", "notify": "false"}
+    found = meta_of_a_start(host, "[X-Synod]", *(f"Instances={value}" for value in values))
+    assert found == ({"clone_max": count} | anonymous if count else {})
+
+
+def test_all_instances_are_several_while_the_agent_does_not_reply(host):
+    (host.root / "etc/synod").mkdir()
+    (host.root / "etc/synod/member").touch()
+    assert meta_of_a_start(host, "[X-Synod]", "Instances=all")["clone_max"] == "2"
+
+
+def test_promoted_max_follows_from_the_role(host):
+    role = host.root / "etc/systemd/system/synod-ocf-promoted@r.service.d/r.conf"
+    role.parent.mkdir()
+    role.write_text("[X-Synod]\nInstances=2\n")
+    found = meta_of_a_start(host, "Promotable=yes", "[X-Synod]", "Instances=3")
+    assert [found[name] for name in ("clone_max", "promoted_max", "master_max")] == ["3", "2", "2"]
+
+
+@pytest.mark.parametrize("instances", ["all", "2"])
+@pytest.mark.parametrize(
+    ("agent", "parameters", "refusal"),
+    [
+        ("Filesystem", ["device=/dev/null", "fstype=ext4", "directory={}"], "is NOT cluster-aware"),
+        ("sfex", ["device=/dev/null"], "DO NOT SUPPORT CLONE MODE"),
+    ],
+)
+def test_debians_agents_refuse_a_disk_for_several_nodes(host, instances, agent, parameters, refusal):
+    lines = (f"Parameter={one.format(host.root / 'mnt')}" for one in parameters)
+    host.configure(f"heartbeat:{agent}", *lines, "[X-Synod]", f"Instances={instances}")
+    status, said = finish(host.begin("run"))
+    assert (status, refusal in said) == (6, True), said
+
+
+def test_an_agent_that_would_wipe_its_data_is_never_run(host):
+    host.faulty("")
+    (folder := host.root / "usr/lib/ocf/resource.d/test").joinpath("Faulty").rename(
+        folder / "rabbitmq-cluster"
+    )
+    host.configure("test:rabbitmq-cluster")
+    status, said = finish(host.begin("run"))
+    assert (status, "would wipe its data" in said) == (6, True)
+    assert not (host.root / "actions").exists()
 
 
 def test_a_failed_monitor_ends_the_unit_outside_of_a_cluster(host):

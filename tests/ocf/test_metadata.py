@@ -25,6 +25,8 @@ def test_a_valid_resource_and_a_removed_one_have_no_findings(host):
     ("lines", "line", "code", "text"),
     [
         (["heartbeat:Nothing"], 2, "resource-agent", "is not installed"),
+        (["heartbeat:rabbitmq-cluster"], 2, "destructive-agent", "would wipe its data"),
+        (["heartbeat:NodeUtilization"], 2, "unsupported-agent", "does not work without Pacemaker"),
         (["heartbeat:IPaddr2"], 2, "resource-parameter", "add Parameter=ip=VALUE"),
         ([*ADDRESS, "Parameter=nick=eth0"], 4, "resource-parameter", "did you mean 'nic'?"),
         ([*ADDRESS, "Parameter=arp_count=many"], 4, "resource-parameter", "takes a number"),
@@ -49,6 +51,16 @@ def test_a_mistake_has_one_finding(host, lines, line, code, text):
     (found,) = check(host)
     assert (found.file, found.line, found.code) == (str(host.dropin), line, code)
     assert text in str(found)
+
+
+@pytest.mark.parametrize(
+    ("agent", "value", "count"),
+    [("VirtualDomain", "", 1), ("VirtualDomain", "false", 0), ("Xen", "", 0), ("Xen", "TRUE", 1)],
+)
+def test_a_feature_that_needs_pacemaker_is_reported_while_it_is_on(host, agent, value, count):
+    names = ("cpu", "host_memory", "hv_memory")
+    host.configure(f"heartbeat:{agent}", *(f"Parameter=autoset_utilization_{one}={value}" for one in names))
+    assert [found.code for found in verify(host.root)].count("unsupported-agent") == count
 
 
 @pytest.mark.parametrize("command", ["exit 0", pytest.param("sleep 99", marks=pytest.mark.slow)])

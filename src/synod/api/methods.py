@@ -237,6 +237,7 @@ GROUP_COMMIT: Final = Method("group-commit", parameters.GroupCommandParams, None
 
 OCF_REPORT: Final = Method("ocf-report", parameters.OcfReportParams, dict[str, object])
 """A stream of base.ocf.View, which the runner reads with parse_view()."""
+OCF_CLONE_MAX: Final = Method("ocf-clone-max", parameters.OcfResourceParams, int)
 OCF_PROGRAM: Final = Method("ocf-program", parameters.OcfProgramParams, Literal["answered"])
 """The data tells the program's own exit status from a refusal by the agent."""
 

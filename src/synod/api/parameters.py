@@ -396,6 +396,12 @@ class OcfReportParams(TypedDict):
     report: Annotated[Mapping[str, object], Rule("an object", lambda value: isinstance(value, dict))]
 
 
+class OcfResourceParams(TypedDict):
+    """The name of an OCF resource, which is the instance name of its unit."""
+
+    resource: Text
+
+
 class OcfProgramParams(TypedDict):
     """A call of a Pacemaker program by a resource agent. ``is_ending`` marks a demotion or a stop."""
 

@@ -154,6 +154,8 @@ CODES: Final[dict[str, tuple[Severity, str]]] = {
         "An exclusive unit on a virtual machine: no lease covers a pause; the node needs a fence device.",
     ),
     "bad-resource": (Severity.ERROR, "An OCF resource has an invalid [X-OCF] section, or has Restart=."),
+    "destructive-agent": (Severity.ERROR, "An OCF resource agent would wipe its data without Pacemaker."),
+    "unsupported-agent": (Severity.WARNING, "An OCF resource agent needs Pacemaker or corosync."),
     "resource-agent": (Severity.WARNING, "An OCF resource agent is not installed, or gives no metadata."),
     "resource-parameter": (Severity.WARNING, "An OCF parameter is unknown, missing, or of the wrong type."),
     "resource-roles": (Severity.WARNING, "An OCF resource agent has roles, but is never promoted."),

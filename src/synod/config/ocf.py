@@ -13,6 +13,7 @@ from typing import Final
 
 from synod.base.usec import USEC_PER_SEC, Usec, parse_span
 from synod.config.finding import Finding, finding
+from synod.config.ocf_agents import Harm, Limitation, limitation_of
 from synod.config.values import TIMEOUT_MAX, parse_timeout
 from synod.early.unit_syntax import BLANKS, IniFile, parse_boolean
 
@@ -73,6 +74,18 @@ class Resource:
     timing: Timing
     is_promotable: bool
     notifies: bool
+    instances: int | None
+    """Instances= of [X-Synod]; see parse_instances()."""
+
+    @property
+    def has_peers(self) -> bool:
+        """Whether the instances know of each other, which makes even a single one a clone."""
+        return self.is_promotable or self.notifies
+
+    @property
+    def limitation(self) -> Limitation | None:
+        """What the resource agent cannot do here, if anything is known."""
+        return limitation_of(self.agent.value, {name: one.value for name, one in self.parameters.items()})
 
 
 def is_resource(unit: str) -> bool:
@@ -90,14 +103,27 @@ def resource_of(role: str) -> str:
     return role.replace(_ROLE_PREFIX, "synod-ocf@", 1)
 
 
+def role_of(unit: str) -> str:
+    """Return the unit of the role that promotes a resource."""
+    return unit.replace("synod-ocf@", _ROLE_PREFIX, 1)
+
+
+def parse_instances(files: Sequence[IniFile]) -> int | None:
+    """Return Instances= of a unit's files; None for ``all``, and for a value that verify refuses."""
+    lines = (one for file in files for one in file.assignments)
+    values = [one.value for one in lines if (one.section, one.key) == ("X-Synod", "Instances")]
+    text = (values[-1] if values else "") or "1"
+    return int(text) if re.fullmatch(r"[0-9]{1,9}", text) else None
+
+
 def parse_resource(
     unit: str, files: Sequence[IniFile], *, needs_agent: bool = True
 ) -> tuple[Resource | None, list[Finding]]:
     """Parse a unit's files, given in the order in which they apply. Return the resource, or the errors.
 
     An unknown key is an error too: without a misspelled Parameter= line, the resource agent would act on
-    its default, such as another data directory. Without ``needs_agent``, files that lack Agent= give
-    neither a resource nor an error.
+    its default, such as another data directory. So is a resource agent that would lose data here. Without
+    ``needs_agent``, files that lack Agent= give neither a resource nor an error.
     """
     found: dict[str, dict[str, Setting]] = {key: {} for key in KEYS}
     errors: list[Finding] = []
@@ -135,7 +161,11 @@ def parse_resource(
         timing=_timing(values, files),
         is_promotable=bool(parse_boolean(values.get("Promotable", ""))),
         notifies=bool(parse_boolean(values.get("Notify", ""))),
+        instances=parse_instances(files),
     )
+    if (limit := resource.limitation) is not None and limit.harm is Harm.LOSES_DATA:
+        message = f"{resource.agent.value} {limit.effect}"
+        return None, [resource.agent.finding(unit, "destructive-agent", message, limit.hint)]
     return resource, []
 
 

@@ -92,7 +92,7 @@ class ResourceRules:
         """Return the view of the instance on a node. The caller sets ``is_current``."""
         view = View(
             members=self.members(node),
-            clone_max=self._clone_max(),
+            clone_max=self.clone_max(),
             promoted_elsewhere=self._promoted_elsewhere(node),
         )
         own = self.resource.instance(node)
@@ -119,7 +119,8 @@ class ResourceRules:
             or (_takes_part(self._nodes[one.node]) and not self._row.has_ended_on(one.node))
         ]
 
-    def _clone_max(self) -> int:
+    def clone_max(self) -> int:
+        """Return Instances=, or for ``all`` the number of nodes that may run the resource; at least 1."""
         spec = self._row.spec
         if spec is None:
             return 1

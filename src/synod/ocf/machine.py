@@ -145,14 +145,19 @@ class Lifecycle:
         node: str = "",
         is_promotable: bool = False,
         notifies: bool = False,
+        clone_max: int = 0,
     ) -> None:
-        """``is_managed`` says that a cluster reacts to a failed monitor; otherwise the machine stops."""
+        """``is_managed`` says that a cluster reacts to a failed monitor; otherwise the machine stops.
+
+        ``clone_max`` is the number of instances while there is no current View; 0 for no clone.
+        """
         self.state = State.NEW
         self.deadline: Usec | None = None
         self._timing = timing
         self._is_managed = is_managed
         self._is_promotable = is_promotable
         self._notifies = notifies
+        self._clone_max = clone_max or int(is_promotable or notifies)  # version 0.1.0 has saved none
         self._has_peers = is_managed and (is_promotable or notifies)
         self._peers = Peers(node)
         self._goal = Request.START
@@ -196,8 +201,9 @@ class Lifecycle:
         self.state, self._run, self.deadline = TRANSITIONS.next(self.state, cause), run, None
         if run is not None:
             meta: dict[str, str] = {}
-            if self._is_promotable or self._notifies:
-                meta["clone_max"] = str((self._peers.view or View()).clone_max)
+            if self._clone_max:
+                view = self._peers.view
+                meta["clone_max"] = str(view.clone_max if view and view.is_current else self._clone_max)
             if self._is_promotable and run.interval_usec:
                 meta["role"] = "Master" if self._should_be_promoted else "Slave"
             is_ending = self._is_ending or self._goal is Request.STOP

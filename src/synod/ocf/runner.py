@@ -85,6 +85,7 @@ class Runner:
             node=saved.node,
             is_promotable=saved.is_promotable,
             notifies=saved.notifies,
+            clone_max=saved.clone_max,
         )
         self._agent = AgentLink(paths.agent_socket, unit)
         self._actions = Actions(saved)

@@ -13,11 +13,12 @@ from pathlib import Path
 from typing import Final
 
 from synod.base.errors import ConfigError
-from synod.config.dropins import scan
-from synod.config.ocf import Resource, Setting, Timing, parse_resource
+from synod.config.dropins import UnitIndex, scan
+from synod.config.ocf import Setting, Timing, parse_instances, parse_resource, role_of
 from synod.early import unit_syntax
 from synod.early.unit_names import split_name
 from synod.host.paths import Paths
+from synod.ocf.clone import clone_max, clone_meta
 
 NOT_INSTALLED_TEXT: Final = "is not installed on this node; install its package, or correct the name"
 _FEATURE_SET: Final = "3.19.6"
@@ -38,6 +39,8 @@ class Saved:
     node: str = ""
     is_promotable: bool = False
     notifies: bool = False
+    clone_max: int = 0
+    """The number of instances at the start, or 0 if the resource is no clone."""
 
 
 def program_of(agent: Setting, paths: Paths) -> Path:
@@ -66,17 +69,24 @@ def api_environment(agent: Setting, instance: str, paths: Paths) -> dict[str, st
 
 def configure(unit: str, paths: Paths, inherited: Mapping[str, str]) -> Saved:
     """Read a unit's files and credentials. Raises ConfigError with file and line, or OSError."""
-    resource = _read_resource(unit, paths)
+    index, instance = scan(paths.root), split_name(unit).instance or ""
+    resource, errors = parse_resource(unit, _read_files(unit, index))
+    if resource is None:
+        raise ConfigError(str(errors[0]))
     secrets = {name: _read_credential(name, one, inherited) for name, one in resource.credentials.items()}
     values = {name: one.value for name, one in resource.parameters.items()} | secrets
-    node = _node_name(paths)
-    values |= {f"CRM_meta_{name}": value for name, value in _meta(resource, node).items()}
+    node, count = _node_name(paths), clone_max(instance, resource, paths)
+    meta = {"on_node": node}
+    if count:
+        meta |= clone_meta(resource, parse_instances(_read_files(role_of(unit), index)) or count)
+    meta |= {name: one.value for name, one in resource.meta.items()}
+    values |= {f"CRM_meta_{name}": value for name, value in meta.items()}
     environment = {name: value for name, value in inherited.items() if name not in _RUNNER_ONLY}
     environment["XDG_SESSION_CLASS"] = "none"  # else pam_systemd moves what su starts out of the unit
     environment.setdefault("HA_debug", "0")  # pgsqlms logs debug messages if it is unset
     environment["HA_SBIN_DIR"] = str(paths.crm_programs)
     environment["PATH"] = f"{paths.crm_programs}:{inherited.get('PATH', os.defpath)}"
-    environment |= api_environment(resource.agent, split_name(unit).instance or "", paths)
+    environment |= api_environment(resource.agent, instance, paths)
     environment |= {f"OCF_RESKEY_{name}": value for name, value in values.items()}
     return Saved(
         agent=resource.agent,
@@ -87,6 +97,7 @@ def configure(unit: str, paths: Paths, inherited: Mapping[str, str]) -> Saved:
         node=node,
         is_promotable=resource.is_promotable,
         notifies=resource.notifies,
+        clone_max=count,
     )
 
 
@@ -97,25 +108,11 @@ def _node_name(paths: Paths) -> str:
         return os.uname().nodename
 
 
-def _meta(resource: Resource, node: str) -> dict[str, str]:
-    meta = {"on_node": node}
-    if resource.is_promotable or resource.notifies:
-        meta |= {"clone_node_max": "1", "globally_unique": "false", "notify": str(resource.notifies).lower()}
-    if resource.is_promotable:
-        meta |= {"promotable": "true", "master_max": "1", "master_node_max": "1"}
-    return meta | {name: one.value for name, one in resource.meta.items()}
-
-
-def _read_resource(unit: str, paths: Paths) -> Resource:
+def _read_files(unit: str, index: UnitIndex) -> list[unit_syntax.IniFile]:
     # config.load would import the cluster's model into each runner.
-    found = scan(paths.root).find(unit)
+    found = index.find(unit)
     files = [path for path in (found.fragment, *found.dropins) if path is not None and path.is_file()]
-    resource, errors = parse_resource(
-        unit, [unit_syntax.parse(path.read_bytes(), str(path)) for path in files]
-    )
-    if resource is None:
-        raise ConfigError(str(errors[0]))
-    return resource
+    return [unit_syntax.parse(path.read_bytes(), str(path)) for path in files]
 
 
 def _read_credential(name: str, setting: Setting, inherited: Mapping[str, str]) -> str:

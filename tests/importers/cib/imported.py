@@ -39,16 +39,17 @@ def cib(resources: str, constraints: str = "", nodes: str = NODES, more: str = "
 
 
 class Imported:
-    """The result of an import into ``root``, in which verify has found no error."""
+    """The result of an import into ``root``, in which verify has found no error but ``error``."""
 
-    def __init__(self, root: Path, text: str) -> None:
+    def __init__(self, root: Path, text: str, error: str = "") -> None:
         (path := root.parent / "cib.xml").write_text(text)
         self.printed = _call("import", "cib", str(path), "--to", str(root), "--json=short")
         self._data = json.loads(self.printed)
         self.files = {name: (root / name).read_text() for name in self._data["files"]}
         self.commands: list[str] = self._data["commands"]
         self.started = [one.split()[2] for one in self.commands if one.startswith("synodctl start")]
-        _call("verify")
+        findings = json.loads(_call("verify", "--json=short", status=int(bool(error))))
+        assert {one["code"] for one in findings if one["severity"] == "error"} == {error} - {""}
 
     def lines(self, name: str, *prefixes: str) -> list[str]:
         """Return the lines of a file or of a unit's drop-in; with prefixes, only those that have one."""
@@ -60,7 +61,7 @@ class Imported:
         return {one["what"]: one["hint"] for one in self._data[kind]}
 
 
-def _call(*words: str) -> str:
+def _call(*words: str, status: int = 0) -> str:
     found = CliRunner().invoke(synodctl, words, catch_exceptions=False, standalone_mode=False)
-    assert not found.return_value, found.output
+    assert (found.return_value or 0) == status, found.output
     return found.output

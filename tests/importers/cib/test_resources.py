@@ -98,7 +98,7 @@ def test_a_file_system_becomes_a_mount_whose_name_survives_a_shell(root: Path) -
 @pytest.mark.parametrize(
     ("resources", "line"),
     [
-        (f'<clone id="c">{primitive("r", "Filesystem", **DISK)}</clone>', "Meta=clone-max=3"),
+        (f'<clone id="c">{primitive("r", "Filesystem", **DISK)}</clone>', "Instances=all"),
         (primitive("r", "Filesystem", run_fsck="force", **DISK), "Parameter=run_fsck=force"),
         (
             primitive("r", "Filesystem", **DISK) + primitive("s", "Filesystem", **DISK),
@@ -126,9 +126,8 @@ def test_a_promotable_resource(root: Path) -> None:
 <op name="monitor" interval="15" role="Master" timeout="11"/></operations>"""
     settings = meta(promotable="true", notify="true", promoted_max="2")
     found = Imported(root, cib(f'<clone id="m">{settings}{primitive("r", "redis", operations)}</clone>'))
-    assert found.lines(OCF)[4:] == [
+    assert found.lines(OCF)[2:] == [
         "Promotable=yes",
-        "Meta=master-max=2",
         "Notify=yes",
         "PromoteTimeoutSec=30",
         "DemoteTimeoutSec=120",
@@ -189,6 +188,16 @@ def test_a_bundle_that_only_runs_a_container(root: Path) -> None:
     assert found.files[f"etc/credstore/{OCF}.run_opts"] == "-p 80:8080 -v /srv:/data:ro --user=root"
     assert f"ColocateWith={OCF}" in found.lines("a.service")
     assert found.started == [OCF, "a.service"]
+
+
+def test_an_agent_that_would_wipe_its_data_is_an_error_of_verify(root: Path) -> None:
+    found = Imported(root, cib(primitive("r", "rabbitmq-cluster")), error="destructive-agent")
+    assert ("would wipe its data" in found.remarks("incomplete")["resource r"], found.started) == (True, [])
+
+
+def test_an_agent_that_lacks_a_feature_is_started(root: Path) -> None:
+    found = Imported(root, cib(primitive("r", "VirtualDomain", config="/etc/r.xml")))
+    assert ("utilization" in found.remarks("changed")["resource r"], found.started) == (True, [OCF])
 
 
 BY_NODE = """<instance_attributes><rule><expression attribute="#uname" operation="eq" value="n1"/></rule>

@@ -16,7 +16,7 @@ from synod.agent.api.ocf_programs import NOT_PERMITTED, Answer, Caller, run_prog
 from synod.agent.local.control_socket import Client
 from synod.agent.member.runtime import RunningMember
 from synod.api import methods
-from synod.api.parameters import OcfProgramParams, OcfReportParams
+from synod.api.parameters import OcfProgramParams, OcfReportParams, OcfResourceParams
 from synod.base.errors import UsageError
 from synod.base.exits import ExitStatus
 from synod.base.ocf import Report, View, parse_report
@@ -30,7 +30,7 @@ POLL_SEC: Final = 1.0
 
 
 class OcfService:
-    """Serves both methods, and begins anew when this machine joins another cluster."""
+    """Serves these methods, and begins anew when this machine joins another cluster."""
 
     def __init__(self) -> None:
         self._resources: _Resources | None = None
@@ -40,6 +40,11 @@ class OcfService:
         """Commit a report, and begin the stream of views. Raises UsageError."""
         self._of(call.member).report(call.client, params)
         return PENDING
+
+    @serves(methods.OCF_CLONE_MAX)
+    async def ocf_clone_max(self, call: Call, params: OcfResourceParams) -> int:
+        """Return how many instances a resource may have; 1 for one that the cluster does not know."""
+        return call.member.node.state.resource(params["resource"]).clone_max()
 
     @serves(methods.OCF_PROGRAM)
     async def ocf_program(self, call: Call, params: OcfProgramParams) -> Pending[Literal["answered"]]:

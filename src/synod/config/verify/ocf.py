@@ -41,6 +41,14 @@ def resource(view: View, unit: LoadedUnit) -> Iterator[Finding]:
             yield parsed.agent.finding(unit.name, "bad-resource", message, "add Promotable=yes")
 
 
+def unsupported_agent(unit: LoadedUnit) -> Iterator[Finding]:
+    """Warn of a resource agent that needs Pacemaker. One that would lose data is an error of resource()."""
+    parsed = parse_resource(unit.name, unit.files)[0] if is_resource(unit.name) else None
+    if parsed is not None and (limit := parsed.limitation) is not None:
+        message = f"{parsed.agent.value} {limit.effect}"
+        yield parsed.agent.finding(unit.name, "unsupported-agent", message, limit.hint)
+
+
 def _is_configured(view: View, unit: LoadedUnit) -> bool:
     """Whether the administrator's files name the instance. A removed one may keep its generated drop-in."""
     own = (path for file in unit.files if unit.name in (path := Path(file.path)).parent.name + path.name)

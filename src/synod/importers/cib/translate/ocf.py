@@ -5,6 +5,7 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Final
 
+from synod.config.ocf_agents import Harm, limitation_of
 from synod.importers.cib.load import Loaded
 from synod.importers.cib.parse.dates import read_msec
 from synod.importers.cib.parse.document import Element
@@ -25,11 +26,6 @@ _PUBLIC_VALUE: Final = re.compile(
     re.ASCII | re.IGNORECASE,
 )
 """Nothing, a word, a number, an absolute path, HOST:/PATH, or an IP address. None needs quoting."""
-_NEEDS_PACEMAKER: Final = re.compile(
-    r"ocf:pacemaker:(?!(Dummy|Stateful|attribute|ifspeed|ping)$).*|.*:(ClusterMon|Evms.*|NodeUtilization"
-    r"|SysInfo|azure-events.*|clvmd?|cmirrord|drbd-attr|lvmlockd|o2cb|pingd|rabbitmq-cluster|storage-mon)"
-)
-"""Agents that need corosync, node health, or more of Pacemaker than the stand-ins provide."""
 _SPAN_SEC_MAX: Final = 7 * 86400
 """The longest time span that the template accepts."""
 
@@ -86,6 +82,7 @@ def describe(loaded: Loaded, one: Configured, unit: str, result: Translation) ->
     """Add the sections and the credentials of a resource whose agent's name matches AGENT."""
     lines, service = ["[X-OCF]", f"Agent={agent_name(one)}"], list[str]()
     parameters = common_parameters(loaded, one)
+    _report_limitation(one, parameters or {}, unit, result)
     for hint in _obstacles(one, parameters):
         result.leave(one.element, f"resource {one.facts.name}", hint, [unit])
     for name, value in (parameters or {}).items():
@@ -112,17 +109,13 @@ def describe(loaded: Loaded, one: Configured, unit: str, result: Translation) ->
 
 def _clone_lines(loaded: Loaded, one: Configured, result: Translation) -> Iterator[str]:
     clone, tasks = one.top.facts, list[str]()
-    # With this, Filesystem refuses to mount a local file system on several nodes.
-    yield f"Meta=clone-max={clone.instances}"
-    yield f"Meta=globally-unique={'true' if is_numbered(one) else 'false'}"
-    if is_numbered(one):
+    if is_numbered(one):  # each instance is a unit with Instances=1, so the runner sees no clone
+        yield from (f"Meta=clone-max={clone.instances}", "Meta=globally-unique=true")
         yield from (f"Meta=clone={one.meta['clone']}", f"Meta=clone-node-max={clone.per_node}")
         return
     if clone.is_promotable:
         tasks += "promote", "demote"
         yield "Promotable=yes"
-        if clone.promoted > 1:
-            yield f"Meta=master-max={clone.promoted}"
     if one.facts.notifies:
         tasks.append("notify")
         yield "Notify=yes"
@@ -131,10 +124,20 @@ def _clone_lines(loaded: Loaded, one: Configured, result: Translation) -> Iterat
             yield f"{task.title()}TimeoutSec={seconds}"
 
 
+def _report_limitation(
+    one: Configured, parameters: Mapping[str, str], unit: str, result: Translation
+) -> None:
+    if (limit := limitation_of(agent_name(one), parameters)) is None:
+        return
+    what, hint = f"resource {one.facts.name}", f"{agent_name(one)} {limit.effect}; {limit.hint}"
+    if limit.harm is Harm.LACKS_A_FEATURE:
+        result.change(one.element, what, hint)
+    else:
+        result.leave(one.element, what, hint, [unit])
+
+
 def _obstacles(one: Configured, parameters: Mapping[str, str] | None) -> Iterator[str]:
-    if _NEEDS_PACEMAKER.fullmatch(agent_name(one)):
-        yield f"{agent_name(one)} does not work without Pacemaker or corosync, so replace or remove its unit"
-    elif is_numbered(one) and one.facts.notifies:
+    if is_numbered(one) and one.facts.notifies:
         yield "a globally-unique clone gets no notifications, so check that its agent works without them"
     is_many = one.top.facts.kind is Kind.CLONE and one.top.facts.instances > 1
     if is_many and one.agent[2] == "IPaddr2" and not is_true((parameters or {}).get("unique_clone_address")):
