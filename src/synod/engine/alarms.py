@@ -8,6 +8,7 @@ earlier agent raised it, or if its cause ended while there was no agent or no qu
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
 from synod.engine.fencing.stop_failure import StopFailures
+from synod.engine.units.exclusive import ExclusiveController
 from synod.engine.units.spec_drift import SpecDrift
 from synod.model.commands import Alarm, AlarmKind, ClearAlarm, Desired
 
@@ -16,12 +17,18 @@ class LocalAlarms:
     """Proposes ClearAlarm for each of this node's alarms whose cause is gone."""
 
     def __init__(
-        self, view: NodeView, proposals: Proposals, stop_failures: StopFailures, drift: SpecDrift
+        self,
+        view: NodeView,
+        proposals: Proposals,
+        stop_failures: StopFailures,
+        drift: SpecDrift,
+        exclusive: ExclusiveController,
     ) -> None:
         self._view = view
         self._proposals = proposals
         self._stop_failures = stop_failures
         self._drift = drift
+        self._exclusive = exclusive
         self._proposed: dict[int, None] = {}
 
     def reconcile(self) -> None:
@@ -43,6 +50,8 @@ class LocalAlarms:
                 return self._stop_failures.is_cured(unit)
             case AlarmKind.FILE_ERROR:
                 return self._drift.is_cured(alarm)
+            case AlarmKind.UNHEALTHY if view.is_exclusive(unit):
+                return not self._exclusive.is_lost(unit)
             case AlarmKind.UNHEALTHY:
                 is_back = view.observed(unit).is_up and not view.jobs.is_own_stop(unit)
                 return is_back or unit not in view.specs or view.row(unit).desired is Desired.STOPPED

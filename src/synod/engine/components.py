@@ -176,7 +176,9 @@ class Components:
         )
         self.pause: Final = PauseControl(view, self.proposals, lambda: self.watchdog.may_fire)
         self.stop_failures: Final = StopFailures(view, self.lease, self.proposals, lambda: log_core.voters)
-        self.alarms: Final = LocalAlarms(view, self.proposals, self.stop_failures, self.drift)
+        self.alarms: Final = LocalAlarms(
+            view, self.proposals, self.stop_failures, self.drift, self.exclusive
+        )
         self.departure: Final = Departure(
             view,
             self.proposals,

@@ -137,6 +137,11 @@ def with_parts(unit: LocalUnit, parts: tuple[LocalUnit, ...], *, is_umbrella: bo
     return replace(unit, parts=parts, is_populated=is_populated, failed_part=failed)
 
 
+def must_stay_active(unit: UnitName) -> bool:
+    """Whether a unit cannot finish, so that each end which nobody has requested is a failure."""
+    return unit.endswith(".mount")
+
+
 def unclear(unit: UnitName) -> LocalUnit:
     """Return the state of a unit that cannot be read now: neither up nor down, and with an unknown job."""
     return LocalUnit(unit=unit, active=_UNCLEAR, sub=_UNCLEAR, job=_UNCLEAR)

@@ -20,7 +20,7 @@ from synod.config.ocf import is_resource, is_role
 from synod.engine.protocol.effects import RefreshUnit, RunJob
 from synod.engine.protocol.events import Event, JobDone, StopPropagated, UnitObserved, UnitRefreshed
 from synod.host.paths import Paths
-from synod.host.systemd.bindings import find_ended_binding
+from synod.host.systemd.bindings import Binding, find_ended_binding
 from synod.host.systemd.bus import NotDeliveredError, proves_absence
 from synod.host.systemd.cgroup import is_populated
 from synod.host.systemd.durations import durations
@@ -166,11 +166,12 @@ class JobRunner:
             del self._prepared[unit]
 
     async def _look(self, effect: RefreshUnit) -> None:
-        ended = await self.ended_binding(effect.unit) if effect.with_bindings else None
+        binding = await self.ended_binding(effect.unit) if effect.with_bindings else None
+        ended = binding.ended if binding else None
         unit = await self.read_retrying(effect.unit)
         self._feed(UnitRefreshed(refresh_id=effect.refresh_id, unit=unit, ended_binding=ended))
 
-    async def ended_binding(self, unit: UnitName) -> UnitName | None:
+    async def ended_binding(self, unit: UnitName) -> Binding | None:
         """Like find_ended_binding(), but return None if PID 1 does not answer."""
         try:
             return await find_ended_binding(self._manager, unit)

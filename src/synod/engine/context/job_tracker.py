@@ -136,6 +136,10 @@ class JobTracker:
         self._mark(unit, self._stop_marks[self._stops[job]])
         return self._stops[job]
 
+    def adopt_stop(self, unit: UnitName) -> None:
+        """Mark a unit whose stop job PID 1 has enqueued by itself, for a cause that the cluster handles."""
+        self._mark(unit, self._now())
+
     def is_own_stop(self, unit: UnitName) -> bool:
         """Whether this agent or an earlier agent of this boot requested the unit's stop job."""
         return unit in self._stop_marks

@@ -20,7 +20,7 @@ from synod.engine.dependencies.graph import all_dependencies
 from synod.engine.dependencies.readiness import Readiness
 from synod.engine.dependencies.stop_barrier import StopBarriers
 from synod.engine.protocol.requests import HoldRequest
-from synod.model.unit_state import DRAIN, bound_of, mirror_of
+from synod.model.unit_state import DRAIN, bound_of, mirror_of, must_stay_active
 
 
 class StopCause(Enum):
@@ -30,7 +30,7 @@ class StopCause(Enum):
     CLUSTER = auto()
     DEPENDENCY = auto()
     BINDING = auto()
-    """A unit in BindsTo= of [Unit] has ended by itself. The stop counts as a failure."""
+    """A device, or a unit in BindsTo= of [Unit], has ended by itself. The stop counts as a failure."""
     LEASE = auto()
     SHUTDOWN = auto()
     """The node shuts down or leaves the cluster."""
@@ -183,8 +183,23 @@ class StopCauses:
                 continue
             provider = view.jobs.mark_propagated(job, unit)
             if not view.is_exclusive(unit) or view.row(unit).grant_on(view.me) is not None:
-                self._barriers.note_stopped_by(unit, provider)
-                self._saved.save(unit, replace(self._saved.hold(unit), stopped_by=provider))
+                self._note_stopped_by(unit, provider)
+
+    def note_lost_provider(self, request: HoldRequest) -> bool:
+        """Return whether a unit stops with a provider that the cluster recovers. If so, it waits for that.
+
+        Its own recovery would pull the provider in, and so replace the provider's stop job.
+        """
+        for name in filter(None, (request.bound_unit, request.ended_binding)):
+            if name != request.unit and must_stay_active(name) and self._view.grant(name) is not None:
+                self._view.jobs.adopt_stop(request.unit)
+                self._note_stopped_by(request.unit, name)
+                return True
+        return False
+
+    def _note_stopped_by(self, unit: UnitName, provider: UnitName) -> None:
+        self._barriers.note_stopped_by(unit, provider)
+        self._saved.save(unit, replace(self._saved.hold(unit), stopped_by=provider))
 
     def awaited_provider(self, unit: UnitName) -> UnitName | None:
         """Return the provider whose stop PID 1 has propagated to this unit, until that provider is up.

@@ -161,7 +161,9 @@ class StopRequests:
             return
         is_new = request.job == "stop" and not request.is_masked and hold_of(unit) not in self._committed
         cause = cause or self._causes.of_hold(request)
-        if cause is StopCause.BINDING and request.ended_binding:
+        if request.ended_binding and self._causes.note_lost_provider(request):
+            cause = StopCause.DEPENDENCY
+        elif cause is StopCause.BINDING and request.ended_binding:
             self._exclusive.binding_ended(unit, request.ended_binding)
         if is_new and cause is StopCause.USER and spec.is_exclusive and self._may_request_stop(unit):
             self._committing[client] = (unit, Usec(self._view.now + COMMIT_USEC))

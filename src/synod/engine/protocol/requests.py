@@ -45,7 +45,9 @@ class HoldRequest:
     since: Usec | None = None
     """The time at which the hold began to stop, or a later time; None if unknown."""
     ended_binding: UnitName | None = None
-    """The unit whose exit or failure has caused this stop through BindsTo= in [Unit]; otherwise None."""
+    """The device, or the unit in BindsTo= of [Unit], whose end has caused this stop; otherwise None."""
+    bound_unit: UnitName | None = None
+    """The unit that is bound to ``ended_binding``. Its stop may have been propagated to ``unit``."""
 
     @property
     def is_restart(self) -> bool:

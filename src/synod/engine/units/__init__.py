@@ -6,6 +6,7 @@ open or close its gate, request a job, or propose a log entry. Start reading at 
 
 - controllers: passes each unit to the controller of its kind.
 - exclusive, exclusive_state: the controller of units that need a grant, and their state machine.
+- losses: the end of a unit that must stay active, which nobody has requested.
 - per_node: the controller of units with Instances=all.
 - gates: the files in /run/synod/grant that let PID 1 start a unit, and start locks.
 - reporter: reports this node, its annotations and the states of its units.

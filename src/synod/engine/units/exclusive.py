@@ -20,24 +20,25 @@ from collections.abc import Container, Iterator
 from typing import Final
 
 from synod.base.ids import Epoch, UnitName
-from synod.base.messages import PRIORITY_NOTICE, MessageId
-from synod.engine.context.proposals import Proposals
+from synod.base.messages import PRIORITY_NOTICE, PRIORITY_WARNING, MessageId
+from synod.engine.context.proposals import Proposals, alarm
 from synod.engine.context.saved_state import SavedStates
 from synod.engine.context.view import EPOCH_NONE, NodeView
 from synod.engine.dependencies.start_check import StartCheck
 from synod.engine.dependencies.stop_barrier import StopBarriers
 from synod.engine.protocol.effects import Prepare
 from synod.engine.protocol.events import JobDone
+from synod.engine.units import losses
 from synod.engine.units.exclusive_state import ExclusiveRun, RunState, restore_runs
 from synod.engine.units.gates import Gates, StartLocks
 from synod.engine.units.per_node import PerNodeController
 from synod.engine.units.rogue import RogueInstances
 from synod.model import adoption
-from synod.model.commands import FINISHED_NORMALLY, Desired, Release, StopReason
+from synod.model.commands import FINISHED_NORMALLY, AlarmKind, Desired, Release, StopReason
 from synod.model.rows import Grant
 from synod.model.saved_state import SavedExclusiveRun
 from synod.model.tickets import declining
-from synod.model.unit_state import AUTO_RESTART, DOWN_JOBS, UP_STATES, LocalUnit, hold_of
+from synod.model.unit_state import AUTO_RESTART, DOWN_JOBS, UP_STATES, LocalUnit, hold_of, must_stay_active
 
 _NO_RUN: Final = SavedExclusiveRun()
 
@@ -173,7 +174,7 @@ class ExclusiveController:
 
     # Units that are annotated here
 
-    def _reconcile_annotated(self, unit: UnitName) -> None:
+    def _reconcile_annotated(self, unit: UnitName) -> None:  # noqa: C901 (a table, one case per state)
         grant, seen = self._view.grant(unit), self._view.observed(unit)
         if grant is None:
             self._gates.close(unit)
@@ -191,6 +192,8 @@ class ExclusiveController:
             # Keep the grant: the lease may be renewed before another node can take over, and the provider
             # that stopped this unit may return.
             self._stop(unit, run, seen)
+        elif run.attempt.loss or self._note_unrequested_end(unit, run):
+            self._stop_lost(unit, run, seen)
         elif not seen.is_gone or run.has_job:
             self._supervise(unit, grant, run, seen)
         elif seen.load == "masked":
@@ -309,6 +312,29 @@ class ExclusiveController:
             if seen.is_up or is_open:
                 run.found_started()
         run.note_progress(seen)
+
+    def _note_unrequested_end(self, unit: UnitName, run: ExclusiveRun) -> bool:
+        if reason := losses.unrequested_end(self._view, unit, run):
+            run.attempt.note_up()
+            self._lose(unit, run, reason)
+        return bool(reason)
+
+    def _lose(self, unit: UnitName, run: ExclusiveRun, reason: str) -> None:
+        if not run.attempt.loss:
+            run.attempt.note_loss(reason)
+            text, kind = f"'{unit}' has failed on {self._view.me}: {reason}.", AlarmKind.UNHEALTHY
+            message_id = MessageId.UNIT_UNHEALTHY
+            alarm(self._view, self._proposals, message_id, text, unit, kind=kind, priority=PRIORITY_WARNING)
+
+    def _stop_lost(self, unit: UnitName, run: ExclusiveRun, seen: LocalUnit) -> None:
+        """Stop a lost instance and its dependents, and then release its grant as failed."""
+        has_just_ended = run.state is RunState.RUNNING and seen.is_down and not seen.job
+        self._stop(unit, run, seen)
+        has_hold = self._view.observed(hold_of(unit)).is_up
+        if has_just_ended and has_hold and losses.stops_dependents(self._view, unit):
+            self._request_stop_job(unit, run)
+        elif seen.is_still and seen.job in ("", "start") and not run.has_job:  # a start waits at the gate
+            self._release(unit, run, StopReason.FAILED, run.attempt.loss)
 
     def _stop_and_release(self, unit: UnitName, run: ExclusiveRun, seen: LocalUnit) -> None:
         reported = self._view.row(unit).observed.get(self._view.me)  # possibly by an earlier agent
@@ -506,18 +532,29 @@ class ExclusiveController:
         run = self._runs.get(unit)
         return run is not None and run.is_starting
 
-    def fail(self, unit: UnitName, reason: str) -> bool:
-        """Have a running unit stopped and reported as failed. Return False if it has no such run here."""
+    def fail(self, unit: UnitName, reason: str) -> None:
+        """Have a unit stopped and reported as failed, if it is running here."""
         if self.run_state(unit) is not RunState.RUNNING:
-            return False
-        self._runs[unit].attempt.note_failed_check(reason)
+            return
+        if must_stay_active(unit):
+            self._lose(unit, self._runs[unit], reason)
+        else:
+            self._runs[unit].attempt.note_failed_check(reason)
+            text = f"Stopping '{unit}': {reason}."
+            self._view.outbox.report(MessageId.UNIT_UNHEALTHY, PRIORITY_WARNING, text, unit)
         self._view.outbox.enqueue([unit])
-        return True
+
+    def is_lost(self, unit: UnitName) -> bool:
+        """Whether this node still holds the grant of a lost instance (losses.py)."""
+        return self.run_state(unit) is not None and bool(self._runs[unit].attempt.loss)
 
     def binding_ended(self, unit: UnitName, ended: UnitName) -> None:
-        """Have a unit reported as failed, because PID 1 stops it after the end of a unit in BindsTo=."""
-        if unit in self._runs:
-            self._runs[unit].attempt.note_failure(f"systemd stopped it after {ended} had ended (BindsTo=)")
+        """Have a unit reported as failed, because PID 1 stops it after the end of the unit ``ended``."""
+        run, reason = self._runs.get(unit), losses.binding_loss(ended, self._view.me)
+        if run is not None and must_stay_active(unit):
+            self._lose(unit, run, reason)
+        elif run is not None:
+            run.attempt.note_failure(reason)
         self._view.outbox.enqueue([unit])
 
     def reset_run(self, unit: UnitName) -> None:

@@ -162,6 +162,8 @@ class Attempt:
     """Why the agent's last job failed, or why it stopped the unit as failed; otherwise empty."""
     failed_check: str = ""
     """How the unit's health check has failed, until the controller has requested the stop job."""
+    loss: str = ""
+    """Why a unit that must stay active counts as lost (losses.py). Only the end of the grant clears this."""
     was_up: bool = False
     """The unit was up in this attempt or in an earlier attempt under the same grant."""
     was_in_transition: bool = False
@@ -188,6 +190,10 @@ class Attempt:
     def note_failed_check(self, reason: str) -> None:
         """Record that the unit is up, and must be stopped as failed."""
         self.failed_check = reason
+
+    def note_loss(self, reason: str) -> None:
+        """Record that the unit must be stopped, and its grant released as failed."""
+        self.loss = reason
 
     def note_up(self) -> None:
         """Record that the unit is up, or was up under an earlier agent."""

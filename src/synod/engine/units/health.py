@@ -60,8 +60,8 @@ class HealthFailures:
         reason = f"its health check failed ({request.reason})"
         if not spec.is_exclusive:
             self._recover_instance(spec, reason)
-        elif self._exclusive.fail(unit, reason):
-            self._report(unit, f"Stopping '{unit}': {reason}.")
+        else:
+            self._exclusive.fail(unit, reason)
 
     def reset(self, units: Sequence[UnitName]) -> None:
         """Forget the failed checks of these per-node units, or of all if none is given."""

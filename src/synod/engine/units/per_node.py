@@ -30,7 +30,7 @@ from synod.model.rows import Grant, barred
 from synod.model.saved_state import SavedPerNodeRun
 from synod.model.spec import Reaction, UnitSpec
 from synod.model.transaction import Transaction
-from synod.model.unit_state import UP_STATES, LocalUnit
+from synod.model.unit_state import UP_STATES, LocalUnit, hold_of, must_stay_active
 
 
 @dataclass(slots=True)
@@ -39,6 +39,7 @@ class _Record:
 
     revision: int
     has_run: bool = False
+    was_up: bool = False
     is_stopped: bool = False
     """The instance's last run had a stop job, so its end does not add to the fail count."""
     fail_count: int = 0
@@ -49,6 +50,8 @@ class _Record:
 
 class UpheldInstances:
     """Decides when Upholds= restarts a local instance, however it has ended.
+
+    An instance that must stay active is treated alike if it has ended without a stop job.
 
     The limits are those that unit_recovery.py applies to exclusive units. An exit that no agent observed
     restarts nothing: a new agent cannot distinguish it from an exit after which the last agent gave up.
@@ -61,7 +64,7 @@ class UpheldInstances:
     def reconcile(self, unit: UnitName) -> bool:
         """Track an instance's state. Return True, once, when it has ended and must be started again."""
         view, row, seen = self._view, self._view.row(unit), self._view.observed(unit)
-        if row.spec is None or unit not in view.state.edges.upheld_by:
+        if row.spec is None or not (unit in view.state.edges.upheld_by or must_stay_active(unit)):
             self._records.pop(unit, None)
             return False
         record = self._records.setdefault(unit, _Record(row.revision))
@@ -69,13 +72,16 @@ class UpheldInstances:
             record.revision, record.fail_count = row.revision, 0
         if not seen.is_gone or view.jobs.is_being_started(unit):
             record.has_run = record.has_run or not seen.is_down or view.jobs.is_being_started(unit)
+            record.was_up = record.was_up or seen.is_up
             record.is_stopped = seen.job == "stop" or (record.is_stopped and not seen.job and not seen.is_up)
             return False
         has_ended, is_stopped = record.has_run and not seen.was_skipped, record.is_stopped
-        record.has_run = record.is_stopped = False
-        if not has_ended or not self._is_upheld(unit):
+        was_up = record.was_up and view.observed(hold_of(unit)).is_up  # a stop job would stop the hold
+        record.has_run = record.is_stopped = record.was_up = False
+        is_lost = must_stay_active(unit) and was_up and not is_stopped and not row.is_left_alone
+        if not has_ended or not (is_lost or self._is_upheld(unit)):
             return False
-        return is_stopped or self._may_try_again(record, row.spec, has_failed=seen.has_failed)
+        return is_stopped or self._may_try_again(record, row.spec, has_failed=seen.has_failed or is_lost)
 
     def _is_upheld(self, unit: UnitName) -> bool:
         state = self._view.state

@@ -1,24 +1,31 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Finds out whether PID 1 stops a unit because a unit in BindsTo= has ended by itself.
+"""Finds out whether PID 1 stops a unit because a device, or a unit in BindsTo=, has ended by itself.
 
 PID 1 then enqueues the stop job on its own, and propagates it like any other stop job. For example, a disk
 disappears, PID 1 stops the mount that is bound to it, and so also the service that requires the mount.
-Source: systemd.unit(5), BindsTo=.
+Source: systemd.unit(5), BindsTo= and StopPropagatedFrom=; systemd.mount(5), "Implicit Dependencies".
 """
 
-from typing import Final
+from typing import Final, NamedTuple
 
 from synod.base.ids import UnitName
 from synod.host.systemd.manager import Manager
 from synod.host.systemd.unitstate import ListedUnit
-from synod.model.unit_state import AUTO_RESTART, subject_of
+from synod.model.unit_state import AUTO_RESTART, hold_of, subject_of
 
 _STOP_SOURCES: Final = ("BindsTo", "Requires", "Requisite", "PartOf", "StopPropagatedFrom")
 """The properties that list the units whose stop jobs are propagated to a unit."""
 
 
-async def find_ended_binding(manager: Manager, unit: UnitName) -> UnitName | None:
-    """Return the unit whose end has caused the stop of ``unit``, or None if there is no evidence of one.
+class Binding(NamedTuple):
+    """A unit that has ended, and the unit that PID 1 stops as a direct result."""
+
+    ended: UnitName
+    bound: UnitName
+
+
+async def find_ended_binding(manager: Manager, unit: UnitName) -> Binding | None:
+    """Return the binding that has caused the stop of ``unit``, or None if there is no evidence of one.
 
     The search follows the stop jobs back to their source. It ignores Synod's own targets, whose stops the
     engine knows about. Raises the errors of Bus.call().
@@ -31,11 +38,15 @@ async def find_ended_binding(manager: Manager, unit: UnitName) -> UnitName | Non
         for row in rows:
             if row.job_type == "stop":
                 stopping.append(row.unit)
+            elif row.unit.endswith(".device"):
+                is_bound = row.unit in (*properties["BindsTo"], *properties["StopPropagatedFrom"])
+                if is_bound and await _was_lost(manager, row, unit):
+                    return Binding(row.unit, name)
             elif row.unit in properties["BindsTo"] and _has_ended(row):
                 # With After=, a user's stop job for the other unit would still be waiting for this unit.
                 is_out_of_order = own.job_type == "stop" and row.unit in properties["After"]
                 if is_out_of_order or await _has_failed(manager, row.unit):
-                    return row.unit
+                    return Binding(row.unit, name)
     return None
 
 
@@ -45,5 +56,13 @@ def _has_ended(row: ListedUnit) -> bool:
 
 
 async def _has_failed(manager: Manager, unit: UnitName) -> bool:
-    """Whether a unit that has ended did so with a failure. A device cannot be stopped, only be lost."""
-    return unit.endswith(".device") or (await manager.unit_state(unit)).result not in ("", "success")
+    """Whether a unit that has ended did so with a failure."""
+    return (await manager.unit_state(unit)).result not in ("", "success")
+
+
+async def _was_lost(manager: Manager, device: ListedUnit, unit: UnitName) -> bool:
+    """Whether a device is gone, or has been gone since the hold of ``unit`` started. It may be back."""
+    if _has_ended(device):
+        return True
+    held_since: int = (await manager.properties(hold_of(unit)))["ActiveEnterTimestampMonotonic"]
+    return 0 < held_since < await manager.active_exit(device.unit)

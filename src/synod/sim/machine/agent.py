@@ -310,12 +310,15 @@ class Agent:
                 self.bus.glance(mirror_of(subject))
             case "release":
                 seen = self.machine.services.show(subject)
+                lost = self.machine.services.lost_mounts.get(subject)
                 request = HoldRequest(
                     unit=subject,
                     job=seen.job,
                     is_masked=seen.load == "masked",
                     has_failed=seen.has_failed,
                     since=Usec(waiter.begun),
+                    ended_binding=UnitName(f"dev-{lost.removesuffix('.mount')}.device") if lost else None,
+                    bound_unit=lost,
                 )
             case "reload":
                 request = PassReload(unit=subject)
@@ -329,6 +332,8 @@ class Agent:
             self.bus.read(subject)
             if isinstance(request, HoldRequest):
                 self.bus.read(waiter.unit)
+                if request.bound_unit:
+                    self.bus.read(request.bound_unit)
             self.bus.hear(asked)
         else:
             self.step(asked)

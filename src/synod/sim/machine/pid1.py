@@ -34,6 +34,8 @@ class ServiceManager:
         self._jobs: dict[UnitName, Job] = {}
         self._bound: dict[UnitName, None] = {}
         """Units that have to stop because a unit in their BindsTo= has stopped without a job."""
+        self.lost_mounts: Final[dict[UnitName, UnitName]] = {}
+        """Units whose stop job comes from the loss of a device, each with the mount of that device."""
         self._is_settling = self._is_dead = False
         self._powered_down: Callable[[], None] | None = None
 
@@ -162,6 +164,15 @@ class ServiceManager:
             self._move(unit, "inactive", "dead")
             self._settle()
 
+    def set_device(self, mount: UnitName, *, is_present: bool) -> None:
+        """Add or remove the device of a mount. PID 1 stops a mount that loses its device."""
+        known = self._unit(mount)
+        known.behaviour.has_device = is_present
+        if not is_present and known.active == "active":
+            self.lost_mounts.update(dict.fromkeys((mount, *self.stopped_with(mount)), mount))
+            self._transact({mount: "stop"})
+        self._settle()
+
     def kill(self, unit: UnitName) -> None:
         """Kill a service that consists of nothing but processes. A lingering process does not end."""
         known = self._unit(unit)
@@ -245,6 +256,8 @@ class ServiceManager:
     def _is_runnable(self, job: Job) -> bool:
         if job.is_running or job.is_put_off:
             return False
+        if job.verb == "start" and not self._unit(job.unit).behaviour.has_device:
+            return False
         return next(blockers(self._files, self._jobs, job), None) is None
 
     def _stop_bound(self) -> bool:
@@ -271,6 +284,7 @@ class ServiceManager:
         if self._jobs.get(job.unit) is not job:
             return
         del self._jobs[job.unit]
+        self.lost_mounts.pop(job.unit, None)
         self._around.job_removed(job.unit, result)
         for listener in job.listeners:
             listener(result)

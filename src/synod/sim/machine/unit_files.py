@@ -77,6 +77,8 @@ class Behaviour:
     """Whether a condition of its own keeps it from starting."""
     is_brief: bool = False
     """Whether it ends with its start and is never active, like a oneshot without RemainAfterExit=."""
+    has_device: bool = True
+    """Whether the device of a mount is present. A start job waits for it without a limit."""
     restart_usec: int | None = None
     """RestartSec= of a unit with Restart=on-failure."""
 
