@@ -180,7 +180,7 @@
           ansible.builtin.copy:
             src: units/
             dest: /var/cache/synod-units/
-            mode: "0644"
+            mode: preserve # synodctl refuses a private file
 
         - name: Check and distribute the unit files
           ansible.builtin.command:

@@ -150,6 +150,12 @@ def test_the_environment_and_its_secrets(host):
     assert "HA_debug=0\n" in seen
 
 
+def test_a_password_of_a_private_file_stays_out_of_the_status(host):
+    host.faulty("start) echo ocf-exit-reason:bad $OCF_RESKEY_passwd; exit 1;;", "Parameter=passwd=hunter2")
+    said = finish(host.begin("run"))[1]
+    assert ("bad ***" in said, "hunter2" in said) == (True, False)
+
+
 def meta_of_a_start(host, *lines):
     host.faulty("start) env >env;;", *lines)
     assert stop(host.start())[0] == 0

@@ -63,6 +63,25 @@ def test_a_feature_that_needs_pacemaker_is_reported_while_it_is_on(host, agent, 
     assert [found.code for found in verify(host.root)].count("unsupported-agent") == count
 
 
+@pytest.mark.parametrize(
+    ("lines", "mode", "count"),
+    [
+        (["Parameter=passwd=canary"], 0o644, 1),
+        (["Parameter=passwd=canary", "Parameter=", "Credential=passwd=p"], 0o644, 1),
+        (["Parameter=options=-u me -pcanary"], 0o644, 1),
+        (["Parameter=passwd=canary"], 0o600, 0),
+        (["Parameter=portal=192.0.2.1:3260", "Parameter=target=iqn.2027-01.org.example:a"], 0o644, 0),
+        (["[X-Synod]", "HealthCheck=/bin/check canary"], 0o600, 1),
+    ],
+)
+def test_a_password_that_all_users_can_read(host, lines, mode, count):
+    host.configure("heartbeat:Dummy", *lines)
+    host.dropin.chmod(mode)
+    found = verify(host.root)
+    assert [one.code for one in found].count("exposed-secret") == count
+    assert "canary" not in str(found)
+
+
 @pytest.mark.parametrize("command", ["exit 0", pytest.param("sleep 99", marks=pytest.mark.slow)])
 def test_an_agent_without_metadata(host, command):
     host.faulty(f"*) {command};;")

@@ -195,7 +195,7 @@ def _no_agent(unit: str, files: Sequence[IniFile]) -> Finding:
 def _parse_line(key: str, text: str) -> tuple[str, str]:
     """Return NAME ("" for a key without names) and the value. Raises ValueError."""
     if key in _LISTS:
-        return _parse_pair(key, text)
+        return parse_pair(key, text)
     if key == "Agent":
         if not re.fullmatch(f"ocf:{_NAME.pattern}:{_NAME.pattern}", text):
             raise ValueError(
@@ -213,8 +213,8 @@ def _parse_line(key: str, text: str) -> tuple[str, str]:
     return "", text
 
 
-def _parse_pair(key: str, text: str) -> tuple[str, str]:
-    """Parse NAME=VALUE. The errors do not quote the value, which may be a password."""
+def parse_pair(key: str, text: str) -> tuple[str, str]:
+    """Parse NAME=VALUE of a key. Raises ValueError, without the value, which may be a password."""
     name, equals, value = (part.strip(BLANKS) for part in text.partition("="))
     if not equals or not _NAME.fullmatch(name):
         raise ValueError("write NAME=VALUE, with only letters, digits and _.- in NAME")

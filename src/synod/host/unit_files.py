@@ -10,6 +10,7 @@ import contextlib
 import fcntl
 import json
 import os
+import stat
 from collections.abc import Iterable, Iterator
 from hashlib import sha256
 from pathlib import Path
@@ -138,10 +139,16 @@ def _stage(path: Path, old: bytes | None, new: bytes | None) -> None:
     if not path.parent.exists():
         path.parent.mkdir(mode=_DIRECTORY_MODE, parents=True)
         sync_directory(path.parent.parent)
-    mode = _MODE if old is None else path.stat().st_mode & 0o777  # the file may be private on purpose
+    mode = _MODE if old is None else _mode_of_replacement(path)
     for kind, data in ("old", old), ("new", new):
         if data is not None:
             write_file(_hidden(path, kind), data, mode)
+
+
+def _mode_of_replacement(path: Path) -> int:
+    """Keep a private file private. Its group bits may be for another group, or the mask of an ACL."""
+    mode = path.stat().st_mode & 0o777
+    return mode if mode & stat.S_IROTH else mode & stat.S_IRWXU
 
 
 def _put(source: Path | None, path: Path) -> None:

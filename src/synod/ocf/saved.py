@@ -15,6 +15,7 @@ from typing import Final
 from synod.base.errors import ConfigError
 from synod.config.dropins import UnitIndex, scan
 from synod.config.ocf import Setting, Timing, parse_instances, parse_resource, role_of
+from synod.config.secrets import has_password
 from synod.early import unit_syntax
 from synod.early.unit_names import split_name
 from synod.host.paths import Paths
@@ -75,6 +76,7 @@ def configure(unit: str, paths: Paths, inherited: Mapping[str, str]) -> Saved:
         raise ConfigError(str(errors[0]))
     secrets = {name: _read_credential(name, one, inherited) for name, one in resource.credentials.items()}
     values = {name: one.value for name, one in resource.parameters.items()} | secrets
+    passwords = [value for name, value in values.items() if has_password(f"{name}={value}")]
     node, count = _node_name(paths), clone_max(instance, resource, paths)
     meta = {"on_node": node}
     if count:
@@ -92,7 +94,7 @@ def configure(unit: str, paths: Paths, inherited: Mapping[str, str]) -> Saved:
         agent=resource.agent,
         program=str(program_of(resource.agent, paths)),
         environment=environment,
-        secrets=list(secrets.values()),
+        secrets=[*secrets.values(), *passwords],
         timing=resource.timing,
         node=node,
         is_promotable=resource.is_promotable,

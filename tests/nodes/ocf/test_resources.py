@@ -62,12 +62,15 @@ FAULTS = {
     "hung": ({"stop": "sleep 99"}, "systemctl kill -s KILL {}"),
     "half": ({"stop": "exit 0", "start": "touch /run/half; exit 1"}, ""),
 }
+CLONE = "[X-Synod]\nInstances=all"
 RESOURCES = {
     **{name: dropin(f"heartbeat:{name}", parameters) for name, (parameters, _) in AGENTS.items()},
     **{name: dropin("test:Faulty", f"state=/run/{name}", "[Service]\nTimeoutStopSec=2") for name in FAULTS},
     "rare": dropin("test:Rare"),
     "slow": dropin("test:Faulty", more="[Service]\nTimeoutSec=2"),
-    "clone": dropin("heartbeat:Dummy", "state=/run/clone", "[X-Synod]\nInstances=all"),
+    "clone": dropin("heartbeat:Dummy", "state=/run/clone", CLONE),
+    "disk": dropin("heartbeat:Filesystem", "device=/dev/null directory=/mnt fstype=ext4", CLONE),
+    "counted": dropin("test:Faulty", "state=/run/counted", CLONE),
     "secret": dropin(
         "heartbeat:Dummy", "", "Credential=state=s\n[Service]\nLoadCredential=s:/etc/credential"
     ),
@@ -120,6 +123,17 @@ def test_start_monitor_and_stop(nodes: Cluster, name: str) -> None:
     nodes.stop(unit)
     assert nodes.property("node1", unit, "ActiveState") == "inactive"
     assert holders(nodes, command) == []
+
+
+def test_a_resource_on_all_nodes_knows_that_it_is_a_clone(nodes: Cluster) -> None:
+    nodes.lab.write("node1", "/run/fault-start", "echo $OCF_RESKEY_CRM_meta_clone_max >/run/count")
+    nodes.ok("node1", "synodctl", "start", "--wait", unit_of("counted"))
+    nodes.wait(lambda: "node1" in nodes.active(unit_of("counted")), "it runs")
+    assert nodes.ok("node1", "cat", "/run/count").strip() == "3"
+    nodes.run("node1", "systemctl", "start", unit_of("disk"))
+    journal = ("journalctl", "--unit", unit_of("disk"))
+    nodes.wait(lambda: "NOT cluster-aware" in nodes.ok("node1", *journal), "Filesystem refuses ext4")
+    nodes.ok("node1", "synodctl", "stop", "--wait", unit_of("counted"), unit_of("disk"))
 
 
 @pytest.mark.parametrize(("name", "where"), [("secret", ["node1"]), ("clone", ["node1", "node2", "node3"])])

@@ -38,6 +38,7 @@ from synod.config.verify.local import local_dependencies, loose_services
 from synod.config.verify.nfs import lost_locks
 from synod.config.verify.ocf import resource, unsupported_agent
 from synod.config.verify.placement import placement
+from synod.config.verify.secrets import exposed_secrets
 from synod.config.verify.settings import pausable, provider, settings
 from synod.config.verify.stop import SHIPPED_TEMPLATES, slow_stop
 from synod.config.verify.tickets import missing_tickets
@@ -234,6 +235,7 @@ def _check(view: View, unit: LoadedUnit) -> Iterator[Finding]:
     yield from _check_strictly(view, unit)
     yield from misplaced_keys(unit)
     yield from unsupported_agent(unit)
+    yield from exposed_secrets(unit)
     annotation = unit.annotation
     if annotation is not None:
         if unit.fragment is None and not unit.is_masked:

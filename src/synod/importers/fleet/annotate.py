@@ -94,6 +94,7 @@ class _Translator:
             if unit.name in self.known or unit.name in self.open:
                 self._keep_apart(unit, _concrete(unit.name), keys)
             self.result.files[path] = self._rewrite(unit, keys)
+            self.result.private |= {path} if unit.is_private else set()
 
     # Placement
 

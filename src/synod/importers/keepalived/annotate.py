@@ -13,6 +13,7 @@ from itertools import zip_longest
 from pathlib import Path
 from typing import Final
 
+from synod.config.secrets import has_password
 from synod.config.terms import parse_command
 from synod.importers.keepalived.routers import Check, Command, Router, interpret
 from synod.importers.keepalived.syntax import read
@@ -234,6 +235,8 @@ class _Group:
         if (path := f"etc/systemd/system/{name}") in self.result.files:
             raise self.first.at.error(f"two units would be named {name}; rename an instance or a script")
         self.result.files[path] = "\n".join([*lines, ""])
+        if any(map(has_password, lines)):  # in the command line of a script
+            self.result.private.add(path)
 
 
 def _plain(name: str) -> str:

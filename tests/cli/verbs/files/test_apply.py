@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Files that ``synodctl apply --all-nodes`` refuses. tests/nodes/units/test_apply.py has the rest."""
 
+import tempfile
 from pathlib import Path
 
 import pytest
@@ -63,3 +64,64 @@ def test_a_witness_does_not_revert_a_running_unit(agent: ScriptedAgent, synodctl
     agent.answers(about_to_move({"db.service.d/cluster.conf": b"[X-Synod]\n"}))
     ran = synodctl("revert", "db")
     assert (ran.status, "lacks the files" in ran.err) == (12, True)
+
+
+DROPIN = "synod-ocf@db.service.d/resource.conf"
+RESOURCE = "[X-OCF]\nAgent=ocf:heartbeat:Dummy\nParameter=fake=canary\n"
+
+
+@pytest.mark.parametrize("scope", [(), ("--all-nodes",)], ids=["here", "all-nodes"])
+@pytest.mark.parametrize(("part", "mode"), [(".", 0o600), (".", 0o640), ("..", 0o700), ("link", 0o600)])
+def test_a_private_file_is_refused(
+    agent: ScriptedAgent, synodctl: Synodctl, root: Path, scope: tuple[str, ...], part: str, mode: int
+) -> None:
+    path = Path(write(root, DROPIN, RESOURCE))
+    (path.parent if part == ".." else path).chmod(mode)
+    if part == "link":
+        path.symlink_to(path.rename(root / "hidden"))
+    ran = synodctl("apply", *scope, write(root, "a.service", SERVICE), str(path))
+    (line,) = ran.err.splitlines()
+    assert (ran.status, agent.heard, "LoadCredential=" in line) == (12, [], True)
+    assert not list(root.glob("etc/systemd/system/*"))
+
+
+@pytest.mark.parametrize(
+    ("line", "is_refused"),
+    [
+        ("Parameter=test_passwd=canary", True),
+        ("Parameter=url=mysql://me:canary@db/", True),
+        ("[Service]\nEnvironment=DB_PASSWORD=canary", True),
+        ("Credential=password=db\nParameter=secret=/etc/db.secret\nParameter=bypass=yes", False),
+    ],
+)
+def test_a_password_in_a_private_home_is_refused(
+    agent: ScriptedAgent, synodctl: Synodctl, root: Path, line: str, *, is_refused: bool
+) -> None:
+    root.chmod(0o700)
+    agent.answers(answer())
+    ran = synodctl("apply", "--dry-run", write(root, DROPIN, f"{RESOURCE}{line}\n"))
+    assert (ran.status, "canary" in ran.err) == (12 if is_refused else 10, False), ran.err
+
+
+@pytest.mark.parametrize(("name", "options"), [("a.service", ["--full"]), ("a.service.d/override.conf", [])])
+def test_edit_refuses_a_private_file(
+    agent: ScriptedAgent, synodctl: Synodctl, root: Path, name: str, options: list[str], monkeypatch
+) -> None:
+    replace(Paths(root=root), {"a.service": SERVICE.encode(), name: f"{SERVICE}# canary\n".encode()})
+    (root / "etc/systemd/system" / name).chmod(0o600)
+    monkeypatch.setenv("SYSTEMD_EDITOR", f"sh -c 'cp $0 {root}/draft; false'")
+    agent.answers(answer())
+    ran = synodctl("edit", *options, "a.service")
+    assert (ran.status, "is private" in ran.err) == (12, True)
+    monkeypatch.setattr(tempfile, "tempdir", str(root))  # for the draft that is kept
+    synodctl("edit", "--drop-in=other", "a.service")
+    assert name in (root / "draft").read_text()
+    assert "canary" not in (root / "draft").read_text()
+
+
+@pytest.mark.parametrize(("old", "new"), [(0o600, 0o600), (0o640, 0o600), (0o664, 0o664)])
+def test_a_replaced_file_gets_no_new_readers(root: Path, old: int, new: int) -> None:
+    replace(Paths(root=root), {DROPIN: b"old"})
+    (path := root / "etc/systemd/system" / DROPIN).chmod(old)
+    replace(Paths(root=root), {DROPIN: b"new"})
+    assert (path.read_text(), path.stat().st_mode & 0o777) == ("new", new)

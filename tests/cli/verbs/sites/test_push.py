@@ -219,6 +219,17 @@ def test_a_private_file_is_not_published(pair: Pair) -> None:
     assert "LoadCredential=" in pair.refusal(pair.north)
 
 
+def test_the_values_of_private_files_stay_at_the_receiver(pair: Pair) -> None:
+    pair.push(pair.north)
+    pair.north.apply({"site.env": "A=1\n", OWN: "[Service]\nEnvironment=B=1\n"})
+    secret = "[Service]\nEnvironment=B=canary\n"
+    pair.south.apply({"site.env": "A=canary\n", OWN: secret, "db.service": DB + secret})
+    for path in (one for one in pair.south.paths.root.glob("etc/**/*") if one.is_file()):
+        path.chmod(0o600)
+    ran = pair.run(pair.north, "diff", "--force")
+    assert (ran.status, ran.out.count("private"), "canary" in ran.out + ran.err) == (10, 3, False)
+
+
 def test_the_receiver_must_have_agreed(pair: Pair) -> None:
     pair.run(pair.south, "subscribe", "--ticket=other")
     assert "no subscription to 'main'" in pair.refusal(pair.north)

@@ -37,6 +37,9 @@ def apply(
     session: Session, files: tuple[Path, ...], plan_id: str | None, *, all_nodes: bool, dry_run: bool
 ) -> int:
     """Install unit files on this node or on all nodes, and reload systemd."""
+    for path in files:
+        checks.require_public(path)
+        checks.require_no_hidden_password(path)
     install = apply_everywhere if all_nodes else _apply_here
     is_change = install(session, files, plan_id, is_dry=dry_run)
     return ExitStatus.CHANGES_PENDING if dry_run and is_change else ExitStatus.SUCCESS
@@ -153,12 +156,14 @@ def _apply_here(
 ) -> bool:
     contents, paths = checks.read(files), Paths.from_environment()
     with checks.unit_files(files) as units:
-        checks.lint(units)
+        warnings = checks.lint(units)
         found = propose(session, contents, units)
     new = [str(unit_files.path_of(paths, name)) for name in unit_files.differing(paths, contents)]
     if new:
         require_gates_kept(found)
         _require_current(found, plan_id)
+        for warning in warnings:
+            session.output.note(warning)
     if new and not is_dry:
         old = unit_files.replace(paths, contents)
         try:

@@ -7,6 +7,7 @@ unit. Both run on copies of the files in a temporary directory.
 
 import os
 import re
+import shlex
 import subprocess
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -14,9 +15,10 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
 
-from synod.base.errors import ConfigError, SynodError, UsageError
+from synod.base.errors import ConfigError, RefusedError, SynodError, UsageError
 from synod.config.edits import subject
 from synod.config.finding import Severity
+from synod.config.secrets import SAFE_WAY, is_out_of_reach, password_line, private_part
 from synod.config.verify.linter import SAMPLE_INSTANCE, verify
 from synod.early import unit_syntax
 from synod.early.unit_names import is_prefix_name
@@ -48,6 +50,31 @@ def read(files: Sequence[Path]) -> dict[str, bytes]:
         if contents.setdefault(name, data) != data:
             raise UsageError(f"two different files would be installed as '{name}'; give only one")
     return contents
+
+
+def require_public(path: Path) -> None:
+    """Raise RefusedError for a private file, because all users can read an installed copy.
+
+    To keep the mode would not do: systemd and the cluster show many settings to all users, and the log of
+    every member has the distributed files.
+    """
+    if (part := private_part(path)) is not None:
+        raise RefusedError(
+            f"'{part}' is private, but all users could read the installed file; nothing was installed; "
+            f"{SAFE_WAY}; if there is none, run: chmod o+rX {shlex.quote(str(part))}"
+        )
+
+
+def require_no_hidden_password(path: Path) -> None:
+    """Raise RefusedError for a file with a password that only a directory above protects, such as /root."""
+    if path.is_file() and is_out_of_reach(path):
+        with path.open("rb") as file:
+            line = password_line(unit_syntax.parse(file.read(unit_syntax.FILE_BYTES_MAX + 1), str(path)))
+        if line:
+            raise RefusedError(
+                f"{path}:{line}: all users could read this password in the installed file; nothing was "
+                f"installed; {SAFE_WAY}; if it is none, apply a copy in a directory that all users can read"
+            )
 
 
 @contextmanager

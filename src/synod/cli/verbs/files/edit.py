@@ -24,11 +24,12 @@ from synod.base.errors import (
 )
 from synod.cli.common.names import Unit
 from synod.cli.common.options import Session, no_pager_option, pass_session, request_options
-from synod.cli.verbs.files import distribution
+from synod.cli.verbs.files import checks, distribution
 from synod.cli.verbs.files.apply import apply_everywhere, require_administrator, require_stopped
 from synod.cli.verbs.files.plan import Proposal, propose
 from synod.config.dropins import UnitIndex, follow, scan
 from synod.config.load import load_unit, parse_unit
+from synod.config.secrets import private_part
 from synod.config.specifiers import Host
 from synod.early.unit_names import dropin_stems, split_name
 from synod.host.paths import Paths
@@ -129,7 +130,11 @@ def edit(
             raise RefusedError(f"'{unit}' is masked on this node; run: systemctl unmask {unit}")
         if fragment is None and not force:
             raise NoSuchObjectError(f"no files found for '{unit}'; to create it, add --force --full")
-        text = files.pop(fragment if full and fragment else target, b"")
+        source = fragment if full and fragment else target
+        checks.require_public(source)
+        text = files.pop(source, b"")
+        # Without the marker, which the user may delete, these comments would be installed.
+        files = {path: b"(private)" if private_part(path) else one for path, one in files.items()}
         others = b"".join(b"# %s\n" % line for line in _listing(files).splitlines())
         drafts[name] = text if full else b"%s\n\n%s\n%s" % (text, MARKER, others)
     if stdin:
@@ -154,8 +159,11 @@ def _edit(directory: Path, drafts: Mapping[str, bytes], *, has_editor: bool) -> 
     """Write the drafts, let the user edit them, and return the files that are not empty."""
     files = [directory / name for name in drafts]
     for path, text in zip(files, drafts.values(), strict=True):
-        path.parent.mkdir(exist_ok=True)
+        if path.parent != directory:
+            path.parent.mkdir(exist_ok=True)
+            path.parent.chmod(0o755)
         path.write_bytes(text)
+        path.chmod(0o644)  # as it will be installed, so that the linter warns of a password with any umask
     if has_editor:
         chosen = (*map(os.environ.get, EDITOR_VARIABLES), *map(shutil.which, EDITORS))
         editor = next(filter(None, chosen), None)

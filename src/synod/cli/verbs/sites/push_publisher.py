@@ -2,7 +2,6 @@
 """The publisher: collects the files of the tickets that this site holds, and signs and sends them."""
 
 import re
-import stat
 from base64 import b64encode
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
@@ -12,6 +11,7 @@ from synod.api.parameters import PushSendParams
 from synod.base.errors import RefusedError, UsageError
 from synod.cli.common.options import Session
 from synod.cli.verbs.files.apply import require_administrator
+from synod.cli.verbs.files.checks import require_public
 from synod.cli.verbs.files.plan import Proposal, propose
 from synod.cli.verbs.sites.push_message import Push, PushedUnit, encode_push, version
 from synod.cli.verbs.sites.push_receiver import certificate_of, commit
@@ -100,12 +100,8 @@ def _require_publishable(found: Proposal, files: Mapping[str, bytes]) -> None:
         raise UsageError(f"a push has at most {CHANGE_BYTES_MAX >> 10} KiB; select a ticket with --ticket")
     for name, node in modified(found.state, found.here, files).items():
         raise RefusedError(f"'{name}' was changed on {node} only; first use: synodctl apply --all-nodes")
-    for path in (path_of(Paths.from_environment(), name) for name in files):
-        if path.exists() and not path.stat().st_mode & stat.S_IROTH:
-            raise RefusedError(
-                f"'{path}' is private, but pushed files are not; "
-                "keep secrets in a local file, and name that file in LoadCredential="
-            )
+    for name in files:
+        require_public(path_of(Paths.from_environment(), name))
 
 
 def _send(session: Session, push: Push, values: Mapping[str, str]) -> bool:

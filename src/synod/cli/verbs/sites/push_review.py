@@ -14,7 +14,7 @@ from synod.cli.verbs.files import checks
 from synod.cli.verbs.files.apply import require_stopped
 from synod.cli.verbs.files.plan import Proposal
 from synod.cli.verbs.sites.push_message import Push, version
-from synod.cli.verbs.sites.push_tree import Tree, differences, modified, settings, staged
+from synod.cli.verbs.sites.push_tree import Tree, differences, is_private, modified, settings, staged
 from synod.config.load import LoadedUnit
 from synod.config.verify.linter import SAMPLE_INSTANCE
 from synod.host.paths import Paths
@@ -163,6 +163,8 @@ def _require_seen(push: Push, before: Tree, edited: Files, by_hand: Mapping[str,
 def _describe(name: str, old: bytes | None, new: bytes | None) -> list[str]:
     if old is None or new is None:
         return [f"{'add' if old is None else 'remove'} {name}"]
+    if is_private(name):
+        return [f"change {name}, which is private"]
     changed = differences(settings({name: old}), settings({name: new}))
     lines = [f"change {key} from {first} to {second}" for key, first, second in changed]
     return lines or [f"change {name}: comments or layout"]

@@ -18,6 +18,7 @@ from synod.base.errors import ConfigError, RefusedError
 from synod.base.ids import NodeName, UnitName
 from synod.config.dropins import scan
 from synod.config.load import LoadedUnit, parse_unit
+from synod.config.secrets import private_part
 from synod.config.settings import load_host
 from synod.config.verify.linter import SAMPLE_INSTANCE
 from synod.early import unit_syntax
@@ -83,9 +84,12 @@ class Tree:
         return dict(re.findall(r"^[ \t]*(\w+)[ \t]*=(.*)$", text, re.MULTILINE))
 
     def site_values(self, units: Iterable[str]) -> dict[str, str]:
-        """Return this site's variables and the settings() of its own drop-ins for some units."""
+        """Return this site's variables and the settings() of its own drop-ins, without private values."""
         variables = {f"{SITE_VARIABLES}: {name}": value for name, value in self.variables().items()}
-        return variables | settings(self.files(units, of_site=True))
+        values = variables | settings(self.files(units, of_site=True))
+        return {
+            key: "(private)" if is_private(key.partition(": ")[0]) else one for key, one in values.items()
+        }
 
     def require_units(self, state: ClusterState, tickets: Sequence[str]) -> None:
         """Raise RefusedError if a unit of the tickets is missing or invalid, and so would seem removed."""
@@ -103,6 +107,11 @@ class Tree:
             if (name := str(path).removeprefix(f"{directory}/")) != str(path):
                 return "" if name_problem(name) else name
         return ""
+
+
+def is_private(name: str) -> bool:
+    """Return whether this node's installed file is private, so that no other site may see its values."""
+    return private_part(path_of(Paths.from_environment(), name)) is not None
 
 
 def needs(spec: UnitSpec | None) -> set[str]:

@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
+from synod.config.secrets import is_secret
 from synod.importers.cib.load import Loaded
 from synod.importers.cib.parse.resources import Configured
 from synod.importers.cib.parse.rules import is_true
@@ -84,7 +85,7 @@ def _mount(given: dict[str, str]) -> Native | None:
     if (
         not (mount_name(given["directory"]) and given["device"] and given.keys() <= _MOUNT_KEYS.keys())
         or not (fsck == "no" or (fsck == "auto" and given.get("fstype") in _UNCHECKED))
-        or any(ocf.is_secret(name, value) for name, value in given.items())
+        or any(is_secret(name, value) for name, value in given.items())
     ):
         return None
     return Native(

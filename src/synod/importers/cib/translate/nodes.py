@@ -5,10 +5,10 @@ import shlex
 from dataclasses import dataclass, field
 
 from synod.base.ids import is_node_name
+from synod.config.secrets import is_secret
 from synod.importers.cib.load import Loaded
 from synod.importers.cib.parse.document import Element
 from synod.importers.cib.parse.rules import is_true
-from synod.importers.cib.translate.ocf import is_secret
 from synod.importers.cib.translate.translation import Translation
 from synod.model.attributes import assignment_problem
 

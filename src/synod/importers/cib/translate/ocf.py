@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from synod.config.ocf_agents import Harm, limitation_of
+from synod.config.secrets import is_secret
 from synod.importers.cib.load import Loaded
 from synod.importers.cib.parse.dates import read_msec
 from synod.importers.cib.parse.document import Element
@@ -20,27 +21,8 @@ EXTERNAL_SECRET: Final = "lrm://"  # noqa: S105 (no secret)
 """The value of a parameter that cibsecret(8) keeps outside of the CIB."""
 
 _NAME: Final = re.compile(r"\w[\w.-]{0,63}", re.ASCII)
-_SECRET_NAME: Final = re.compile(r"pass|pw|secret|token|key|credential|community|auth|cookie", re.IGNORECASE)
-_PUBLIC_VALUE: Final = re.compile(
-    r"|\w[\w.+-]*|-\d+|([\w.-]+:(?!//))?/[\w./:+-]*|([\d.]+|[\da-f]*:[\da-f]*:[\da-f:.]*)(/[\d.]+)?",
-    re.ASCII | re.IGNORECASE,
-)
-"""Nothing, a word, a number, an absolute path, HOST:/PATH, or an IP address. None needs quoting."""
 _SPAN_SEC_MAX: Final = 7 * 86400
 """The longest time span that the template accepts."""
-
-
-def is_secret(name: str, value: str) -> bool:
-    """Return whether a parameter may contain a password. Neither a CIB nor metadata marks passwords.
-
-    A password can be embedded in many ways, so only values of a few simple forms count as public, and lists
-    of such values and of NAME=VALUE.
-    """
-    items = (item.rpartition("=") for item in re.split(r",|\b \b" if name.endswith("list") else ",", value))
-    return bool(value) and any(
-        _SECRET_NAME.search(f"{name} {key}") or not all(map(_PUBLIC_VALUE.fullmatch, (key, text)))
-        for key, _, text in items
-    )
 
 
 def agent_name(one: Configured) -> str:
