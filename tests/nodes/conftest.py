@@ -20,7 +20,7 @@ import pytest
 
 from harness.cluster import Cluster, join_all
 from synod.base.errors import SynodError
-from synod.lab import rootfs
+from synod.lab.kinds import kind
 from tests.nodes.inspection import configuration, differences, facts
 from tests.nodes.labs import RELEASES, Labs, Needs, remove_orphans
 
@@ -69,7 +69,8 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     if "release" in metafunc.fixturenames:
         releases = _marked(metafunc.definition).get("releases", RELEASES[-1:])
         if metafunc.definition.get_closest_marker("smoke"):
-            is_plain = not _needs(metafunc.definition, RELEASES[-1]).packages
+            wanted = _needs(metafunc.definition, RELEASES[-1])
+            is_plain = not (wanted.packages or wanted.kernel)
             assert is_plain, "make check builds only the plain image"
             assert RELEASES[-1] in releases, "make check runs only the newer release"
         metafunc.parametrize("release", releases, indirect=True)
@@ -92,11 +93,11 @@ def pytest_runtestloop(session: pytest.Session) -> Generator[None, object, objec
     """Build the missing images first, so that no build counts against a timeout or competes with a lease."""
     wanted = {_needs(item, item.callspec.params["release"]) for item in session.items if _way(item)}
     if wanted and not (session.config.option.collectonly or session.config.option.setupplan):
-        images = {(one.release, one.packages) for one in wanted}
+        images = {(kind(has_kernels=one.kernel), one.release, one.packages) for one in wanted}
         try:
             remove_orphans()
             with ThreadPoolExecutor(_BUILDS_MAX) as pool:
-                list(pool.map(lambda image: rootfs.prepare(*image, None), images))
+                list(pool.map(lambda image: image[0].layers(*image[1:], None), images))
         except SynodError as error:
             pytest.exit(str(error), pytest.ExitCode.TESTS_FAILED)
     return (yield)

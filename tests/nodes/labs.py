@@ -12,7 +12,7 @@ from typing import Final
 import pytest
 
 from harness.cluster import FAST_LEASE_SEC, LEASE_FILE, NODES, Cluster, boot
-from harness.packages import ACCESS, PACEMAKER_AND_POSTGRESQL, SERVICES
+from harness.packages import ACCESS, PACEMAKER_AND_POSTGRESQL, SERVICES, STORAGE, only_daemons
 from synod.lab import remains
 from synod.lab.cluster import DIRECTORY
 from tests.nodes.inspection import Journals
@@ -61,9 +61,12 @@ class Needs:
 
     release: str
     image: str = "plain"
-    """``plain``, ``access``, ``services`` or ``pacemaker``; see harness.packages."""
+    """``plain``, ``access``, ``services``, ``storage`` or ``pacemaker``; see harness.packages."""
+    kernel: bool = False
+    """Whether each node has its own kernel, disks and a second network; see synod.lab.kernel."""
     nodes: int = len(NODES)
-    networks: int = 1
+    networks: int = 0
+    """0 stands for the default of ``Lab.up``."""
     package: str = "synod"
     """The package of Synod that the nodes have, or "" for none."""
     daemons: tuple[str, ...] = ()
@@ -84,6 +87,7 @@ class Needs:
             "plain": (),
             "access": SERVICES if self.release == "trixie" else ACCESS,
             "services": SERVICES,
+            "storage": STORAGE,
             "pacemaker": PACEMAKER_AND_POSTGRESQL,
         }[self.image]
 
@@ -92,9 +96,7 @@ class Needs:
         """The script for ``Lab.up``. On a running node, each of its steps would cost a restart."""
         steps = []
         if self.packages:
-            kept = ("synod*", "systemd-*", "*.target", *(f"{name}.service" for name in self.daemons))
-            others = " ".join(f"! -name '{pattern}'" for pattern in kept)
-            steps.append(f"find /etc/systemd/system/*.target.wants -type l {others} -delete")
+            steps.append(only_daemons(*self.daemons))
         if self.has_fast_lease:
             settings = rf"[Cluster]\nLeaseSec={FAST_LEASE_SEC}\n"
             steps.append(f"mkdir -p {Path(LEASE_FILE).parent}; printf '{settings}' >{LEASE_FILE}")
@@ -138,7 +140,8 @@ class Labs:
             packages=wanted.packages,
             deb=deb(wanted.package) if wanted.package else None,
             on_reset=wanted.on_reset,
-            networks=wanted.networks,
+            networks=wanted.networks or None,
+            kernel=wanted.kernel,
             setup=wanted.setup,
         )
         cluster = self._stack.enter_context(machines)

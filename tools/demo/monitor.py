@@ -11,7 +11,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from synod.lab import cgroup, machine
+from synod.lab import cgroup, machine, state
+from synod.lab.kinds import machine_of
 
 INTERVAL_SEC: Final = 0.1
 _END_SEC: Final = 5.0
@@ -48,6 +49,7 @@ class Monitor:
 
     def look(self) -> Sample:
         """Look at each node once."""
+        lab = state.load(self._lab)
         group = {node: machine.group(self._lab, node) for node in self._nodes}
         runs_on = [
             node
@@ -57,7 +59,7 @@ class Monitor:
         holders = [
             node
             for node in self._nodes
-            if (leader := machine.leader(self._lab, node)) and has_address(leader, self._address)
+            if (leader := machine_of(lab, node).leader()) and has_address(leader, self._address)
         ]
         return Sample(usec=time.time_ns() // 1000, runs_on=tuple(runs_on), is_address_of=tuple(holders))
 

@@ -8,8 +8,10 @@ one.
 """
 
 import contextlib
+import io
 import re
 import subprocess
+import tarfile
 import time
 from base64 import b64decode
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -24,10 +26,10 @@ from harness.witness.copies import Event, Interval, Loss, intervals
 from synod.api import client
 from synod.api.client import AgentError, Question
 from synod.api.methods import METHODS, Method
-from synod.base.errors import NoAgentError, NotPermittedError, SynodError, TimedOutError
+from synod.base.errors import NoAgentError, SynodError, TimedOutError
 from synod.base.exits import ExitStatus
 from synod.base.usec import USEC_PER_SEC, Usec
-from synod.lab import cgroup, machine, network, process, remains
+from synod.lab import cgroup, network, process, remains
 from synod.lab.cluster import Lab
 from synod.lab.process import LabError
 from synod.model.snapshot import decode_state
@@ -170,8 +172,8 @@ class Cluster:
         return [node for node in self.members if self.lab.is_on(node)]
 
     def path(self, node: str, path: str) -> Path:
-        """Return where an absolute path of a running node is on this machine; access costs no process."""
-        return Path(f"/proc/{self.lab.pid(node)}/root{path}")
+        """Return where an absolute path of a running container is on this machine; it costs no process."""
+        return Path(f"{self.lab.machine(node).root(self.lab.pid(node))}{path}")
 
     def cut_power(self, node: str) -> None:
         """Cut a node's power, and record the time for ``copies``."""
@@ -200,7 +202,7 @@ class Cluster:
         """Freeze machines. Their traffic is dropped too, because the kernel of a container keeps running."""
         with self.isolated(nodes), contextlib.ExitStack() as stack:
             for node in nodes:
-                group = f"{machine.group(self.lab.name, node)}/machine"
+                group = self.lab.machine(node).group
                 cgroup.freeze(group, is_frozen=True)
                 stack.callback(cgroup.freeze, group, is_frozen=False)
             time.sleep(seconds)
@@ -247,15 +249,16 @@ class Cluster:
 
     def write_units(self, units: Mapping[str, str], nodes: Sequence[str] = NODES) -> None:
         """Write files, named relative to the unit directory, and reload systemd."""
+        archive = io.BytesIO()
+        with tarfile.open(fileobj=archive, mode="w") as tar:
+            for name, text in units.items():
+                member, data = tarfile.TarInfo(f"{UNIT_DIRECTORY}/{name}"), text.encode()
+                member.size = len(data)
+                tar.addfile(member, io.BytesIO(data))
 
         def write(node: str) -> None:
-            directory = self.path(node, UNIT_DIRECTORY)
-            for name, text in units.items():
-                file = directory / name
-                file.parent.mkdir(exist_ok=True)
-                file.unlink(missing_ok=True)  # an absolute symlink would lead out of the node
-                file.write_text(text, encoding="utf-8")
-            self.ok(node, "systemctl", "daemon-reload")
+            script = f"tar -xmP; {self.lab.machine(node).SYNC}; systemctl daemon-reload"
+            self.ok(node, "sh", "-ec", script, stdin=archive.getvalue().decode())
 
         at_once(write, nodes)
 
@@ -324,11 +327,11 @@ class Cluster:
             method=declared, params=declared.validate(params), timeout_usec=usec, is_query=True
         )
         try:
-            with client.connect(self.path(node, "/run/synod/agent.sock"), usec) as connection:
+            with self.lab.connect(node, "/run/synod/agent.sock", timeout=seconds) as connection:
                 status, _, data = client.ask(connection, question)
         except AgentError as error:
             return error.status, None
-        except (NoAgentError, NotPermittedError, TimedOutError, LabError, OSError):
+        except (NoAgentError, TimedOutError, LabError, OSError):
             return ExitStatus.NO_AGENT, None
         return status, data
 

@@ -54,3 +54,23 @@ PACEMAKER_AND_PCS: Final = (
     "pcs",
     "python3-prometheus-client",
 )
+STORAGE: Final = (
+    "drbd-utils",
+    "e2fsprogs",
+    "lvm2",
+    "mariadb-server",
+    "nfs-common",
+    "nfs-kernel-server",
+    "open-iscsi",
+    "psmisc",
+    "resource-agents",
+    "xfsprogs",
+)
+"""For nodes with their own kernel: file systems, block devices, and services that use them."""
+
+
+def only_daemons(*names: str) -> str:
+    """Return a ``setup`` for ``Lab.up`` that disables the services of the image, except for these."""
+    kept = ("synod*", "systemd-*", "*.target", *(f"{name}.service" for name in names))
+    others = " ".join(f"! -name '{pattern}'" for pattern in kept)
+    return f"find /etc/systemd/system/*.target.wants -type l {others} -delete"

@@ -1,13 +1,14 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The interface of the lab: a disposable cluster of real systemd nodes on this machine.
 
-Each node is a systemd-nspawn(1) container with its own disk, network namespace and control group. The nodes
-are connected by an isolated bridge. This module orders the steps, and the other modules implement them.
+Each node is a container or a User-mode Linux kernel, with its own disk, network namespace and control group.
+The nodes are connected by an isolated bridge. This module orders the steps, and the others implement them.
 """
 
 import contextlib
 import os
 import signal
+import socket
 import subprocess
 from collections.abc import Sequence
 from dataclasses import replace
@@ -17,18 +18,16 @@ from typing import Any, Self
 
 from synod.base.errors import NoSuchObjectError, TimedOutError, UsageError
 from synod.lab import cgroup, limits, machine, network, remains, rootfs, state
+from synod.lab.kinds import kind, machine_of
+from synod.lab.machine import SETUP_SEC, WRITE, Machine
 from synod.lab.process import Identity, LabError, require_programs, require_root, wait_until
 from synod.lab.state import OUTSIDE
 
 DIRECTORY = Path("/var/lib/synod-lab")
-BOOT_SEC = 60.0
 _STATE_SEC = 5.0
-_WRITE_SEC = 30.0
 _SETTLE_SEC = 10.0
-_BOOT_POLL_SEC = 0.1
 _BOOTING_MAX = 6
 """How many nodes boot at once. Dozens would share the processors until their start jobs time out."""
-_WRITE = 'mkdir -p "$(dirname "$1")" && cat >"$1"'
 _BOOTED = ("running", "degraded")
 
 
@@ -46,7 +45,7 @@ class Lab:
         self._directory = directory
         self._owner: Identity | None = None
         self._leaders: dict[str, Identity | None] = {}
-        """The last known init of each node. A search reads all of the node's control groups."""
+        """The last known leader of each node. A search reads all of the node's control groups."""
         self._is_ours = False
         """Whether this object's up() created the lab. Only then does leaving the context remove it."""
 
@@ -79,8 +78,10 @@ class Lab:
         packages: Sequence[str] = (),
         deb: Path | None = None,
         on_reset: str = "stay",
-        networks: int = 1,
+        networks: int | None = None,
         setup: str = "",
+        *,
+        kernel: bool = False,
     ) -> None:
         """Create ``node1`` to ``nodeN``, and wait until all have booted. On failure, the lab is removed.
 
@@ -89,15 +90,21 @@ class Lab:
         ``on_reset`` is ``boot`` if a node that resets itself boots again, or ``stay`` if it stays off. An
         orphaned lab of the same name is removed first. ``networks`` is 1 or 2. ``setup`` is a shell script
         that runs in a chroot on each node's disk before its first boot, with the node's name as $1.
+        With ``kernel``, each node has its own kernel and disks (kernel.py), and two networks by default.
         """
         if not 1 <= nodes <= state.NODES_MAX:
             raise UsageError(f"a lab has 1 to {state.NODES_MAX} nodes, not {nodes}")
         if on_reset not in ("boot", "stay"):
             raise UsageError(f"on_reset must be 'boot' or 'stay', not '{on_reset}'")
-        require_programs("systemd-nspawn", "nft", "unshare", "nsenter", "setsid")
+        machines = kind(has_kernels=kernel)
+        networks = machines.NETWORKS if networks is None else networks
+        if not 1 <= networks <= state.NETWORKS_MAX:
+            raise UsageError(f"a lab has 1 to {state.NETWORKS_MAX} networks, not {networks}")
+        require_programs("nft", "unshare", "nsenter", "setsid")
+        machines.check_host()
         if self.name in remains.orphans():
             self.down()
-        layers = rootfs.prepare(release, packages, deb)
+        layers = machines.layers(release, packages, deb)
         state.create(
             state.LabState(
                 name=self.name,
@@ -106,6 +113,7 @@ class Lab:
                 on_reset=on_reset,
                 nodes=tuple(f"node{number}" for number in range(1, nodes + 1)),
                 networks=networks,
+                has_kernels=kernel,
                 owner=self._owner or Identity.of(os.getpid()),
             )
         )
@@ -134,7 +142,16 @@ class Lab:
         """Return the host command line that runs ``argv`` in a node or in ``outside``."""
         if node == OUTSIDE:
             return machine.host_command(self.state, OUTSIDE, argv)
-        return machine.enter_command(self.pid(node), argv)
+        return self.machine(node).enter_command(self.pid(node), argv)
+
+    def connect(self, node: str, path: str, *, timeout: float = 60.0) -> socket.socket:
+        """Return root's connection to a Unix stream socket in a node. Raises OSError if that fails."""
+        return self.machine(node).connect(self.pid(node), path, timeout)
+
+    def machine(self, node: str) -> Machine:
+        """Return a node as a machine. Raises NoSuchObjectError."""
+        self._check(node)
+        return machine_of(self.state, node)
 
     def outside(
         self, argv: Sequence[str], *, timeout: float = 60.0, check: bool = True, stdin: str = ""
@@ -147,30 +164,23 @@ class Lab:
         return self.popen(OUTSIDE, argv, **options)
 
     def write(self, node: str, path: str, text: str) -> None:
-        """Write a file in a node, whether the node is on or off. Missing directories are created."""
-        leader = self._leader(node)
-        argv, what = ("sh", "-c", _WRITE, "sh", path), f"write {path} on {node}"
-        if leader is not None:
-            _communicate(machine.enter_command(leader, argv), what, _WRITE_SEC, text, check=True)
+        """Write a file in a node that is on or off, with its directories. It survives a power loss."""
+        found, leader = self.machine(node), self._leader(node)
+        if leader is None:
+            found.write_while_off(path, text)
         else:
-            rootfs.in_overlay(
-                self.state.layers,
-                machine.disk(self.state, node),
-                ("chroot", ".", *argv),
-                what=what,
-                timeout=_WRITE_SEC,
-                stdin=text,
-            )
+            argv = found.enter_command(leader, ("sh", "-c", f"{WRITE} && {found.SYNC}", "sh", path))
+            _communicate(argv, f"write {path} on {node}", SETUP_SEC, text, check=True)
 
     def pid(self, node: str) -> int:
-        """Return the host PID of the node's init process. Raises LabError if the node is off."""
+        """Return the host PID of the node's init process or kernel. Raises LabError if the node is off."""
         leader = self._leader(node)
         if leader is None:
             raise LabError(f"{node} is off; try: synodctl lab boot {node}")
         return leader
 
     def is_on(self, node: str) -> bool:
-        """Return whether the node's init process is running."""
+        """Return whether the node's init process or kernel is running."""
         return self._leader(node) is not None
 
     def status(self, node: str) -> str:
@@ -180,7 +190,7 @@ class Lab:
             return "off"
         try:
             done = _communicate(
-                machine.enter_command(leader, ("systemctl", "is-system-running")),
+                self.machine(node).enter_command(leader, ("systemctl", "is-system-running")),
                 node,
                 _STATE_SEC,
                 "",
@@ -206,13 +216,14 @@ class Lab:
         if wait:
             self.wait_booted(node)
 
-    def wait_booted(self, node: str, *, timeout: float = BOOT_SEC) -> None:
-        """Wait at most ``timeout`` seconds until the node's systemd is ``running`` or ``degraded``."""
-        log = machine.disk(self.state, node) / "console.log"
+    def wait_booted(self, node: str, *, timeout: float | None = None) -> None:
+        """Wait until the node's systemd is ``running`` or ``degraded``. ``timeout`` is in seconds."""
+        found = self.machine(node)
+        log, timeout = found.disk / "console.log", timeout or found.BOOT_SEC
         if not wait_until(
             lambda: self.status(node) in _BOOTED or not self._is_powered(node),
             timeout=timeout,
-            poll=_BOOT_POLL_SEC,
+            poll=found.POLL_SEC,
         ):
             status = self.status(node)
             raise TimedOutError(f"{node} did not boot within {timeout:g} s (state '{status}'); see {log}")
@@ -253,10 +264,10 @@ class Lab:
         for number, node in enumerate(made.nodes):
             if number >= _BOOTING_MAX:
                 self.wait_booted(made.nodes[number - _BOOTING_MAX])
-            machine.format_disk(made, node)
+            machine_of(made, node).format()
             if setup:
                 argv, disk = ("chroot", ".", "sh", "-ec", setup, "sh", node), machine.disk(made, node)
-                rootfs.in_overlay(made.layers, disk, argv, what=f"set up {node}", timeout=_WRITE_SEC)
+                rootfs.in_overlay(made.layers, disk, argv, what=f"set up {node}", timeout=SETUP_SEC)
             network.plug(made, node)
             machine.start_runner(made, node)
         for node in made.nodes[-_BOOTING_MAX:]:
@@ -265,16 +276,15 @@ class Lab:
             pass
 
     def _is_powered(self, node: str) -> bool:
-        """Return whether the node has a runner. During a reset it has a runner but no init process."""
+        """Return whether the node has a runner. During a reset it has a runner but no leader."""
         self._check(node)
         return bool(cgroup.members(machine.group(self.name, node)))
 
     def _leader(self, node: str) -> int | None:
-        self._check(node)
-        known = self._leaders.get(node)
-        if known is not None and known.is_alive() and machine.is_init(known.pid):
+        found, known = self.machine(node), self._leaders.get(node)
+        if known is not None and known.is_alive() and found.is_leader(known.pid):
             return known.pid
-        pid = machine.leader(self.name, node)
+        pid = found.leader()
         self._leaders[node] = None if pid is None else Identity.of(pid)
         return pid
 

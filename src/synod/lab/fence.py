@@ -23,10 +23,8 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Final
 
-from pyroute2 import netns
-
 from synod.base.errors import SynodError
-from synod.lab import cgroup, machine, state
+from synod.lab import cgroup, machine, network, state
 from synod.lab.cluster import Lab
 from synod.lab.process import LabError, wait_until
 from synod.lab.state import OUTSIDE
@@ -175,12 +173,8 @@ def _power(lab: Lab, node: str) -> str:
 
 
 def _listen(name: str, switch: Switch) -> socket.socket:
-    # A socket stays in the namespace in which it was created, so this thread only enters it briefly.
-    netns.pushns(state.namespace(name, OUTSIDE))
-    try:
+    with network.entered(state.namespace(name, OUTSIDE)):
         return socket.create_server((switch.address, switch.port))
-    finally:
-        netns.popns()
 
 
 def _record(name: str) -> Path:

@@ -1,44 +1,30 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A node as a machine: its disk, and the commands that boot it with systemd-nspawn(1) and enter it.
+"""A node as a machine: what all kinds of machine share, and the interface of what differs.
 
-The overlay is mounted in a mount namespace that ends with the node, so nothing has to be unmounted.
-runner.py decides when a node boots.
+container.py and kernel.py are the two kinds, and kinds.py selects one. runner.py decides when a node boots.
 """
 
 import os
-import re
+import socket
 import subprocess
 import sys
 import uuid
+from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from pathlib import Path
+from typing import ClassVar, Final
 
 from synod.lab import cgroup
 from synod.lab.state import OUTSIDE, LabState, namespace_file
 
+JOIN: Final = 'set -eu; while [ "$1" != -- ]; do echo $$ >"$1"; shift; done; shift; '
+"""The start of a shell script whose arguments begin with the files of ``cgroup.make()`` and ``--``."""
+WRITE: Final = 'mkdir -p "$(dirname "$1")" && cat >"$1"'
+"""A shell script that copies its standard input to the file $1."""
+SETUP_SEC: Final = 30.0
+"""The timeout of a step that changes a node's disk."""
+
 _FENCE_AGENT = Path(__file__).with_name("fence_synod_lab")
-_PATH = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-
-_JOIN = 'set -eu; while [ "$1" != -- ]; do echo $$ >"$1"; shift; done; shift; '
-
-# Joins the control group, mounts the disk, and executes systemd-nspawn. A killed systemd-nspawn leaves its
-# runtime files behind, so the tmpfs confines them to the mount namespace.
-# On a host with the hybrid layout of cgroups(7), systemd-nspawn is shown only the unified hierarchy: Debian
-# uses that layout, and systemd 258 and later boot with no other. It is a bind mount, because a new mount of
-# cgroup2 would change the options of the host's hierarchy.
-_BOOT = (
-    """disk=$1 layers=$2
-shift 2
-"""
-    + _JOIN
-    + """
-mount -t overlay overlay -o "lowerdir=$layers,upperdir=$disk/upper,workdir=$disk/work" "$disk/root"
-mkdir -p /run/systemd/nspawn
-mount -t tmpfs tmpfs /run/systemd/nspawn
-if [ -e /sys/fs/cgroup/unified/cgroup.procs ]; then mount --bind /sys/fs/cgroup/unified /sys/fs/cgroup; fi
-exec "$@"
-"""
-)
 
 
 def group(lab: str, node: str) -> str:
@@ -51,82 +37,85 @@ def disk(state: LabState, node: str) -> Path:
     return Path(state.directory, state.name, node)
 
 
-def format_disk(state: LabState, node: str) -> None:
-    """Create the node's disk, with its host name, a new machine ID, /etc/hosts and the fence agent."""
-    etc = disk(state, node) / "upper/etc"
-    etc.mkdir(parents=True)
-    for name in ("work", "root"):
-        (disk(state, node) / name).mkdir()
-    hosts = "".join(f"{state.address(other)} {other}\n" for other in (*state.nodes, OUTSIDE))
-    (etc / "hosts").write_text(f"127.0.0.1 localhost\n{hosts}", encoding="utf-8")
-    (etc / "hostname").write_text(f"{node}\n", encoding="utf-8")
-    # Not "uninitialized": systemd would treat that as a first boot and enable all units (machine-id(5)).
-    (etc / "machine-id").write_text(f"{uuid.uuid4().hex}\n", encoding="utf-8")
-    # The nodes have only the packages of a production node, and those lack the lab's fence agent.
-    agent = disk(state, node) / "upper/usr/sbin" / _FENCE_AGENT.name
-    agent.parent.mkdir(parents=True)
-    agent.write_bytes(_FENCE_AGENT.read_bytes())
-    for path in (agent, *agent.parents[:2]):
-        path.chmod(0o755)
+class Machine(ABC):
+    """A node of a lab. Its *leader* is the host process that exists exactly while the node is on."""
 
+    NETWORKS: ClassVar[int]
+    """The default number of networks."""
+    BOOT_SEC: ClassVar[float]
+    """The timeout of a boot."""
+    POLL_SEC: ClassVar[float]
+    """The interval at which a booting node is asked for its state. Each question slows it down."""
+    SYNC: ClassVar[str]
+    """The shell command after which the files of the root file system survive a power loss."""
 
-def boot_command(state: LabState, node: str) -> tuple[str, ...]:
-    """Return the command that boots the node and exits when it goes off, with 0 after a poweroff."""
-    files = (str(file) for file in cgroup.make(f"{group(state.name, node)}/machine"))
-    place = disk(state, node)
-    return (
-        "unshare",
-        "--mount",
-        "--propagation",
-        "private",
-        "--",
-        "sh",
-        "-c",
-        _BOOT,
-        "sh",
-        str(place),
-        ":".join(state.layers),
-        *files,
-        "--",
-        "systemd-nspawn",
-        "--quiet",
-        f"--directory={place}/root",
-        f"--machine={state.name}-{node}",
-        f"--hostname={node}",
-        "--boot",
-        f"--network-namespace-path={namespace_file(state.name, node)}",
-        "--register=no",
-        "--keep-unit",
-        "--capability=CAP_NET_ADMIN,CAP_IPC_LOCK",
-        "--resolv-conf=off",
-        "--timezone=off",
-        "--link-journal=no",
-        "--console=pipe",
-    )
+    def __init__(self, state: LabState, node: str) -> None:
+        self.state = state
+        self.node = node
+        self.disk = disk(state, node)
+        self.group = f"{group(state.name, node)}/machine"
+        """The control group of the machine itself."""
+        self.runner = f"{group(state.name, node)}/runner"
+        """The control group of its supervisor."""
 
+    @classmethod
+    @abstractmethod
+    def check_host(cls) -> None:
+        """Raise NotConfiguredError if the host lacks something that this kind needs."""
 
-def enter_command(leader: int, argv: Sequence[str]) -> tuple[str, ...]:
-    """Return the command that runs ``argv`` as root in the node whose init has the host PID ``leader``."""
-    return (
-        "nsenter",
-        f"--target={leader}",
-        "--mount",
-        "--uts",
-        "--ipc",
-        "--net",
-        "--pid",
-        "--cgroup",
-        "--root",
-        "--wd",
-        "--",
-        "env",
-        "-i",
-        _PATH,
-        "HOME=/root",
-        "LANG=C.UTF-8",
-        f"TERM={os.environ.get('TERM', 'dumb')}",
-        *argv,
-    )
+    @classmethod
+    @abstractmethod
+    def layers(cls, release: str, packages: Sequence[str], deb: Path | None) -> tuple[str, ...]:
+        """Return what ``rootfs.prepare()`` does, with the packages and layers that this kind adds."""
+
+    def format(self) -> None:
+        """Create the node's disk, with its host name, a new machine ID, /etc/hosts and the fence agent."""
+        for name in ("upper", "work", "root"):
+            (self.disk / name).mkdir(parents=True)
+        hosts = "".join(f"{self.state.address(other)} {other}\n" for other in (*self.state.nodes, OUTSIDE))
+        self.install("etc/hosts", f"127.0.0.1 localhost\n{hosts}")
+        self.install("etc/hostname", f"{self.node}\n")
+        # Not "uninitialized": systemd would treat that as a first boot and enable all units (machine-id(5)).
+        self.install("etc/machine-id", f"{uuid.uuid4().hex}\n")
+        # The nodes have only the packages of a production node, and those lack the lab's fence agent.
+        self.install(f"usr/sbin/{_FENCE_AGENT.name}", _FENCE_AGENT.read_text(encoding="utf-8"), mode=0o755)
+
+    def install(self, path: str, text: str, *, mode: int = 0o644) -> None:
+        """Put a file into the top layer of the overlay, which must not be mounted. ``path`` is relative."""
+        upper = self.disk / "upper"
+        (upper / path).parent.mkdir(parents=True, exist_ok=True)
+        (upper / path).write_text(text, encoding="utf-8")
+        (upper / path).chmod(mode)
+        for directory in Path(path).parents:
+            (upper / directory).chmod(0o755)
+
+    def leader(self) -> int | None:
+        """Return the host PID of the leader, or None if the node is off or has no leader yet."""
+        return next(filter(self.is_leader, cgroup.members(self.group)), None)
+
+    @abstractmethod
+    def is_leader(self, pid: int) -> bool:
+        """Return whether a process in the machine's control group is its leader, and is not exiting."""
+
+    @abstractmethod
+    def boot_command(self) -> tuple[str, ...]:
+        """Return the command that boots the node and exits when it goes off, with 0 after a poweroff."""
+
+    @abstractmethod
+    def enter_command(self, leader: int, argv: Sequence[str]) -> tuple[str, ...]:
+        """Return the command that runs ``argv`` as root in the node, and is killed if the node goes off."""
+
+    @abstractmethod
+    def connect(self, leader: int, path: str, timeout: float) -> socket.socket:
+        """Return root's connection to a Unix stream socket of the node. Raises OSError."""
+
+    @abstractmethod
+    def root(self, leader: int) -> Path:
+        """Return where the host sees the files of the running node. Raises LabError if it cannot."""
+
+    @abstractmethod
+    def write_while_off(self, path: str, text: str) -> None:
+        """Write a file that the node finds at its next boot. Missing directories are created."""
 
 
 def host_command(state: LabState, port: str, argv: Sequence[str]) -> tuple[str, ...]:
@@ -135,7 +124,7 @@ def host_command(state: LabState, port: str, argv: Sequence[str]) -> tuple[str, 
     return (
         "sh",
         "-c",
-        _JOIN + 'exec "$@"',
+        JOIN + 'exec "$@"',
         "sh",
         *files,
         "--",
@@ -153,26 +142,10 @@ def start_runner(state: LabState, node: str) -> None:
     with (disk(state, node) / "console.log").open("ab") as log:
         runner = (sys.executable, "-P", "-m", "synod.lab.runner", state.name, node)
         subprocess.run(
-            ("sh", "-c", _JOIN + 'exec setsid --fork "$@"', "sh", *files, "--", *runner),
+            ("sh", "-c", JOIN + 'exec setsid --fork "$@"', "sh", *files, "--", *runner),
             env=environment,
             stdin=subprocess.DEVNULL,
             stdout=log,
             stderr=log,
             check=True,
         )
-
-
-def leader(lab: str, node: str) -> int | None:
-    """Return the host PID of the node's init process, or None if the node is off or has no init yet."""
-    return next(filter(is_init, cgroup.members(f"{group(lab, node)}/machine")), None)
-
-
-def is_init(pid: int) -> bool:
-    """Return whether a process of the host is the init of a node, and is not exiting."""
-    try:
-        status = Path(f"/proc/{pid}/status").read_text(encoding="utf-8", errors="replace")
-        program = Path(f"/proc/{pid}/exe").readlink().name
-    except OSError:
-        return False
-    # Until it executes the node's init, the process is systemd-nspawn and sees the host's files.
-    return bool(re.search(r"^NSpid:\t\d+\t1$", status, re.MULTILINE)) and program != "systemd-nspawn"

@@ -9,14 +9,21 @@ own.
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
 
 from pyroute2 import IPRoute, netns
 from pyroute2.netlink.exceptions import NetlinkError
 
 from synod.lab.process import LabError, run
-from synod.lab.state import NAMESPACE_PREFIX, NETWORKS_MAX, LabState, namespace, namespace_file
+from synod.lab.state import (
+    NAMESPACE_PREFIX,
+    NETWORKS_MAX,
+    PREFIX_LENGTH,
+    LabState,
+    namespace,
+    namespace_file,
+)
 
-_PREFIX_LENGTH = 24
 _NFT_SEC = 10.0
 
 
@@ -50,7 +57,7 @@ def plug(state: LabState, port: str) -> None:
 def _connect(state: LabState, node: str, network: int) -> None:
     name, address = namespace(state.name, node), state.address(node, network)
     port, interface = bridge_port(node, network), f"eth{network}"
-    mac = "02:00:" + ":".join(f"{int(part):02x}" for part in address.split("."))
+    mac = state.mac(node, network)
     with _inside(namespace(state.name, "lan")) as links:
         links.link(
             "add", ifname=port, kind="veth", peer={"ifname": interface, "net_ns_fd": name, "address": mac}
@@ -58,7 +65,7 @@ def _connect(state: LabState, node: str, network: int) -> None:
         links.link("set", index=_index(links, port), master=_index(links, f"br{network}"), state="up")
     with _inside(name) as links:
         links.link("set", index=_index(links, "lo"), state="up")
-        links.addr("add", index=_index(links, interface), address=address, prefixlen=_PREFIX_LENGTH)
+        links.addr("add", index=_index(links, interface), address=address, prefixlen=PREFIX_LENGTH)
         links.link("set", index=_index(links, interface), state="up")
 
 
@@ -125,12 +132,22 @@ def _index(links: IPRoute, name: str) -> int:
 
 
 @contextmanager
+def entered(name: str) -> Iterator[None]:
+    """Move this thread into a namespace for a block. A socket stays in the namespace of its creation."""
+    with Path("/proc/thread-self/ns/net").open("rb") as previous:
+        try:
+            netns.setns(name, flags=0)
+        except OSError as error:
+            raise LabError(f"cannot enter the network namespace '{name}': {error.strerror}") from error
+        try:
+            yield
+        finally:
+            netns.setns(previous.fileno())
+
+
+@contextmanager
 def _inside(name: str) -> Iterator[IPRoute]:
-    # A netlink socket stays in the namespace in which it was created, so this thread only enters it briefly.
-    netns.pushns(name)
-    try:
+    with entered(name):
         links = IPRoute()
-    finally:
-        netns.popns()
     with links:
         yield links

@@ -19,6 +19,7 @@ from synod.base.exits import ExitStatus
 _PACKAGES: Mapping[str, str] = {
     "systemd-nspawn": "systemd-container",
     "mmdebstrap": "mmdebstrap",
+    "mke2fs": "e2fsprogs",
     "nft": "nftables",
     "nsenter": "util-linux",
     "unshare": "util-linux",

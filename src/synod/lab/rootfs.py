@@ -4,7 +4,8 @@
 Both are cached in /var/cache/synod-lab/. RELEASE-HASH/ is built by mmdebstrap(1), and HASH is the hash of
 the build's inputs. RELEASE-HASH+HASH/ contains the changes made by installing a .deb. A directory is built
 under a temporary name and then renamed, so a directory with its final name is complete. Each base has a
-lock for itself and its layers, so a build delays only those who need the same base.
+lock for itself and its layers, so a build delays only those who need the same base. kernel-HASH/ is a
+further layer for nodes with their own kernel.
 """
 
 import hashlib
@@ -22,6 +23,7 @@ from synod.lab import sources, state
 from synod.lab.process import require_programs, run, wait_until
 
 CACHE: Final = Path("/var/cache/synod-lab")
+KERNEL_ROOT: Final = "usr/lib/synod-lab/kernel"
 
 _SYSTEM = (
     "systemd",
@@ -110,6 +112,26 @@ def prepare(release: str, packages: Sequence[str], deb: Path | None) -> tuple[st
     return (str(_with_packages(base, files)), str(base)) if files else (str(base),)
 
 
+def kernel_layer() -> str:
+    """Return the layer with User-mode Linux for nodes of any release, and build it if it is missing.
+
+    It has the modules in /usr/lib/modules, and in KERNEL_ROOT a chroot with the kernel, its C library and
+    bash. The kernel is the one that Debian unstable has at the time of the build. Those of Debian 12 and 13
+    lack the seccomp mode, and cannot start a process on a host with Intel AMX.
+    """
+    found = sources.load(sources.UNSTABLE)
+    options = ("--variant=extract", "--include=user-mode-linux,bash")
+    recipe = "\0".join((found.text, KERNEL_ROOT, *options))
+    place = CACHE / f"kernel-{_digest(recipe.encode())}"
+    with _maker_of(place) as draft:
+        if draft is not None:
+            root = draft / KERNEL_ROOT
+            root.parent.mkdir(parents=True)
+            _bootstrap(sources.UNSTABLE, found, root, options, what="unpack Debian's user-mode-linux")
+            (root / "usr/lib/uml/modules").rename(draft / "usr/lib/modules")
+    return str(place)
+
+
 def package_files(deb: Path) -> tuple[Path, ...]:
     """Return the files of Synod's other packages that ``deb`` needs, also indirectly, followed by ``deb``.
 
@@ -174,32 +196,27 @@ def _base(release: str, packages: Sequence[str]) -> Path:
     place = CACHE / f"{release}-{_digest(recipe.encode())}"
     with _maker_of(place) as draft:
         if draft is not None:
-            require_programs("mmdebstrap")
-            options = (f"--aptopt={option}" for option in found.options)
             mask, disable = (
-                f'systemctl --root="$1" --quiet {verb} {" ".join(units)}'
+                f'--customize-hook=systemctl --root="$1" --quiet {verb} {" ".join(units)}'
                 for verb, units in (("mask", _MASKED), ("disable", _DISABLED))
             )
-            run(
-                (
-                    str(shutil.which("mmdebstrap")),
-                    "--quiet",
-                    "--variant=minbase",
-                    f"--include={include}",
-                    *options,
-                    f"--customize-hook={mask}",
-                    f"--customize-hook={disable}",
-                    release,
-                    str(draft),
-                    "-",
-                ),
-                what=f"build the root file system of {release}",
-                timeout=_BUILD_SEC,
-                stdin=found.text,
-                environment=_ENVIRONMENT
-                | {name: os.environ[name] for name in _FOR_APT if name in os.environ},
-            )
+            options = ("--variant=minbase", f"--include={include}", mask, disable)
+            _bootstrap(release, found, draft, options, what=f"build the root file system of {release}")
     return place
+
+
+def _bootstrap(
+    release: str, found: sources.Sources, target: Path, options: Sequence[str], *, what: str
+) -> None:
+    require_programs("mmdebstrap")
+    for_apt = (f"--aptopt={option}" for option in found.options)
+    run(
+        (str(shutil.which("mmdebstrap")), "--quiet", *options, *for_apt, release, str(target), "-"),
+        what=what,
+        timeout=_BUILD_SEC,
+        stdin=found.text,
+        environment=_ENVIRONMENT | {name: os.environ[name] for name in _FOR_APT if name in os.environ},
+    )
 
 
 def _with_packages(base: Path, files: Sequence[Path]) -> Path:

@@ -5,8 +5,8 @@ A reset is any end other than an orderly poweroff: reboot(2), an expired watchdo
 node boots again only if the lab's ``on_reset`` is ``boot``. The runner is in the node's control group, so it
 cannot outlive the node or the lab.
 
-A reset differs from a power loss: the kernel closes the sockets of the dying processes, and peers notice
-that.
+The reset of a container differs from a power loss: the host's kernel closes the sockets of the dying
+processes, and peers notice that.
 """
 
 import subprocess
@@ -15,7 +15,8 @@ import time
 from typing import Final
 
 from synod.base.errors import SynodError
-from synod.lab import cgroup, machine, state
+from synod.lab import cgroup, state
+from synod.lab.kinds import machine_of
 
 RESETS_MAX: Final = 10
 RESETS_SEC: Final = 60.0
@@ -28,16 +29,17 @@ def main(arguments: list[str]) -> int:
     resets: list[float] = []
     while True:
         lab = state.load(name)
-        with (machine.disk(lab, node) / "console.log").open("ab") as log:
+        machine = machine_of(lab, node)
+        with (machine.disk / "console.log").open("ab") as log:
             status = subprocess.run(
-                machine.boot_command(lab, node),
+                machine.boot_command(),
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
                 check=False,
             ).returncode
             log.write(f"[lab] {node} ended with status {status}\n".encode())
-        cgroup.destroy(f"{machine.group(name, node)}/machine")
+        cgroup.destroy(machine.group)
         resets = [then for then in resets if then > time.monotonic() - RESETS_SEC]
         if status == 0 or lab.on_reset != "boot" or len(resets) >= RESETS_MAX:
             return 0

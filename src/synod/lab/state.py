@@ -20,6 +20,7 @@ RUN = Path("/run/synod-lab")
 NAMESPACE_PREFIX = "synod-lab-"
 NETWORKS_MAX = 2
 """Network N is 10.77.N.0/24, on the interface ethN of each node."""
+PREFIX_LENGTH = 24
 OUTSIDE = "outside"
 OUTSIDE_HOST = 254
 NODES_MAX = 250
@@ -48,11 +49,17 @@ class LabState:
     cuts: tuple[tuple[str, str], ...] = ()
     """The pairs of bridge ports (source, target) between which all traffic is dropped."""
     networks: int = 1
+    has_kernels: bool = False
+    """Whether each node has its own kernel. Otherwise the nodes are containers."""
 
     def address(self, node: str, network: int = 0) -> str:
         """Return the IPv4 address of a node or of ``outside``."""
         host = OUTSIDE_HOST if node == OUTSIDE else self.nodes.index(node) + 1
         return f"10.77.{network}.{host}"
+
+    def mac(self, node: str, network: int) -> str:
+        """Return the MAC address of a node or of ``outside``, which is the same at each boot."""
+        return "02:00:" + ":".join(f"{int(part):02x}" for part in self.address(node, network).split("."))
 
 
 def namespace(lab: str, port: str) -> str:

@@ -4,7 +4,6 @@
 import pytest
 
 from harness.cluster import Cluster, join_all
-from synod.lab import machine
 from tests.nodes.labs import needs
 from tests.nodes.units.test_busy_mount import MOUNT, mount
 
@@ -31,7 +30,7 @@ def test_the_kernel_is_rebooted_only_if_a_unit_has_not_stopped(machines: Cluster
         machines.ok(holder, "systemd-run", *(f"--property={one}" for one in keep), *user)
     machines.run(holder, "systemctl", "soft-reboot")
     if is_busy:
-        machines.wait(lambda: machine.leader(machines.lab.name, holder) not in (None, before), "a reboot")
+        machines.wait(lambda: machines.lab.machine(holder).leader() not in (None, before), "a reboot")
     else:
         machines.wait(lambda: machines.show(MOUNT)["instances"] != grants, "the mount moves")
     machines.wait(lambda: machines.states()[holder] == "online", "the node is back", timeout=60)

@@ -77,7 +77,7 @@ def test_members(site: Cluster) -> None:
     with following(site, PROCEDURES["Replace a node"]) as run_next:
         run_next()
         shutil.rmtree(machine.disk(site.lab.state, "node3"))
-        machine.format_disk(site.lab.state, "node3")
+        site.lab.machine("node3").format()
         site.lab.boot("node3")
         run_next()
     move_to(site, "node3")

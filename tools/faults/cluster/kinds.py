@@ -15,7 +15,6 @@ from bench.failover.system import APP, DB
 from harness.builds import DPKG_INSTALL
 from harness.cluster import NODES, Cluster
 from synod.base.errors import SynodError
-from synod.lab import machine
 
 SLOW_SEC: Final = 8
 """A stop that takes longer than a lease."""
@@ -159,7 +158,7 @@ def reboot(cluster: Cluster, holder: str) -> None:
     before = cluster.lab.pid(holder)
     _shut_down(cluster, holder, "reboot")
     cluster.wait(
-        lambda: machine.leader(cluster.lab.name, holder) not in (None, before),
+        lambda: cluster.lab.machine(holder).leader() not in (None, before),
         "the holder is on again",
         timeout=_COMMAND_SEC,
     )

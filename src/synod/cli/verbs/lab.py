@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""``synodctl lab``: the command line of synod.lab.cluster, which runs test clusters in containers."""
+"""``synodctl lab``: the command line of synod.lab.cluster, which runs test clusters on this machine."""
 
 import os
 import sys
@@ -20,10 +20,10 @@ _name = click.option("--name", default="synod", envvar="SYNOD_LAB", show_default
 
 @click.group()
 def lab() -> None:
-    """Manage test clusters of systemd containers on this machine.
+    """Manage test clusters on this machine.
 
-    The nodes node1 to nodeN are containers with a network of their own; `outside` is a client on it.
-    `down` removes the containers and the network, even after a crash.
+    The nodes node1 to nodeN are containers, or have their own kernels. They have a network of their own, and
+    `outside` is a client on it. `down` removes the nodes and the network, even after a crash.
     """
 
 
@@ -39,10 +39,10 @@ def lab() -> None:
 @click.option(
     "--networks",
     type=click.IntRange(1, state.NETWORKS_MAX),
-    default=1,
-    show_default=True,
-    help="Number of networks that connect the nodes.",
+    default=None,
+    help="Number of networks that connect the nodes; by default 1, or 2 with --kernel.",
 )
+@click.option("--kernel", is_flag=True, help="Give each node its own kernel, with udev and disks.")
 @click.option(
     "--release",
     type=click.Choice(sources.RELEASES),
@@ -71,7 +71,8 @@ def up(
     packages: tuple[str, ...],
     deb: Path | None,
     on_reset: str,
-    networks: int,
+    networks: int | None,
+    kernel: bool,
 ) -> None:
     """Create the nodes and boot them.
 
@@ -83,7 +84,7 @@ def up(
         click.echo("no Synod package found, so the nodes run without Synod; see --deb", err=True)
     made = Lab(name)
     with Output().waiting("the nodes to be built and booted"):
-        made.up(nodes, release, packages, deb, on_reset, networks)
+        made.up(nodes, release, packages, deb, on_reset, networks, kernel=kernel)
     for node in made.state.nodes:
         click.echo(f"{node}\t{made.state.address(node)}\t{made.status(node)}")
 
