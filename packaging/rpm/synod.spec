@@ -71,9 +71,10 @@ With the library synod.client, applications query a Synod cluster, take locks,
 receive events and join process groups. The other modules are internal.
 
 %package lab
-Summary:        Disposable Synod clusters in containers, for testing
+Summary:        Disposable Synod clusters on one machine, for testing
 Requires:       apt
 Requires:       dpkg
+Requires:       e2fsprogs
 Requires:       nftables
 Requires:       synod = %{version}-%{release}
 Requires:       systemd-container

@@ -10,9 +10,10 @@ from pathlib import Path
 import pytest
 
 from synod.base.errors import NoSuchObjectError, SynodError, TimedOutError, UsageError
-from synod.lab import cgroup, machine, network, remains, rootfs, state
+from synod.lab import cgroup, machine, network, remains, rootfs
 from synod.lab.cluster import DIRECTORY, Lab
 from synod.lab.process import LabError
+from tests.nodes.lab.leftovers import leftovers
 from tests.nodes.labs import lab_name
 
 pytestmark = [pytest.mark.system, pytest.mark.skipif(os.geteuid() != 0, reason="needs root")]
@@ -66,35 +67,6 @@ def eventually(condition: Callable[[], bool], seconds: float = 20.0) -> bool:
         if time.monotonic() > deadline:
             return False
     return True
-
-
-def command_line(process: Path) -> str:
-    try:
-        return (process / "cmdline").read_text(errors="replace")
-    except OSError:
-        return ""  # it has just ended
-
-
-def leftovers(name: str) -> list[str]:
-    mounts = [
-        line
-        for line in Path("/proc/self/mountinfo").read_text().splitlines()
-        if f"/{name}/" in line or f"-{name}-" in line
-    ]
-    commands = [
-        command
-        for pid in Path("/proc").glob("[0-9]*")
-        if f"\0{name}\0" in (command := command_line(pid)) or f"={name}-node" in command
-    ]
-    directories = [str(path) for path in (DIRECTORY / name, state.RUN / name) if path.exists()]
-    return [
-        *mounts,
-        *commands,
-        *directories,
-        *network.remains(name),
-        *map(str, cgroup.members(name)),
-        *(group for group in cgroup.names() if group == name),
-    ]
 
 
 def test_nodes_are_separate_machines_that_reach_each_other(lab: Lab) -> None:

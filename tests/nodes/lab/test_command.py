@@ -5,7 +5,10 @@ import sys
 
 import pytest
 
-from synod.lab import remains
+from synod.lab import cgroup, machine, remains
+from synod.lab.cluster import Lab
+from synod.lab.process import Identity, wait_until
+from tests.nodes.lab.leftovers import leftovers
 from tests.nodes.labs import lab_name
 
 pytestmark = [pytest.mark.system, pytest.mark.skipif(os.geteuid() != 0, reason="needs root")]
@@ -22,7 +25,7 @@ def synodctl_lab(*arguments: str, stdin: str = "") -> subprocess.CompletedProces
         input=stdin,
         text=True,
         capture_output=True,
-        timeout=60,
+        timeout=600,
         check=False,
         cwd="/",
     )
@@ -49,3 +52,21 @@ def test_a_session_at_the_command_line() -> None:
     finally:
         assert synodctl_lab("down").returncode == 0
     assert NAME not in remains.labs()
+
+
+def test_a_node_with_its_own_kernel_stays_off_after_a_reset_and_leaves_nothing() -> None:
+    try:
+        assert synodctl_lab("up", "--kernel", "--nodes", "1").stdout == "node1\t10.77.0.1\trunning\n"
+        script = "cat; test -b /dev/ubdb && hostname >&2; exit 7"
+        inside = synodctl_lab("exec", "node1", "sh", "-c", script, stdin="typed\n")
+        assert (inside.stdout, inside.stderr, inside.returncode) == ("typed\n", "node1\n", 7)
+        assert synodctl_lab("exec", "node1", stdin="echo $0\n").stdout == "bash\n"
+        synodctl_lab("exec", "node1", "sh", "-c", "echo b >/proc/sysrq-trigger")
+        assert wait_until(lambda: not cgroup.members(machine.group(NAME, "node1")), timeout=30)
+        assert f"{NAME}\tnode1\t10.77.0.1\toff\n" in synodctl_lab("list").stdout
+        assert synodctl_lab("boot", "node1").returncode == 0
+        kernel = Identity.of(Lab.attach(NAME).pid("node1"))
+        assert kernel is not None
+    finally:
+        assert synodctl_lab("down").returncode == 0
+    assert (leftovers(NAME), kernel.is_alive()) == ([], False)
