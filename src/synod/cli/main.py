@@ -162,7 +162,7 @@ LATER: Final[Mapping[str, tuple[str, str]]] = {
         "synod.cli.verbs.handover.commands:handover",
         "Adopt the resources that Pacemaker runs, without a restart.",
     ),
-    "lab": ("synod.cli.verbs.lab:lab", "Manage test clusters of systemd containers on this machine."),
+    "lab": ("synod.cli.verbs.lab:lab", "Manage test clusters on this machine."),
 }
 """The verbs that are imported on demand: verb -> ("module:attribute", summary in --help)."""
 
