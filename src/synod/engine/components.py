@@ -52,6 +52,7 @@ from synod.engine.jobs.stop_inactive import PendingStarts
 from synod.engine.locks import Locks
 from synod.engine.sites.agent_stop import AgentStop
 from synod.engine.sites.clients import SiteClients
+from synod.engine.sites.confirmation import Confirmation
 from synod.engine.sites.deadman import Deadman
 from synod.engine.sites.owner import SiteOwner
 from synod.engine.sites.tenures import Tenures
@@ -196,7 +197,8 @@ class Components:
         self.ticket_leases: Final = TicketLeases(view, self.proposals, self.tenures, lambda: log_core.leader)
         self.deadman: Final = Deadman(view, self.ticket_leases, self.watchdog.forced_stops, saved)
         self.agent_stop: Final = AgentStop(view, self.proposals, self.departure)
-        self.site: Final = SiteOwner(view, self.proposals, self.tenures)
+        confirmation = Confirmation(view, self.readiness, lambda: log_core.voters)
+        self.site: Final = SiteOwner(view, self.proposals, self.tenures, confirmation)
         self.locks: Final = Locks(
             view,
             self.proposals,

@@ -6,10 +6,11 @@ also has a ``TAG``, which identifies it in those formats, and a feature ``LEVEL`
 in engine/context/rights.py. The union ``Command`` includes the commands that other modules define.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Final, TypeAlias
 
+from synod.base.codec import SINCE
 from synod.base.exits import ExitStatus
 from synod.base.ids import Epoch, NodeName, UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
@@ -840,7 +841,11 @@ class SaveMember:
     at_usec: int = 0
     """The time in microseconds since 1970. For display only."""
     is_informed: bool = False
-    """Whether the owner has caught up with the other sites, or has given up waiting for them."""
+    """Whether the owner has checked the manual tickets. Only then do the following fields apply."""
+    unconfirmed: tuple[str, ...] = field(default=(), metadata={SINCE: 2})
+    """The manual tickets that another site may have taken by force while this site was down."""
+    boots: tuple[tuple[NodeName, str], ...] = field(default=(), metadata={SINCE: 2})
+    """The last boot of each node that an owner has seen, by which the next check notices an outage."""
 
 
 SiteCommand: TypeAlias = SetSite | AskRegistry | ClaimMember | SaveMember

@@ -535,7 +535,7 @@ class NodeRow:
 
     def is_same_boot(self, incarnation: str) -> bool:
         """Whether an incarnation belongs to the same boot. Such incarnations differ only after a "+"."""
-        return _boot_of(incarnation) == _boot_of(self.boot)
+        return boot_of(incarnation) == boot_of(self.boot)
 
     @property
     def current_attributes(self) -> dict[str, str]:
@@ -547,7 +547,7 @@ class NodeRow:
     @property
     def boot_attributes(self) -> dict[str, str]:
         """The runtime attributes of the recorded boot. Do not modify the result."""
-        return self.runtime_attributes.get(_boot_of(self.boot), {})
+        return self.runtime_attributes.get(boot_of(self.boot), {})
 
     def attribute(self, name: str) -> str | None:
         """Return the value of a set or built-in attribute; None if the node does not have it."""
@@ -564,7 +564,7 @@ class NodeRow:
         """
         if problem := assignment_problem(name, value):
             return problem
-        values = self.runtime_attributes.get(_boot_of(incarnation), {}) if incarnation else self.attributes
+        values = self.runtime_attributes.get(boot_of(incarnation), {}) if incarnation else self.attributes
         if not value:
             values.pop(name, None)
         elif name not in values and len(values) >= ATTRIBUTES_MAX:
@@ -572,7 +572,7 @@ class NodeRow:
         else:
             values[name] = value
         if incarnation:
-            self.runtime_attributes[_boot_of(incarnation)] = values
+            self.runtime_attributes[boot_of(incarnation)] = values
             if not self.is_same_boot(incarnation):
                 self._keep_runtime_attributes(self.boot, incarnation)
         else:
@@ -581,12 +581,13 @@ class NodeRow:
         return ""
 
     def _keep_runtime_attributes(self, *incarnations: str) -> None:
-        kept = [_boot_of(name) for name in incarnations]
+        kept = [boot_of(name) for name in incarnations]
         for boot in [boot for boot in self.runtime_attributes if boot not in kept]:
             del self.runtime_attributes[boot]
 
 
-def _boot_of(incarnation: str) -> str:
+def boot_of(incarnation: str) -> str:
+    """Return the part of an incarnation that changes only when the machine boots or soft-reboots."""
     return incarnation.partition("+")[0]
 
 

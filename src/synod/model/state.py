@@ -317,7 +317,10 @@ class ClusterState:
             case SetTicket():
                 return Change(units=apply_set_ticket(self.tickets, self.rows, command, index))
             case MirrorTicket() | UseTicket() | DeclineTicket():
-                return apply_shared_ticket(self.tickets, self.rows, self.nodes, command, index)
+                change = apply_shared_ticket(self.tickets, self.rows, self.nodes, command, index)
+                if isinstance(command, UseTicket) and not change.refusal:
+                    self.sites.note_use(command, self.level, index)
+                return change
             case _ if isinstance(command, SiteCommand):
                 return self.sites.apply(command, self.tickets, self.rows, index)
 

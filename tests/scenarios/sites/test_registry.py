@@ -329,14 +329,6 @@ def test_a_mistyped_ticket_is_refused() -> None:
     assert "typo" not in world.state("north").tickets
 
 
-def test_a_manual_ticket_needs_no_other_site_after_a_boot() -> None:
-    world = sites(settings=MANUAL, layout=PAIR)
-    world.power_cut("south")
-    world.power_cut("north")
-    world.power_on("north")
-    runs_at(world, "north")
-
-
 def test_a_manual_ticket_is_moved_by_hand_across_a_cut() -> None:
     world = sites(settings=MANUAL, layout=PAIR)
     world.network.isolate("north")

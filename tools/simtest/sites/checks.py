@@ -35,6 +35,10 @@ class TicketChecker(Checker):
         self._running: dict[tuple[NodeName, UnitName], tuple[str, ...]] = {}
         """The units with processes, and the tickets that they needed when they started."""
 
+    def runs_on(self, node: NodeName, ticket: str) -> bool:
+        """Whether a unit of a ticket has processes on a node."""
+        return any(where == node and ticket in needed for (where, _), needed in self._running.items())
+
     def stepped(self, machine: Machine, effects: tuple[Effect, ...]) -> None:
         """Compare the tenures in a node's state with all that were seen before."""
         if machine.agent is None:

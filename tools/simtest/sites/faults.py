@@ -7,10 +7,10 @@ from enum import Enum, auto
 from typing import Final
 
 from simtest import faults
-from simtest.sites.convergence import administer, repair
-from simtest.sites.world import ARBITRATOR, SiteWorld
+from simtest.sites.convergence import administer, converge, repair
+from simtest.sites.world import ARBITRATOR, SiteWorld, require
 from synod.base.ids import UnitName
-from synod.base.usec import USEC_PER_MSEC
+from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
 from synod.engine.protocol.requests import PauseAll, RegistryRequest, TicketRequest
 from synod.model.commands import TicketVerb
 from synod.model.sites.operations import GrantTicket, MoveTicket, Requested, RevokeTicket
@@ -39,6 +39,8 @@ class SiteFault:
 
 
 _Injector = Callable[[SiteWorld, str, SiteFault], object]
+OUTAGE_USEC: Final = 30 * USEC_PER_SEC
+"""Long enough for a node without a quorum to stop its units, and for a site to boot and start them."""
 EVERYWHERE: Final = "all "
 """Before the name of a cluster's fault: it affects every node of the site at once."""
 
@@ -79,6 +81,34 @@ def _freeze_site(world: SiteWorld, site: str, fault: SiteFault) -> None:
             world.clock.after(20 * fault.amount * USEC_PER_MSEC, machine.agent.thaw)
 
 
+def _force_takeover(world: SiteWorld, site: str, fault: SiteFault) -> None:
+    """Let the holder of a manual ticket lose power, force the ticket elsewhere, and boot the holder.
+
+    Its links stay cut. The administrator is careful: the force waits until the successor knows the last
+    tenure, and nothing else happens meanwhile. Some nodes of the holder may keep their power, if they run no
+    unit of the ticket once they have lost the quorum.
+    """
+    name, holder = fault.ticket, world.last_holder(fault.ticket)
+    ticket = world.state(holder).sites.registry.ticket(name)
+    if ticket is None or not ticket.settings.is_manual:
+        return
+    converge(world, rest_usec=0)
+    holder = world.last_holder(name)
+    successor = next(one for one in world.sites if one not in (holder, ARBITRATOR))
+    machines = list(world[holder].machines.values())
+    spared = machines[fault.amount % len(machines)] if len(machines) > 2 and fault.amount % 2 else None
+    world.network.isolate(holder)
+    for machine in machines:
+        if machine is not spared:
+            machine.power_cut()
+    world.run(OUTAGE_USEC)
+    if spared is not None and world.tickets.runs_on(spared.name, name):
+        spared.power_cut()
+    require(world.ask(successor, GrantTicket(ticket=name, is_forced=True)))
+    world.power_on(holder)
+    world.run(OUTAGE_USEC)
+
+
 def _restart_agents(world: SiteWorld, site: str, fault: SiteFault) -> None:
     """Restart every agent, as an upgrade does. In half of the cases, no new agent starts."""
     for machine in world[site].machines.values():
@@ -102,6 +132,7 @@ def _set_ticket(verb: TicketVerb) -> _Injector:
 
 _INJECTORS: Final[dict[str, _Injector]] = {
     "lose site": lambda world, site, fault: world.power_cut(site),
+    "force takeover": _force_takeover,
     "lose arbitrator": lambda world, site, fault: world.power_cut(ARBITRATOR),
     "isolate site": lambda world, site, fault: world.network.isolate(site),
     "cut sites": lambda world, site, fault: world.network.cut(site, _other(world, site, fault)),

@@ -2,7 +2,7 @@
 """A fuzz run of sites: draws sites, tickets, units and faults from a seed, and plays them."""
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from simtest.core.schedules import choose, name_fuzz_run
@@ -144,7 +144,7 @@ def make_fuzz_run(seed: int, kept: Sequence[int] | None = None, *, make_node: Ma
     layout |= {"east": "g", ARBITRATOR: "z"} if rng.chance(0.1) else {ARBITRATOR: "z"}
     tickets = {
         name: Settings(is_manual=True)
-        if rng.chance(0.1)
+        if rng.chance(0.2)
         else Settings(
             expiry_usec=rng.pick((10, 10, 10, 15)) * USEC_PER_SEC,
             acquire_after_usec=rng.pick((0, 0, 0, 2)) * USEC_PER_SEC,
@@ -167,6 +167,10 @@ def make_fuzz_run(seed: int, kept: Sequence[int] | None = None, *, make_node: Ma
         for _ in range(rng.between(3, 5))
         for msec, name in _draw_outage(rng)
     ]
+    for name in [name for name, settings in tickets.items() if settings.is_manual]:
+        forcing = rng.fork("force", name)
+        takeover = replace(faults[0], name="force takeover", ticket=name, amount=forcing.below(1000))
+        faults.insert(forcing.below(len(faults)), takeover)
     return FuzzRun(world, tickets, faults, kept)
 
 

@@ -417,6 +417,11 @@ class NodeView:
         names, known = dict.fromkeys(self.tickets_of(unit)), self.state.tickets
         return [name for name in names if name in known and known[name].is_shared]
 
+    def wait_for_sites(self, unit: UnitName) -> str:
+        """Describe the sites for which an unconfirmed ticket of the unit waits; "" if it has none."""
+        table = self.state.sites
+        return table.wait_for_sites(self.tickets_of(unit)) if table.unconfirmed else ""
+
     @property
     def has_outdated_files(self) -> bool:
         """Whether this node has yet to install files that were distributed while it was absent."""

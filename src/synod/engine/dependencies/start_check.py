@@ -416,7 +416,7 @@ class StartCheck:
         return self._providers(unit, ())
 
     def _precondition(self, unit: UnitName) -> CheckResult | None:
-        """Return the result for a missing requisite, a propagated stop, a conflict or a start lock."""
+        """Return the result for a requisite, a propagated stop, a ticket, a conflict or a start lock."""
         spec, cause = self._view.spec(unit), self._view.stopped_with(unit)
         lacking = self._missing_requisite(spec) if spec is not None else None
         if lacking is not None:
@@ -427,6 +427,8 @@ class StartCheck:
             return CheckResult(
                 Outlook.UNSATISFIABLE, f"{unit} was stopped with {cause}, and starts again when {cause} does"
             )
+        if self._view.row(unit).is_due and (sites := self._view.wait_for_sites(unit)):
+            return CheckResult(Outlook.WAITING, f"{unit} waits for {sites}")
         conflicting = conflicting_unit(self._view, self._readiness, unit)
         if conflicting is not None:
             return CheckResult(

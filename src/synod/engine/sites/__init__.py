@@ -6,6 +6,7 @@ On the cluster's leader; start reading at owner.py:
 - owner, member, storage: run this site's Raft member of the registry, and save it in the cluster's log.
 - links: heartbeats and relays between sites.
 - holding: renews, releases and acquires tickets.
+- confirmation: whether the site has been down, so that its manual tickets wait for the other sites.
 - decisions: what becomes of an administrator's request.
 - tenures: tells the users of a ticket how much of its tenure remains.
 

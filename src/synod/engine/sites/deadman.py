@@ -112,14 +112,23 @@ class Deadman:
         times = self._update_deadline(unit, fresh, may_run=may_run)
         is_present = times is not None or (bool(names) and (may_run or is_wanted))
         is_leased = all(map(self._leases.is_user, names)) and (fresh is not None or not expiring)
-        if is_wanted and names != expiring and unit not in view.open_gates:  # docs/safety.md, 10.6
-            is_leased = is_leased and view.state.sites.is_informed_for(view.state.nodes[view.me])
+        if is_wanted and names != expiring and unit not in view.open_gates:
+            is_leased = is_leased and self._are_confirmed(names)
         is_stopping = is_departing or (unit in self._lapsed and unit not in view.stop_failed)
         is_lapsed = (times is not None and times.stop_at <= view.now) or (may_run and is_stopping)
         self._put(self._present, unit, is_in=is_present)
         self._put(self._lapsed, unit, is_in=is_lapsed)
         self._put(self._unleased, unit, is_in=is_lapsed or is_barred or (is_present and not is_leased))
-        return names if is_present else []
+        if not is_present:
+            return []
+        # The site may be down. This node uses its manual tickets anew afterwards, and so waits for a check.
+        return expiring if view.is_lease_expiring and not may_run else names
+
+    def _are_confirmed(self, names: list[str]) -> bool:
+        """Whether none of these tickets may have been forced to another site (docs/safety.md, 10.8)."""
+        state = self._view.state
+        is_checked = state.sites.is_informed_for(state.nodes[self._view.me])
+        return is_checked and not any(name in state.sites.unconfirmed for name in names)
 
     def _put(self, table: dict[UnitName, None], unit: UnitName, *, is_in: bool) -> None:
         if is_in != (unit in table):

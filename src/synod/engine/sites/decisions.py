@@ -107,6 +107,8 @@ class Decisions:
             if ticket is None:
                 raise NoSuchObjectError(no_such_ticket(operation.ticket))
             is_normal = self._is_quorate(request) and not self._is_silent(ticket.tenure.holder, request)
+            if isinstance(operation, ops.GrantTicket) and operation.site == self._name:
+                is_normal = is_normal and not self._view.state.sites.wait_for_sites([ticket.name])
             if not isinstance(operation, ops.MoveTicket) and operation.is_forced and not is_normal:
                 self._force(request, ticket, operation)
                 return
@@ -202,12 +204,12 @@ class Decisions:
             tenure = replace(tenure, stage=stage, target="")
         elif (site := operation.site) != self._name:
             raise RefusedError(f"--force grants a ticket to this site only; run the command at '{site}'")
-        elif (tenure.site, tenure.stage) != (site, Stage.HELD):
+        elif (tenure.site, tenure.stage) != (site, Stage.HELD) or name in table.unconfirmed:
             self._require_ready(request, site, name)
             # The site's position keeps the numbers apart if several sites are forced.
             position = [one.name for one in table.registry.sites].index(site)
-            # After this site has given the ticket up by force, another site may have taken one step.
-            steps = 2 if name in table.forced and tenure.site == site else 1
+            # Another site may have taken a step after a forced revocation here, or while this one was down.
+            steps = 2 if (name in table.forced or name in table.unconfirmed) and tenure.site == site else 1
             number = max(table.registry.last_tenure, tenure.number) + steps * FORCED_STEP + position
             tenure = Tenure(number=number, site=site, stage=Stage.HELD)
         self._forced.append(ops.ForceTenure(ticket=name, tenure=tenure))

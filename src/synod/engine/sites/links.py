@@ -2,7 +2,7 @@
 """The messages between the leaders of sites: Raft's, and heartbeats that say which tickets a site can take.
 
 No renewal, expiry or release relies on heartbeats for its safety. They prevent pointless moves, and supply
-the facts for the checks of ``--force`` and of ``ticket create`` (docs/safety.md, 10.6 and 10.7).
+the facts for the checks of manual tickets and of ``ticket create`` (docs/safety.md, 10.6 to 10.8).
 
 While nothing arrives directly from a site, its messages also go through every other site. Otherwise a holder
 would lose its tickets when only its link to the registry's leader fails.
@@ -27,8 +27,6 @@ RELAY_USEC: Final = 800 * USEC_PER_MSEC
 """The silence of a link after which messages are relayed: one missed heartbeat, less than an election."""
 SILENCE_USEC: Final = 3 * USEC_PER_SEC
 """The silence after which a site is unreachable: longer than an election within its cluster."""
-CATCH_UP_USEC: Final = 10 * USEC_PER_SEC
-"""How long a new leader waits for the other sites before it trusts its own manual tickets."""
 OWNER_SHIFT: Final = 32
 """The counters of an owner begin at its number, shifted by this many bits, so they grow across owners."""
 
@@ -108,15 +106,18 @@ class Links:
         self.deadline = view.now
 
     @property
+    def age_usec(self) -> int:
+        """For how long this leader has listened to the other sites."""
+        return self._view.now - self._started
+
+    @property
     def is_new(self) -> bool:
         """Whether this leader has listened too briefly to call a site unreachable."""
-        return self._view.now < self._started + SILENCE_USEC
+        return self.age_usec < SILENCE_USEC
 
     @property
     def is_informed(self) -> bool:
-        """Whether no site that may hold tickets knows more than this site, or the wait for that is over."""
-        if self._started + CATCH_UP_USEC <= self._view.now:
-            return True
+        """Whether every site that may hold tickets answers, and knows no more than this site."""
         sites, revision = self._view.state.sites.registry.sites, self._report.revision
         reports = [self.report(site.name) for site in sites if not site.is_arbitrator]
         return all(one is not None and one.revision <= revision and not one.has_forced for one in reports)

@@ -17,6 +17,7 @@ from synod.base.usec import Usec, sooner
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
 from synod.engine.protocol.events import SiteLinkLost, SiteReceived
+from synod.engine.sites.confirmation import Confirmation
 from synod.engine.sites.decisions import Decisions
 from synod.engine.sites.holding import Holding, site_report
 from synod.engine.sites.links import Links
@@ -73,10 +74,13 @@ class _Run:
 class SiteOwner:
     """Claims the member, passes events to it, and has at most one command pending."""
 
-    def __init__(self, view: NodeView, proposals: Proposals, tenures: Tenures) -> None:
+    def __init__(
+        self, view: NodeView, proposals: Proposals, tenures: Tenures, confirmation: Confirmation
+    ) -> None:
         self._view = view
         self._proposals = proposals
         self._tenures = tenures
+        self._confirmation = confirmation
         self._state = OwnerState.IDLE
         self._run: _Run | None = None
         self._proposal: int | None = None
@@ -161,7 +165,6 @@ class SiteOwner:
 
     def _save(self, run: _Run) -> None:
         table, registry, links = self._view.state.sites, run.member.registry, run.links
-        nodes = self._view.state.nodes.values()
         writes, (answers, forced) = run.member.take_writes(), run.decisions.take_results()
         reachable = tuple(
             site.name
@@ -169,8 +172,8 @@ class SiteOwner:
             if links.report(site.name) is not None or (links.is_new and site.name in table.reachable)
         )
         has_changed = registry.revision != table.registry.revision
-        is_awaited = links.is_informed and not all(map(table.is_informed_for, nodes))
-        if not (writes or answers or has_changed or is_awaited or reachable != table.reachable):
+        check = self._confirmation.check(links, registry, [one.ticket for one in forced])
+        if not (writes or answers or has_changed or check or reachable != table.reachable):
             return
         encoded, is_compacted = encode_writes(table.writes, writes)
         command = SaveMember(
@@ -182,7 +185,9 @@ class SiteOwner:
             reachable=reachable,
             forced=tuple(map(encode_operation, forced)),
             answers=tuple(answers),
-            is_informed=is_awaited,
+            is_informed=check is not None,
+            unconfirmed=check.unconfirmed if check else (),
+            boots=check.boots if check else (),
             at_usec=self._proposals.boot_time_usec + self._view.now,
         )
         before = {ticket.name: table.tenure(ticket.name) for ticket in registry.tickets}

@@ -135,6 +135,8 @@ def _defects(node: Node, row: Row, states: States) -> list[str]:
 
 def _ticket_defects(node: Node, row: Row) -> list[str]:
     view, found = node.view, []
+    if node.readiness.is_up(row.unit) and (sites := view.wait_for_sites(row.unit)):
+        found.append(f"its next start waits for {sites}")
     for name in view.shared_tickets_of(row.unit):
         ticket = node.state.tickets[name]
         if row.lacks.get(name) is False and ticket.holder and row.is_seen_alive:
@@ -198,6 +200,7 @@ def _availability(node: Node, row: Row, result: CheckResult, states: States) -> 
         return Health.OK  # the other unit is reported if it has failed
     has_no_node = row.awaited is not None or (row.is_per_node and not node.start_check.may_come_up(row.unit))
     is_blocked = result.outlook is Outlook.UNSATISFIABLE or result.stalled or has_no_node
+    is_blocked = is_blocked or bool(node.view.wait_for_sites(row.unit))
     is_interrupted = any(state in (UNKNOWN, AUTO_RESTART) for state in states.values())
     is_inhibited = node.state.applications.inhibitors.delay_of(row.unit) is not None
     return Health.CRITICAL if is_blocked or is_interrupted or is_inhibited else Health.OK

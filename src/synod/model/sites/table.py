@@ -6,13 +6,21 @@ Invariant 1: the member has one owner, whose commands take effect in order and w
 Invariant 2: the cluster's shared tickets change in the same entry as its copy of the registry.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
 from synod.base.codec import MalformedError
 from synod.base.ids import NodeName, UnitName
-from synod.model.commands import Change, ClaimMember, MirrorTicket, SaveMember, SetSite, SiteCommand
+from synod.model.commands import (
+    Change,
+    ClaimMember,
+    MirrorTicket,
+    SaveMember,
+    SetSite,
+    SiteCommand,
+    UseTicket,
+)
 from synod.model.rows import NodeRow, Row
 from synod.model.sites.encoding import decode_operation, decode_registry, encode_operation, encode_registry
 from synod.model.sites.operations import ForceTenure
@@ -20,6 +28,8 @@ from synod.model.sites.registry import Registry, SiteState, Stage, Tenure, no_su
 from synod.model.tickets import Ticket, Tickets, apply_shared_ticket, in_local_use, is_unused
 
 NO_SITE: Final = "this cluster is not a site; run 'synodctl site init' or 'synodctl site join' first"
+CONFIRMATION_LEVEL: Final = 2
+"""The feature level from which the log records unconfirmed tickets."""
 _OTHER_OWNER: Final = "another leader speaks for this site"
 
 Rows = Mapping[UnitName, Row]
@@ -44,6 +54,11 @@ class SiteTable:
     owner: int = 0
     sequence: int = 0
     writes: tuple[bytes, ...] = ()
+    last_use: int = 0
+    """The index at which a node last became a user of a manual ticket; 0 below CONFIRMATION_LEVEL."""
+    unconfirmed: tuple[str, ...] = ()
+    boots: tuple[tuple[NodeName, str], ...] = ()
+    """This and ``unconfirmed`` are from the entry ``informed``."""
 
     @property
     def member(self) -> NodeName:
@@ -67,8 +82,30 @@ class SiteTable:
         return self.tenure(name).holder
 
     def is_informed_for(self, node: NodeRow) -> bool:
-        """Whether a node may start units of manual tickets, which may have moved while the site was off."""
-        return not self.name or self.informed > node.since
+        """Whether ``unconfirmed`` is recent enough for a node that may have been off or without a lease."""
+        return not self.name or self.informed > max(node.since, self.last_use)
+
+    def note_use(self, command: UseTicket, level: int, index: int) -> None:
+        """Follow a UseTicket that has taken effect. The leader then checks the manual tickets again."""
+        ticket = self.registry.ticket(command.ticket)
+        if level >= CONFIRMATION_LEVEL and command.is_used and ticket and ticket.settings.is_manual:
+            self.last_use = index
+
+    def wait_for_sites(self, tickets: Iterable[str]) -> str:
+        """Describe what one of these tickets waits for, if it is held here but unconfirmed; else ""."""
+        name = next(
+            (one for one in tickets if one in self.unconfirmed and self.holder(one) == self.name), ""
+        )
+        if not name:
+            return ""
+        others = [one.name for one in self.registry.sites if not one.is_arbitrator and one.name != self.name]
+        awaited = ", ".join(
+            f"'{one}'" for one in [one for one in others if one not in self.reachable] or others
+        )
+        return (
+            f"the site {awaited}, which may have taken the ticket '{name}' while this site was down; "
+            f"if no other site runs its units, run: synodctl ticket grant {name} --force"
+        )
 
     def apply(self, command: SiteCommand, tickets: Tickets, rows: Rows, index: int) -> Change:
         """Apply the entry at ``index``, also to the cluster's tickets and their units."""
@@ -81,6 +118,8 @@ class SiteTable:
             return Change(refusal=refusal)
         if isinstance(command, SaveMember) and command.is_informed:
             self.informed = index
+            if self.name:
+                self.unconfirmed, self.boots = command.unconfirmed, command.boots
         if isinstance(command, SaveMember) and not (command.registry or command.forced):
             return Change()
         units = self.mirror(tickets, rows, index, command.at_usec)
@@ -119,6 +158,7 @@ class SiteTable:
     def leave(self) -> None:
         """Forget the registry and the member. The caller then calls mirror()."""
         self.name, self.registry, self.forced, self.reachable, self.writes = "", Registry(), {}, (), ()
+        self.unconfirmed, self.boots = (), ()
         self.owner += 1
 
     def _save(self, command: SaveMember) -> str:
@@ -171,12 +211,15 @@ class SiteTable:
         registry = encode_registry(self.registry) if self.name else b""
         forced = [encode_operation(ForceTenure(ticket=key, tenure=one)) for key, one in self.forced.items()]
         counters = self.last_tenure, self.informed, self.owner, self.sequence
-        return self.name, registry, forced, self.reachable, counters, self.writes
+        values = self.name, registry, forced, self.reachable, counters, self.writes
+        since_level_2 = self.last_use, self.unconfirmed, self.boots
+        return (*values, *since_level_2) if any(since_level_2) else values
 
 
 def decode_site_table(values: Any) -> SiteTable:
     """Decode the result of ``SiteTable.encode()``. Raises ValueError or TypeError."""
-    name, registry, forced, reachable, (last_tenure, informed, owner, sequence), writes = values
+    name, registry, forced, reachable, (last_tenure, informed, owner, sequence), writes, *rest = values
+    last_use, unconfirmed, boots = rest or (0, (), ())
     return SiteTable(
         name=name,
         registry=decode_registry(registry) if name else Registry(),
@@ -187,6 +230,9 @@ def decode_site_table(values: Any) -> SiteTable:
         sequence=sequence,
         writes=writes,
         informed=informed,
+        last_use=last_use,
+        unconfirmed=unconfirmed,
+        boots=boots,
     )
 
 

@@ -9,7 +9,7 @@ import pytest
 from simtest.sites.faults import SiteFault, Target
 from simtest.sites.fuzz import make_fuzz_run, play
 from synod.engine.protocol.effects import SetTicketWatchdog
-from synod.engine.sites import deadman, holding
+from synod.engine.sites import confirmation, deadman, holding
 from tests.scenarios.helpers import SEC, u
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("no_traces")]
@@ -21,6 +21,7 @@ MUTATIONS = {
     "no deadman": ("isolate site", "S1", deadman.Deadman, "_update_deadline", lambda *_, **__: None),
     "no watchdog": ("freeze site", "S1", deadman, "SetTicketWatchdog", lambda until: DISARM),
     "early takeover": ("isolate site", "S1", holding, "takeover_usec", lambda *_: SEC),
+    "no wait": ("force takeover", "S[12]", confirmation.Confirmation, "_was_down", lambda *_: False),
     "no release": ("move ticket", "S4", holding, "is_unused", lambda *_: False),
 }
 """The fault at the holder, the invariant that is violated, and the arguments of setattr()."""
@@ -44,7 +45,7 @@ def test_a_mutation_is_caught(mutation: str, monkeypatch: pytest.MonkeyPatch) ->
         for run in map(make_fuzz_run, range(1000))
         if all(len(site.machines) == 1 for site in run.world.sites.values())
         and not any(one.is_exclusive for one in run.world["north"].specs.values())
-        and not run.tickets["gold"].is_manual
+        and run.tickets["gold"].is_manual == (name == "force takeover")
     )
     fault = SiteFault(SEC, name, Target.HOLDER, "gold", u("db"), 999)
     with pytest.raises(AssertionError, match=invariant):
