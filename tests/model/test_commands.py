@@ -122,11 +122,12 @@ GOLDEN: list[tuple[Command, str]] = [
         ReportSpecs(node=A, reports=(SpecReport(unit=DB, spec=UnitSpec(unit=DB, after=(X,), instances=None),
                                                 is_running=True),
                                      SpecReport(unit=WEB, spec=None)), is_complete=True,
-                    adopted=b"\5", checksum=b"c"),
-        "9607a1619294aa64622e73657276696365dc0038aa64622e7365727669636591a9782e736572766963659090"
+                    adopted=b"\5", checksum=b"c", at_usec=7, unreachable=(B,)),
+        "9807a1619294aa64622e73657276696365dc0038aa64622e7365727669636591a9782e736572766963659090"
         "9090909090c0ce055d4a80909090010003ce23c34600c390909090909090909090c2909090909090"
         "9090c3c290c3c3a77265636f766572c200c2c2"
-        "a0ce00989680ce0098968003c3c2c290c3a094ab7765622e73657276696365c0c2a0c3c40105c40163",
+        "a0ce00989680ce0098968003c3c2c290c3a094ab7765622e73657276696365c0c2a0c3c40105c40163"
+        "0791a162",
     ),
     (AdoptSpec(unit=DB, node=A), "9308aa64622e73657276696365a161"),
     (
@@ -202,6 +203,17 @@ GOLDEN: list[tuple[Command, str]] = [
 ]  # fmt: skip
 
 OLDER: list[tuple[Command, str]] = [
+    (
+        ReportSpecs(node=A, reports=(SpecReport(unit=DB, spec=UnitSpec(unit=DB, after=(X,), instances=None),
+                                                is_running=True),
+                                     SpecReport(unit=WEB, spec=None)), is_complete=True,
+                    adopted=b"\5", checksum=b"c"),
+        "9607a1619294aa64622e73657276696365dc0038aa64622e7365727669636591a9782e736572766963659090"
+        "9090909090c0ce055d4a80909090010003ce23c34600c390909090909090909090c2909090909090"
+        "9090c3c290c3c3a77265636f766572c200c2c2"
+        "a0ce00989680ce0098968003c3c2c290c3a094ab7765622e73657276696365c0c2a0c3c40105c40163",
+    ),
+    (sites.SaveMember(owner=1, sequence=2, writes=(b"w",)), "9b77010291c40177c2c40090909000c2"),
     (
         SetNode(node=A, state=NodeState.ONLINE, boot="b1", has_watchdog=True, since=7, lease_usec=9_000_000,
                 level=2, origin=Origin(hardware="h", ended="b0")),

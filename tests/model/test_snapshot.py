@@ -352,6 +352,8 @@ def test_a_field_that_a_later_version_adds_is_malformed(path: tuple[int, ...]) -
     assert decode_state(b"".join(map(msgpack.packb, values))) == founded()
     for place in path:
         record = record[place]
+    if path == (1,):  # a row begins with its specs, and omits the defaults of later feature levels
+        record += [0] * (1 + len(fields(Row)) - len(record))
     record.append("new")
     with pytest.raises(MalformedError):
         decode_state(b"".join(map(msgpack.packb, values)))

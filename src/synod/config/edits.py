@@ -26,6 +26,8 @@ class Edit:
     unit: UnitName
     spec: UnitSpec | None
     was_annotated: bool
+    may_run_plain: bool
+    """Whether a node that lacks the files may have the unit without an annotation."""
     keys: tuple[str, ...]
     """The changed keys outside of [X-Synod], in the form ``[Service] ExecStart=``."""
 
@@ -70,7 +72,10 @@ def edits(root: Path, files: Sequence[Path], known: Iterable[UnitName], host: Ho
                 fragment = path
         before = parse_unit(installed.fragment, installed.dropins, unit=name, host=host)
         after = parse_unit(fragment, [dropins[key] for key in sorted(dropins)], unit=name, host=host)
-        edit = _compare(before, after)
+        kept = [path for path in installed.dropins if dropins[path.name] not in own]
+        rest = parse_unit(None if fragment in own else fragment, kept, unit=name, host=host)
+        is_new = installed.fragment is None and fragment is not None
+        edit = _compare(before, after, may_run_plain=rest.annotation is None and not is_new)
         if own or edit.spec is not None:
             found.append(edit)
         if edit.spec is not None and name not in unnamed:
@@ -80,7 +85,7 @@ def edits(root: Path, files: Sequence[Path], known: Iterable[UnitName], host: Ho
     return found
 
 
-def _compare(before: LoadedUnit, after: LoadedUnit) -> Edit:
+def _compare(before: LoadedUnit, after: LoadedUnit, *, may_run_plain: bool) -> Edit:
     annotation = after.annotation
     for problem in annotation.findings if annotation is not None else ():
         if problem.severity is Severity.ERROR:
@@ -90,6 +95,7 @@ def _compare(before: LoadedUnit, after: LoadedUnit) -> Edit:
         unit=after.name,
         spec=annotation.spec if annotation is not None else None,
         was_annotated=before.annotation is not None,
+        may_run_plain=may_run_plain,
         keys=tuple(key for key in dict.fromkeys((*old, *new)) if old.get(key) != new.get(key)),
     )
 

@@ -61,6 +61,7 @@ from synod.engine.units.controllers import Controllers
 from synod.engine.units.exclusive import ExclusiveController
 from synod.engine.units.gates import Gates, StartLocks
 from synod.engine.units.health import HealthFailures
+from synod.engine.units.late import LateInstances
 from synod.engine.units.on_exit import ExitReporter
 from synod.engine.units.per_node import PerNodeController
 from synod.engine.units.reporter import Reporter
@@ -113,7 +114,8 @@ class Components:
 
         # Local units
         self.drift: Final = SpecDrift(view, self.proposals)
-        self.rogues: Final = RogueInstances(view, self.proposals)
+        self.late: Final = LateInstances(view, self.proposals)
+        self.rogues: Final = RogueInstances(view, self.proposals, self.late)
         gates, start_locks = Gates(view, self.proposals, open_gates), StartLocks(view, self.proposals)
         self.per_node: Final = PerNodeController(
             view, gates, self.barriers, self.stop_causes, self.start_check, saved
@@ -169,7 +171,7 @@ class Components:
         self.remote_jobs: Final = RemoteJobs(view, self.readiness)
 
         # This node: its registration, lease, watchdog and departure
-        self.reporter: Final = Reporter(view, self.proposals, self.per_node, lease.asked)
+        self.reporter: Final = Reporter(view, self.proposals, self.per_node, self.late, lease.asked)
         self.lease: Final = Lease(view, lease, log.confirm, watchdog_deadline)
         self.lease_need: Final = LeaseNeed(view, self.lease, lambda: log_core.quorate)
         self.watchdog: Final = WatchdogControl(

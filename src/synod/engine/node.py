@@ -206,13 +206,14 @@ class Node:
         """The units that the host must watch until they stop, even if their local annotation is removed.
 
         These are the units that have a grant or a pre-existing instance on this node, or that this node has
-        announced as up, or that have the deadline of a ticket.
+        announced as up, or that have the deadline of a ticket, or whose first annotation it has missed.
         """
         me, exported = self.view.me, self._components.readiness.exported
+        is_watched = self._components.late.is_watched
         listed = (
             unit
             for unit, row in self.state.rows.items()
-            if row.grant_on(me) is not None or me in row.found or exported(unit)
+            if row.grant_on(me) is not None or me in row.found or exported(unit) or is_watched(unit)
         )
         return tuple(dict.fromkeys([*listed, *self.view.ticket_deadlines]))
 

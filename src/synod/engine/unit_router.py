@@ -38,7 +38,8 @@ class UnitRouter:
                 if self._view.jobs.is_automatic_start(job):
                     components.start_requests.stale_awaits.start_ended(unit.unit)
                 self._view.jobs.job_done(event)
-            case events.SpecsLoaded(specs=specs, units=units, errors=errors):
+            case events.SpecsLoaded(specs=specs, units=units, errors=errors, started=started):
+                components.late.loaded(started)
                 now = {spec.unit: spec for spec in specs}
                 gone = [unit for unit in self._view.specs if unit not in now]
                 self._view.set_specs(now, errors)
@@ -63,6 +64,7 @@ class UnitRouter:
             # JobDone event for it.
             self._components.stop_failures.survived_stop(unit.unit)
             self._components.per_node.reopen_request(unit.unit)
+        self._components.late.seen(unit)
         self._components.reporter.unit_seen(unit.unit)
         self._view.outbox.enqueue([subject_of(unit.unit)])
         self._components.barriers.advance_served()

@@ -12,6 +12,8 @@ Invariant 3: pre-existing instances get grants where they run, if Instances= all
     unit is in conflict, and no instance is started or stopped until an administrator stops one.
 Invariant 4: the annotations of witnesses and of nodes that have left do not count. A witness still reports
     them, so that its pre-existing instances are known.
+Invariant 5: a late instance (engine/units/late.py) causes no conflict. It counts as pre-existing only if
+    there is room for it, and is a rogue instance otherwise.
 
 Source: docs/safety.md, 7.1 and 7.2.
 """
@@ -32,7 +34,7 @@ from synod.model.commands import (
     RequestedRole,
     SpecReport,
 )
-from synod.model.rows import NodeRow, Row
+from synod.model.rows import NodeRow, Row, barred, boot_of
 from synod.model.spec_index import Edges, SpecIndex
 from synod.model.tickets import Ticket, note_lacks
 from synod.model.unit_state import DOWN_STATES
@@ -40,24 +42,28 @@ from synod.model.unit_state import DOWN_STATES
 Nodes = Mapping[NodeName, NodeRow]
 UNHEARD: Final = "unknown"
 """The observed state of an instance that may run without a grant on a node that cannot report it."""
+LATE_LEVEL: Final = 2
+"""The feature level from which the log records the time of a first annotation, and who has missed it."""
 _SILENT: Final = (NodeState.LOST, NodeState.LEAVING, NodeState.UNMANAGED)
 
 
 def take(row: Row, node: NodeName, report: SpecReport, specs: SpecIndex, index: int) -> None:
     """Record a node's report of a unit's annotation."""
+    is_found = report.is_running and not (report.is_late and node not in row.found and is_full(row))
     if report.spec is None:
         withdraw(row, node, specs)
         row.found.pop(node, None)
-        if report.is_running and row.is_per_node:
-            row.found[node] = index  # it counts as soon as another node reports a limit
+        if is_found and (row.is_per_node or node in row.missed_by):
+            row.found[node] = index  # that of a per-node unit counts as soon as another node reports a limit
         return
+    row.missed_by.pop(node, None)
     before, row.reports[node] = row.reports.get(node), specs.add(report.spec)
     _forget_unless_reported(before, row, specs)
     row.errors.pop(node, None)
     if report.error:
         row.errors[node] = report.error
     is_limited = report.spec.is_exclusive or (row.spec is not None and row.spec.is_exclusive)
-    if not report.is_running or not is_limited or row.grant_on(node) is not None:
+    if not is_found or not is_limited or row.grant_on(node) is not None:
         row.found.pop(node, None)
     else:
         row.found.setdefault(node, index)
@@ -67,6 +73,25 @@ def take_adopted(row: Row, node: NodeName, text: str) -> None:
     """Record a node's first report of a unit that does not run there. ``text`` is the adopted_digest()."""
     row.reports[node] = text
     row.found.pop(node, None)
+    row.missed_by.pop(node, None)
+
+
+def is_full(row: Row) -> bool:
+    """Whether an exclusive unit has no room for a further instance: it has enough, or must not run."""
+    if row.spec is None or row.spec.instances is None:
+        return False
+    is_barred = row.desired is Desired.STOPPED or bool(row.lacks)
+    return is_barred or len(row.counted) + len(row.found) >= row.spec.instances
+
+
+def is_missed(row: Row, node: NodeRow) -> bool:
+    """Whether a node was absent at the first annotation of an exclusive unit that is meant for it too.
+
+    On a node that the annotation excludes, a unit of the same name may serve another purpose.
+    """
+    if node.name not in row.missed_by or not row.reports or row.spec is None:
+        return False
+    return row.spec.is_exclusive and not barred(row.spec, node)
 
 
 def adopted_digest(row: Row, specs: SpecIndex) -> str:
@@ -307,8 +332,11 @@ class Annotations:
                 if command.node in row.reports and unit not in reports
             )
             reports |= {unit: SpecReport(unit=unit, spec=None) for unit in gone}
+        absent = self._absent(command) if command.at_usec else {}
         for unit, report in reports.items():
             row = self.rows.setdefault(unit, Row(unit=unit, is_paused=self.is_paused))
+            if command.at_usec and report.spec is not None and not row.reports:
+                row.annotated_usec, row.missed_by = command.at_usec, dict(absent)
             take(row, command.node, report, self.specs, index)
             self.readopt(row, index)
         units, offered = list(reports), list[UnitName]()
@@ -316,6 +344,14 @@ class Annotations:
             (offered if needs_no_node(row) else units).append(row.unit)
             take_adopted(row, command.node, text)
         return Change(units=tuple(units), offered=tuple(offered))
+
+    def _absent(self, command: ReportSpecs) -> dict[NodeName, str]:
+        """Return the boot of each node that runs units, and is not online or cannot be reached."""
+        return {
+            name: boot_of(node.boot)
+            for name, node in self.nodes.items()
+            if node.is_worker and (node.state is not NodeState.ONLINE or name in command.unreachable)
+        }
 
     def readopt_all(self, node: NodeName, index: int) -> list[UnitName]:
         """Repeat adoption after a node's state changed. Return units whose spec or limit may differ."""

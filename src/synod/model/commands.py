@@ -271,6 +271,8 @@ class SpecReport:
     """Whether the unit runs on the node. Without a grant there, it is a pre-existing instance."""
     error: str = ""
     """An error of ``synodctl verify`` that keeps the unit from starting on the node."""
+    is_late: bool = field(default=False, metadata={SINCE: 2})
+    """Whether the running instance is late (engine/units/late.py), so that it must yield to others."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -287,6 +289,10 @@ class ReportSpecs:
     """A bitmap over ``ClusterState.rows``: further units, idle on the node, with the adopted annotation."""
     checksum: bytes = b""
     """The ``adoption.checksum()`` of those annotations. The command is refused if one has changed since."""
+    at_usec: int = field(default=0, metadata={SINCE: 2})
+    """The time in microseconds since 1970, if this may be the first annotation of a unit; else 0."""
+    unreachable: tuple[NodeName, ...] = field(default=(), metadata={SINCE: 2})
+    """With ``at_usec``: the online nodes that the node cannot reach. They may be about to be lost."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -5,6 +5,7 @@ import re
 from dataclasses import dataclass, field, replace
 from typing import Final
 
+from synod.base.codec import SINCE
 from synod.base.ids import Epoch, NodeName, UnitName
 from synod.base.links import LINKS_MAX, split_addresses
 from synod.base.node_map import NodeMap
@@ -144,6 +145,10 @@ class Row:
     """The nodes in ``reports`` where an error in the unit's files keeps it from starting, with the error."""
     must_stop_for_ticket: bool = False
     """Whether the unit must stop for a shared ticket. That overrides Manage=no and a pause."""
+    annotated_usec: int = field(default=0, metadata={SINCE: 2})
+    """When a node first reported an annotation, in microseconds since 1970; 0 if that is unknown."""
+    missed_by: dict[NodeName, str] = field(default_factory=dict, metadata={SINCE: 2})
+    """The nodes that were absent then and have reported no annotation since, each with its boot then."""
 
     def copy(self) -> "Row":
         """Return a copy that shares no mutable part with this row."""
@@ -161,6 +166,7 @@ class Row:
             stopping=dict(self.stopping),
             start_locks=dict(self.start_locks),
             errors=dict(self.errors),
+            missed_by=dict(self.missed_by),
         )
 
     @property
@@ -321,6 +327,7 @@ class Row:
         self.observed.pop(node, None)
         self.oneshot_results.pop(node, None)
         self.stopping.pop(node, None)
+        self.missed_by.pop(node, None)
 
     def grant_on(self, node: NodeName) -> Grant | None:
         """Return the grant that a node holds, if any."""

@@ -68,6 +68,8 @@ class GrantChecker(Checker):
         self._log = log
         self._known: dict[ReqId, None] = {}
         self._applied = 0
+        self._late: dict[tuple[NodeName, UnitName], None] = {}
+        """The instances that began without a gate when the log had an annotation. They may become rogue."""
         self.state = ClusterState()
         """The state that results from the entries committed so far."""
         self.desired_states = DesiredStateChecker()
@@ -95,7 +97,10 @@ class GrantChecker(Checker):
 
     def populated(self, machine: Machine, unit: UnitName, *, is_populated: bool) -> None:
         """Check the grant, the conflicts and the watchdog when a unit's first process starts."""
+        self._late.pop((machine.name, unit), None)
         if is_populated:
+            if unit not in machine.specs and unit in self.state.rows and self.state.rows[unit].reports:
+                self._late[machine.name, unit] = None
             self._count(unit)
             self._check_conflicts(unit)
             if self._is_exclusive(machine, unit):
@@ -131,6 +136,7 @@ class GrantChecker(Checker):
         # The cluster is not responsible for pre-existing instances, for instances on nodes without the
         # annotation, or for instances started under an annotation that the log does not have yet.
         excused = [name for name in running if name in row.found or not self._is_known(name, row)]
+        excused += [name for name in running if (name, unit) in self._late]
         stray = [name for name in running if name not in granted and name not in excused]
         if stray:
             raise ViolationError(f"I2 grant: {unit} runs on {', '.join(stray)}, granted to {granted}")

@@ -8,6 +8,7 @@ is on disk: an annotation is not in force before the generator has gated its uni
 import asyncio
 import logging
 import os
+import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import replace
 from pathlib import Path
@@ -20,6 +21,7 @@ from synod.agent.local.linter import lint
 from synod.base.errors import IndefiniteError, StorageError, SynodError
 from synod.base.ids import UnitName
 from synod.base.messages import MessageId
+from synod.base.usec import Usec
 from synod.config.dropins import scan
 from synod.config.load import LoadedUnit, host_below, parse_unit
 from synod.config.specifiers import Host
@@ -34,8 +36,17 @@ from synod.host.systemd.bus import Bus, NotDeliveredError
 from synod.host.systemd.jobs import JobResult
 from synod.host.systemd.manager import Manager
 from synod.host.systemd.unitstate import UnitState
+from synod.loop.clock import now
 from synod.model.spec import UnitSpec
-from synod.model.unit_state import LocalUnit, bound_of, hold_of, mirror_of, pending_of, subject_of
+from synod.model.unit_state import (
+    DOWN_STATES,
+    LocalUnit,
+    bound_of,
+    hold_of,
+    mirror_of,
+    pending_of,
+    subject_of,
+)
 
 POWEROFF: Final = UnitName("poweroff.target")
 KNOW_SEC: Final = 30.0
@@ -264,7 +275,10 @@ class UnitMonitor:
         self.jobs.parts.load(parts, {name for name, unit in units.items() if unit.is_umbrella})
         self._watch(specs)
         texts = {unit: str(found)[:ERROR_CHARACTERS_MAX] for unit, found in errors.items()}
-        self._feed(SpecsLoaded(specs=tuple(specs), units=await self._read_units(), errors=texts))
+        started = await self._read_starts([*exclusive, *self._tracked_units])
+        self._feed(
+            SpecsLoaded(specs=tuple(specs), units=await self._read_units(), errors=texts, started=started)
+        )
         self._reported = frozenset(units)
         self._health_checks.load(specs)
 
@@ -357,6 +371,15 @@ class UnitMonitor:
         for unit in [unit for unit in wanted if unit not in self._watched]:
             self.manager.watch(unit)
         self._watched = wanted
+
+    async def _read_starts(self, units: list[UnitName]) -> dict[UnitName, Usec]:
+        """Return ``SpecsLoaded.started``. Units with a grant file are skipped, because each costs a call."""
+        wanted = set(units).difference(self._reported or (), self._gate_files.grants())
+        rows = await self.manager.list_units(["*"]) if wanted else ()
+        names = [row.unit for row in rows if row.unit in wanted and row.active_state not in DOWN_STATES]
+        times = await _read_each(names, self.manager.inactive_exit)
+        suspended_usec = now() - time.monotonic_ns() // 1000
+        return {unit: Usec(at + suspended_usec) for unit, at in zip(names, times, strict=True) if at}
 
     async def _read_units(self) -> tuple[LocalUnit, ...]:
         """Read every watched unit that PID 1 has loaded; the others are inactive."""

@@ -210,6 +210,8 @@ class SpecsLoaded:
     units: tuple[LocalUnit, ...]
     errors: Mapping[UnitName, str] = field(default_factory=dict)
     """An error of ``synodctl verify`` for each unit that must not start here. It may have no spec."""
+    started: Mapping[UnitName, Usec] = field(default_factory=dict)
+    """When the running units began that are new to the engine and have no grant file, on its clock."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -13,6 +13,7 @@ open or close its gate, request a job, or propose a log entry. Start reading at 
 - on_exit: reports exits for OnFailure= and OnSuccess=.
 - health: turns a failed health check into a failure of its unit.
 - reset: resets failed units in PID 1 for ``synodctl reset-failed``.
+- late: tells instances that began after a unit's first annotation from pre-existing instances.
 - rogue, spec_drift: instances without a grant; annotations that differ between nodes.
 
 docs/safety.md, sections 2 and 7, has the rules, and docs/glossary.md the terms.

@@ -161,6 +161,7 @@ class ExclusiveController:
             self._gates.close(unit)
             if self._runs.pop(unit, None) is not None:
                 self._save(unit)
+            self._rogues.reconcile(unit, view.observed(unit))
             return
         run = self._run(unit, grant.epoch)
         self._save(unit)  # without its grant file, only this record shows that the unit needs the watchdog

@@ -23,8 +23,9 @@ from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
 from synod.engine.dependencies.conflicts import is_contested
 from synod.engine.protocol.events import DevicesLoaded
+from synod.engine.units.late import LateInstances
 from synod.engine.units.per_node import PerNodeController
-from synod.model.adoption import UNHEARD, adopted_digest, checksum
+from synod.model.adoption import LATE_LEVEL, UNHEARD, adopted_digest, checksum
 from synod.model.commands import (
     Command,
     NodeState,
@@ -52,11 +53,17 @@ class Reporter:
     """Compares the log with this node's own state, and proposes entries for the differences."""
 
     def __init__(
-        self, view: NodeView, proposals: Proposals, per_node: PerNodeController, lease: Usec
+        self,
+        view: NodeView,
+        proposals: Proposals,
+        per_node: PerNodeController,
+        late: LateInstances,
+        lease: Usec,
     ) -> None:
         self._view = view
         self._proposals = proposals
         self._per_node = per_node
+        self._late = late
         self._oneshot_results = per_node.oneshot_results
         self._lease = lease
         self._devices: ReportDevices | None = None
@@ -212,6 +219,7 @@ class Reporter:
         # An annotation with a key that some member does not know waits for that member's upgrade.
         changed = [unit for unit in changed if not view.level_obstacle(view.specs[unit])]
         gone = [unit for unit in known if unit not in view.specs]
+        gone += [unit for unit in view.live_units if self._late.is_unreported(unit)]
         outdated = [unit for unit in view.specs if self._observed.get(unit) != self._state(unit)]
         for unit in (*changed, *outdated):
             is_running_instance = view.row(unit).is_per_node and view.observed(unit).is_up
@@ -242,16 +250,23 @@ class Reporter:
                 spec=view.specs.get(unit),
                 is_running=self._is_running(unit),
                 error=view.errors.get(unit, ""),
+                is_late=self._is_running(unit) and self._late.is_late(unit),
             )
             for unit in units
             if unit not in same
         )
+        is_first = view.state.level >= LATE_LEVEL and any(not view.row(unit).reports for unit in units)
+        online = [
+            name for name, row in view.state.nodes.items() if is_first and row.state is NodeState.ONLINE
+        ]
         return _limit_size(
             ReportSpecs(
                 node=view.me,
                 reports=reports,
                 adopted=to_bitmap(view.state.rows, same),
                 checksum=checksum(digests[unit] for unit in view.state.rows if unit in same),
+                at_usec=self._proposals.boot_time_usec + view.now if is_first else 0,
+                unreachable=tuple(name for name in online if not view.is_reachable(name)),
             )
         )
 
@@ -262,14 +277,15 @@ class Reporter:
         return adopted_digest(row, view.state.specs) if is_plain and row.spec == view.specs.get(unit) else ""
 
     def _is_running(self, unit: UnitName) -> bool:
-        """Whether the unit runs here, and is annotated here or was adopted as a per-node unit.
+        """Whether the unit runs here, and is annotated here, was adopted as a per-node unit or is watched.
 
         Whether a grant covers the instance is decided when the report is applied, because the grant may have
         ended by then.
         """
         view, adopted = self._view, self._view.row(unit).spec
         was_per_node = adopted is not None and not adopted.is_exclusive
-        return (unit in view.specs or was_per_node) and not view.observed(unit).is_still
+        is_known = unit in view.specs or was_per_node or self._late.is_watched(unit)
+        return is_known and not view.observed(unit).is_still
 
     def _report_devices(self) -> None:
         view = self._view
@@ -374,6 +390,8 @@ class Reporter:
         be annotated here; the agent then reads its state only because the log lists the instance.
         """
         view, row = self._view, self._view.row(unit)
+        if self._late.is_unreported(unit):
+            self.compare_again()
         if unit in self._observed:
             self._changed[unit] = None  # the log may have dropped the last report
         if unit in self._omitted and not self._is_unused(unit):

@@ -3,8 +3,8 @@
 
 - An instance that was running when this node first annotated the unit is *pre-existing* (``Row.found``). It
   keeps running until it gets a grant or the unit is stopped (docs/safety.md, 7.2).
-- Any other instance is *rogue*: its start has bypassed the gate. The node raises an alarm and stops the
-  instance. With RogueCopy=alarm it only raises the alarm (docs/safety.md, 2.4).
+- Any other instance is *rogue*: its start has bypassed the gate, or is late (late.py). The node raises an
+  alarm and stops the instance. With RogueCopy=alarm it only raises the alarm (docs/safety.md, 2.4).
 
 Nothing is decided before the log has this node's current annotation, because the report of a pre-existing
 instance may still be uncommitted.
@@ -14,6 +14,7 @@ from synod.base.ids import NodeName, UnitName
 from synod.base.messages import MessageId
 from synod.engine.context.proposals import Proposals, alarm
 from synod.engine.context.view import NodeView
+from synod.engine.units.late import LateInstances
 from synod.model.commands import AlarmKind, Desired
 from synod.model.rows import Row
 from synod.model.unit_state import DOWN_JOBS, LocalUnit
@@ -22,9 +23,10 @@ from synod.model.unit_state import DOWN_JOBS, LocalUnit
 class RogueInstances:
     """Checks this node's exclusive units that have no grant."""
 
-    def __init__(self, view: NodeView, proposals: Proposals) -> None:
+    def __init__(self, view: NodeView, proposals: Proposals, late: LateInstances) -> None:
         self._view = view
         self._proposals = proposals
+        self._late = late
         self._rogues: dict[UnitName, None] = {}
         self._copies: dict[NodeName, str] = {}
         """The address of the last copy of each node that was reported."""
@@ -67,9 +69,11 @@ class RogueInstances:
             self._alarm(unit, row, seen)
 
     def _is_known(self, row: Row) -> bool:
-        """Whether the log has this node's current annotation, and not only an earlier version."""
-        own, known = self._view.specs.get(row.unit), row.reports.get(self._view.me)
-        return known is not None and (own is None or self._view.state.specs.is_same(known, own))
+        """Whether the log has this node's current annotation, or needs no report about a missed one."""
+        if row.unit not in self._view.specs:
+            return self._late.is_watched(row.unit) and not self._late.is_unreported(row.unit)
+        own, known = self._view.specs[row.unit], row.reports.get(self._view.me)
+        return known is not None and self._view.state.specs.is_same(known, own)
 
     def _is_stopped(self, row: Row) -> bool:
         return row.desired is Desired.STOPPED and row.revision > row.found[self._view.me]
@@ -85,6 +89,8 @@ class RogueInstances:
         is_stopped = row.spec is None or row.spec.stops_rogue_copies
         hint = f"It keeps running because of RogueCopy=alarm; stop it there with: systemctl stop {unit}"
         action = "Stopping the rogue instance." if is_stopped else hint
+        if unit not in self._view.specs:
+            held += f", and {self._view.me} was absent when it was annotated; install its annotation there"
         text = f"'{unit}' runs on {self._view.me} without a grant; {held}. {action}"
         # An instance that is stopped at once may have damaged data, so its alarm must outlast it.
         kind = AlarmKind.EVENT if is_stopped else AlarmKind.ROGUE

@@ -150,6 +150,10 @@ class Manager:
         """Return when a unit last ceased to be active, in microseconds of CLOCK_MONOTONIC; 0 for never."""
         return int(await self._property(path_of(unit), UNIT, "ActiveExitTimestampMonotonic"))
 
+    async def inactive_exit(self, unit: UnitName) -> int:
+        """Return when a unit last began to start, in microseconds of CLOCK_MONOTONIC; 0 for never."""
+        return int(await self._property(path_of(unit), UNIT, "InactiveExitTimestampMonotonic"))
+
     async def restart_delay(self, unit: UnitName) -> Usec:
         """Return RestartSec= of a service."""
         return Usec(int(await self._property(path_of(unit), SERVICE, "RestartUSec")))

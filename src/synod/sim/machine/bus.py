@@ -12,7 +12,7 @@ from dataclasses import replace
 from typing import Final, Protocol
 
 from synod.base.ids import UnitName
-from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
+from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.engine.protocol import effects, events
 from synod.model.spec import UnitSpec
 from synod.model.unit_state import (
@@ -122,7 +122,14 @@ class Bus:
         names = dict.fromkeys((*self._host.services.loaded(), *self._tracked_units, *self._told))
         units = [self._look(unit) for unit in names if unit in self._watched]
         specs, errors = tuple(self._host.specs.values()), dict(self._host.files.errors)
-        self.hear(events.SpecsLoaded(specs=specs, units=tuple(filter(None, units)), errors=errors))
+        services = self._host.services
+        running = [
+            unit for unit in services.loaded() if unit in self._watched and services.is_populated(unit)
+        ]
+        started = {unit: Usec(services.started_at(unit)) for unit in running}
+        self.hear(
+            events.SpecsLoaded(specs=specs, units=tuple(filter(None, units)), errors=errors, started=started)
+        )
 
     def keep_watch(self) -> None:
         """Periodically start watching the units for which this node is responsible, annotated or not."""

@@ -60,6 +60,10 @@ class ServiceManager:
         known = self._units.get(unit)
         return known is not None and known.is_populated
 
+    def started_at(self, name: UnitName) -> int:
+        """Return when a loaded unit was last started, on the machine's clock."""
+        return self._units[name].started_at
+
     def runs(self, unit: UnitName) -> int:
         """Return how often a unit's process was started in this boot."""
         known = self._units.get(unit)
@@ -328,7 +332,7 @@ class ServiceManager:
             self._move(name, "active", "active")
         else:
             self._move(name, "activating", "start")
-            unit.runs += 1
+            unit.runs, unit.started_at = unit.runs + 1, self._clock.now
             self._populate(name, is_populated=True)
             self._later(name, unit.behaviour.start_usec, lambda: self._started(name))
         return ""

@@ -63,6 +63,8 @@ class Unit:
     is_populated: bool = False
     runs: int = 0
     """How often its process was started."""
+    started_at: int = 0
+    """When it was last started, on the machine's clock."""
     reloads: int = 0
     life: int = 0
     """A counter that is incremented to cancel the unit's pending timers."""

@@ -2,15 +2,23 @@
 """Files that ``synodctl apply --all-nodes`` refuses. tests/nodes/units/test_apply.py has the rest."""
 
 import tempfile
+from base64 import b64encode
 from pathlib import Path
 
 import pytest
 
+from synod.api.replies import NodeInfo
+from synod.base.ids import NodeName
 from synod.early.paths import CLUSTER_ALIASES
 from synod.host.paths import Paths
 from synod.host.unit_files import replace
-from tests.cli.scripted_agent import ScriptedAgent, Synodctl
-from tests.cli.verbs.files.test_plan import about_to_move, answer, write
+from synod.model.commands import NodeState
+from synod.model.rows import NodeRow
+from synod.model.snapshot import encode_state
+from synod.model.state import ClusterState
+from tests.api.examples import complete
+from tests.cli.scripted_agent import ScriptedAgent, Synodctl, final
+from tests.cli.verbs.files.test_plan import NODE, about_to_move, answer, write
 
 SERVICE = "[Service]\nExecStart=/bin/true\n"
 
@@ -58,6 +66,48 @@ def test_a_running_unit_keeps_its_annotation(
     ran = synodctl("apply", *scope, write(root, "db.service", SERVICE))
     assert ("would lose its annotation" if is_installed else "lacks the files") in ran.err
     assert (ran.status, len(agent.heard)) == (12, 1)
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "options", "is_refused"),
+    [
+        ("old.service.d/cluster.conf", "[X-Synod]\n", (), True),
+        ("old.service", f"{SERVICE}[X-Synod]\n", (), True),
+        ("old.service.d/cluster.conf", "[X-Synod]\n", ("--force",), False),
+        ("old.service.d/cluster.conf", "[X-Synod]\nInstances=all\n", (), False),
+        ("old.service.d/installed.conf", "[X-Synod]\n", (), True),
+        ("gated.service.d/cluster.conf", "[X-Synod]\nPriority=1\n", (), False),
+        ("new.service", f"{SERVICE}[X-Synod]\n", (), False),
+    ],
+)
+@pytest.mark.parametrize("state", ["lost", "suspect"])
+def test_an_absent_node_prevents_the_first_annotation_of_an_existing_unit(
+    agent: ScriptedAgent,
+    synodctl: Synodctl,
+    root: Path,
+    name: str,
+    text: str,
+    options: tuple[str, ...],
+    is_refused: bool,
+    state: str,
+) -> None:
+    replace(
+        Paths(root=root),
+        {"old.service": SERVICE.encode(), "gated.service": f"{SERVICE}[X-Synod]\n".encode()},
+    )
+    if "installed" in name:
+        replace(Paths(root=root), {name: text.encode()})
+    cluster = ClusterState(cluster="c", cluster_id="i")
+    for node, logged in (NODE, "online"), (NodeName("node2"), "lost" if state == "lost" else "online"):
+        cluster.nodes[node] = NodeRow(
+            name=node, address="a", port=1, fingerprint="f", state=NodeState(logged)
+        )
+    agent.answers(
+        final(data={"node": NODE, "image": b64encode(encode_state(cluster)).decode(), "active": []}),
+        final(data=complete(list[NodeInfo], [{"name": "node2", "state": state}])),
+    )
+    ran = synodctl("apply", "--all-nodes", "--dry-run", *options, write(root, name, text))
+    assert (ran.status, "a second time on node2" in ran.err) == (12 if is_refused else 10, is_refused)
 
 
 def test_a_witness_does_not_revert_a_running_unit(agent: ScriptedAgent, synodctl: Synodctl) -> None:

@@ -13,12 +13,13 @@ import pytest
 
 from synod.base.errors import RefusedError
 from synod.base.exits import ExitStatus
-from synod.base.ids import UnitName
+from synod.base.ids import NodeName, UnitName
 from synod.cli.verbs.sites.push_message import Push, decode_push, encode_push
 from synod.cli.verbs.sites.push_tree import staged
 from synod.host.paths import Paths
 from synod.model.commands import Desired, MirrorTicket, RestoreDesired
 from synod.model.files.store import FileChange
+from synod.model.rows import NodeRow
 from synod.model.sites.registry import Registry, Site
 from synod.model.snapshot import encode_state
 from tests.cli.scripted_agent import Ran, Synodctl
@@ -94,6 +95,18 @@ def pair(root: Path, synodctl: Synodctl) -> Iterator[Pair]:
 
 def start(site: OneNodeSite, unit: str) -> None:
     site.commit(RestoreDesired(started=(UnitName(unit),), stopped=()))
+
+
+def test_an_absent_node_prevents_the_first_annotation_of_a_package_unit(pair: Pair) -> None:
+    for site in pair.north, pair.south:
+        vendor = site.paths.root / "usr/lib/systemd/system/mail.service"
+        vendor.parent.mkdir(parents=True, exist_ok=True)
+        vendor.write_text(PLAIN)
+    absent = NodeName("south2")
+    pair.south.state.nodes[absent] = NodeRow(name=absent, address="a", port=1, fingerprint="g")
+    pair.push(pair.north)
+    pair.north.apply({"mail.service.d/cluster.conf": TICKET})
+    assert "'mail.service' could run a second time on south2" in pair.refusal(pair.north)
 
 
 def test_a_push_has_the_units_that_depend_on_the_ticket(pair: Pair) -> None:

@@ -6,6 +6,7 @@ together. If an earlier step fails, the old files are restored.
 """
 
 from collections.abc import Mapping, Sequence
+from functools import partial
 from pathlib import Path
 
 import click
@@ -17,36 +18,50 @@ from synod.base.ids import UnitName
 from synod.cli.common.options import Session, json_option, pass_session, request_options
 from synod.cli.verbs.files import checks, distribution
 from synod.cli.verbs.files.plan import Proposal, propose, show
+from synod.config.edits import Edit
 from synod.engine.context.rights import Right, denial
 from synod.host import unit_files
 from synod.host.paths import Paths
 from synod.model import adoption
 from synod.model.commands import NodeState
 from synod.model.files.store import change_problem
+from synod.model.rows import Row
 
 
 @click.command()
 @click.argument("files", nargs=-1, required=True, metavar="FILE...", type=click.Path(path_type=Path))
 @click.option("--all-nodes", is_flag=True, help="Install the files on every node that runs units.")
 @click.option("--dry-run", is_flag=True, help="Change nothing; exit with 10 if something would change.")
+@click.option("--force", is_flag=True, help="Annotate a unit although an absent node may start it.")
 @click.option("--plan-id", metavar="ID", default=None, help="Refuse if the plan with this ID is stale.")
 @request_options
 @json_option
 @pass_session
 def apply(
-    session: Session, files: tuple[Path, ...], plan_id: str | None, *, all_nodes: bool, dry_run: bool
+    session: Session,
+    files: tuple[Path, ...],
+    plan_id: str | None,
+    *,
+    all_nodes: bool,
+    dry_run: bool,
+    force: bool,
 ) -> int:
     """Install unit files on this node or on all nodes, and reload systemd."""
     for path in files:
         checks.require_public(path)
         checks.require_no_hidden_password(path)
-    install = apply_everywhere if all_nodes else _apply_here
+    install = partial(apply_everywhere, is_forced=force) if all_nodes else _apply_here
     is_change = install(session, files, plan_id, is_dry=dry_run)
     return ExitStatus.CHANGES_PENDING if dry_run and is_change else ExitStatus.SUCCESS
 
 
 def apply_everywhere(
-    session: Session, files: Sequence[Path], plan_id: str | None = None, *, is_dry: bool = False
+    session: Session,
+    files: Sequence[Path],
+    plan_id: str | None = None,
+    *,
+    is_dry: bool = False,
+    is_forced: bool = False,
 ) -> bool:
     """Check, plan and distribute files. Return whether that changes, or would change, anything.
 
@@ -63,6 +78,11 @@ def apply_everywhere(
     changed = _to_distribute(found)
     is_new = any(found.state.files.contents.get(name) != data for name, data in contents.items())
     if changed:
+        gated = [one.unit for one in found.edits if _is_first_gate(one)]
+        if gated and not is_forced:
+            states = {row["name"]: row["state"] for row in session.query(methods.LIST_NODES)}
+            for unit in gated:
+                require_present(found, unit, [name for name, state in states.items() if state == "suspect"])
         _require_current(found, plan_id)
         for warning in warnings:
             session.output.note(warning)
@@ -82,6 +102,32 @@ def require_administrator(found: Proposal) -> None:
     row = found.state.nodes.get(found.here)
     if row is not None and (reason := denial(Right.ADMINISTRATOR, row.name, row.role)):
         raise RefusedError(reason)
+
+
+def _is_first_gate(edit: Edit) -> bool:
+    """Whether the files restrict where an existing unit may run, which so far starts on any node."""
+    is_restricted = edit.spec is not None and (edit.spec.is_exclusive or bool(edit.spec.tickets))
+    return is_restricted and edit.may_run_plain
+
+
+def require_present(found: Proposal, unit: UnitName, suspects: Sequence[str] = ()) -> None:
+    """Raise RefusedError if the first annotation of an existing unit would miss a node.
+
+    That node may run the unit, or start it at boot before its agent can install the annotation.
+    """
+    row = found.state.rows.get(unit, Row(unit=unit))
+    nodes = [
+        one for name, one in sorted(found.state.nodes.items()) if one.is_worker and name not in row.reports
+    ]
+    absent = ", ".join(
+        one.name for one in nodes if one.state is not NodeState.ONLINE or one.name in suspects
+    )
+    if absent and not (row.reports and row.grants):  # for a running unit, the files can only help
+        raise RefusedError(
+            f"'{unit}' could run a second time on {absent} (not online, and without its annotation); "
+            "nothing was changed; wait until all nodes are online, or if the unit neither runs nor starts "
+            "at boot there, run: synodctl apply --all-nodes --force FILE..."
+        )
 
 
 def require_gates_kept(found: Proposal) -> None:

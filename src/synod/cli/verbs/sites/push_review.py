@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from synod.base.errors import RefusedError
 from synod.base.ids import UnitName
 from synod.cli.verbs.files import checks
-from synod.cli.verbs.files.apply import require_stopped
+from synod.cli.verbs.files.apply import require_present, require_stopped
 from synod.cli.verbs.files.plan import Proposal
 from synod.cli.verbs.sites.push_message import Push, version
 from synod.cli.verbs.sites.push_tree import Tree, differences, is_private, modified, settings, staged
@@ -56,6 +56,9 @@ def review(push: Push, found: Proposal) -> Review:
             warnings = _verify(after, files)
             _require_unrelated_kept(push, found, before, after, edited)
             _require_tickets_kept(push, found, old, after)
+            plain = [name for name, unit in before.units.items() if unit.files and unit.annotation is None]
+            for name in [name for name in named if name in plain and _spec(after.units.get(name))]:
+                require_present(found, UnitName(name))
             if not push.is_forced:
                 _require_seen(push, before, edited, by_hand)
             for name in sorted(set(push.variables) - set(after.variables())):
