@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from synod.base.codec import MalformedError, TooLargeError
 from synod.base.ids import Epoch, NodeName, UnitName
-from synod.base.ocf import Members, Notification, Operation, Report
+from synod.base.ocf import Mark, Members, Notification, Operation, Report, Volume
 from synod.model import commands as sites
 from synod.model import groups, inhibitors
 from synod.model.attributes import Condition, Operator, Preference
@@ -76,7 +76,7 @@ from synod.model.files.aliases import Alias, ReportNames
 from synod.model.files.pushes import PushedTicket, RecordPush, Subscribe
 from synod.model.files.store import FileChange, ReportFiles, SetFiles
 from synod.model.locks import ChangeLocks, LockRequest
-from synod.model.ocf import ReportInstance, SetOcfAttribute
+from synod.model.ocf import MarkCopies, ReportCopy, ReportInstance, SetOcfAttribute
 from synod.model.spec import UnitSpec
 
 A, B = NodeName("a"), NodeName("b")
@@ -161,7 +161,7 @@ GOLDEN: list[tuple[Command, str]] = [
         "970fa161a26231a6646576696365a162a36f666607",
     ),
     (ReportDevices(node=A, targets=(), auxiliary=(B,), timeout_usec=7), "9510a1619091a16207"),
-    (SetAttribute(node=A, name="rack", value="r1", boot="b1"), "9514a161a47261636ba27231a26231"),
+    (SetAttribute(node=A, name="n", value="v", boot="b1", is_by_program=True), "9614a161a16ea176a26231c3"),
     (ForgetFailures(unit=DB, node=A, count=3), "9415aa64622e73657276696365a16103"),
     (CloseLog(successor="etcd"), "9216a465746364"),
     (StartLock(unit=DB, node=A, epoch=Epoch(9), is_over=True), "9517aa64622e73657276696365a16109c3"),
@@ -200,6 +200,10 @@ GOLDEN: list[tuple[Command, str]] = [
      "95cc87a161a162a1729800a87374617274696e67c2c2c2c296a16101a473746f70c39591a16190909090c200"),
     (SetOcfAttribute(node=A, boot="b", resource="r", target="t", name="n", value="v", is_runtime=True),
      "98cc88a161a162a172a174a16ea176c3"),
+    (ReportCopy(node=A, boot="b", resource="r", volumes=(Volume(device="d", backing="l", size_bytes=9),),
+                trouble="t"), "96cc96a161a162a1729193a164a16c09a174"),
+    (MarkCopies(node=A, boot="b", resource="r", mark=Mark.STALE, serial=3),
+     "96cc97a161a162a172a57374616c6503"),
 ]  # fmt: skip
 
 OLDER: list[tuple[Command, str]] = [
@@ -229,6 +233,7 @@ OLDER: list[tuple[Command, str]] = [
         "a0ce00989680ce0098968003c3c2c3a094ab7765622e73657276696365c0c2a0c3",
     ),
     (MoveUnit(unit=DB, node=B), "930aaa64622e73657276696365a162"),
+    (SetAttribute(node=A, name="rack", value="r1", boot="b1"), "9514a161a47261636ba27231a26231"),
     (SetAttribute(node=A, name="rack", value="r1"), "9414a161a47261636ba27231"),
     (Alarm(node=A, unit=DB, text="t"), "940ea161aa64622e73657276696365a174"),
     (
@@ -337,7 +342,7 @@ OLDER: list[tuple[Command, str]] = [
 
 RETIRED_TAGS: tuple[int, ...] = ()
 """The tags of removed commands. Old logs may contain them, so no other command may get them."""
-TAGS_ASSIGNED = 67
+TAGS_ASSIGNED = 69
 """The number of tags that were ever assigned. It never decreases."""
 
 

@@ -240,6 +240,8 @@ OCF_REPORT: Final = Method("ocf-report", parameters.OcfReportParams, dict[str, o
 OCF_CLONE_MAX: Final = Method("ocf-clone-max", parameters.OcfResourceParams, int)
 OCF_PROGRAM: Final = Method("ocf-program", parameters.OcfProgramParams, Literal["answered"])
 """The data tells the program's own exit status from a refusal by the agent."""
+OCF_REPORT_COPY: Final = Method("ocf-report-copy", parameters.OcfCopyParams, replies.KnownCopies)
+OCF_MARK_COPIES: Final = Method("ocf-mark-copies", parameters.OcfMarkParams, replies.MarkOutcome)
 
 METHODS: Final[Mapping[str, AnyMethod]] = {
     one.name: one for one in list(globals().values()) if isinstance(one, Method)

@@ -7,7 +7,7 @@ parameter must not be removed or become required.
 """
 
 from collections.abc import Mapping, Sequence
-from typing import Annotated, Final, Literal, NotRequired, TypedDict, get_args
+from typing import Annotated, Any, Final, Literal, NotRequired, TypedDict, get_args
 
 from synod.api.validation import Rule, list_of, number, text
 from synod.base.ids import is_node_name, is_ticket_name, is_unit_name
@@ -400,6 +400,22 @@ class OcfResourceParams(TypedDict):
     """The name of an OCF resource, which is the instance name of its unit."""
 
     resource: Text
+
+
+class OcfCopyParams(TypedDict):
+    """A node's copy of a replicated device. Each of ``volumes`` has the fields of base.ocf.Volume."""
+
+    resource: Text
+    volumes: Annotated[Sequence[Mapping[str, Any]], Rule("a list", lambda value: isinstance(value, list))]
+    trouble: Printable
+
+
+class OcfMarkParams(TypedDict):
+    """The fields of model.ocf.MarkCopies. ``mark`` is a value of base.ocf.Mark."""
+
+    resource: Text
+    mark: Text
+    serial: Number
 
 
 class OcfProgramParams(TypedDict):

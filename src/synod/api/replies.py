@@ -545,6 +545,20 @@ class Files(TypedDict):
 # Backup and recovery
 
 
+class KnownCopies(TypedDict):
+    """The marks of a replicated device, as the asking node knows them (model/copies.py)."""
+
+    serial: int
+    is_current: bool
+    is_peer_current: bool
+
+
+class MarkOutcome(TypedDict):
+    """The log's answer to a mark: why it has refused it, or "". An unknown outcome is an error."""
+
+    refusal: str
+
+
 class BackupFile(TypedDict):
     """The reply to ``backup``."""
 

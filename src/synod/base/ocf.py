@@ -37,6 +37,24 @@ class Operation(StrEnum):
     STOP = "stop"
 
 
+class Mark(StrEnum):
+    """What is known of a node's copy of a replicated device (synod-drbd(8))."""
+
+    CURRENT = "current"
+    """It has all acknowledged writes."""
+    STALE = "stale"
+    SPLIT_BRAIN = "split-brain"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Volume:
+    """A replicated block device, and the local device that stores it. The size is the latter's, or 0."""
+
+    device: str
+    backing: str
+    size_bytes: int
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Members:
     """The nodes of a resource's instances, by role, in the order of their names."""

@@ -160,6 +160,7 @@ CODES: Final[dict[str, tuple[Severity, str]]] = {
     "resource-parameter": (Severity.WARNING, "An OCF parameter is unknown, missing, or of the wrong type."),
     "resource-roles": (Severity.WARNING, "An OCF resource agent has roles, but is never promoted."),
     "exposed-secret": (Severity.WARNING, "All users can read a setting that may contain a password."),
+    "drbd-handlers": (Severity.WARNING, "A DRBD resource lacks the settings that prevent lost writes."),
     "bad-fence-device": (Severity.ERROR, "A fence device has an error, or could give a false proof."),
     "doubtful-fence-device": (Severity.WARNING, "A device has an ignored line, or cannot be checked."),
     "auxiliary-fence-device": (Severity.INFO, "A fence device does not replace the watchdog of its nodes."),

@@ -128,7 +128,13 @@ class Administration:
                 self._reply(client, ExitStatus.REFUSED, text)
                 return
             boot = row.boot
-        command = SetAttribute(node=request.node, name=request.name, value=request.value, boot=boot)
+        command = SetAttribute(
+            node=request.node,
+            name=request.name,
+            value=request.value,
+            boot=boot,
+            is_by_program=request.is_by_program and view.state.level > 1,
+        )
         self.commit(client, command)
 
     def remove_node(self, client: int, request: Remove) -> None:

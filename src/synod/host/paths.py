@@ -228,6 +228,16 @@ class Paths:
         return self.root / "run/synod-ocf" / unit / "saved.json"
 
     @property
+    def drbd_program(self) -> Path:
+        """synod-drbd(8)."""
+        return self.root / "usr/lib/synod/synod-drbd"
+
+    @property
+    def drbd_directory(self) -> Path:
+        """The directory for the locks and notes of synod-drbd(8)."""
+        return self.root / "run/synod-drbd"
+
+    @property
     def crm_programs(self) -> Path:
         """The directory of the stand-ins for Pacemaker's programs; see synod-ocf@.service(8)."""
         return self.root / "usr/lib/synod/crm"

@@ -18,12 +18,14 @@ Units:
 - grants: grants, the targets of moves, and start locks.
 - unit_recovery, failures: whether and where a failed unit starts again; ``synodctl reset-failed``.
 - ocf, ocf_rules: the instances of OCF clones, and the rules for their commands.
+- copies: which copies of a replicated device are current.
 - files/: the unit files that the cluster distributes.
 
 Nodes and the cluster:
 
 - members: join tokens and admission.
 - attributes: the attributes of nodes, conditions on them, and the properties of the cluster.
+- facts: the attributes that say what data a node has.
 - parents: the preferences of ``synodctl set-parent``.
 - alarms: the alarms, and how they end.
 - tickets, sites/: tickets; the registry that sites share, and this cluster's copy of it.

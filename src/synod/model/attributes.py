@@ -16,6 +16,7 @@ from enum import StrEnum
 from typing import Final
 
 from synod.base.ids import is_ticket_name
+from synod.base.ocf import Mark
 from synod.base.usec import USEC_PER_SEC, Usec, parse_span
 
 INFINITY: Final = 1_000_000
@@ -32,6 +33,14 @@ TICKET_PREFIX: Final = "ticket."
 TICKET_STATES: Final = ("granted", "standby", "revoked")
 ZONE: Final = "zone"
 """The attribute that names a group of nodes that may fail together, such as a rack."""
+
+CURRENT: Final = Mark.CURRENT.value
+STALE: Final = Mark.STALE.value
+"""The values that say whether a node's copy of some data has all acknowledged writes; see facts.py."""
+SCORE_PREFIX: Final = "master-"
+READY_PREFIX: Final = "ready-"
+COPY_PREFIX: Final = "copy-"
+"""With the name of an OCF resource: the attributes that decide where it is promoted."""
 
 MEASURE: Final = "@"
 """As the value of a Preference: the attribute is not compared, but used as a number of points."""

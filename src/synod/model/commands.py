@@ -550,7 +550,7 @@ class ReportDevices:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SetAttribute:
-    """Sets an attribute of a node at an administrator's request. An empty value removes the attribute."""
+    """Sets an attribute of a node. An empty value removes the attribute."""
 
     TAG = 20
     LEVEL = 1
@@ -560,6 +560,8 @@ class SetAttribute:
     value: str
     boot: str = ""
     """For a runtime attribute, an incarnation of the node. The value lasts as long as that boot."""
+    is_by_program: bool = field(default=False, metadata={SINCE: 2})
+    """Whether a program has asked, and no administrator. That makes the attribute a fact (facts.py)."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -33,7 +33,8 @@ def begin_generation(state: ClusterState, founder: NodeRow, index: int, *, runni
     """Change a state so that ``founder`` is its only member, and ``index`` its last entry.
 
     ``index`` is the time in microseconds since 1970, and above every index of the earlier generations. Every
-    other node is fenced, and keeps only a row without a key, which a join under its name takes over.
+    other node is fenced, and keeps only a row without a key, which a join under its name takes over. Only
+    a founder that was a member keeps its facts.
 
     ``running`` is the founder's incarnation if it runs exclusive units that need no lease. No other node can
     have taken those over, so it keeps its grants. Otherwise it is fenced too: the lost part of the log may
@@ -52,6 +53,7 @@ def begin_generation(state: ClusterState, founder: NodeRow, index: int, *, runni
     if own is not None and (own.fingerprint != founder.fingerprint or own.state is NodeState.LEFT):
         own = None
     others = [row for row in state.nodes.values() if row is not own]
+    inherited = {row.name: state.facts.for_new_machine(row.attributes) for row in others}
     for row in others:
         row.state = NodeState.LOST  # mark all first, or the last online node's annotations would be adopted
     for row in others:
@@ -59,9 +61,12 @@ def begin_generation(state: ClusterState, founder: NodeRow, index: int, *, runni
         state.apply(RemoveNode(node=row.name), index)
         state.files.forget(row.name)
         former = NodeRow(name=row.name, address=row.address, port=row.port, fingerprint="", role=row.role)
-        state.nodes[row.name] = replace(former.succeeding(row), state=NodeState.LEFT, since=index)
+        state.nodes[row.name] = replace(
+            former.succeeding(row), state=NodeState.LEFT, since=index, attributes=inherited[row.name]
+        )
     if own is None:
-        state.nodes[founder.name] = founder.succeeding(state.nodes.get(founder.name))
+        row = state.nodes[founder.name] = founder.succeeding(state.nodes.get(founder.name))
+        row.attributes = state.facts.for_new_machine(row.attributes)
     else:
         own.address, own.address_serial = founder.address, founder.address_serial
         if own.boot != running:
@@ -78,7 +83,7 @@ def restoring(state: ClusterState, backup: ClusterState) -> list[Command]:
     """Return the commands that give a working cluster the settings and desired states of a backup.
 
     The list is empty if nothing differs. The desired states come last, so that units are placed by the
-    restored attributes.
+    restored attributes. An attribute that is a fact in either state is left as it is.
     """
     commands: list[Command] = [
         SetProperty(name=name, value=value) for name, value in _changes(state.properties, backup.properties)
@@ -86,8 +91,11 @@ def restoring(state: ClusterState, backup: ClusterState) -> list[Command]:
     commands += _file_changes(state.files.contents, backup.files.contents)
     for node, row in state.nodes.items():
         old = backup.nodes.get(node, row)
-        changes = _changes(row.attributes, old.attributes)
-        commands += [SetAttribute(node=node, name=name, value=value) for name, value in changes]
+        commands += [
+            SetAttribute(node=node, name=name, value=value)
+            for name, value in _changes(row.attributes, old.attributes)
+            if name not in state.facts and name not in backup.facts
+        ]
         if old.is_drained != row.is_drained:
             commands.append(DrainNode(node=node, is_drained=old.is_drained))
     commands += _role_changes(state, backup)
@@ -139,6 +147,20 @@ def _changes(present: dict[str, str], wanted: dict[str, str]) -> list[tuple[str,
     return [(name, value) for name, value in values.items() if present.get(name, "") != value]
 
 
+def _admitted(state: ClusterState, command: SetAttribute) -> list[str]:
+    """List the units with a condition that the node fails now, and meets after the command."""
+    present = state.nodes[command.node].attribute(command.name)
+    return [
+        unit
+        for unit, row in sorted(state.rows.items())
+        if row.spec is not None
+        and any(
+            one.attribute == command.name and one.holds(command.value or None) and not one.holds(present)
+            for one in row.spec.where
+        )
+    ]
+
+
 def differences(state: ClusterState, backup: ClusterState) -> list[str]:
     """Describe the commands of restoring() for the administrator, one change in a line."""
     lines = []
@@ -148,6 +170,8 @@ def differences(state: ClusterState, backup: ClusterState) -> list[str]:
                 lines.append(f"set the property {command.name}={command.value}")
             case SetAttribute():
                 lines.append(f"set the attribute {command.name}={command.value} of {command.node}")
+                if units := _admitted(state, command):
+                    lines[-1] += f"; {', '.join(units)} may then run there, whatever data it has"
             case SetRole():
                 lines.append(f"set the role of {command.node} to {command.role}")
             case SetFiles():
@@ -157,6 +181,12 @@ def differences(state: ClusterState, backup: ClusterState) -> list[str]:
             case RestoreDesired():
                 lines += [f"start {unit}" for unit in state.lacking(command.started, Desired.STARTED)]
                 lines += [f"stop {unit}" for unit in state.lacking(command.stopped, Desired.STOPPED)]
+    lines += [
+        f"leave the attribute {name} of {node} as it is, because it is a fact about data"
+        for node, row in state.nodes.items()
+        for name, _ in _changes(row.attributes, backup.nodes.get(node, row).attributes)
+        if name in state.facts or name in backup.facts
+    ]
     newer = sorted(name for name in state.files.contents if name not in backup.files.contents)
     lines += [f"keep {name}, which the backup lacks; 'synodctl revert' removes it" for name in newer]
     return ["The restore will:", *(f"  {line}" for line in lines)] if lines else ["Nothing differs."]

@@ -5,11 +5,12 @@ model/ocf_rules.py applies the commands, because that needs the rows of units an
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Final, TypeAlias
 
+from synod.base.codec import SINCE
 from synod.base.ids import NodeName
-from synod.base.ocf import Members, Notification, Operation, Report, Role
+from synod.base.ocf import Mark, Members, Notification, Operation, Report, Role, Volume
 from synod.model.node_events import NodeEvent
 
 INSTANCES_MAX: Final = 32
@@ -48,7 +49,37 @@ class SetOcfAttribute:
     is_runtime: bool
 
 
-OcfCommand: TypeAlias = ReportInstance | SetOcfAttribute
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ReportCopy:
+    """Describes the copy of a replicated device on ``node``. The state keeps it, without ``boot``."""
+
+    TAG = 150
+    LEVEL = 2
+
+    node: NodeName
+    boot: str
+    resource: str
+    volumes: tuple[Volume, ...]
+    trouble: str
+    """A problem that an administrator has to solve, as a line for ``synodctl status``; or ""."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MarkCopies:
+    """Records what ``node`` knows of its peer's copy of a replicated device; copies.py has the rules."""
+
+    TAG = 151
+    LEVEL = 2
+
+    node: NodeName
+    boot: str
+    resource: str
+    mark: Mark
+    serial: int
+    """For CURRENT: the ``Resource.mark_serial`` that the node read before it looked at the device."""
+
+
+OcfCommand: TypeAlias = ReportInstance | SetOcfAttribute | ReportCopy | MarkCopies
 """Only ``node`` may propose them, and only its incarnation ``boot``."""
 
 
@@ -80,6 +111,10 @@ class Resource:
     """What Pacemaker keeps as cluster properties, such as the address of the primary."""
     last_primary: str = ""
     """The node of the last completed promotion, until its incarnation ends or all instances have stopped."""
+    copies: tuple[ReportCopy, ...] = field(default=(), metadata={SINCE: 2})
+    """The last report of each node, sorted by node."""
+    mark_serial: int = field(default=0, metadata={SINCE: 2})
+    """The number of MarkCopies that have taken effect."""
 
     def instance(self, node: str) -> Instance | None:
         """Return the instance of a node, which may have stopped."""
@@ -118,7 +153,10 @@ class Resource:
             )
             result = result.with_notification(notification)
         if event is NodeEvent.REMOVED:
-            return replace(result, instances=tuple(one for one in self.instances if one.node != node))
+            instances = tuple(one for one in self.instances if one.node != node)
+            return replace(
+                result, instances=instances, copies=tuple(one for one in self.copies if one.node != node)
+            )
         report = replace(instance.report, role=Role.STOPPED, is_restarting=False, is_left_promoted=False)
         return result.with_instance(replace(instance, report=report, was_primary=role is Role.PROMOTED))
 

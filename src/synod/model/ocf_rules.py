@@ -14,12 +14,22 @@ from dataclasses import replace
 
 from synod.base.ids import NodeName, UnitName, is_node_name
 from synod.base.ocf import Members, Notification, Operation, Report, Role, View
-from synod.model.attributes import ATTRIBUTES_MAX, Condition, Operator, assignment_problem
+from synod.model.attributes import (
+    ATTRIBUTES_MAX,
+    READY_PREFIX,
+    SCORE_PREFIX,
+    Condition,
+    Operator,
+    assignment_problem,
+)
 from synod.model.commands import Change, NodeState
+from synod.model.copies import Copies
 from synod.model.ocf import (
     INSTANCES_MAX,
     Instance,
+    MarkCopies,
     OcfCommand,
+    ReportCopy,
     ReportInstance,
     Resource,
     SetOcfAttribute,
@@ -30,7 +40,7 @@ from synod.model.rows import NodeRow, Row, barred
 
 def score_attribute(resource: str) -> str:
     """Return the name of the attribute that has a node's promotion score. It is the same in Pacemaker."""
-    return f"master-{resource}"
+    return SCORE_PREFIX + resource
 
 
 class ResourceRules:
@@ -55,6 +65,11 @@ class ResourceRules:
         """The resource, which is empty before its first command."""
         return self._table.get(self._name) or Resource(name=self._name)
 
+    @property
+    def copies(self) -> Copies:
+        """The copies of the resource's replicated device, if it has one."""
+        return Copies(self.resource, self._nodes)
+
     def apply(self, command: OcfCommand) -> Change:
         """Apply a command. The change lists the nodes whose attributes have changed."""
         sender = self._nodes.get(command.node)
@@ -64,10 +79,12 @@ class ResourceRules:
             refusal = self._denial(command, sender) or self._set_attribute(command)
             is_of_node = bool(command.target) and not refusal
             return Change(refusal=refusal, nodes=(NodeName(command.target),) if is_of_node else ())
+        if isinstance(command, ReportCopy | MarkCopies):
+            return self._change_copies(command)
         if refusal := self._report_problem(command, sender):
             return Change(refusal=refusal)
         self._record(command, sender)
-        return Change(nodes=self._mark_candidates())
+        return Change(nodes=self.mark_candidates())
 
     def members(self, node: str) -> Members:
         """Return the instances that the instance on ``node`` can expect to answer."""
@@ -185,6 +202,8 @@ class ResourceRules:
         score = sender.attribute(score_attribute(self._name))
         if not Condition(attribute="score", operator=Operator.AT_LEAST, value="0").holds(score):
             return f"its promotion score is {score or 'not set'}"
+        if not self.copies.may_promote(sender.name):
+            return "its copy may lack acknowledged writes"
         others = self._promoted_elsewhere(sender.name)
         return f"the resource is promoted on {', '.join(others)}" if others else ""
 
@@ -201,19 +220,41 @@ class ResourceRules:
             return self._row.observed.get(instance.node) != "inactive"
         return instance.report.role is Role.PROMOTED and not self._row.has_ended_on(instance.node)
 
-    def _mark_candidates(self) -> tuple[NodeName, ...]:
+    def mark_candidates(self) -> tuple[NodeName, ...]:
         """Set ready-NAME, which the role's unit tests. Instances that start together get it in one entry.
 
-        Otherwise the first instance to finish its start would be promoted, whatever its score.
+        Otherwise the first instance to finish its start would be promoted, whatever its score. A copy
+        that may lack writes is not ready, so the role needs no condition that a user could forget.
         """
-        name, instances, changed = f"ready-{self._name}", self.resource.instances, []
+        name, instances, changed = READY_PREFIX + self._name, self.resource.instances, []
         is_ready = any(one.report.is_ready and one.report.role.is_active for one in instances)
         for one in instances:
             node = self._nodes[one.node]
-            value = "yes" if is_ready and one.report.role.is_active and not one.report.has_failed else ""
+            is_healthy = is_ready and one.report.role.is_active and not one.report.has_failed
+            value = "yes" if is_healthy and self.copies.may_promote(one.node) else ""
             if value != (node.attribute(name) or "") and not node.set_attribute(name, value, node.boot):
                 changed.append(one.node)
         return tuple(changed)
+
+    # Copies
+
+    def _change_copies(self, command: ReportCopy | MarkCopies) -> Change:
+        if self.resource.instance(command.node) is None:
+            return Change(refusal=f"'{command.node}' runs no instance of the clone '{self._name:.80}'")
+        copies = self.copies
+        if problem := assignment_problem(copies.attribute, ""):
+            return Change(refusal=problem)
+        if isinstance(command, ReportCopy):
+            if isinstance(resource := copies.with_report(command), str):
+                return Change(refusal=resource)
+            self._table[self._name] = resource
+            return Change(nodes=self.mark_candidates())
+        if isinstance(marks := copies.marks_after(command), str):
+            return Change(refusal=marks)
+        for node, mark in marks.items():
+            self._nodes[node].set_attribute(copies.attribute, mark.value)
+        self._table[self._name] = replace(self.resource, mark_serial=self.resource.mark_serial + 1)
+        return Change(nodes=tuple(dict.fromkeys((*marks, *self.mark_candidates()))))
 
     # Attributes
 

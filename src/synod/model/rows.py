@@ -12,7 +12,10 @@ from synod.base.node_map import NodeMap
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.model.attributes import (
     ATTRIBUTES_MAX,
+    COPY_PREFIX,
+    CURRENT,
     NAME,
+    READY_PREFIX,
     ROLE,
     TICKET_PREFIX,
     assignment_problem,
@@ -431,7 +434,10 @@ class NodeRow:
         return self.state is NodeState.LEFT and not self.fingerprint
 
     def succeeding(self, former: "NodeRow | None") -> "NodeRow":
-        """Return this row with what an administrator has set for an earlier node of the same name."""
+        """Return this row with what an administrator has set for an earlier node of the same name.
+
+        The caller removes the facts (facts.py).
+        """
         if former is None:
             return self
         return replace(
@@ -609,6 +615,9 @@ def barred(spec: UnitSpec, node: NodeRow) -> str:
     for condition in spec.where:
         found = node.attribute(condition.attribute)
         if not condition.holds(found):
+            copy = COPY_PREFIX + condition.attribute.removeprefix(READY_PREFIX)
+            if condition.attribute.startswith(READY_PREFIX) and node.attribute(copy) not in (None, CURRENT):
+                return f"its copy may lack acknowledged writes ({copy}={node.attribute(copy)})"
             known = "has no such attribute" if found is None else f"has {condition.attribute}={found}"
             return f"Where={condition}, and the node {known}"
     return ""

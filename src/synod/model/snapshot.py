@@ -75,6 +75,7 @@ _FACTS: Final = (
     "mesh_index",
     "applications",
     "sites",
+    "recorded_facts",
 )
 """The fields of the state other than its rows, nodes and alarms."""
 
@@ -201,6 +202,10 @@ def _state(head: Any, rows: Any, known: Mapping[str, UnitSpec]) -> ClusterState:
     named["tokens"] = {name: _token_in(token) for name, token in named.get("tokens", {}).items()}
     named["files"] = _files_in(named.get("files", ()))
     named["mesh"] = tuple(named.get("mesh", ()))
+    recorded = named.get("recorded_facts", ())
+    if isinstance(recorded, str) or not all(isinstance(name, str) for name in recorded):
+        raise MalformedError("the recorded facts are no list of names")
+    named["recorded_facts"] = tuple(recorded)
     if "applications" in named:
         named["applications"] = decode_applications(named["applications"])
     if "sites" in named:

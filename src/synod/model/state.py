@@ -17,11 +17,13 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import assert_never
 
+from synod.base.codec import SINCE
 from synod.base.ids import NodeName, UnitName, is_unit_name
 from synod.model import adoption, members, parents
 from synod.model.adoption import Annotations
 from synod.model.alarms import ALARM_LENGTH_MAX, apply_alarm_command, uncured
 from synod.model.applications import ApplicationCommand, Applications
+from synod.model.attributes import COPY_PREFIX, CURRENT, STALE
 from synod.model.commands import (
     AcknowledgeAlarms,
     AddToken,
@@ -74,6 +76,7 @@ from synod.model.commands import (
     UseTicket,
 )
 from synod.model.commands import Change as Change
+from synod.model.facts import Facts
 from synod.model.failures import reset_failed
 from synod.model.files.aliases import ReportNames
 from synod.model.files.pushes import PushCommand, RecordPush, Subscribe, apply_push
@@ -81,7 +84,7 @@ from synod.model.files.store import FileStore, ReportFiles, SetFiles
 from synod.model.grants import carry_out, end_move, give, observe, record_move, release, take_or_end, void
 from synod.model.inhibitors import InhibitorCommand
 from synod.model.node_events import NodeEvent
-from synod.model.ocf import OcfCommand
+from synod.model.ocf import OcfCommand, SetOcfAttribute
 from synod.model.ocf_rules import ResourceRules
 from synod.model.rows import NodeRow, Row, barred
 from synod.model.sites.attributes import spread_attributes, with_nodes
@@ -156,6 +159,8 @@ class ClusterState:
     sites: SiteTable = field(default_factory=SiteTable)
     specs: SpecIndex = field(default_factory=SpecIndex)
     edges: Edges = field(default_factory=Edges)
+    recorded_facts: tuple[str, ...] = field(default=(), metadata={SINCE: 2})
+    """The attributes that a program has set, or that have been current or stale on some node."""
 
     def apply(self, command: Command, index: int) -> Change:
         """Apply the entry at ``index``. A refused command changes nothing but ``applied``."""
@@ -177,6 +182,11 @@ class ClusterState:
     def resource(self, name: str) -> ResourceRules:
         """Return access to an OCF resource, which need not exist. It is valid until the next entry."""
         return ResourceRules(name, self.applications.resources, self.rows, self.nodes)
+
+    @property
+    def facts(self) -> Facts:
+        """The attributes that are facts about data. The result is valid until the next entry."""
+        return Facts(self.recorded_facts, self.nodes, self.rows, self.applications.resources)
 
     def _levels(self) -> Iterator[int]:
         return (row.level for row in self.nodes.values() if row.state is not NodeState.LEFT)
@@ -266,9 +276,8 @@ class ClusterState:
                 return Change(nodes=(node,))
             case SetAddress(node=node):
                 return _node_change(node, self.nodes[node].set_address(command.address, command.serial))
-            case SetAttribute(node=node):
-                refusal = self.nodes[node].set_attribute(command.name, command.value, command.boot)
-                return _node_change(node, refusal)
+            case SetAttribute():
+                return self._set_attribute(command)
             case SetRole(node=node):
                 return _node_change(node, self.nodes[node].assign_role(command.role))
             case SetMesh():
@@ -326,7 +335,7 @@ class ClusterState:
 
             # Applications
             case _ if isinstance(command, OcfCommand):
-                return self.resource(command.resource).apply(command)
+                return self._change_resource(command)
             case _ if isinstance(command, InhibitorCommand):
                 table = self.applications.inhibitors
                 refusal = table.refusal(command, self.nodes)
@@ -357,7 +366,7 @@ class ClusterState:
             return Change(refusal=refusal)
         self.files.forget(command.node)
         role = members.use_token(self.tokens, command)
-        self.nodes[command.node] = NodeRow(
+        row = self.nodes[command.node] = NodeRow(
             name=command.node,
             address=command.address,
             port=command.port,
@@ -365,7 +374,31 @@ class ClusterState:
             role=role,
             level=command.level,
         ).succeeding(self.nodes.get(command.node))
+        if self.level > 1:
+            row.attributes = self.facts.for_new_machine(row.attributes)
         return Change(nodes=(command.node,))
+
+    def _set_attribute(self, command: SetAttribute) -> Change:
+        refusal = self.nodes[command.node].set_attribute(command.name, command.value, command.boot)
+        if refusal:
+            return Change(refusal=refusal)
+        if command.is_by_program or command.value in (CURRENT, STALE):
+            self._record_fact(command.name)
+        resource = self.resource(command.name.removeprefix(COPY_PREFIX))
+        is_mark = command.name.startswith(COPY_PREFIX) and resource.copies.is_tracked
+        return Change(
+            nodes=tuple(dict.fromkeys((command.node, *(resource.mark_candidates() if is_mark else ()))))
+        )
+
+    def _change_resource(self, command: OcfCommand) -> Change:
+        change = self.resource(command.resource).apply(command)
+        if isinstance(command, SetOcfAttribute) and command.target and not change.refusal:
+            self._record_fact(command.name)
+        return change
+
+    def _record_fact(self, name: str) -> None:
+        if self.level > 1:
+            self.recorded_facts = self.facts.recording(name)
 
     def _set_node(self, command: SetNode, index: int) -> Change:
         row = self.nodes[command.node]

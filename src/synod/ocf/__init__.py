@@ -4,6 +4,7 @@
 Start reading at machine.py, which decides the order of the actions. runner.py executes them, saved.py has
 their environment, and main.py is the program. peers.py and agent_link.py connect the instances of a
 clone, and requests.py has the commands of the role's unit. metadata.py belongs to ``synodctl verify``.
+drbd/ is a program of its own, which DRBD and the runner call.
 
 Each resource has a process of its own, so the runner imports neither asyncio nor a library.
 Source: OCF Resource Agent API 1.1.

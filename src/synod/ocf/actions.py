@@ -58,9 +58,12 @@ class Actions:
             "OCF_RESKEY_CRM_meta_timeout": str(run.timeout_usec // USEC_PER_MSEC),
             "OCF_RESKEY_CRM_meta_interval": str(run.interval_usec // USEC_PER_MSEC),
         }
+        argv = [self._saved.program, run.action]
+        if self._saved.wrapper and run.action in ("start", "monitor") and not run.is_ending:
+            argv = [self._saved.wrapper, run.action, self._saved.program]
         self._pid = os.posix_spawn(
-            self._saved.program,
-            [self._saved.program, run.action],
+            argv[0],
+            argv,
             environment,
             setsid=True,
             file_actions=[(os.POSIX_SPAWN_DUP2, self._writer, target) for target in (1, 2)],

@@ -10,12 +10,15 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import Final
 
+from synod.base.errors import SynodError
+from synod.config.drbd import is_drbd
 from synod.config.finding import Finding
 from synod.config.load import LoadedUnit
 from synod.config.ocf import Resource, Setting, is_resource, parse_resource
 from synod.fence.metadata import Metadata, Parameter, parse_metadata
 from synod.host.paths import Paths
-from synod.ocf.saved import NOT_INSTALLED_TEXT, api_environment, is_installed, program_of
+from synod.ocf.drbd.tools import Drbd
+from synod.ocf.saved import NOT_INSTALLED_TEXT, api_environment, is_installed, node_name, program_of
 
 METADATA_SEC: Final = 5
 """The timeout that nearly all resource agents suggest for meta-data."""
@@ -45,6 +48,8 @@ class MetadataCheck:
             yield agent.finding(unit.name, "resource-agent", f"{agent.value} {metadata}")
             return
         yield from _parameters(unit.name, resource, metadata)
+        if is_drbd(agent.value) and (spec is None or not spec.nodes or node_name(self._paths) in spec.nodes):
+            yield from _drbd_settings(unit.name, resource)
         if resource.is_promotable and "promote" not in metadata.actions:
             yield agent.finding(
                 unit.name, "resource-roles", f"{agent.value} has no roles", "remove Promotable="
@@ -86,6 +91,19 @@ def _output(argv: list[str], environment: dict[str, str]) -> str:
             with suppress(ProcessLookupError):
                 os.killpg(child.pid, signal.SIGKILL)
             raise TimeoutError(f"it has not ended within {METADATA_SEC} s") from None
+
+
+def _drbd_settings(unit: str, resource: Resource) -> Iterator[Finding]:
+    drbd = Drbd.of({name: one.value for name, one in resource.parameters.items()})
+    try:
+        lines = drbd.missing_settings() if drbd.name else ""
+    except SynodError as error:
+        yield resource.agent.finding(unit, "drbd-handlers", f"cannot check the handlers of DRBD: {error}")
+        return
+    if lines:
+        message = f"a failover of the DRBD resource '{drbd.name}' can lose acknowledged writes"
+        hint = f"set this for it in {drbd.file}, and run 'drbdadm adjust {drbd.name}': {lines}"
+        yield resource.agent.finding(unit, "drbd-handlers", message, hint)
 
 
 def _parameters(unit: str, resource: Resource, metadata: Metadata) -> Iterator[Finding]:

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from synod.base.errors import ConfigError
+from synod.config.drbd import is_drbd
 from synod.config.dropins import UnitIndex, scan
 from synod.config.ocf import Setting, Timing, parse_instances, parse_resource, role_of
 from synod.config.secrets import has_password
@@ -42,6 +43,8 @@ class Saved:
     notifies: bool = False
     clone_max: int = 0
     """The number of instances at the start, or 0 if the resource is no clone."""
+    wrapper: str = ""
+    """A program that runs start and monitor for ``program``, with checks of its own; or ""."""
 
 
 def program_of(agent: Setting, paths: Paths) -> Path:
@@ -77,7 +80,7 @@ def configure(unit: str, paths: Paths, inherited: Mapping[str, str]) -> Saved:
     secrets = {name: _read_credential(name, one, inherited) for name, one in resource.credentials.items()}
     values = {name: one.value for name, one in resource.parameters.items()} | secrets
     passwords = [value for name, value in values.items() if has_password(f"{name}={value}")]
-    node, count = _node_name(paths), clone_max(instance, resource, paths)
+    node, count = node_name(paths), clone_max(instance, resource, paths)
     meta = {"on_node": node}
     if count:
         meta |= clone_meta(resource, parse_instances(_read_files(role_of(unit), index)) or count)
@@ -100,10 +103,12 @@ def configure(unit: str, paths: Paths, inherited: Mapping[str, str]) -> Saved:
         is_promotable=resource.is_promotable,
         notifies=resource.notifies,
         clone_max=count,
+        wrapper=str(paths.drbd_program) if is_drbd(resource.agent.value) else "",
     )
 
 
-def _node_name(paths: Paths) -> str:
+def node_name(paths: Paths) -> str:
+    """Return the name of this node in its cluster, or else the host name."""
     try:
         return paths.member.read_text(encoding="utf-8").split()[1]
     except (FileNotFoundError, IndexError):

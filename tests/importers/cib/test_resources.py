@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.importers.cib.imported import Imported, cib, meta, primitive, services
+from tests.paths import ROOT
 
 OCF = "synod-ocf@r.service"
 ROLE = "synod-ocf-promoted@r.service"
@@ -118,6 +119,14 @@ def test_an_alias_and_a_kill_mode_of_a_packaged_unit(root: Path) -> None:
         found = Imported(root, cib(services("mysql")))
         assert found.commands == ["systemctl enable mariadb.service", "synodctl start mariadb.service"]
         assert "KillMode=mixed" in found.lines("mariadb.service")
+
+
+def test_drbd_waits_for_the_handlers_of_the_manual(root: Path) -> None:
+    resource = primitive("r", "drbd", drbd_resource="r0").replace("heartbeat", "linbit")
+    found = Imported(root, cib(f'<clone id="m">{meta(promotable="true", notify="true")}{resource}</clone>'))
+    manual = " ".join((ROOT / "man/synod-drbd.8.rst").read_text().split())
+    assert found.remarks("incomplete")["resource r"].split("'")[1] in manual
+    assert found.started == []
 
 
 def test_a_promotable_resource(root: Path) -> None:

@@ -50,6 +50,29 @@ def ask(made: Stage, unit: UnitName, node: str | None = None) -> tuple[str, list
     return found.node, [one.otherwise for one in found.suggestions], [one.verb for one in found.suggestions]
 
 
+@pytest.mark.parametrize(
+    "db",
+    [
+        "Where=data=current",
+        "Where=data!=stale",
+        "Where=data!=stale; Nodes=a",
+        "Prefer=data=stale:-INFINITY",
+        "Where=master-db>=0",
+    ],
+)
+def test_nothing_is_suggested_that_would_use_stale_data(db: str) -> None:
+    marks = ("set a data=current", "set a master-db=1", "set b data=stale")
+    made = stage(
+        *marks, "start db.service", "start web.service", db=db, web="ColocateWith=db.service", nodes="ab"
+    )
+    assert ask(made, DB, "b") is None
+    assert ask(made, WEB, "b") is None
+
+
+def test_a_node_without_the_data_is_not_suggested_for_nodes() -> None:
+    assert ask(stage("start db.service", db="Where=data!=stale; Nodes=a"), DB, "b") is None
+
+
 def test_a_unit_that_runs_may_be_moved() -> None:
     made = stage("start db.service", db="Prefer=c:5 b:3")
     assert ask(made, DB) == ("b", ["db.service were moved to b"], ["synodctl move db.service b"])

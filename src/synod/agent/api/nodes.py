@@ -2,6 +2,7 @@
 """The methods that concern single nodes."""
 
 from synod.agent.api.calls import Call, Pending, serves
+from synod.agent.local.callers import is_program
 from synod.api import methods
 from synod.api.parameters import (
     AttributeParams,
@@ -42,11 +43,13 @@ async def undrain(call: Call, params: NodeParams) -> Pending[None]:
 @serves(methods.SET_ATTRIBUTE)
 async def set_attribute(call: Call, params: AttributeParams) -> Pending[None]:
     """Set or remove an attribute."""
+    pid, _ = call.client.credentials() or (0, 0)
     request = requests.AttributeRequest(
         node=NodeName(params["node"]),
         name=params["name"],
         value=params.get("value", ""),
         is_runtime=params.get("runtime", False),
+        is_by_program=is_program(pid),
     )
     return call.submit(request)
 

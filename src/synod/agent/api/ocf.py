@@ -2,7 +2,8 @@
 """The agent's methods for OCF resources (synod-ocf-promoted@.service(8)).
 
 ``ocf-report`` commits a runner's Report, and streams a View after each change until the runner disconnects.
-``ocf-program`` answers a call of libexec/synod-crm. The agent keeps nothing that its successor would need.
+``ocf-program`` answers a call of libexec/synod-crm. ``ocf-report-copy`` and ``ocf-mark-copies`` serve
+synod-drbd(8). The agent keeps nothing that its successor would need.
 """
 
 import asyncio
@@ -14,16 +15,23 @@ from typing import Final, Literal
 from synod.agent.api.calls import PENDING, Call, Pending, serves
 from synod.agent.api.ocf_programs import NOT_PERMITTED, Answer, Caller, run_program
 from synod.agent.local.control_socket import Client
-from synod.agent.member.runtime import RunningMember
+from synod.agent.member.runtime import RunningMember, as_error
 from synod.api import methods
-from synod.api.parameters import OcfProgramParams, OcfReportParams, OcfResourceParams
-from synod.base.errors import UsageError
+from synod.api.parameters import (
+    OcfCopyParams,
+    OcfMarkParams,
+    OcfProgramParams,
+    OcfReportParams,
+    OcfResourceParams,
+)
+from synod.api.replies import KnownCopies, MarkOutcome
+from synod.base.errors import NotQuorateError, UsageError
 from synod.base.exits import ExitStatus
-from synod.base.ocf import Report, View, parse_report
+from synod.base.ocf import Mark, Report, View, Volume, parse_report
 from synod.engine.protocol.requests import Commit
 from synod.loop.tasks import spawn
 from synod.model.encoding import decode_command, encode_command
-from synod.model.ocf import OcfCommand, ReportInstance, SetOcfAttribute
+from synod.model.ocf import MarkCopies, OcfCommand, ReportCopy, ReportInstance, SetOcfAttribute
 
 POLL_SEC: Final = 1.0
 """How soon a wait notices that its client has gone."""
@@ -51,6 +59,22 @@ class OcfService:
         """Answer the call of a program. synod-crm reads a single line, so no status may be sent."""
         spawn(self._of(call.member).run(call.client, params))
         return PENDING
+
+    @serves(methods.OCF_REPORT_COPY)
+    async def ocf_report_copy(self, call: Call, params: OcfCopyParams) -> KnownCopies:
+        """Commit a report if it is new, and return the marks. Raises UsageError or NotQuorateError."""
+        return await self._of(call.member).report_copy(params)
+
+    @serves(methods.OCF_MARK_COPIES)
+    async def ocf_mark_copies(self, call: Call, params: OcfMarkParams) -> MarkOutcome:
+        """Commit a mark. Raises UsageError, NotQuorateError, or IndefiniteError for an unknown outcome."""
+        if params["mark"] not in tuple(Mark):
+            raise UsageError(f"'{params['mark']:.80}' is not a mark; use {', '.join(Mark)}")
+        view, mark = call.member.node.view, Mark(params["mark"])
+        command = MarkCopies(
+            node=view.me, boot=view.boot, resource=params["resource"], mark=mark, serial=params["serial"]
+        )
+        return {"refusal": await self._of(call.member).commit_once(command)}
 
     def _of(self, member: RunningMember) -> "_Resources":
         if self._resources is None or self._resources.member is not member:
@@ -81,6 +105,37 @@ class _Resources:
             raise UsageError("'report' is not the report of a runner") from None
         self._reports[resource] = report
         spawn(self._stream(client, command))
+
+    async def report_copy(self, params: OcfCopyParams) -> KnownCopies:
+        resource, me = params["resource"], self._node.view.me
+        try:
+            volumes = tuple(Volume(**one) for one in params["volumes"])
+            report = ReportCopy(
+                node=me, boot="", resource=resource, volumes=volumes, trouble=params["trouble"]
+            )
+            decode_command(encode_command(report))  # checks the types of the fields
+        except (TypeError, ValueError, OverflowError):
+            raise UsageError("'volumes' is not a list of volumes") from None
+        if report not in self._node.state.resource(resource).resource.copies:
+            await self.commit_once(replace(report, boot=self._node.view.boot))
+        copies = self._node.state.resource(resource).copies
+        return {
+            "serial": copies.resource.mark_serial,
+            "is_current": me in copies.current,
+            "is_peer_current": any(node != me for node in copies.current),
+        }
+
+    async def commit_once(self, command: OcfCommand) -> str:
+        """Return a refusal or "". The caller looks at its device again before it repeats a command."""
+        if self._is_current:
+            status, text = await self.member.ask(Commit(command=command))
+            if status not in (ExitStatus.SUCCESS, ExitStatus.REFUSED):
+                raise as_error(status, text)
+            if status == ExitStatus.SUCCESS:
+                return ""
+            if self._is_current and command.boot == self._node.view.boot:
+                return text
+        raise NotQuorateError("this node is not online, or has no quorum")
 
     @property
     def _is_current(self) -> bool:

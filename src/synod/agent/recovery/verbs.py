@@ -100,6 +100,22 @@ def remaining_steps(state: ClusterState, me: NodeName) -> list[str]:
     return steps
 
 
+def fact_notes(state: ClusterState, survivor: NodeName | None) -> list[str]:
+    """Say which facts a new generation drops, and which it takes from a log that may be out of date."""
+    facts = state.facts
+    known = {
+        node: " ".join(f"{name}={value}" for name, value in sorted(row.attributes.items()) if name in facts)
+        for node, row in sorted(state.nodes.items())
+    }
+    return [
+        f"'{node}' keeps {listed}. If it was cut off or down, the other nodes may have later data."
+        if node == survivor
+        else f"No machine inherits {listed} from '{node}', because facts about data may have changed since."
+        for node, listed in known.items()
+        if listed
+    ]
+
+
 class Recovery:
     """Serves the three verbs. After a RefusedError nothing was changed, unless its text says so."""
 
@@ -164,7 +180,7 @@ class Recovery:
             index = _first_index(state.applied)
             steps = remaining_steps(state, own.node)
             if not is_confirmed:
-                warnings = lost_changes(own.node, reports)
+                warnings = [*lost_changes(own.node, reports), *fact_notes(state, own.node)]
                 return {"lines": [*_consequences(state, own.node, reports), *warnings, *steps]}
             founder = NodeRow(
                 name=own.node,
@@ -254,7 +270,8 @@ class Recovery:
         steps = remaining_steps(state, node)
         if not is_confirmed:
             replaced = [row.name for row, host in places if host in split_addresses(address)]
-            return {"lines": [heading, *_consequences(state, node, replaced), *steps]}
+            consequences = [*_consequences(state, node, replaced), *fact_notes(state, None)]
+            return {"lines": [heading, *consequences, *steps]}
         if backup.authority_key_pem is None:
             authority = create_authority(state.cluster, cluster_id=state.cluster_id)
         else:

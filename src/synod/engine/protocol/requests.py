@@ -259,6 +259,7 @@ class AttributeRequest:
     value: str
     is_runtime: bool = False
     """Whether the value ends with the node's current boot."""
+    is_by_program: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

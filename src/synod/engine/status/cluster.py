@@ -36,6 +36,7 @@ from synod.engine.node import Node
 from synod.engine.sites.status import describe_ticket, site_warnings
 from synod.engine.sites.status import list_sites as describe_sites
 from synod.engine.sites.ticket_timing import tolerance
+from synod.engine.status.copies import copy_warnings
 from synod.engine.status.tiers import describe_tier, lease_state, tier_warnings
 from synod.engine.status.units import describe_unit
 from synod.log.protocol.effects import Role
@@ -250,7 +251,7 @@ def status(node: Node, *troubles: str, units: list[UnitInfo] | None = None) -> C
     """
     troubles += tuple(LinkStatus(node.view, node.suspicions).warnings)
     troubles += (*_failed_teardowns(node), *tier_warnings(node), *_retained_locks(node))
-    troubles += tuple(site_warnings(node.state)) if node.log_core.quorate else ()
+    troubles += (*site_warnings(node.state), *copy_warnings(node.state)) if node.log_core.quorate else ()
     return {
         "cluster": node.state.cluster,
         "cluster_id": node.state.cluster_id,

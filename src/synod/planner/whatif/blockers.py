@@ -2,7 +2,8 @@
 """Finds the obstacles that keep a unit from running, each with the changes that would remove it.
 
 The rules repeat those of units/constraints.py, and a test checks that the two agree. For a unit named in
-ColocateWith=, only the obstacles that keep it off the same node are considered.
+ColocateWith=, only the obstacles that keep it off the same node are considered. No change removes
+an obstacle that rests on a fact about data (model/facts.py).
 """
 
 from collections.abc import Iterator
@@ -95,7 +96,10 @@ def by_itself(state: ClusterState, unit: UnitName, name: NodeName) -> Iterator[W
     yield from _machine(node, row, spec)
     if row.grant_on(name) is not None:
         return  # the unit runs there, or continues when the node is back
-    yield from _annotation(spec, node)
+    if _may_lack_data(state, spec, node):
+        yield ()
+    else:
+        yield from _annotation(spec, node)
     if not state.specs.is_same(row.reports.get(name, ""), spec):
         what = "has a different annotation of" if name in row.reports else "has no annotation of"
         yield (suggestions.install(unit, name, f"{name} {what} {unit}"),)
@@ -131,6 +135,30 @@ def _machine(node: NodeRow, row: Row, spec: UnitSpec) -> Iterator[Ways]:
         yield ()
 
 
+def _may_lack_data(state: ClusterState, spec: UnitSpec, node: NodeRow) -> bool:
+    """Whether a fact excludes a node, so that a change of the annotation could lose data.
+
+    A node that Nodes= or AvoidNodes= excludes has no data either, even if it meets ``Where=data!=stale``.
+    """
+    is_outside = node.name in spec.avoid_nodes or bool(spec.nodes and node.name not in spec.nodes)
+    tested = [
+        one.attribute for one in spec.where if is_outside or not one.holds(node.attribute(one.attribute))
+    ]
+    for preference in spec.prefer if spec.is_exclusive else ():
+        if preference.points_on(node.attribute) == -INFINITY:
+            tested += [one.attribute for one in (preference.condition, *preference.provided)]
+    return any(name in state.facts for name in tested)
+
+
+def _follows_data(state: ClusterState, unit: UnitName, node: NodeName, path: tuple[UnitName, ...]) -> bool:
+    """Whether a fact keeps a unit, or one in its ColocateWith=, off a node."""
+    spec = state.rows[unit].spec if unit in state.rows and unit not in path else None
+    return spec is not None and (
+        _may_lack_data(state, spec, state.nodes[node])
+        or any(_follows_data(state, name, node, (*path, unit)) for name in spec.colocate_with)
+    )
+
+
 def _annotation(spec: UnitSpec, node: NodeRow) -> Iterator[Ways]:
     """Yield the obstacles that follow from the keys of the annotation."""
     unit, name = spec.unit, node.name
@@ -163,7 +191,8 @@ def _partners(state: ClusterState, row: Row, node: NodeName, path: tuple[UnitNam
     for name in spec.colocate_with:
         if name not in path and not is_at(state, name, node, placed):
             alone = _without(row.unit, "ColocateWith", "colocate_with", name)
-            yield (alone, *_ways_to(state, name, node, path))
+            is_bound = _follows_data(state, name, node, path)
+            yield () if is_bound else (alone, *_ways_to(state, name, node, path))
     for name in dict.fromkeys((*spec.separate_from, *state.edges.separated_from.get(row.unit, ()))):
         other = state.rows.get(name)
         if other is None or other.spec is None or other.grant_on(node) is None:

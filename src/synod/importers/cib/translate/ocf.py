@@ -5,6 +5,7 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Final
 
+from synod.config.drbd import is_drbd, required_lines
 from synod.config.ocf_agents import Harm, limitation_of
 from synod.config.secrets import is_secret
 from synod.importers.cib.load import Loaded
@@ -79,8 +80,12 @@ def describe(loaded: Loaded, one: Configured, unit: str, result: Translation) ->
             lines.append(f"Parameter={name}={value}")
     if one.top.facts.kind is Kind.CLONE:
         lines += _clone_lines(loaded, one, result)
-    if one.agent[2] == "drbd":
-        hint = "crm-fence-peer.sh can no longer exclude an outdated peer; use DRBD's quorum in drbd.conf"
+    if is_drbd(f":{one.agent[2]}"):
+        hint = (
+            "crm-fence-peer.sh needs Pacemaker, and would block every failover. When Synod takes over, "
+            "remove it and crm-unfence-peer.sh from drbd.conf on both nodes, set "
+            f"'{required_lines()}', and run 'drbdadm adjust all'; see synod-drbd(8)"
+        )
         result.leave(one.element, f"resource {one.facts.name}", hint, [unit])
     for task in "start", "stop":
         if seconds := timeout_sec(loaded, one, task, result):

@@ -1,0 +1,19 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Tells a program from an administrator, by the process that has connected to the agent's socket."""
+
+from pathlib import Path
+
+
+def is_program(pid: int) -> bool:
+    """Return whether a process has no terminal, and belongs to a system unit or was started by the kernel.
+
+    A login session is below user.slice. A process that has ended counts as a program (model/facts.py).
+    """
+    try:
+        terminal = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[4]
+        lines = Path(f"/proc/{pid}/cgroup").read_bytes().splitlines()
+    except (OSError, IndexError):
+        return True
+    groups = dict(line.split(b":", 2)[1:] for line in lines)
+    top = groups.get(b"name=systemd", groups.get(b"", b"/")).split(b"/")[1]
+    return terminal == b"0" and (not top or (top.endswith(b".slice") and top != b"user.slice"))

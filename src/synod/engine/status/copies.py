@@ -1,0 +1,62 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The warnings about copies of data that cannot take over (model/facts.py, model/copies.py)."""
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from synod.base.ids import NodeName, UnitName
+from synod.base.ocf import Mark
+from synod.model.attributes import STALE
+from synod.model.commands import Desired
+from synod.model.copies import Copies
+from synod.model.rows import Row, barred
+from synod.model.state import ClusterState
+
+
+def copy_warnings(state: ClusterState) -> list[str]:
+    """Name each stale copy of a unit that should run, and the problems of replicated devices."""
+    texts = [text for _, row in sorted(state.rows.items()) if row.is_wanted for text in _stale(state, row)]
+    for name in sorted(state.applications.resources):
+        copies, row = state.resource(name).copies, state.rows.get(UnitName(f"synod-ocf@{name}.service"))
+        if copies.is_tracked and row is not None and row.desired is not Desired.STOPPED:
+            texts += _of_device(copies, row, _candidates(state, row))
+    return texts
+
+
+def _candidates(state: ClusterState, row: Row) -> list[NodeName]:
+    """List the nodes that have a unit, and that only Where= could exclude."""
+    if row.spec is None:
+        return []
+    spec, nodes = replace(row.spec, where=()), map(state.nodes.__getitem__, sorted(row.reports))
+    return [node.name for node in nodes if node.is_worker and not barred(spec, node)]
+
+
+def _stale(state: ClusterState, row: Row) -> Iterator[str]:
+    conditions = [one for one in row.spec.where if not one.holds(STALE)] if row.spec is not None else []
+    for node in _candidates(state, row) if conditions else ():
+        for name in dict.fromkeys(one.attribute for one in conditions):
+            if state.nodes[node].attribute(name) == STALE:
+                yield f"the data on '{node}' is stale ({name}={STALE}), so it cannot take over '{row.unit}'"
+
+
+def _of_device(copies: Copies, row: Row, nodes: list[NodeName]) -> Iterator[str]:
+    reports = [one for one in copies.resource.copies if one.node in nodes]
+    devices = (
+        ", ".join(dict.fromkeys(one.device for report in reports for one in report.volumes)) or row.unit
+    )
+    if split := [f"'{node}'" for node in nodes if copies.mark_of(node) == Mark.SPLIT_BRAIN]:
+        yield (
+            f"{devices} is in split brain, and is not promoted on {' or '.join(split)}; each copy may have "
+            "writes that the other lacks; see 'Split brain' in synod-drbd(8)"
+        )
+        return
+    yield from (one.trouble for one in reports if one.trouble)
+    holders = [one.node for one in copies.resource.instances if one.node in nodes]
+    if copies.size_difference and not set(holders) <= set(copies.current):
+        yield f"{copies.size_difference}; see 'Backing devices' in synod-drbd(8)"
+    for node in holders:
+        if not copies.has_all_writes(node):
+            yield (
+                f"the copy of {devices} on '{node}' is stale ({copies.attribute} is "
+                f"{copies.mark_of(node) or 'not set'}), and cannot take over before a resynchronization"
+            )
