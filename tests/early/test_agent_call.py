@@ -10,6 +10,7 @@ from synod.base.ocf import Report
 from synod.early import health, mount_users
 from synod.early.address.settings import parse_instance
 from synod.early.address.watch import fail
+from synod.early.mount_users import Holders
 from synod.host.paths import Paths
 from synod.ocf.agent_link import AgentLink
 from tests.libexec.test_synod_wait import ScriptedAgent
@@ -36,7 +37,10 @@ def reply(status, data=None):
         (methods.HEALTH_CHECK, lambda _: health.fetch_settings("db.service")),
         (methods.HEALTH_CHECK_FAILED, lambda _: health.check("db.service", SETTINGS, 0)),
         (methods.HEALTH_CHECK_FAILED, lambda _: fail(parse_instance("2001:db8::1-64"), "no carrier")),
-        (methods.MOUNT_BUSY, lambda _: mount_users.may_end("srv-a\\x2db.mount", [os.getpid()] * 9)),
+        (
+            methods.MOUNT_BUSY,
+            lambda _: mount_users.may_end("srv-a\\x2db.mount", Holders([os.getpid()] * 9, [])),
+        ),
         (methods.HEALTH_CHECK_FAILED, lambda link: link.report_failure("not running")),
         (methods.OCF_REPORT, lambda link: link.send(Report(), 0)),
     ],
@@ -61,6 +65,6 @@ def test_a_reply_may_take_several_reads(paths):
 def test_only_a_complete_reply_of_success_permits_killing(paths):
     others = reply(1), reply(0)[:-2], b"", b"nonsense\n", b'["exit"]\n'
     agent = ScriptedAgent(paths.root, *others, reply(0))
-    assert [script for script in others if mount_users.may_end("srv.mount", [1])] == []
-    assert mount_users.may_end("srv.mount", [1])
+    assert [script for script in others if mount_users.may_end("srv.mount", Holders([1], []))] == []
+    assert mount_users.may_end("srv.mount", Holders([1], []))
     agent.join()

@@ -21,6 +21,7 @@ from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.model.transaction import Transaction, pulled_in, stopping_cause
 from synod.model.unit_state import UP_STATES
+from synod.sim.machine.machine import Machine
 
 CONVERGENCE_USEC: Final = 600 * USEC_PER_SEC
 """Long enough for consecutive timeouts: five units, each waiting for a provider that never comes up."""
@@ -56,6 +57,7 @@ def bring_up_nodes(world: CheckedWorld) -> None:
         elif not machine.is_agent_wanted and not machine.is_going_down:
             machine.is_agent_wanted = True
             machine.start_agent_later(0)
+        _confirm_stops(machine)
     leader = world.leader()
     if leader is not None and leader.agent is not None:
         state = leader.agent.node.state
@@ -68,6 +70,14 @@ def bring_up_nodes(world: CheckedWorld) -> None:
                 _confirm_original_off(world, name)
         for row in state.rows.values():
             resolve_conflicts(world, state, row)
+
+
+def _confirm_stops(machine: Machine) -> None:
+    """Clean up after the oneshots whose stop commands have failed. Mounts and addresses need no operator."""
+    for unit, behaviour in list(machine.behaviours.items()):
+        seen = machine.services.show(unit)
+        if behaviour.needs_teardown and seen.is_down and machine.services.resources.is_held(unit):
+            machine.confirm_stopped(unit)
 
 
 def _confirm_original_off(world: CheckedWorld, name: NodeName) -> None:

@@ -30,6 +30,7 @@ from synod.model.commands import RequestedRole, TicketVerb
 from synod.model.locks import LockRequest
 from synod.model.unit_state import AUTO_RESTART
 from synod.sim.clock import Rng
+from synod.sim.machine.bus import BusError
 from synod.sim.machine.machine import Machine
 
 TICKET: Final = "north"
@@ -273,6 +274,12 @@ def _reexecute(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
         machine.reexecute((20 + fault.amount * 480 // 1000) * USEC_PER_MSEC)
 
 
+def _fail_bus(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    if machine.is_on:
+        span = (5, 50, 500, 3000)[fault.amount // len(BusError) % 4] * USEC_PER_MSEC
+        machine.fail_bus(tuple(BusError)[fault.amount % len(BusError)], span)
+
+
 def _drift(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
     """Change an annotation on a single node. In a third of the cases, restore the common annotation."""
     spec = world.specs[fault.unit]
@@ -416,6 +423,7 @@ _INJECTORS: Final[dict[str, _Injector]] = {
     "fault rates": _fault_rates,
     "reload": _reload,
     "reexec": _reexecute,
+    "bus": _fail_bus,
     "disk": _break_disk,
     "freeze": _freeze,
     "crashloop": _crash_loop,

@@ -30,6 +30,7 @@ from synod.model.commands import RequestedRole, TicketVerb
 from synod.model.placement import Affinity, Share, Use
 from synod.model.rows import DEFAULT_LEASE_USEC
 from synod.model.spec import Reaction, UnitSpec
+from synod.model.unit_state import is_checked
 from synod.sim.clock import DRIFT_PPM_MAX, Rng
 from synod.sim.machine.machine import MakeNode
 from synod.sim.machine.unit_files import Behaviour
@@ -261,12 +262,46 @@ _REACTIONS: Final = (*(Reaction.RECOVER for _ in range(8)), *Reaction)
 """The values of OnUnitFailure= to draw from, weighted towards recovery."""
 
 
+def draw_name(rng: Rng, number: int) -> UnitName:
+    """Draw the name of a unit. In some runs there are mounts and addresses among the services."""
+    names = (
+        f"u{number}.service",
+        f"u{number}.mount",
+        f"u{number}.mount",
+        f"synod-address@u{number}.service",
+    )
+    return UnitName(rng.fork(number).pick(names) if rng.fork("resources").chance(RARELY) else names[0])
+
+
+def draw_resource(rng: Rng, unit: UnitName, behaviour: Behaviour) -> None:
+    """Let some mounts and addresses outlive their units, and make some services oneshots with a resource."""
+    if is_checked(unit):
+        behaviour.leak_usec = rng.pick((0, 0, 300, 20_000)) * USEC_PER_MSEC
+        behaviour.is_holder_killable = rng.chance(0.6)
+        behaviour.is_brief, behaviour.restart_usec = False, None
+    else:
+        behaviour.needs_teardown = rng.chance(0.1)
+
+
+def with_bus_errors(rng: Rng, faults: list[Fault]) -> list[Fault]:
+    """Return the faults of a fuzz run, in some runs with calls to PID 1 that fail, mostly during jobs."""
+    if not rng.chance(RARELY):
+        return faults
+    found: list[Fault] = []
+    for fault in faults:
+        found.append(fault)
+        if rng.chance(0.4 if fault.name in _CAUSES else 0.05):
+            node, delay = rng.pick((fault.node, fault.other)), _draw_span(rng, 5, 50, 500)
+            found.append(replace(fault, name="bus", node=node, after_usec=delay, amount=rng.below(1000)))
+    return found
+
+
 def draw_specs(rng: Rng, names: tuple[NodeName, ...]) -> list[UnitSpec]:
     """Draw two to five units. Except for the rare keys, dependencies point only to earlier units."""
     specs: list[UnitSpec] = []
     room = rng.fork("room")
     is_scarce = room.chance(0.2)
-    units = [UnitName(f"u{number}.service") for number in range(rng.between(2, 5))]
+    units = [draw_name(rng.fork("names"), number) for number in range(rng.between(2, 5))]
     for place, unit in enumerate(units):
         earlier = [name for name in units[:place] if rng.chance(0.6)]
         kinds = [rng.pick(("requires", "requires", "binds_to", "wants", "")) for _ in earlier]
@@ -465,6 +500,7 @@ def make_fuzz_run(seed: int, kept: Sequence[int] | None = None, *, make_node: Ma
             draw_stop_failures(rng.fork("stop failure", machine.name, unit), machine.behaviours[unit])
             if unit not in upheld and rng.fork("brief", unit).chance(0.1):  # Upholds= would loop
                 machine.behaviours[unit].is_brief, machine.behaviours[unit].linger_usec = True, 0
+            draw_resource(rng.fork("resource", machine.name, unit), unit, machine.behaviours[unit])
         machine.enabled = [unit for unit in units if rng.chance(0.3)]
         machine.news_usec = rng.pick((2, 2, 2, 2, 20, 200)) * USEC_PER_MSEC
         machine.growth_bytes_min = growth
@@ -502,7 +538,8 @@ def make_fuzz_run(seed: int, kept: Sequence[int] | None = None, *, make_node: Ma
     maintenance = draw_maintenance(rng.fork("maintenance"), faults)
     if any(machine.devices for machine in world.machines.values()):
         faults = with_fencing(rng.fork("fencing"), faults)
-    return FuzzRun(world, with_locks(rng.fork("locks"), faults), rest_usec, kept, memory, maintenance)
+    faults = with_bus_errors(rng.fork("bus errors"), with_locks(rng.fork("locks"), faults))
+    return FuzzRun(world, faults, rest_usec, kept, memory, maintenance)
 
 
 def play(fuzz_run: FuzzRun) -> CheckedWorld:

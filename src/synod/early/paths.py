@@ -15,6 +15,8 @@ GRANTS = "run/synod/grant"
 LEASE = "run/synod/lease"
 ENVIRONMENTS = "run/synod/env"
 ADDRESSES = "run/synod-address"
+IN_USE = "run/synod/in-use"
+TEARDOWN = "/usr/lib/synod/synod-teardown"
 HANDOVER = "run/synod-handover"
 
 DROPIN = "zzzz-synod.conf"

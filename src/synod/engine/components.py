@@ -258,6 +258,7 @@ class Components:
             (self.departure, self.departure.tick),
             (self.reporter, self.reporter.tick),
             (self.stop_failures, self.stop_failures.tick),
+            (self.stop_failures.proofs, self.stop_failures.proofs.tick),
             (self.lease, self.lease.tick),
             (self.pending_starts, self.pending_starts.tick),
             (self.replica, self.replica.tick),

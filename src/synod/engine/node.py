@@ -413,6 +413,7 @@ class Node:
         components.barriers.recheck()
         components.start_requests.reconcile()
         components.stop_requests.reconcile()
+        components.stop_failures.proofs.reconcile()
 
         components.deadman.reconcile()
         # After the deadman: the agent may stop only when no unit has the deadline of a ticket.

@@ -37,7 +37,9 @@ class UnitRouter:
                 components.stop_failures.job_done(job, result, unit)
                 if self._view.jobs.is_automatic_start(job):
                     components.start_requests.stale_awaits.start_ended(unit.unit)
-                self._view.jobs.job_done(event)
+                # If the read was refused too, the refusal says nothing about the unit, and the job is lost.
+                is_lost = result == "error" and unit.is_unclear
+                self._view.jobs.job_done(replace(event, result="unknown") if is_lost else event)
             case events.SpecsLoaded(specs=specs, units=units, errors=errors, started=started):
                 components.late.loaded(started)
                 now = {spec.unit: spec for spec in specs}
@@ -53,8 +55,7 @@ class UnitRouter:
 
     def _observe(self, unit: LocalUnit) -> None:
         was_stopping = self._view.observed(unit.unit).job == "stop"
-        if unit.failed_teardown and self._view.is_exclusive(unit.unit):
-            unit = replace(unit, is_populated=True)  # a role or a volume may remain, like a process
+        unit = self._components.stop_failures.proofs.observe(unit)
         self._view.set_observed(unit)
         is_over = self._view.jobs.unmark_if_stop_ended(unit) and was_stopping and unit.is_up
         # If the unit's hold is still stopping, the unit's stop job was canceled before it could run. That is

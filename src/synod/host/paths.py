@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
 
-from synod.early.paths import AGENT_SOCKET, BOOTED, ENVIRONMENTS, GRANTS, HANDOVER, LEASE, MEMBER
+from synod.early.paths import AGENT_SOCKET, BOOTED, ENVIRONMENTS, GRANTS, HANDOVER, IN_USE, LEASE, MEMBER
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -49,6 +49,11 @@ class Paths:
     def stops(self) -> Path:
         """A stop mark for each unit that the cluster itself is stopping here."""
         return self.runtime / "stop"
+
+    @property
+    def in_use(self) -> Path:
+        """A record for each unit whose resource may be in use; see early/in_use.py."""
+        return self.root / IN_USE
 
     @property
     def saved_states(self) -> Path:
@@ -220,12 +225,17 @@ class Paths:
         """OCF_ROOT: the resource agents and their libraries."""
         return self.root / "usr/lib/ocf"
 
+    @property
+    def resources(self) -> Path:
+        """A directory for each OCF unit that has been started."""
+        return self.root / "run/synod-ocf"
+
     def resource_saved(self, unit: str) -> Path:
         """Return the file with the parameters of a synod-ocf@ unit. It exists while the resource may run.
 
         For a synod-ocf-promoted@ unit the file is empty, and exists while the resource may be promoted.
         """
-        return self.root / "run/synod-ocf" / unit / "saved.json"
+        return self.resources / unit / "saved.json"
 
     @property
     def drbd_program(self) -> Path:

@@ -20,6 +20,7 @@ from typing import Final
 
 from synod.base.errors import StorageError
 from synod.base.ids import Epoch, UnitName, is_unit_name
+from synod.host import in_use
 from synod.host.lock_files import LockFiles
 from synod.host.paths import Paths
 from synod.log.wal import reserve
@@ -83,6 +84,7 @@ class GateFiles:
             for directory in self._folders:
                 directory.mkdir(mode=0o755, parents=True, exist_ok=True)
                 (directory / _NEW).unlink(missing_ok=True)
+            self._paths.in_use.mkdir(mode=0o755, exist_ok=True)  # not in _folders: others write there too
             (self._paths.runtime / _NEW).unlink(missing_ok=True)
 
     def write_grant(self, grant: Grant) -> None:
@@ -120,6 +122,10 @@ class GateFiles:
     def up_units(self) -> tuple[UnitName, ...]:
         """Return the units that are marked up, by name."""
         return tuple(_list(self._paths.up))
+
+    def mark_in_use(self, unit: UnitName, *, is_up: bool) -> None:
+        """Write a unit's in-use record; see in_use.py. repair() ignores it, as others write it too."""
+        in_use.mark(unit, is_up=is_up)
 
     def mark_stop(self, unit: UnitName) -> None:
         """Write a stop mark, so that even a restarted agent recognizes the stop job as the cluster's."""

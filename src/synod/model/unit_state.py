@@ -22,6 +22,8 @@ DOWN_JOBS: Final = ("stop", *RESTART_JOBS)
 """The job types that begin by stopping the unit."""
 DRAIN: Final = UnitName("synod-drain.service")
 """The service whose stop job runs first in a shutdown."""
+UNCHECKED: Final = "the check of its file system has not ended"
+"""``LocalUnit.remains`` of a mount until a check has a result."""
 
 _UNCLEAR: Final = "unknown"
 _TEMPLATES: Final = (
@@ -51,7 +53,7 @@ class LocalUnit:
     is_populated: bool = False
     """Whether the unit's cgroup still holds a process, or a part of the unit is not down and empty.
 
-    The engine also sets this for an exclusive unit with a ``failed_teardown``.
+    The engine also sets this for an exclusive unit whose stop is not proved (engine/fencing/stop_proof.py).
     """
     was_skipped: bool = False
     """Whether the unit's last start was skipped because its own condition failed."""
@@ -63,8 +65,8 @@ class LocalUnit:
     """For a unit that is not down: whether its previous run ended in a failure."""
     is_stop_incomplete: bool = False
     """Whether the unit has failed, and a stop command that must succeed has not (docs/safety.md, 3.7)."""
-    has_failed_teardown: bool = False
-    """Whether the unit is a oneshot that was active, and whose stop commands have failed or timed out."""
+    remains: str = ""
+    """For a unit that is down: why its resource may still be in use, as a clause; see host/in_use.py."""
     is_failed_oneshot: bool = False
     """Whether the unit has failed, and has Type=oneshot without RemainAfterExit=."""
     parts: "tuple[LocalUnit, ...]" = ()
@@ -112,10 +114,14 @@ class LocalUnit:
         return self.is_still and not self.job
 
     @property
-    def failed_teardown(self) -> UnitName | None:
-        """For a unit that is down: itself or a part, if that has a failed teardown (docs/safety.md, 2.2)."""
-        failed = [one.unit for one in (self, *self.parts) if one.has_failed_teardown]
-        return failed[0] if failed and self.is_down else None
+    def unproved(self) -> "list[LocalUnit]":
+        """If the unit is down: itself and its parts, if their stop is not proved (docs/safety.md, 2.2)."""
+        return [one for one in (self, *self.parts) if one.remains] if self.is_down else []
+
+    @property
+    def awaits_check(self) -> bool:
+        """Whether the unit is down, and the kernel has not shown that its mounts and addresses are free."""
+        return self.is_populated and any(is_checked(one.unit) for one in self.unproved)
 
     @property
     def has_busy_part(self) -> bool:
@@ -145,6 +151,26 @@ def must_stay_active(unit: UnitName) -> bool:
 def unclear(unit: UnitName) -> LocalUnit:
     """Return the state of a unit that cannot be read now: neither up nor down, and with an unknown job."""
     return LocalUnit(unit=unit, active=_UNCLEAR, sub=_UNCLEAR, job=_UNCLEAR)
+
+
+def is_mount(unit: str) -> bool:
+    """Return whether a unit is a mount."""
+    return unit.endswith(".mount")
+
+
+def is_address(unit: str) -> bool:
+    """Return whether a unit is an instance of synod-address@.service(8)."""
+    return unit.startswith("synod-address@")
+
+
+def is_checked(unit: str) -> bool:
+    """Return whether the kernel can show at any time that a unit's resource is free."""
+    return is_mount(unit) or is_address(unit)
+
+
+def mount_users_of(mount: UnitName) -> UnitName:
+    """Return the name of the service that frees the file system of a mount, and proves its stop."""
+    return UnitName(f"synod-mount-users@{mount.removesuffix('.mount')}.service")
 
 
 def mirror_of(unit: UnitName) -> UnitName:

@@ -65,7 +65,7 @@ def _catch_termination() -> int:
 
 def _run(unit: str, paths: Paths, terminated: int) -> int:
     if status := _stop(unit, paths, terminated):
-        log(f"The previous run has not stopped. To start anyway, remove {paths.resource_saved(unit)}")
+        log(f"The last run has not stopped. Stop it by hand, then run: synodctl reset-failed --force {unit}")
         return status
     if select.select([terminated], [], [], 0)[0]:
         return SUCCESS

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Everything that the actions of a started resource need, and the file that keeps it until the stop.
 
-The file exists while the resource may be running. The agent reads that as a failed teardown if the unit has
-failed (docs/safety.md, 2.2). A later release must be able to read the file, to stop the resource.
+The file exists while the resource may be running. It is the unit's in-use record
+(docs/safety.md, 2.2). A later release must be able to read the file, to stop the resource.
 """
 
 import json

@@ -156,11 +156,11 @@ async def test_holds_and_mirrors_pass_other_starts() -> None:
     assert loader.urgent == list(units[1:])
 
 
-def test_a_failed_resource_with_saved_parameters_has_a_failed_teardown(tmp_path, monkeypatch) -> None:
+def test_a_resource_with_saved_parameters_remains(tmp_path, monkeypatch) -> None:
     monkeypatch.setenv("SYNOD_ROOT", str(tmp_path))
     failed = replace(STATE, unit="synod-ocf@r.service", active_state="failed")
-    assert not local_unit(failed).has_failed_teardown
+    assert not local_unit(failed).remains
     (tmp_path / "run/synod-ocf/synod-ocf@r.service").mkdir(parents=True)
     (tmp_path / "run/synod-ocf/synod-ocf@r.service/saved.json").touch()
-    assert local_unit(failed).has_failed_teardown
-    assert not local_unit(replace(failed, active_state="inactive")).has_failed_teardown
+    assert local_unit(failed).remains
+    assert local_unit(replace(failed, active_state="inactive")).remains, "after systemctl reset-failed"

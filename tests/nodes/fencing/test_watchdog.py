@@ -76,7 +76,8 @@ def drop(cluster: Cluster, *names: str) -> None:
 
     cluster.wait(lambda: all(map(are_down, cluster.on())), "the units are down")
     for node in cluster.on():  # a oneshot whose stop has failed keeps its grant until then
-        cluster.systemctl(node, "reset-failed", "hanging.service", "failing.service")
+        for unit in ("hanging.service", "failing.service"):
+            cluster.run(node, "synodctl", "reset-failed", "--force", unit)
 
 
 def test_the_node_is_reset_without_the_agent_pid_1_or_room_in_run(booted: Cluster) -> None:

@@ -197,7 +197,7 @@ def test_no_other_node_starts_a_resource_that_has_not_stopped(nodes: Cluster, na
     nodes.wait(lambda: alarm in nodes.journal("node1", "-u", "synod.service"), "an alarm", poll=0.5)
     assert "may still be running" in nodes.run("node1", "systemctl", "status", "-n0", unit).stdout
     assert holders(nodes, f"test -e /run/{name}") == ["node1"]
-    nodes.ok("node1", "sh", "-c", f"rm /run/{name} /run/fault-*; systemctl reset-failed {unit}")
+    nodes.ok("node1", "sh", "-c", f"rm /run/{name} /run/fault-*; synodctl reset-failed --force {unit}")
     nodes.wait(lambda: nodes.active(unit), "it runs again")
     assert len(holders(nodes, f"test -e /run/{name}")) == 1
     nodes.stop(unit)

@@ -23,7 +23,7 @@ def move(cluster: Cluster) -> None:
 
 
 @pytest.mark.parametrize("failing", [ROLE, "piece.service"])
-def test_it_moves_only_after_reset_failed(cluster: Cluster, failing: str) -> None:
+def test_it_moves_only_after_a_confirmation(cluster: Cluster, failing: str) -> None:
     units = {
         ROLE: f"[Unit]\nWants=piece.service\n{HOME}{ONESHOT}",
         "piece.service": f"[Unit]\nPartOf={ROLE}\nBefore={ROLE}\n{ONESHOT}",
@@ -35,9 +35,11 @@ def test_it_moves_only_after_reset_failed(cluster: Cluster, failing: str) -> Non
         cluster.wait(lambda: cluster.property("node1", failing, "ActiveState") == "failed", "the stop fails")
         cluster.ok("node1", "systemctl", "daemon-reload")
         cluster.ok("node1", "systemctl", "restart", "synod.service")
-        cluster.wait(lambda: f"reset-failed {failing}" in cluster.since("node1", cursor), "the alarm")
+        cluster.wait(
+            lambda: f"reset-failed --force {failing}" in cluster.since("node1", cursor), "the alarm"
+        )
         assert (cluster.active(ROLE), cluster.show(ROLE)["placed_on"]) == ([], ["node1"])
-        cluster.ok("node1", "systemctl", "reset-failed", failing)
+        cluster.ok("node1", "synodctl", "reset-failed", "--force", failing)
         cluster.wait(lambda: cluster.active(ROLE) == ["node2"], "it has moved")
 
 
@@ -47,8 +49,8 @@ def test_a_command_with_the_prefix_may_fail(cluster: Cluster) -> None:
         cluster.wait(lambda: cluster.active(ROLE) == ["node2"], "it has moved")
 
 
-def test_a_failed_start_keeps_no_grant(cluster: Cluster) -> None:
-    name, commands = "unable.service", "ExecStart=/bin/false\nExecStop=/bin/false\n"
+def test_a_failed_start_that_is_undone_keeps_no_grant(cluster: Cluster) -> None:
+    name, commands = "unable.service", "ExecStart=/bin/false\nExecStop=/bin/true\n"
     with cluster.units({name: f"[X-Synod]\nNodes=node1\n{ONESHOT}{commands}"}):
         assert cluster.systemctl("node3", "start", name) != 0
         cluster.wait(lambda: cluster.show(name)["placed_on"] == [], "the grant is released")

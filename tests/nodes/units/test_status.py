@@ -42,6 +42,6 @@ def test_a_start_behind_a_failed_stop_says_so_and_the_alarm_ends_with_the_repair
         assert cluster.run("node3", "synodctl", "reset-failed", name).returncode == 12
         cluster.ok("node3", "systemctl", "start", "--no-block", name)
         cluster.wait(lambda: "cannot be stopped" in cluster.journal("node3", "-u", name), "the reason")
-        cluster.ok("node1", "systemctl", "reset-failed", name)
+        cluster.ok("node1", "synodctl", "reset-failed", "--force", name)
         cluster.wait(lambda: cluster.active(name) == ["node2"], "it has moved")
         cluster.wait(lambda: not cluster.show(name)["alarms"], "the alarm has ended")

@@ -39,9 +39,10 @@ STUCK = [{"linger_usec": 3600 * SEC}, {"stuck": 1000}]
 """A process that no signal ends, and a unit that is still up after its stop job, such as a mount in use."""
 
 
-def running(*specs: UnitSpec, nodes: str = "abc") -> CheckedWorld:
+def running(*specs: UnitSpec, nodes: str = "abc", needs_teardown: bool = False) -> CheckedWorld:
     """A cluster in which db runs on b, which does not lead."""
     world = cluster(*specs, nodes=nodes)
+    behave(world, "db", needs_teardown=needs_teardown)
     world.run(3 * SEC)
     assert synodctl(world, "a", StartUnits(unit=u("db"), is_waiting=True)).status == 0
     world.run(SEC)
@@ -426,17 +427,17 @@ def test_a_restart_whose_stop_fails_does_not_hold_up_the_earlier_unit_that_goes_
 
 @pytest.mark.parametrize("is_fenced", [False, True], ids=["block", "fence"])
 def test_a_failed_teardown_keeps_the_grant_until_the_node_is_reset(is_fenced: bool) -> None:
-    world = running(on("db", "b", "c", fences_when_stuck=is_fenced))
-    behave(world, "db", "b", needs_teardown=True, is_unclean=True)
+    world = running(on("db", "b", "c", fences_when_stuck=is_fenced), needs_teardown=True)
+    behave(world, "db", "b", is_unclean=True)
     synodctl(world, "a", Drain(node=NodeName("b"), is_drained=True))
     world.run(SEC)
     world["b"].kill_agent()
     if not is_fenced:
         world.run(60 * SEC)
         assert (where(world, "db"), world["b"].boots) == ("", 1)
-        assert "reset-failed db.service" in str(status.status(node_of(world, "b"))["warnings"])
+        assert "reset-failed --force db.service" in str(status.status(node_of(world, "b"))["warnings"])
         world.network.isolate(lambda name: name == "b", tuple(world.machines))
     world.run_until(lambda: not world["b"].is_on, "b is reset")
     assert where(world, "db") == ""
     becomes(world, lambda: where(world, "db") == "c", "c takes over")
-    assert "systemctl reset-failed db.service" in raised(world)[0]
+    assert "on b with: synodctl reset-failed --force db.service" in raised(world)[0]

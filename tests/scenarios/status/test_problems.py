@@ -36,8 +36,9 @@ ONLY_B = on("db", "b", failure_limit=1)
 TIMER = UnitSpec(unit=UnitName("db.timer"))
 
 
-def running(*specs: UnitSpec) -> CheckedWorld:
+def running(*specs: UnitSpec, needs_teardown: bool = False) -> CheckedWorld:
     world = cluster(*specs)
+    behave(world, "db", needs_teardown=needs_teardown)
     world.run(3 * SEC)
     synodctl(world, "a", StartUnits(unit=u("db"), is_waiting=True))
     world.run(SEC)
@@ -193,8 +194,8 @@ def test_a_successful_job_is_healthy_throughout() -> None:
 
 
 def test_a_failed_teardown_outlasts_resets_and_its_alarm_ends_with_it() -> None:
-    world = running(replace(DB, fences_when_stuck=False))
-    behave(world, "db", "b", needs_teardown=True, is_unclean=True)
+    world = running(replace(DB, fences_when_stuck=False), needs_teardown=True)
+    behave(world, "db", "b", is_unclean=True)
     synodctl(world, "a", Drain(node=B, is_drained=True))
     world.run(SEC)
     reset(world)  # before the alarm
@@ -208,17 +209,16 @@ def test_a_failed_teardown_outlasts_resets_and_its_alarm_ends_with_it() -> None:
     assert (after["time"], after["acknowledged"]) == (before["time"], True)
     assert (where(world, "db"), health(world)) == ("", Health.CRITICAL)
     world["b"].kill_agent()
-    world["b"].services.reset_failed(u("db"))
+    world["b"].confirm_stopped(u("db"))
     becomes(world, lambda: where(world, "db") == "c" and not report(world)["alarms"], "the cure")
 
 
 def test_a_crashed_unit_is_recovered_after_the_reset_of_its_failed_teardown() -> None:
-    world = running(replace(DB, fences_when_stuck=False))
-    behave(world, "db", "b", needs_teardown=True)
+    world = running(replace(DB, fences_when_stuck=False), needs_teardown=True)
     world["b"].services.crash(u("db"))
     world.run(10 * SEC)
     assert where(world, "db") == ""
-    world["b"].services.reset_failed(u("db"))
+    world["b"].confirm_stopped(u("db"))
     becomes(world, lambda: where(world, "db") != "", "db runs again")
 
 

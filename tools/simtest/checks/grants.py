@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Invariants of grants and of desired states.
 
-Exclusive units (I1 and I2; docs/safety.md, sections 2 and 3): the simulator knows which processes are alive,
-also on nodes that are partitioned or not yet reset, and the log records which nodes may run them. The two
-are compared whenever either changes.
+Exclusive units (I1 and I2; docs/safety.md, sections 2 and 3): the simulator knows which processes are alive
+and which resources are held (sim/machine/resources.py), also on nodes that are partitioned or not yet reset,
+and the log records which nodes may run them. The two are compared whenever either changes.
 
 Desired states (docs/safety.md, section 6): every stop was requested by a user, and no request overrides a
 newer request.
@@ -130,7 +130,7 @@ class GrantChecker(Checker):
         running = [
             name
             for name, machine in self._machines.items()
-            if machine.is_on and not machine.is_forged and machine.services.is_populated(unit)
+            if machine.is_on and not machine.is_forged and machine.services.is_in_use(unit)
         ]
         granted = [grant.node for grant in row.grants.values()]
         # The cluster is not responsible for pre-existing instances, for instances on nodes without the
@@ -199,7 +199,7 @@ class GrantChecker(Checker):
         for unit in machine.specs:
             is_open = GRANT + unit in machine.run and LEASE in machine.run
             is_in_question = machine.is_on and self._is_exclusive(machine, unit)
-            if is_in_question and (is_open or machine.services.is_populated(unit)):
+            if is_in_question and (is_open or machine.services.is_in_use(unit)):
                 return True
         return False
 

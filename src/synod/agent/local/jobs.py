@@ -19,14 +19,14 @@ from synod.base.usec import USEC_PER_SEC, Usec
 from synod.config.ocf import is_resource, is_role
 from synod.engine.protocol.effects import RefreshUnit, RunJob
 from synod.engine.protocol.events import Event, JobDone, StopPropagated, UnitObserved, UnitRefreshed
-from synod.host.paths import Paths
+from synod.host import in_use
 from synod.host.systemd.bindings import Binding, find_ended_binding
 from synod.host.systemd.bus import NotDeliveredError, proves_absence
 from synod.host.systemd.cgroup import is_populated
 from synod.host.systemd.durations import durations
 from synod.host.systemd.jobs import JobMissedError
 from synod.host.systemd.manager import Manager
-from synod.host.systemd.unitstate import UnitState, may_kill
+from synod.host.systemd.unitstate import UnitState, brief_state, may_kill
 from synod.host.systemd.watches import RETRY_SEC
 from synod.loop.tasks import spawn
 from synod.model.unit_state import AUTO_RESTART, DOWN_STATES, LocalUnit, subject_of, unclear, with_parts
@@ -55,9 +55,9 @@ def local_unit(state: UnitState) -> LocalUnit:
             populated = is_populated(state.control_group)
         except IndefiniteError:
             populated = True  # without proof that the cgroup is empty, assume that it is not
-    is_incomplete, has_failed_teardown = state.is_stop_incomplete, state.has_failed_teardown
+    is_incomplete, remains = state.is_stop_incomplete, in_use.remains(state) if is_down else ""
     if state.active_state == "failed" and (is_resource(state.unit) or is_role(state.unit)):
-        is_incomplete = has_failed_teardown = _may_resource_run(state.unit)
+        is_incomplete = bool(remains)  # PID 1 forgets the exit status of ExecStopPost= at a daemon-reload
     return LocalUnit(
         unit=state.unit,
         load=state.load_state,
@@ -72,19 +72,8 @@ def local_unit(state: UnitState) -> LocalUnit:
         was_unclean=state.was_unclean,
         is_stop_incomplete=is_incomplete,
         is_failed_oneshot=state.is_failed_oneshot,
-        has_failed_teardown=has_failed_teardown,
+        remains=remains,
     )
-
-
-def _may_resource_run(unit: UnitName) -> bool:
-    """Whether no monitor has confirmed the stop or demotion of an OCF resource (docs/safety.md, 2.2).
-
-    The exit status of its ExecStopPost= would not do, because PID 1 forgets that at a daemon-reload.
-    """
-    try:
-        return Paths.from_environment().resource_saved(unit).exists()
-    except OSError:
-        return True
 
 
 class JobRunner:
@@ -250,7 +239,9 @@ class JobRunner:
         try:
             seen = local_unit(await self._manager.fresh_state(unit))
         except SynodError as error:
-            return LocalUnit(unit=unit, load="not-found") if proves_absence(error) else unclear(unit)
+            if not proves_absence(error):
+                return unclear(unit)
+            return LocalUnit(unit=unit, load="not-found", remains=in_use.remains(brief_state(unit)))
         self.linger(seen)
         return seen
 
@@ -259,6 +250,13 @@ class JobRunner:
         while (seen := await self.read(unit)).is_unclear:  # noqa: ASYNC110 (there is no signal)
             await asyncio.sleep(RECHECK_SEC)
         return seen
+
+    async def review_records(self) -> list[UnitName]:
+        """List the units with an in-use record, after a daemon-reload. Raises the errors of Bus.call()."""
+        for unit in in_use.units():
+            if in_use.is_oneshot_record(unit):
+                in_use.forget_orphan(await self._manager.unit_state(unit))
+        return in_use.units()
 
     async def stopping_since(self, unit: UnitName) -> Usec | None:
         """Return when a unit last left the active state, or None. Retry until PID 1 answers."""

@@ -387,7 +387,9 @@ class UnitMonitor:
         # Also read tracked units that are not listed: a grant ends only when its unit was seen to be down.
         # A part may run while its owner is not loaded.
         owners = filter(self.jobs.parts.may_have, self._watched)
-        names = dict.fromkeys([*listed, *self._tracked_units, *owners])
+        # PID 1 may have unloaded a unit whose stop is not proved.
+        recorded = [unit for unit in await self.jobs.review_records() if unit in self._watched]
+        names = dict.fromkeys([*listed, *self._tracked_units, *owners, *recorded])
         read = await _read_each(list(names), self.jobs.read)
         # A change after a unit's read was already reported. Use that state, because the read is older.
         return tuple(map(self.jobs.latest, read))

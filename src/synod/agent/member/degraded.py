@@ -47,7 +47,7 @@ from synod.host.watchdog import WatchdogFiles
 from synod.loop.clock import now
 from synod.model.local_locks import LockRefusal, LockState
 from synod.model.saved_state import SavedExclusiveRun, SavedPerNodeRun, SavedState, deadlines_in
-from synod.model.unit_state import deadline_of
+from synod.model.unit_state import deadline_of, is_mount, mount_users_of
 
 STOP_SEC: Final = 300.0
 """How long units may take to stop before ``leave`` gives up. A working member has the same limit."""
@@ -83,7 +83,7 @@ class DegradedMode:
         self._jobs = jobs
         self._exclusive: dict[UnitName, bool] = {}
         self._incomplete: dict[UnitName, UnitName] = {}
-        """The units and parts whose required stop command has not succeeded, each with its unit."""
+        """The units and parts whose stop is not proved, each with its unit."""
         self._has_read = asyncio.Event()
         self._had_lease_file = gate_files.remove_lease()
         """If False, an earlier agent may have begun the stops, so a unit that is already down counts too."""
@@ -137,7 +137,7 @@ class DegradedMode:
         except TimeoutError:
             raise TimedOutError("this node's units did not stop in time; see: systemctl list-jobs") from None
         if self._incomplete and self._watchdog.deadline is not None:
-            raise RefusedError(f"a stop command of {', '.join(self._incomplete)} has not succeeded")
+            raise RefusedError(f"the stop of {', '.join(self._incomplete)} is not proved")
         self._watchdog.set_deadline(None)
         self._require_tickets_ended()
 
@@ -201,9 +201,14 @@ class DegradedMode:
                 await asyncio.sleep(RECHECK_SEC)
                 seen = await self._jobs.read_retrying(unit)
             killing.cancel()
+        if mounts := [one.unit for one in seen.unproved if is_mount(one.unit)]:
+            for mount in mounts:
+                with suppress(SynodError):  # the unit then keeps its record
+                    await self._manager.start_unit(mount_users_of(mount), urgent=True)
+            seen = await self._jobs.read_retrying(unit)
         for one in (seen, *seen.parts):
             was_stopped_for_lease = one.unit in live or not self._had_lease_file
-            if one.has_failed_teardown or (one.is_stop_incomplete and was_stopped_for_lease):
+            if one.remains or (one.is_stop_incomplete and was_stopped_for_lease):
                 self._incomplete[one.unit] = unit
 
     async def _kill_when_overdue(self, units: list[UnitName], reset_at: Callable[[], Usec | None]) -> None:

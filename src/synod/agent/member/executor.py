@@ -136,6 +136,7 @@ class Executor:
         | effects.RemoveGrant
         | effects.WriteUp
         | effects.RemoveUp
+        | effects.MarkInUse
         | effects.MarkStop
         | effects.UnmarkStop
         | effects.WriteSavedState
@@ -161,6 +162,8 @@ class Executor:
                 self._gate_files.mark_up(unit)
             case effects.RemoveUp(unit=unit):
                 self._gate_files.mark_down(unit)
+            case effects.MarkInUse(unit=unit, is_up=is_up):
+                self._gate_files.mark_in_use(unit, is_up=is_up)
             case effects.MarkStop(unit=unit):
                 self._gate_files.mark_stop(unit)
             case effects.UnmarkStop(unit=unit):

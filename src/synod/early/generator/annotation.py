@@ -10,6 +10,7 @@ from synod.early.gating import (
     annotation_line,
     is_own_unit,
 )
+from synod.early.generator.teardown import teardown_lines
 from synod.early.generator.tree import STORAGE_SUFFIXES, Tree
 from synod.early.paths import ENVIRONMENTS, GRANTS, LEASE
 from synod.early.specifiers import NAME_SPECIFIERS, UnknownSpecifierError, expand_specifiers
@@ -127,6 +128,8 @@ class Annotation:
             self.read(file, tree)
             self.read_systemd_settings(file)
             assignments += file.assignments
+        self.assignments = assignments if assignments and tree.fragment(unit) else []
+        """The settings of all files; none if the fragment cannot be seen."""
         self.has_defaults = boolean_setting(assignments, "Unit", "DefaultDependencies", default=True)
         self.accepts = boolean_setting(assignments, "Socket", "Accept", default=False)
         if unit.endswith(".target") and self.has_defaults:
@@ -254,6 +257,8 @@ class Annotation:
             paths = [line.partition("=")[2] for line in conditions]
             tests = " -a ".join("-e " + path.replace("\\", "\\\\") for path in paths)
             lines.append("ExecCondition=+/usr/bin/test " + tests)
+        if NEEDS_LEASE in conditions:
+            lines += teardown_lines(self.namer.name, self.assignments)
         return lines
 
     def late(self) -> list[str]:

@@ -1,8 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Runs synod-mount-users@ for a mount that has survived a stop job (KillMountUsers= in synod-unit(5)).
+"""Runs synod-mount-users@ for a mount that has survived a stop job, or whose stop is not proved yet.
 
-That unit reports the processes that use the mount, and kills them if this module agrees. It runs only after
-a stop job of the agent has failed, so an ordinary move does not wait for it.
+That unit reports what uses the mount, and ends it if this module agrees (KillMountUsers= in synod-unit(5)).
 """
 
 from collections.abc import Callable
@@ -11,26 +10,30 @@ from synod.base.exits import ExitStatus
 from synod.base.ids import UnitName
 from synod.engine.context.view import NodeView
 from synod.engine.protocol.effects import Reply
+from synod.engine.protocol.events import JobDone
 from synod.engine.protocol.requests import MountBusy
+from synod.model.unit_state import is_mount, mount_users_of
 
 
 class BusyMounts:
     """Starts the searches for the processes that use a mount (its *users*), and keeps the results."""
 
-    def __init__(self, view: NodeView, on_freed: Callable[[UnitName], None]) -> None:
-        """``on_freed`` is called for a mount whose users were sent signals."""
+    def __init__(self, view: NodeView) -> None:
         self._view = view
-        self._on_freed = on_freed
         self._searching: dict[UnitName, None] = {}
         self._users: dict[UnitName, str] = {}
 
-    def search(self, unit: UnitName) -> None:
-        """Begin a search, if the unit is a mount."""
-        if unit.endswith(".mount") and unit not in self._searching:
+    def search(self, unit: UnitName, on_done: Callable[[str], None]) -> None:
+        """Begin a search, if the unit is a mount and has none. ``on_done`` gets the result of its job."""
+
+        def ended(done: JobDone) -> None:
+            del self._searching[unit]
+            on_done(done.result)
+
+        if is_mount(unit) and unit not in self._searching:
             self._searching[unit] = None
             self._users.pop(unit, None)
-            helper = UnitName(f"synod-mount-users@{unit.removesuffix('.mount')}.service")
-            self._view.jobs.run("start", helper, lambda _: self._job_done(unit))
+            self._view.jobs.run("start", mount_users_of(unit), ended)
 
     def is_searching(self, unit: UnitName) -> bool:
         """Whether synod-mount-users@ still has its job."""
@@ -56,7 +59,6 @@ class BusyMounts:
     def _may_kill(self, unit: UnitName) -> bool:
         return all(spec and spec.kills_mount_users for spec in map(self._view.spec, self.owners(unit)))
 
-    def _job_done(self, unit: UnitName) -> None:
-        del self._searching[unit]
-        if unit in self._users and self._may_kill(unit):
-            self._on_freed(unit)
+    def has_signalled(self, unit: UnitName) -> bool:
+        """Whether the last search has found users of a mount, and was allowed to end them."""
+        return unit in self._users and self._may_kill(unit)

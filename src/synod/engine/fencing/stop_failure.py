@@ -3,8 +3,8 @@
 
 Invariants:
 
-1. While a process of a unit is left, the node keeps the grant, so no other node takes over (docs/safety.md,
-   2.2).
+1. While a process of a unit is left, or its stop is not proved (stop_proof.py), the node keeps the grant, so
+   no other node takes over (docs/safety.md, 2.2).
 2. To fence itself, a node stops renewing its lease once the log records that it has a watchdog. As in a
    partition, its other units then stop in order, and the expiry of the lease is the proof for all of them.
 3. A node does not fence itself if the other voters would lose their quorum: that would stop more units.
@@ -20,6 +20,7 @@ from synod.engine.context.proposals import Proposals, alarm
 from synod.engine.context.view import NodeView
 from synod.engine.fencing.busy_mounts import BusyMounts
 from synod.engine.fencing.lease import Lease
+from synod.engine.fencing.stop_proof import StopProofs, explain
 from synod.log.protocol.quorum import majority
 from synod.log.protocol.two_node import PAIR
 from synod.model.commands import AlarmKind
@@ -48,7 +49,8 @@ class StopFailures:
         self._alarms: dict[UnitName, str] = {}
         self._fence_for: dict[UnitName, None] = {}
         """The units because of which this node must fence itself."""
-        self.busy_mounts: Final = BusyMounts(view, self._retry_now)
+        self.busy_mounts: Final = BusyMounts(view)
+        self.proofs: Final = StopProofs(view, self.busy_mounts)
 
     @property
     def deadline(self) -> Usec | None:
@@ -57,8 +59,8 @@ class StopFailures:
 
     def problem(self, unit: UnitName) -> str:
         """Return why a unit cannot be stopped; "" unless a stop command or a repeated stop has failed."""
-        if failed := self._view.observed(unit).failed_teardown:
-            return f"a stop command failed; clean up, then run: systemctl reset-failed {failed}"
+        if (seen := self._view.observed(unit)).unproved and not self.proofs.is_first_check(unit):
+            return explain(seen, self._view.me)
         is_stuck = unit in self._alarms and unit in self._view.live_units
         return f"it has outlasted its stop job; see: systemctl status {unit}" if is_stuck else ""
 
@@ -77,11 +79,11 @@ class StopFailures:
         self._failures[unit] = self._failures.get(unit, 0) + 1
         if self._failures[unit] > 1:
             self._escalate(unit, f"it is still active after a stop job{self.busy_mounts.describe(unit)}")
-        self.busy_mounts.search(unit)
+        self.busy_mounts.search(unit, lambda _: self._retry_now(unit))
 
     def _retry_now(self, unit: UnitName) -> None:
         """Retry at once after the first failed stop. Later retries keep their delay, to avoid a loop."""
-        if self._failures.get(unit) == 1:
+        if self._failures.get(unit) == 1 and self.busy_mounts.has_signalled(unit):
             self._stop_failed.pop(unit, None)
             self._view.outbox.enqueue(self.busy_mounts.owners(unit))
 
@@ -119,7 +121,8 @@ class StopFailures:
         for unit in [unit for unit, check_at in self._check_at.items() if check_at <= view.now]:
             self._check_at[unit] = Usec(view.now + TIMEOUT_USEC)
             seen = view.observed(unit)
-            if any(self._awaits_first_search(one.unit) for one in (seen, *seen.parts)):
+            is_searching = any(self._awaits_first_search(one.unit) for one in (seen, *seen.parts))
+            if is_searching or self.proofs.is_first_check(unit):
                 continue
             if seen.is_down:
                 self._check_remains(seen)
@@ -141,9 +144,7 @@ class StopFailures:
         if not seen.has_busy_part:
             problem = f"its part {left[0]} remains" if left else "processes remain in its control group"
             problem += self.busy_mounts.describe(left[0]) if left else ""
-            if failed := seen.failed_teardown:
-                problem = f"a stop command failed; clean up, then run 'systemctl reset-failed {failed}'"
-            self._escalate(seen.unit, problem)
+            self._escalate(seen.unit, explain(seen, self._view.me) if seen.unproved else problem)
 
     def _escalate(self, unit: UnitName, problem: str) -> None:
         view, row = self._view, self._view.row(unit)

@@ -167,6 +167,15 @@ class RemoveUp:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class MarkInUse:
+    """Record that a unit's resource may be in use. It then has ``remains`` until its stop is proved."""
+
+    unit: UnitName
+    is_up: bool = False
+    """Whether the unit was seen not to be down, so that the host can identify its resource."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class MarkStop:
     """Write a stop mark, which records that the unit's next stop job comes from the cluster.
 
@@ -353,6 +362,7 @@ Effect = (
     | RemoveGrant
     | WriteUp
     | RemoveUp
+    | MarkInUse
     | MarkStop
     | UnmarkStop
     | WriteSavedState

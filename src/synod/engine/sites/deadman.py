@@ -185,7 +185,7 @@ class Deadman:
         if unit not in self._present:
             return False
         is_unread = not view.are_units_read or (unit not in view.specs and unit not in view.observed_units)
-        return is_unread or view.jobs.is_stale(unit) or view.observed(unit).failed_teardown is not None
+        return is_unread or view.jobs.is_stale(unit) or bool(view.observed(unit).unproved)
 
     def _is_to_run(self, unit: UnitName) -> bool:
         """Whether the unit's controller may want to open its gate."""

@@ -31,6 +31,7 @@ from synod.base.ids import SITE_TOKEN_PREFIX, UnitName
 from synod.base.links import split_addresses
 from synod.engine.cluster.link_status import LinkStatus
 from synod.engine.cluster.suspicion import KERNEL, KEY_GENERATION, OS, VERSION
+from synod.engine.fencing.stop_proof import explain
 from synod.engine.fencing.takeover_time import bounds, hardware_part, inhibited, is_survived, tolerances
 from synod.engine.node import Node
 from synod.engine.sites.status import describe_ticket, site_warnings
@@ -45,6 +46,7 @@ from synod.model.attributes import PROPERTIES, inhibit_max_usec, value_of
 from synod.model.commands import NodeState, RequestedRole
 from synod.model.rows import NodeRow, Row
 from synod.model.spec import UNIT_LISTS
+from synod.model.unit_state import UNCHECKED
 from synod.planner.whatif.explain import as_data
 
 PAIR: Final = 2
@@ -250,7 +252,7 @@ def status(node: Node, *troubles: str, units: list[UnitInfo] | None = None) -> C
     ``units`` is the result of list_units(), if the caller has it already.
     """
     troubles += tuple(LinkStatus(node.view, node.suspicions).warnings)
-    troubles += (*_failed_teardowns(node), *tier_warnings(node), *_retained_locks(node))
+    troubles += (*_unproved_stops(node), *tier_warnings(node), *_retained_locks(node))
     troubles += (*site_warnings(node.state), *copy_warnings(node.state)) if node.log_core.quorate else ()
     return {
         "cluster": node.state.cluster,
@@ -308,14 +310,15 @@ def _inhibitors(node: Node) -> list[InhibitorInfo]:
     ]
 
 
-def _failed_teardowns(node: Node) -> tuple[str, ...]:
-    """Name this node's failed teardowns. No alarm is raised for those without a grant."""
-    failed = (node.view.observed(unit).failed_teardown for unit in node.view.live_units)
-    return tuple(
-        f"a stop command of '{unit}' has failed, so the unit counts as running on this node; clean up, "
-        f"then run: systemctl reset-failed {unit}"
-        for unit in sorted(set(filter(None, failed)))
-    )
+def _unproved_stops(node: Node) -> list[str]:
+    """Name this node's units whose stop is not proved. No alarm is raised for those without a grant."""
+    view = node.view
+    live = (view.observed(unit) for unit in sorted(view.live_units) if view.is_exclusive(unit))
+    return [
+        f"'{seen.unit}' counts as running on this node: {explain(seen, view.me)}"
+        for seen in live
+        if seen.unproved and not seen.job and seen.unproved[0].remains != UNCHECKED
+    ]
 
 
 def _retained_locks(node: Node) -> list[str]:

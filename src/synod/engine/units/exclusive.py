@@ -11,7 +11,8 @@ The controller keeps three invariants:
 
 - The gate of an exclusive unit is open only while this node holds its grant and the unit may start now.
 - A grant is released only after its gate is closed and no process of the unit is left (docs/safety.md, 2.2).
-  A part of the unit that is not down counts as such a process (docs/safety.md, 2.6).
+  A part of the unit that is not down counts as such a process (docs/safety.md, 2.6), and so does a resource
+  that is not proved to be free (fencing/stop_proof.py).
 - If a unit has failed or finished by itself, or an administrator has stopped it, the controller does not
   start it again on its own. It releases the grant and reports the reason to the log.
 """
@@ -284,6 +285,8 @@ class ExclusiveController:
         """
         if seen.is_unclear:
             return  # it may be stopping: leave the gate as it is until PID 1 replies
+        if seen.awaits_check and not run.has_job:
+            return  # the gate is closed, and the run continues where it was when the stop is proved
         failure = f"its part {seen.failed_part} has failed" if seen.failed_part else run.attempt.failed_check
         if failure and seen.is_up and not run.has_job and not self._view.row(unit).is_left_alone:
             self._stop(unit, run, seen)

@@ -203,8 +203,9 @@ class Attempt:
         """Record that the unit has a process or a job, or that the agent has requested a job."""
         self.is_unsure = self.is_unsure and seen.is_gone
         self.is_inherited, self.failed_check = False, ""
-        if seen.failed_teardown:  # the reset-failed that ends it also erases the failure in PID 1
-            self.failure = self.failure or "a stop command failed"
+        if seen.unproved and seen.active == "failed" and not (seen.job or seen.awaits_check):
+            # A reset-failed may erase the failure in PID 1 before the stop is proved.
+            self.failure = self.failure or f"result '{seen.result}'"
 
     def note_gate(self, seen: LocalUnit, *, was_open: bool, is_open: bool) -> None:
         """Record whether PID 1 may have skipped a start, after the controller has set the gate."""

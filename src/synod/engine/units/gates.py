@@ -17,11 +17,12 @@ log when nothing else delays the start, and releases it when the start has ended
 from synod.base.ids import Epoch, UnitName
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import EPOCH_NONE, NodeView
-from synod.engine.protocol.effects import RemoveGrant, WriteGrant
+from synod.engine.protocol.effects import MarkInUse, RemoveGrant, WriteGrant
 from synod.model.commands import Desired, StartLock
 from synod.model.grants import is_start_lock_of, start_lock_holder
 from synod.model.rows import Grant
 from synod.model.state import Change
+from synod.model.unit_state import is_checked
 
 
 class Gates:
@@ -45,6 +46,8 @@ class Gates:
                 unit in self._open or self._view.is_spec_committed(unit)
             )
             is_open = is_open and self._proposals.proposed_state(unit) is not Desired.STOPPED
+            if is_open and unit not in self._open:
+                is_open = self._mark_in_use(unit)
         if not is_open:
             self.close(unit)
             return
@@ -57,6 +60,19 @@ class Gates:
                     unit=unit, instance=grant.instance, epoch=grant.epoch, source=source, tenures=tenures
                 )
             )
+
+    def _mark_in_use(self, unit: UnitName) -> bool:
+        """Record a unit's mounts and addresses, unless their last stop is still being checked.
+
+        Returns whether they may start (fencing/stop_proof.py).
+        """
+        seen = self._view.observed(unit)
+        if seen.awaits_check:
+            return False
+        for one in (seen, *seen.parts):
+            if is_checked(one.unit):
+                self._view.outbox.put(MarkInUse(unit=one.unit))
+        return True
 
     def close(self, unit: UnitName) -> None:
         """Close a gate, and mark its unit as stale, so that its state is read again.

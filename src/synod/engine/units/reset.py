@@ -1,8 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """A node's part in ``synodctl reset-failed``. model/failures.py has the replicated part.
 
-The failed state in PID 1 is the only record of a failed teardown, and resetting it releases the grant
-(docs/safety.md, 2.2). That takes an administrator who has cleaned up on that node, so it is never done here.
+A unit whose stop is not proved keeps its failed state, which shows the administrator what has happened.
 """
 
 from collections.abc import Collection, Iterable
@@ -19,7 +18,7 @@ def reset_local_units(view: NodeView, units: Iterable[UnitName]) -> None:
     if not view.is_current or view.must_stop_exclusive:  # the watchdog depends on failed stops (rule 3.7)
         return
     for seen in map(view.observed, units):
-        # is_still excludes a failed teardown, but while the gate is open the agent may not have seen it yet.
+        # is_still excludes an unproved stop, but while the gate is open the agent may not have seen it yet.
         if seen.is_still and not (view.is_exclusive(seen.unit) and view.may_be_starting(seen.unit)):
             for one in (seen, *seen.parts):
                 if one.active == "failed":

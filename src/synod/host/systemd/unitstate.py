@@ -4,7 +4,7 @@
 Source: org.freedesktop.systemd1(5), "Unit Objects", "Service Unit Objects" and "Job Objects".
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import Any, Final
@@ -13,10 +13,13 @@ from pystemd.dbuslib import path_encode
 
 from synod.base.ids import UnitName
 from synod.base.usec import Usec
+from synod.early.paths import TEARDOWN
 from synod.host.systemd.shim import plain
 
 UNIT_PATH_PREFIX: Final = "/org/freedesktop/systemd1/unit/"
 CLD_EXITED: Final = 1
+_NOT_EXECUTED: Final = (200, 203, 216, 217, 226, 243)
+"""The exit statuses for a missing directory, program, group, user, path or credential (systemd.exec(5))."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -78,7 +81,11 @@ class UnitState:
     is_stop_incomplete: bool = False
     """Whether the unit has failed, and a stop command that must succeed has not; see may_kill()."""
     has_failed_teardown: bool = False
-    """Whether the unit is a oneshot that was active, and whose stop commands have failed or timed out."""
+    """Whether the unit is a failed oneshot, and PID 1 still knows that a stop command has failed."""
+    has_run_nothing: bool = False
+    """Whether the unit has failed because PID 1 could not execute the first command of its start."""
+    keeps_record: bool = False
+    """Whether the unit has the commands of synod-teardown, which keep its in-use record."""
     is_failed_oneshot: bool = False
     """Whether the unit has failed, and has Type=oneshot without RemainAfterExit=."""
 
@@ -136,6 +143,7 @@ def unit_state(properties: Mapping[str, Any], *, job_type: str = "") -> UnitStat
     def get(name: str, default: Any) -> Any:
         return plain(properties[name]) if name in properties else default
 
+    is_failed = get("ActiveState", "") == "failed"
     return UnitState(
         unit=UnitName(get("Id", "")),
         load_state=get("LoadState", ""),
@@ -155,15 +163,30 @@ def unit_state(properties: Mapping[str, Any], *, job_type: str = "") -> UnitStat
         main_status=get("ExecMainStatus", 0),
         restarts=get("NRestarts", 0),
         state_change_usec=Usec(get("StateChangeTimestamp", 0)),
-        is_stop_incomplete=get("ActiveState", "") == "failed"
+        is_stop_incomplete=is_failed
         and not (_has_stopped(properties) and _have_succeeded(get("ExecStopPost", ()))),
         is_failed_oneshot=(get("ActiveState", ""), get("Type", "")) == ("failed", "oneshot")
         and not get("RemainAfterExit", False),
-        # An active oneshot can fail only in its stop. The time stamps outlast a daemon-reload.
-        has_failed_teardown=(get("ActiveState", ""), get("Type", "")) == ("failed", "oneshot")
-        and bool(get("ExecStop", ()) or get("ExecStopPost", ()))
-        and 0 < get("InactiveExitTimestampMonotonic", 0) <= get("ActiveEnterTimestampMonotonic", 0),
+        has_failed_teardown=is_failed and get("Type", "") == "oneshot" and _has_failed_teardown(get),
+        has_run_nothing=is_failed and _has_run_nothing([*get("ExecStartPre", ()), *get("ExecStart", ())]),
+        keeps_record=any(path == TEARDOWN for path, *_ in get("ExecStopPost", ())),
     )
+
+
+def _has_failed_teardown(get: Callable[[str, Any], Any]) -> bool:
+    """Whether a oneshot has failed in a stop command. Exit statuses do not outlast a daemon-reload."""
+    commands = [*get("ExecStop", ()), *get("ExecStopPost", ())]
+    # An active oneshot can fail only in its stop.
+    was_active = 0 < get("InactiveExitTimestampMonotonic", 0) <= get("ActiveEnterTimestampMonotonic", 0)
+    ended = [command for command in commands if command[-2]]
+    return bool(commands) and (was_active or not _have_succeeded(ended))
+
+
+def _has_run_nothing(commands: Sequence[Sequence[Any]]) -> bool:
+    if not commands:
+        return False
+    _, _, may_fail, *_, code, status = commands[0]
+    return not may_fail and code == CLD_EXITED and status in _NOT_EXECUTED
 
 
 def may_kill(properties: Mapping[str, Any]) -> bool:

@@ -31,7 +31,7 @@ from synod.model.commands import FENCE_TIMEOUT_USEC, RequestedRole
 from synod.model.spec import UnitSpec
 from synod.model.unit_state import mirror_of
 from synod.sim.clock import Alarm, Rng, Timekeeper
-from synod.sim.machine.bus import REFRESH_USEC, Bus
+from synod.sim.machine.bus import REFRESH_USEC, Bus, BusError
 from synod.sim.machine.disk import Disk
 from synod.sim.machine.gossip import GOSSIP_PREFIX, GossipService
 from synod.sim.machine.locks import LockClients
@@ -49,6 +49,7 @@ _FileEffect = (
     | effects.RemoveGrant
     | effects.WriteUp
     | effects.RemoveUp
+    | effects.MarkInUse
     | effects.MarkStop
     | effects.UnmarkStop
     | effects.WriteSavedState
@@ -106,6 +107,10 @@ class Machine(Protocol):
     incarnation: str
     is_reexecuting: bool
     """Whether PID 1 is re-executing, so that it accepts no calls and sends no signals."""
+    bus_error: BusError | None
+
+    def free_mount(self, mount: UnitName, done: Callable[[], None]) -> None:
+        """Run synod-mount-users@."""
 
     @property
     def devices(self) -> dict[NodeName, str]:
@@ -472,6 +477,8 @@ class Agent:
                 run[UP + unit] = 0
             case effects.RemoveUp(unit=unit):
                 run.pop(UP + unit, None)
+            case effects.MarkInUse(unit=unit):
+                self.machine.services.resources.mark(unit)
             case effects.MarkStop(unit=unit):
                 run[STOP + unit] = 0
             case effects.UnmarkStop(unit=unit):

@@ -4,11 +4,12 @@
 Updates arrive late but in order. Updates of a starting unit are deferred (synod.host.systemd.watches), so a
 short start may produce none. During a daemon-reexec PID 1 answers nothing. A call made during it, or just
 before it, has an unknown outcome, and the results of jobs that end meanwhile are missed. When PID 1 is back,
-the agent reads all units again.
+the agent reads all units again. BusError lists the other ways in which a call can fail.
 """
 
 from collections.abc import Callable
 from dataclasses import replace
+from enum import Enum
 from typing import Final, Protocol
 
 from synod.base.ids import UnitName
@@ -29,16 +30,29 @@ from synod.model.unit_state import (
 )
 from synod.sim.clock import Rng, Timekeeper
 from synod.sim.machine.pid1 import ServiceManager
-from synod.sim.machine.unit_files import UnitFiles
+from synod.sim.machine.unit_files import GRANT, UnitFiles
 
 RECHECK_USEC: Final = 50 * USEC_PER_MSEC
 """The interval between two attempts to read a unit."""
+RETRY_USEC: Final = 500 * USEC_PER_MSEC
+"""The pause after a read that has failed."""
 REFRESH_USEC: Final = 2 * USEC_PER_SEC
 """The interval between two checks of the list of units for which this node is responsible."""
 START_USEC: Final = 100 * USEC_PER_MSEC
 """How long the updates of a starting unit are deferred."""
 REPLY_USEC: Final = 1 * USEC_PER_MSEC
 """How long the reply to a call may take."""
+
+
+class BusError(Enum):
+    """The classes of errors in host/systemd/bus.py that say nothing about a unit. Each also fails a read."""
+
+    NOT_DELIVERED = "not delivered"
+    """The call was not sent, or the bus could not pass it on."""
+    NO_REPLY = "no reply"
+    """PID 1 executes the call, but the reply times out or is lost."""
+    REFUSED = "refused"
+    """The bus or PID 1 refuses the call, for a policy, a limit, or lack of memory."""
 
 
 class Host(Protocol):
@@ -49,6 +63,11 @@ class Host(Protocol):
     news_usec: int
     """The longest delay of an update from PID 1 to the agent; the shortest is a tenth of it."""
     is_reexecuting: bool
+    bus_error: BusError | None
+    run: dict[str, int]
+
+    def free_mount(self, mount: UnitName, done: Callable[[], None]) -> None:
+        """Run synod-mount-users@."""
 
     @property
     def specs(self) -> dict[UnitName, UnitSpec]:
@@ -90,6 +109,8 @@ class Bus:
         self._watched: dict[UnitName, None] = {}
         self._tallies: dict[UnitName, Tally] = {}
         self._is_reading = False
+        self._retried: dict[UnitName | None, None] = {}
+        """The units that are read again after an error; None stands for the annotations."""
 
     # Unit updates
 
@@ -115,6 +136,9 @@ class Bus:
         """Read the annotations and the units, as at the start and after every daemon-reload."""
         if self._host.is_reexecuting:
             return  # connected() follows
+        if self._host.bus_error is not None:
+            self._retry(None)
+            return
         if self._is_reading:
             self._watch(self._watched)
             return
@@ -130,6 +154,15 @@ class Bus:
         self.hear(
             events.SpecsLoaded(specs=specs, units=tuple(filter(None, units)), errors=errors, started=started)
         )
+
+    def _retry(self, unit: UnitName | None) -> None:
+        def again() -> None:
+            del self._retried[unit]
+            self.load_specs() if unit is None else self.read(unit)
+
+        if unit not in self._retried:
+            self._retried[unit] = None
+            self._later(RETRY_USEC, again)
 
     def keep_watch(self) -> None:
         """Periodically start watching the units for which this node is responsible, annotated or not."""
@@ -210,10 +243,9 @@ class Bus:
 
     def _show(self, unit: UnitName) -> LocalUnit:
         """Return a unit's state. The result of an inactive unit's last job is known only from signals."""
-        services, tally = self._host.services, self._tally(unit)
-        known = services.show(unit)
+        tally, known = self._tally(unit), self._with_remains(unit)
         if parts := self._host.files.parts.get(unit):
-            known = with_parts(known, tuple(map(services.show, parts)), is_umbrella=True)
+            known = with_parts(known, tuple(map(self._with_remains, parts)), is_umbrella=True)
         tally.read(known.active)
         if known.job == "start" and known.is_down:
             tally.waits()
@@ -222,6 +254,12 @@ class Bus:
         has_worked = is_inactive and tally.has_worked
         is_same = (known.was_skipped, known.has_worked) == (was_skipped, has_worked)
         return known if is_same else replace(known, was_skipped=was_skipped, has_worked=has_worked)
+
+    def _with_remains(self, unit: UnitName) -> LocalUnit:
+        services = self._host.services
+        known, is_gate_open = services.show(unit), GRANT + unit in self._host.run
+        remains = services.resources.remains(unit, is_gate_open=is_gate_open) if known.is_down else ""
+        return replace(known, remains=remains) if remains else known
 
     def _look(self, unit: UnitName) -> LocalUnit | None:
         known = self._show(unit)
@@ -240,6 +278,9 @@ class Bus:
     def read(self, unit: UnitName) -> None:
         """Read a unit, and report its state if that has changed."""
         self._put_off.pop(unit, None)
+        if self._host.bus_error is not None:
+            self._retry(unit)
+            return
         known = self._look(unit) if not self._host.is_reexecuting else None
         if known is not None:
             self.hear(events.UnitObserved(unit=known))
@@ -255,7 +296,7 @@ class Bus:
         self._later(self._rng.below(USEC_PER_MSEC), lambda: self._look_now(effect))
 
     def _look_now(self, effect: effects.RefreshUnit) -> None:
-        if self._host.is_reexecuting:
+        if self._is_out:
             self._later(RECHECK_USEC, lambda: self._look_now(effect))
             return
         self.hear(
@@ -281,16 +322,32 @@ class Bus:
         """Make a call without a reply, in order with the jobs. It is lost during a daemon-reexec."""
         self._called_until = max(self._called_until, self._clock.now + self._rng.below(USEC_PER_MSEC))
         delay = self._called_until - self._clock.now
-        self._later(delay, lambda: None if self._host.is_reexecuting else action())
+        self._later(delay, lambda: action() if self._is_delivered else None)
+
+    @property
+    def _is_out(self) -> bool:
+        """Whether a read fails."""
+        return self._host.is_reexecuting or self._host.bus_error is not None
+
+    @property
+    def _is_delivered(self) -> bool:
+        """Whether PID 1 executes a call."""
+        return not self._host.is_reexecuting and self._host.bus_error in (None, BusError.NO_REPLY)
 
     def _call(self, effect: effects.RunJob) -> None:
         self._calls[effect.job] = (effect, self._clock.now)
-        if self._host.is_reexecuting:
-            self._ended(effect, "unknown")
+        error = self._host.bus_error
+        if self._is_out:
+            self._ended(effect, "error" if error is BusError.REFUSED else "unknown")
+        if not self._is_delivered:
+            return
+        if effect.unit.startswith("synod-mount-users@"):
+            mount = UnitName(effect.unit.partition("@")[2].removesuffix(".service") + ".mount")
+            self._host.free_mount(mount, lambda: self._ended(effect, "done"))
         else:
             stopped = self._host.services.stopped_with(effect.unit) if effect.verb == "stop" else ()
             self._host.services.run(effect.verb, effect.unit, lambda result: self._ended(effect, result))
-            if units := tuple(unit for unit in stopped if subject_of(unit) == unit):
+            if error is None and (units := tuple(unit for unit in stopped if subject_of(unit) == unit)):
                 self.hear(events.StopPropagated(job=effect.job, units=units))
 
     def _ended(self, effect: effects.RunJob, result: str) -> None:
@@ -304,8 +361,9 @@ class Bus:
         if result == "missed" and self._host.is_reexecuting:
             self._later(RECHECK_USEC, lambda: self._tell(effect, result))
             return
-        is_out = self._host.is_reexecuting
-        known = self._note(unclear(effect.unit) if is_out else self._show(effect.unit))
+        known = self._note(unclear(effect.unit) if self._is_out else self._show(effect.unit))
+        if self._host.bus_error is not None:
+            self._retry(effect.unit)
         text = f"Unit {effect.unit} not found." if result == "error" else ""
         self.hear(events.JobDone(job=effect.job, result=result, unit=known, text=text))
 

@@ -12,6 +12,7 @@ from synod.engine.cluster.log_adapter import GROWTH_BYTES_MIN
 from synod.engine.fencing.lease import HANG_USEC_MAX, LeaseTiming
 from synod.engine.node import Node
 from synod.engine.protocol import effects, events
+from synod.engine.protocol.requests import MountBusy
 from synod.log.protocol.effects import Ask, CancelRequests
 from synod.log.protocol.membership import Configuration
 from synod.log.protocol.stored import Stored
@@ -21,6 +22,7 @@ from synod.model.rows import LEASE_USEC
 from synod.model.spec import UnitSpec
 from synod.sim.clock import Clock, DriftingClock, Rng, Timekeeper
 from synod.sim.machine.agent import Agent
+from synod.sim.machine.bus import BusError
 from synod.sim.machine.disk import Disk
 from synod.sim.machine.locks import LockClients
 from synod.sim.machine.network import Network
@@ -106,6 +108,8 @@ class Machine:
         self.is_going_down = False
         self.is_reexecuting = False
         """Whether PID 1 is re-executing, so that it accepts no calls and sends no signals."""
+        self.bus_error: BusError | None = None
+        """How the agent's calls to PID 1 fail at present."""
         self.is_crash_looping = False
         """Whether a fault is killing the agent repeatedly."""
         self.incarnation = ""
@@ -156,6 +160,7 @@ class Machine:
         self.boots += 1
         self._agents = 0
         self.run.clear()
+        self.bus_error = None
         self.services, self.watchdog = self._new_services(), self._new_watchdog()
         self.ticket_watchdog = self._new_watchdog()
         self.is_agent_wanted, self.is_going_down, self.is_reexecuting = True, False, False
@@ -382,6 +387,50 @@ class Machine:
                 self.agent.reconnected()
 
         self.clock.after(span, back)
+
+    def fail_bus(self, error: BusError, span: int) -> None:
+        """Let the agent's calls to PID 1 fail for ``span`` microseconds. Signals still arrive."""
+        if self.bus_error is not None:
+            return
+        self.bus_error, services = error, self.services
+
+        def back() -> None:
+            if services is self.services:
+                self.bus_error = None
+
+        self.clock.after(span, back)
+
+    def free_mount(self, mount: UnitName, done: Callable[[], None]) -> None:
+        """Run synod-mount-users@, which outlives the agent that has started it."""
+        services = self.services
+
+        def step(action: Callable[[], None]) -> None:
+            delay = self.rng.between(20, 100) * USEC_PER_MSEC
+            self.clock.after(delay, lambda: action() if services is self.services and self.is_on else None)
+
+        def search() -> None:
+            is_left = services.show(mount).is_down and services.resources.is_held(mount)
+            if is_left and self.agent is not None:
+                self.agent.ask(MountBusy(unit=mount, users="a container"), answered)
+            step(check)
+
+        def answered(status: int, _: str) -> None:
+            if status == 0 and services.behaviour(mount).is_holder_killable:
+                assert services.show(mount).is_down, f"the users of {mount} are killed after a new start"
+                services.resources.clean_up(mount)
+
+        def check() -> None:
+            if services.show(mount).is_down:
+                services.resources.check_mount(mount)
+            done()
+
+        step(search)
+
+    def confirm_stopped(self, unit: UnitName) -> None:
+        """Stop the resource of a unit that is down by hand, and run ``synodctl reset-failed --force``."""
+        self.services.resources.clean_up(unit)
+        self.services.reset_failed(unit)
+        self.services.resources.override(unit)
 
     def mask(self, unit: UnitName) -> None:
         """Mask a unit, as systemctl does. The agent is not notified until it next reads the annotations."""

@@ -15,6 +15,7 @@ from synod.model.unit_state import DOWN_STATES, DRAIN, LocalUnit
 from synod.sim.clock import Timekeeper
 from synod.sim.machine.pid1_jobs import Job, Listener, blockers, is_conflicting, merge, outcome, transaction
 from synod.sim.machine.pid1_state import Environment, Unit, Waiter
+from synod.sim.machine.resources import Resources
 from synod.sim.machine.unit_files import Behaviour, UnitFile, UnitFiles, is_helper
 
 _UP: Final = ("active", "activating")
@@ -30,6 +31,7 @@ class ServiceManager:
         self._files = files
         self._behaviours = behaviours
         self._around = around
+        self.resources: Final = Resources()
         self._units: dict[UnitName, Unit] = {}
         self._jobs: dict[UnitName, Job] = {}
         self._bound: dict[UnitName, None] = {}
@@ -63,6 +65,14 @@ class ServiceManager:
     def started_at(self, name: UnitName) -> int:
         """Return when a loaded unit was last started, on the machine's clock."""
         return self._units[name].started_at
+
+    def is_in_use(self, unit: UnitName) -> bool:
+        """Whether a unit has a process, or its resource is still held."""
+        return self.is_populated(unit) or (self.resources.is_held(unit) and not self._is_dead)
+
+    def behaviour(self, unit: UnitName) -> Behaviour:
+        """Return how a unit behaves on this node."""
+        return self._unit(unit).behaviour
 
     def runs(self, unit: UnitName) -> int:
         """Return how often a unit's process was started in this boot."""
@@ -333,6 +343,7 @@ class ServiceManager:
         else:
             self._move(name, "activating", "start")
             unit.runs, unit.started_at = unit.runs + 1, self._clock.now
+            self.resources.starting(name, unit.behaviour)
             self._populate(name, is_populated=True)
             self._later(name, unit.behaviour.start_usec, lambda: self._started(name))
         return ""
@@ -467,6 +478,10 @@ class ServiceManager:
         """Change a unit's state, and update its job and the units that are bound to it."""
         unit = self._unit(name)
         old, unit.active, unit.sub = unit.active, active, sub
+        if active in DOWN_STATES and old not in DOWN_STATES:
+            release = self.resources.ended(name, unit.behaviour, has_failed=active == "failed")
+            if release is not None:
+                self._clock.after(unit.behaviour.leak_usec, release)
         self._around.moved(name, old, active)
         self._around.changed(name)
         job = self._jobs.get(name)

@@ -108,5 +108,4 @@ class Unit:
             has_worked=self.has_worked,
             is_stop_incomplete=self.active == "failed" and self.behaviour.has_stop_command,
             is_failed_oneshot=self.active == "failed" and self.behaviour.is_brief,
-            has_failed_teardown=self.active == "failed" and self.behaviour.needs_teardown,
         )

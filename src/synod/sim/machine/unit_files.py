@@ -72,7 +72,11 @@ class Behaviour:
     has_stop_command: bool = False
     """Whether it has an ExecStop= that must succeed. The command has not if the unit ends as failed."""
     needs_teardown: bool = False
-    """Whether it counts as a oneshot whose ExecStop= has failed if it ends as failed."""
+    """Whether it is a oneshot that holds a resource, and whose stop commands have failed if it ends so."""
+    leak_usec: int = 0
+    """For a mount or an address: how long its resource outlives the unit, as with a container's volume."""
+    is_holder_killable: bool = True
+    """Whether synod-mount-users@ can end what keeps the file system of a mount alive."""
     is_skipped: bool = False
     """Whether a condition of its own keeps it from starting."""
     is_brief: bool = False

@@ -6,6 +6,7 @@ import click
 from synod.api import methods
 from synod.api.parameters import AlarmsParams, UnitsParams
 from synod.base.errors import UsageError
+from synod.base.ids import UnitName
 from synod.cli.common.names import Unit
 from synod.cli.common.options import Session, pass_session, request_options
 
@@ -27,11 +28,20 @@ def acknowledge(session: Session, ids: tuple[int, ...], is_all: bool) -> None:
 
 @click.command("reset-failed")
 @click.argument("units", nargs=-1, type=Unit(), metavar="[UNIT]...")
+@click.option("--force", "is_forced", is_flag=True, help="Confirm that you have stopped UNIT by hand here.")
 @request_options
 @pass_session
-def reset_failed(session: Session, units: tuple[str, ...]) -> None:
+def reset_failed(session: Session, units: tuple[str, ...], is_forced: bool) -> None:
     """Forget the failures of units on all nodes, and recover the units.
 
-    Without UNIT, this applies to all units. A failed stop must be repaired on its node.
+    Without UNIT, this applies to all units. A failed stop must be repaired on its node, and then confirmed
+    there with --force.
     """
-    session.change(methods.RESET_FAILED, UnitsParams(units=units))
+    if is_forced:
+        from synod.cli.verbs.status.override import (
+            confirm_stopped,  # only this option needs the host's files
+        )
+
+        confirm_stopped([UnitName(unit) for unit in units])
+    else:
+        session.change(methods.RESET_FAILED, UnitsParams(units=units))

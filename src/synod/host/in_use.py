@@ -1,0 +1,127 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Writes and evaluates the in-use records of early/in_use.py for the agent (docs/safety.md, 2.2).
+
+==========  ==================================  ========================================================
+Unit        The record is created by            It is removed by
+==========  ==================================  ========================================================
+mount       the agent, before the gate opens    synod-mount-users@, when the file system is free
+address     the agent, before the gate opens    the agent, when no interface has the address
+oneshot     PID 1, before the unit's commands   PID 1, after the stop commands have succeeded
+OCF         the runner, before the first action the runner, when a monitor has shown the stop
+==========  ==================================  ========================================================
+
+The generator cannot add commands to every oneshot. The agent records the failed stop of such a unit when it
+sees the failure. Any other service needs no record, because the kernel keeps its control group.
+"""
+
+import contextlib
+from typing import Final
+
+from synod.base.errors import StorageError
+from synod.base.ids import UnitName, is_unit_name
+from synod.config.ocf import is_resource, is_role
+from synod.early import in_use
+from synod.early.address.presence import interfaces_with, is_foreign
+from synod.early.mount_table import identify, read_table
+from synod.early.unit_names import split_name, unescape
+from synod.host.paths import Paths
+from synod.host.systemd.unitstate import UnitState
+from synod.model.unit_state import UNCHECKED, is_checked, is_mount
+
+_STOP_FAILED: Final = "its stop commands have not succeeded"
+
+
+def _is_ocf(unit: UnitName) -> bool:
+    return is_resource(unit) or is_role(unit)
+
+
+def is_oneshot_record(unit: UnitName) -> bool:
+    """Return whether the record of a unit, if it has one, is that of a oneshot."""
+    return not is_checked(unit) and not _is_ocf(unit)
+
+
+def units() -> list[UnitName]:
+    """List the units that have a record. Raises StorageError."""
+    paths = Paths.from_environment()
+    try:
+        names = [path.name for path in paths.in_use.glob("*")]
+        names += [
+            path.name for path in paths.resources.glob("*") if paths.resource_saved(path.name).exists()
+        ]
+    except OSError as error:
+        raise StorageError(f"cannot list '{error.filename}': {error.strerror}") from error
+    return [UnitName(name) for name in sorted(names) if is_unit_name(name)]
+
+
+def mark(unit: UnitName, *, is_up: bool) -> None:
+    """Execute MarkInUse. Raises StorageError if the unit has no record then.
+
+    As far as /run has space, the record also gets the file system of a mount that is up, or the failure of a
+    oneshot.
+    """
+    if _is_ocf(unit):
+        return
+    try:
+        in_use.update(unit, {}, may_create=True)
+    except OSError as error:
+        raise StorageError(f"cannot write '{in_use.path_of(unit)}': {error.strerror}") from error
+    with contextlib.suppress(OSError, ValueError):
+        if is_oneshot_record(unit):
+            in_use.update(unit, {in_use.PROBLEM: _STOP_FAILED})
+        elif is_up and is_mount(unit):
+            # The agent's sandbox hides some mounts.
+            found = identify(read_table("/proc/1/mountinfo"), "/" + unescape(unit.removesuffix(".mount")))
+            in_use.update(unit, {**found, in_use.PROBLEM: ""})
+
+
+def remains(state: UnitState) -> str:
+    """Return why the resource of a unit that is down may still be in use; "" if its stop is proved."""
+    unit = state.unit
+    try:
+        if _is_ocf(unit):
+            has_record = Paths.from_environment().resource_saved(unit).exists()
+            return "no monitor has shown its stop" if has_record else ""
+        record = in_use.read(unit)
+        if is_oneshot_record(unit):
+            return _oneshot_remains(state, record)
+        if record is None:
+            return ""
+        return record.get(in_use.PROBLEM) or UNCHECKED if is_mount(unit) else _address_remains(unit)
+    except OSError as error:
+        return f"cannot tell whether it has stopped: {error.strerror}"
+
+
+def _address_remains(unit: UnitName) -> str:
+    instance = split_name(unit).instance or ""
+    with contextlib.suppress(ValueError):  # a unit with an invalid name has never added an address
+        if (names := interfaces_with(instance)) and not is_foreign(instance):
+            return f"the address is still on {', '.join(names)}"
+    if not (Paths.from_environment().grants / unit).exists():  # otherwise the unit may start at any moment
+        in_use.remove(unit)
+    return ""
+
+
+def _oneshot_remains(state: UnitState, record: in_use.Record | None) -> str:
+    if state.has_run_nothing and (record is None or record.get(in_use.INVOCATION) == state.invocation_id):
+        if record is not None:
+            in_use.remove(state.unit)
+        return ""
+    return _STOP_FAILED if record is not None or state.has_failed_teardown else ""
+
+
+def forget_orphan(state: UnitState) -> None:
+    """Remove the record of a oneshot that has lost the commands which would remove it, unless it has failed.
+
+    Its annotation or its stop commands were removed while it ran. From now on it is treated like a oneshot
+    to which the generator cannot add commands.
+    """
+    with contextlib.suppress(OSError):
+        has_failed = state.active_state == "failed" or in_use.PROBLEM in (in_use.read(state.unit) or {})
+        if state.load_state == "loaded" and not state.keeps_record and not has_failed:
+            in_use.remove(state.unit)
+
+
+def override(unit: UnitName) -> None:
+    """Remove a unit's record without a proof, for an administrator. Raises OSError."""
+    in_use.remove(unit)
+    Paths.from_environment().resource_saved(unit).unlink(missing_ok=True)

@@ -1,0 +1,152 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""A unit moves only when its resource is free (docs/safety.md, 2.2)."""
+
+import contextlib
+from collections.abc import Iterator
+
+import pytest
+
+from harness.cluster import NODES, Cluster
+from tests.nodes.labs import BOTH_RELEASES
+
+pytestmark = pytest.mark.system
+
+ROLE = "role.service"
+PLACE = "[X-Synod]\nNodes=node1 node2\nPrefer=node1:100\n"
+PROMOTE = "/bin/sh -c 'touch /tmp/primary; test ! -e /tmp/bad-start'"
+DEMOTE = "/bin/sh -c 'test ! -e /tmp/bad-stop && rm /tmp/primary'"
+
+
+def having(cluster: Cluster, *argv: str) -> list[str]:
+    return [node for node in NODES if cluster.run(node, *argv).returncode == 0]
+
+
+def primaries(cluster: Cluster) -> list[str]:
+    return having(cluster, "test", "-e", "/tmp/primary")
+
+
+def alarms(cluster: Cluster) -> str:
+    return " ".join(alarm["text"] for alarm in cluster.status()["alarms"])
+
+
+@contextlib.contextmanager
+def role(cluster: Cluster, *lines: str) -> Iterator[None]:
+    text = "\n".join(
+        (f"{PLACE}[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart={PROMOTE}", *lines, "")
+    )
+    with cluster.units({ROLE: text}):
+        try:
+            yield
+        finally:
+            cluster.everywhere("sh", "-c", "rm -f /tmp/bad-st*")
+
+
+def confirm(cluster: Cluster, node: str) -> None:
+    cluster.ok(node, "sh", "-c", "rm /tmp/primary /tmp/bad-st*")
+    cluster.ok(node, "synodctl", "reset-failed", "--force", ROLE)
+
+
+@BOTH_RELEASES
+@pytest.mark.parametrize("key", ["ExecStop", "ExecStopPost"])
+def test_a_failed_start_is_undone_before_another_node_tries(cluster: Cluster, key: str) -> None:
+    with role(cluster, f"{key}={DEMOTE}", "User=nobody"):
+        cluster.ok("node1", "touch", "/tmp/bad-start")
+        cluster.ok("node3", "synodctl", "start", "--wait", ROLE)
+        assert primaries(cluster) == ["node2"]
+        cluster.stop(ROLE)
+        assert primaries(cluster) == []
+
+
+@BOTH_RELEASES
+@pytest.mark.parametrize(
+    "lines",
+    [(f"ExecStop={DEMOTE}",), (f"ExecStopPost={DEMOTE}", "TemporaryFileSystem=/mnt")],
+    ids=["recorded by PID 1", "recorded by the agent"],
+)
+def test_only_a_command_that_names_the_unit_ends_a_failed_stop(
+    cluster: Cluster, lines: tuple[str, ...]
+) -> None:
+    with role(cluster, *lines):
+        cluster.ok("node1", "touch", "/tmp/bad-start", "/tmp/bad-stop")
+        cluster.ok("node3", "synodctl", "start", ROLE)
+        cluster.wait(lambda: "reset-failed --force role.service" in alarms(cluster), "the alarm")
+        cursor = cluster.cursor("node1")
+        cluster.ok(
+            "node1", "sh", "-c", "systemctl reset-failed; systemctl daemon-reload; synodctl reset-failed"
+        )
+        cluster.kill_agent("node1")
+        cluster.wait(lambda: "cannot be stopped" in cluster.since("node1", cursor), "the new agent's alarm")
+        assert cluster.run("node1", "synodctl", "reset-failed", "--force").returncode == 2
+        assert "no failed stop" in cluster.run("node2", "synodctl", "reset-failed", "--force", ROLE).stderr
+        assert primaries(cluster) == ["node1"]
+        confirm(cluster, "node1")
+        cluster.wait(lambda: cluster.active(ROLE) and not alarms(cluster), "it is started again")
+        assert len(primaries(cluster)) == 1
+
+
+def test_a_failed_stop_that_no_agent_has_seen_keeps_the_grant(cluster: Cluster) -> None:
+    with role(cluster, f"ExecStop={DEMOTE}"):
+        cluster.ok("node3", "synodctl", "start", "--wait", ROLE)
+        with cluster.drop_in("node1", "synod-hold@role.service.service", "[Service]\nExecStop=\n"):
+            script = (
+                "touch /tmp/bad-stop; systemctl daemon-reload; systemctl stop synod; "
+                f"systemctl stop {ROLE}; systemctl reset-failed; systemctl start synod"
+            )
+            cluster.ok("node1", "sh", "-c", script)
+            cluster.wait(lambda: "cannot be stopped" in alarms(cluster), "the alarm")
+            assert primaries(cluster) == ["node1"]
+            confirm(cluster, "node1")
+            cluster.wait(lambda: not alarms(cluster), "the end of the alarm")
+
+
+def test_a_node_that_lacks_the_program_has_started_nothing(cluster: Cluster) -> None:
+    missing = "[Service]\nExecStart=\nExecStart=/opt/role up\nExecStopPost=/opt/role down\n"
+    with role(cluster, f"ExecStopPost={DEMOTE}"), cluster.drop_in("node1", ROLE, missing):
+        cluster.ok("node1", "systemctl", "daemon-reload")
+        cluster.ok("node3", "synodctl", "start", "--wait", ROLE)
+        assert primaries(cluster) == ["node2"]
+
+
+def test_a_role_that_loses_its_stop_commands_can_still_be_stopped(cluster: Cluster) -> None:
+    with role(cluster, f"ExecStop={DEMOTE}"):
+        cluster.ok("node3", "synodctl", "start", "--wait", ROLE)
+        with cluster.drop_in("node1", ROLE, "[Service]\nExecStop=\n"):
+            cluster.ok("node1", "sh", "-c", "rm /tmp/primary; systemctl daemon-reload")
+            cluster.stop(ROLE)
+
+
+def test_an_address_that_stays_on_its_interface_keeps_the_grant(cluster: Cluster) -> None:
+    unit, has = "synod-address@10.77.0.131-24.service", ("sh", "-c", "ip -o address | grep 10.77.0.131/")
+    again = "[Service]\nExecStopPost=/bin/ip address add 10.77.0.131/32 dev lo\n"
+    with cluster.units({f"{unit}.d/place.conf": PLACE}), cluster.drop_in("node1", unit, again):
+        cluster.ok("node1", "systemctl", "daemon-reload")
+        cluster.ok("node3", "synodctl", "start", "--wait", unit)
+        cluster.ok("node3", "synodctl", "move", unit, "node2")
+        cluster.wait(lambda: "the address is still on lo" in alarms(cluster), "the alarm")
+        assert having(cluster, *has) == ["node1"]
+        cluster.ok("node1", "ip", "address", "delete", "10.77.0.131/32", "dev", "lo")
+        cluster.wait(lambda: having(cluster, *has) == ["node2"], "it has moved")
+        cluster.stop(unit)
+
+
+@BOTH_RELEASES
+@pytest.mark.parametrize("is_shutdown", [False, True], ids=["move", "shutdown"])
+def test_the_copy_of_a_mount_in_a_private_namespace_goes_first(cluster: Cluster, is_shutdown: bool) -> None:
+    unit = "mnt-held.mount"
+    with cluster.units({unit: f"{PLACE}[Mount]\nWhat=held\nType=tmpfs\nWhere=/mnt/held\n"}):
+        cluster.ok("node3", "synodctl", "start", "--wait", unit)
+        job = ("unshare", "--mount", "sh", "-c", "cd /mnt/held && (sleep infinity &)")
+        options = ("--unit=job", "--collect", "--service-type=forking", "--property=DefaultDependencies=no")
+        cluster.ok("node1", "systemd-run", "--quiet", *options, "--slice=system", *job)
+        cursor = cluster.cursor("node1")
+        if is_shutdown:
+            cluster.run("node1", "systemctl", "poweroff")
+        else:
+            cluster.ok("node3", "synodctl", "move", unit, "node2")
+        cluster.wait(lambda: cluster.run("node2", "mountpoint", "/mnt/held").returncode == 0, "it has moved")
+        if is_shutdown:
+            cluster.wait(lambda: not cluster.lab.is_on("node1"), "node1 is off")
+            cluster.power_on(["node1"])
+        else:
+            assert cluster.run("node1", "sh", "-c", "grep /mnt/held /proc/*/mountinfo").stdout == ""
+        assert "Sending SIGTERM to sleep" in cluster.since("node1", cursor)

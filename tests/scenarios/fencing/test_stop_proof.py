@@ -1,0 +1,162 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""A grant ends, and the watchdog is disarmed, only when the unit's resource is proved to be free.
+
+The simulator's checkers fail any of these runs in which a node holds a resource without a grant.
+"""
+
+import pytest
+
+from simtest.world import CheckedWorld
+from synod.base.ids import NodeName
+from synod.base.messages import MessageId
+from synod.engine.protocol.requests import Drain, ResetFailures, StartUnits
+from synod.model.spec import UnitSpec
+from synod.sim.machine.bus import BusError
+from tests.scenarios.helpers import MSEC, SEC, Order, becomes, behave, cluster, on, said, synodctl, u, where
+
+MOUNT, ADDRESS, ROLE = "srv.mount", "synod-address@192.0.2.1-24", "primary"
+HOUR = 3600 * SEC
+OUTLIVING = {
+    MOUNT: {"leak_usec": HOUR, "is_holder_killable": False},
+    ADDRESS: {"leak_usec": HOUR},
+    ROLE: {"needs_teardown": True, "is_unclean": True},
+}
+
+
+def running(name: str, *others: UnitSpec, **keys: object) -> CheckedWorld:
+    """Return a cluster in which a unit runs on b, with a resource that will outlive it there."""
+    world = cluster(on(name, "b", "c", **keys), *others)
+    world.run(3 * SEC)
+    behave(world, name, "b", **OUTLIVING[name])
+    assert synodctl(world, "a", StartUnits(unit=u(name), is_waiting=True)).status == 0
+    world.run(SEC)
+    assert where(world, name) == "b"
+    return world
+
+
+def drain(world: CheckedWorld) -> None:
+    synodctl(world, "a", Drain(node=NodeName("b"), is_drained=True))
+
+
+def cut_off(world: CheckedWorld) -> None:
+    world.network.isolate(lambda name: name == "b", tuple(world.machines))
+
+
+def is_held(world: CheckedWorld, name: str) -> bool:
+    return world["b"].services.is_in_use(u(name))
+
+
+@pytest.mark.sweep(keep=3)
+@pytest.mark.parametrize("name", OUTLIVING)
+def test_nothing_but_the_end_of_the_resource_releases_the_grant(name: str) -> None:
+    world = running(name)
+    drain(world)
+    world.run(10 * SEC)
+    world["b"].services.reset_failed(u(name))
+    synodctl(world, "a", ResetFailures(units=()))
+    world["b"].kill_agent()
+    world.run(30 * SEC)
+    assert (where(world, name), is_held(world, name), world["b"].boots) == ("", True, 1)
+    alarm = said(world["b"], MessageId.STOP_FAILED, name)[-1]
+    assert ("reset-failed --force" in alarm) is (name == ROLE), "the others need no confirmation"
+    if name == ROLE:
+        world["b"].confirm_stopped(u(name))
+    else:
+        world["b"].services.resources.clean_up(u(name))
+    becomes(world, lambda: where(world, name) == "c", "c takes over")
+
+
+@pytest.mark.parametrize("name", OUTLIVING)
+def test_a_resource_that_stays_reaches_on_stop_failure(name: str) -> None:
+    world = running(name, fences_when_stuck=True)
+    drain(world)
+    becomes(world, lambda: where(world, name) == "c", "c takes over")
+    assert world["b"].boots == 2 or not world["b"].is_on
+
+
+@pytest.mark.parametrize("has_new_agent", [False, True])
+@pytest.mark.parametrize("name", OUTLIVING)
+def test_a_node_that_is_cut_off_with_the_resource_is_reset(name: str, has_new_agent: bool) -> None:
+    world = running(name)
+    cut_off(world)
+    if has_new_agent:
+        world["b"].kill_agent()
+    becomes(world, lambda: where(world, name) == "c", "c takes over")
+    assert world["b"].boots == 2 or not world["b"].is_on
+
+
+@pytest.mark.parametrize("event", [drain, cut_off, lambda world: world["b"].shut_down(is_reboot=False)])
+def test_the_holder_of_a_file_system_is_ended_without_a_reset(event) -> None:
+    world = running(MOUNT, fences_when_stuck=True)
+    behave(world, MOUNT, "b", is_holder_killable=True)
+    event(world)
+    becomes(world, lambda: where(world, MOUNT) == "c", "c takes over")
+    assert (world["b"].boots, said(world["b"], MessageId.STOP_FAILED)) == (1, [])
+
+
+def test_kill_mount_users_no_spares_the_holder() -> None:
+    world = running(MOUNT, kills_mount_users=False)
+    behave(world, MOUNT, "b", is_holder_killable=True)
+    drain(world)
+    world.run(30 * SEC)
+    assert (where(world, MOUNT), is_held(world, MOUNT)) == ("", True)
+    assert "still in use by a container" in said(world["b"], MessageId.STOP_FAILED, MOUNT)[-1]
+
+
+def test_a_provider_waits_until_the_file_system_is_free() -> None:
+    world = running(MOUNT, on("volume", "b", "c"), requires="volume", after="volume", colocate_with="volume")
+    behave(world, MOUNT, "b", leak_usec=8 * SEC)
+    drain(world)
+    world.run(7 * SEC)
+    assert (where(world, MOUNT), where(world, "volume")) == ("", "b")
+    becomes(world, lambda: where(world, MOUNT) == where(world, "volume") == "c", "both move")
+
+
+def test_a_mount_that_is_a_part_is_proved_too() -> None:
+    world = CheckedWorld(0, "abc", [on("app", "b", "c")])
+    for machine in world.machines.values():
+        machine.files.parts[u("app")] = (u(MOUNT),)
+        machine.files.load(machine.specs)
+    world.form()
+    world.run(3 * SEC)
+    behave(world, MOUNT, "b", leak_usec=20 * SEC, is_holder_killable=False)
+    assert synodctl(world, "a", StartUnits(unit=u("app"), is_waiting=True)).status == 0
+    drain(world)
+    world.run(15 * SEC)
+    assert (where(world, MOUNT), is_held(world, MOUNT)) == ("", True)
+    becomes(world, lambda: where(world, MOUNT) == "c", "c takes over")
+
+
+def test_a_failed_start_whose_teardown_fails_is_not_tried_elsewhere() -> None:
+    world = cluster(on(ROLE, "b", "c"))
+    world.run(3 * SEC)
+    behave(world, ROLE, "b", needs_teardown=True, failures=1)
+    world.synodctl("a", StartUnits(unit=u(ROLE), is_waiting=False))
+    world.run(30 * SEC)
+    assert (where(world, ROLE), is_held(world, ROLE)) == ("", True)
+    world["b"].confirm_stopped(u(ROLE))
+    becomes(world, lambda: where(world, ROLE) != "", "it is started again")
+
+
+@pytest.mark.parametrize("name", [MOUNT, ADDRESS])
+def test_a_restart_passes_the_check_and_counts_as_no_failure(name: str) -> None:
+    world = running(name)
+    behave(world, name, "b", leak_usec=0)
+    order = Order(world)
+    assert world.wait(world.systemctl("b", "restart", u(name))).status == 0
+    world.run(10 * SEC)
+    assert (where(world, name), order.lines.count(f"{name} active b")) == ("b", 1)
+    assert said(world["b"], MessageId.UNIT_STOPPED) == []
+
+
+@pytest.mark.parametrize("delay_msec", [0, 3, 6, 10, 15, 25, 40, 60, 90])
+@pytest.mark.parametrize("node", "bc")
+@pytest.mark.parametrize("error", BusError, ids=lambda error: error.value)
+def test_a_move_survives_every_class_of_bus_error(error: BusError, node: str, delay_msec: int) -> None:
+    world = running(MOUNT)
+    behave(world, MOUNT, "b", is_holder_killable=True)
+    world.synodctl("a", Drain(node=NodeName("b"), is_drained=True))
+    world.run(delay_msec * MSEC)
+    world[node].fail_bus(error, 2 * SEC)
+    becomes(world, lambda: where(world, MOUNT) == "c", "c takes over")
+    assert world["b"].boots == 1
