@@ -15,13 +15,13 @@ HOST_PACKAGES := \
 	nftables openipmi pybuild-plugin-pyproject python3-all python3-click python3-cryptography \
 	python3-dbus-fast python3-dbus-next python3-dev python3-docutils python3-msgpack python3-pyroute2 \
 	libsystemd-dev python3-dateutil python3-h11 python3-psycopg2 python3-redis python3-tabulate resource-agents \
-	kmod psmisc python3-prometheus-client strace \
+	kmod psmisc python3-prometheus-client python3-pymysql strace \
 	python3-pexpect python3-pystemd python3-setuptools python3-uvloop python3-venv systemd-container
 
 # Only the package and real nodes need these, so a user who is not root can run the other tests without them.
 NODE_PACKAGES := \
 	debhelper debian-archive-keyring devscripts dh-python lintian mmdebstrap nftables pybuild-plugin-pyproject \
-	libfaketime libsystemd-dev python3-psycopg2 python3-redis systemd-container
+	libfaketime libsystemd-dev python3-psycopg2 python3-pymysql python3-redis systemd-container
 # Large packages for the tests that make check leaves out.
 FULL_PACKAGES := \
 	ansible-core chromium chromium-driver fish graphviz openssh-client prometheus python3-build python3-installer \
@@ -243,6 +243,17 @@ faults-tolerance: host deb ## check on real nodes that short outages, pauses and
 faults-guest: containers host deb ## pause a QEMU guest that has a hardware watchdog, and hang its kernel (needs an idle amd64 CPU)
 	@tools/host-setup kmod qemu-system-x86
 	@PYTHONPATH=src:tools $(PYTHON) -B -m faults.guest --deb $(BUILD)/synod_*_all.deb --output $(BUILD)/faults-guest
+
+# make faults-storage RECIPES=nfs KINDS=power,move TRIALS=10 selects from recipes.py and kinds.py in tools/faults/storage.
+# With WITHOUT=sysrq, or another name in mutations.py there, the nodes lack that protection, and the run has to fail.
+RECIPES :=
+WITHOUT :=
+.PHONY: faults-storage
+faults-storage: TRIALS :=
+faults-storage: containers host deb ## inject 56 faults under iSCSI, NFS and DRBD, and look for lost writes (40 minutes)
+	@PYTHONPATH=src:tools $(PYTHON) -B -m faults.storage --recipes "$(RECIPES)" --kinds "$(KINDS)" --without "$(WITHOUT)" \
+		$(if $(TRIALS),--trials $(TRIALS)) --deb $(BUILD)/synod_*_all.deb --output $(BUILD)/faults-storage
+
 
 LOG_FAULTS := 85
 faults-log: host ## inject LOG_FAULTS=85 faults into the log alone, built-in and etcd, and check the clients' histories (16 minutes)

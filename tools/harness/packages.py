@@ -63,6 +63,7 @@ STORAGE: Final = (
     "nfs-kernel-server",
     "open-iscsi",
     "psmisc",
+    "redis-server",
     "resource-agents",
     "xfsprogs",
 )

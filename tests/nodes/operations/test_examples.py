@@ -7,6 +7,7 @@ from itertools import chain, pairwise
 
 import pytest
 
+from faults.storage.recipes import RECIPES
 from harness.cluster import NODES, Cluster, clock
 from harness.disk import attach, loop_device
 from harness.examples.document import COPY, copy_examples, following, read_blocks
@@ -76,7 +77,8 @@ def test_every_example_has_a_test() -> None:
         "test_counter": test_groups.test_the_counter_survives_kill_and_power_loss,
         "test_postgresql": test_standalone.test_postgresql,
     }
-    assert [name for name in names if f"test_{name}" not in tests and name not in PAIRS] == []
+    elsewhere = {*PAIRS, *(recipe.name for recipe in RECIPES)}  # test_pairs.py and test_storage.py
+    assert [name for name in names if f"test_{name}" not in tests and name not in elsewhere] == []
 
 
 def test_haproxy(shop: Cluster) -> None:

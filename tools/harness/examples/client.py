@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A client of PostgreSQL or Redis, which runs outside the nodes.
+"""A client of PostgreSQL, MariaDB or Redis, which runs outside the nodes.
 
 ``client.py write URL KEY`` adds the numbers 1, 2, ... to the set KEY until it is terminated. It prints
 ``NUMBER CONNECTION BEGIN END`` for each acknowledged write, with times in microseconds of CLOCK_REALTIME.
@@ -10,8 +10,10 @@ import contextlib
 import itertools
 import sys
 import time
+from urllib.parse import urlsplit
 
 import psycopg2
+import pymysql
 import redis
 
 INTERVAL_SEC = 0.05
@@ -47,6 +49,33 @@ class Postgresql:
         return [number for (number,) in self._cursor]
 
 
+class Mariadb:
+    """A connection to a database with the same table as for PostgreSQL."""
+
+    def __init__(self, url: str) -> None:
+        parts = urlsplit(url)
+        self._connection = pymysql.connect(
+            host=parts.hostname,
+            user=parts.username,
+            password=parts.password,
+            database=parts.path.lstrip("/"),
+            connect_timeout=SILENCE_SEC,
+            read_timeout=5 * SILENCE_SEC,
+            autocommit=True,
+        )
+        self._cursor = self._connection.cursor()
+        self.close = self._connection.close
+
+    def add(self, key: str, number: int) -> None:
+        """Add a number to a set."""
+        self._cursor.execute("INSERT INTO numbers VALUES (%s, %s)", (key, number))
+
+    def read(self, key: str) -> list[int]:
+        """Return the numbers of a set."""
+        self._cursor.execute("SELECT number FROM numbers WHERE `key` = %s", (key,))
+        return [number for (number,) in self._cursor]
+
+
 class Redis:
     """A connection to Redis."""
 
@@ -65,13 +94,14 @@ class Redis:
 
 def main(verb: str, url: str, key: str) -> None:
     """Run a command of the module's docstring."""
-    connect = Redis if url.startswith("redis:") else Postgresql
+    connect = {"redis": Redis, "mysql": Mariadb}.get(url.partition(":")[0], Postgresql)
     if verb == "read":
         print(*connect(url).read(key))
         return
     numbers = itertools.count(1)
+    errors = (psycopg2.Error, pymysql.Error, redis.RedisError)
     for connection in itertools.count():
-        with contextlib.suppress(psycopg2.Error, redis.RedisError), contextlib.closing(connect(url)) as db:
+        with contextlib.suppress(*errors), contextlib.closing(connect(url)) as db:
             for number in numbers:
                 begin = time.time_ns() // 1000
                 db.add(key, number)

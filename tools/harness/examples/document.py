@@ -14,8 +14,8 @@ from typing import Final
 
 from harness.cluster import Cluster
 
-DOCUMENTATION_NETWORK: Final = "192.0.2."
-LAB_NETWORK: Final = "10.77.0."
+NETWORKS: Final = {"192.0.2.": "10.77.0.", "198.51.100.": "10.77.1."}
+"""The documentation networks of RFC 5737, each with the lab's: for the cluster, and for storage."""
 COMMAND_SEC: Final = 120
 COPY: Final = "/root/examples"
 
@@ -24,8 +24,10 @@ _BLOCK: Final = re.compile(r"(?:^ +[\w,]+# .+\n)+", re.M)
 
 
 def for_lab(text: str) -> str:
-    """Replace the documentation network by the lab's."""
-    return text.replace(DOCUMENTATION_NETWORK, LAB_NETWORK)
+    """Replace the documentation networks by the lab's."""
+    for documented, real in NETWORKS.items():
+        text = text.replace(documented, real)
+    return text
 
 
 def copy_examples(cluster: Cluster, node: str, source: Path) -> None:

@@ -1,0 +1,151 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The disks below the recipes, which can vanish or hang for a single node.
+
+Source: dmsetup(8), and Documentation/target in the kernel's tree.
+"""
+
+from dataclasses import dataclass
+from typing import Final, Protocol
+
+from harness.cluster import Cluster
+from harness.examples.document import for_lab
+from synod.lab.kernel import PRIVATE_DISKS
+
+SERVERS: Final = ("node1", "node2")
+ARRAY: Final = "node4"
+"""The iSCSI target. It is no member of the cluster, and has no faults."""
+MEDIUM: Final = PRIVATE_DISKS[0]
+
+_PORTAL: Final = for_lab("198.51.100.10")
+_INITIATOR: Final = "iqn.2001-04.com.example"
+# Each server reaches the medium through a mapping of its own, so that the disk can hang for one of them.
+_EXPORT: Final = """
+target=$1 medium=$2 portal=$3 initiator=$4; shift 4
+ip address add $portal/24 dev eth1
+modprobe -a dm_mod target_core_iblock iscsi_target_mod
+mountpoint -q /sys/kernel/config || mount -t configfs configfs /sys/kernel/config
+group=/sys/kernel/config/target/iscsi/$target/tpgt_1
+for node; do
+    dmsetup create $node --table "0 $(blockdev --getsz $medium) linear $medium 0"
+    store=/sys/kernel/config/target/core/iblock_0/$node lun=$group/lun/lun_${node#node}
+    mkdir -p $store $lun $group/acls/$initiator:$node/lun_0
+    echo udev_path=/dev/mapper/$node >$store/control
+    echo 1 >$store/enable
+    echo 0123456789abcdef >$store/wwn/vpd_unit_serial
+    ln -s $store $lun/store
+    ln -s $lun $group/acls/$initiator:$node/lun_0/lun
+done
+mkdir $group/np/$portal:3260
+echo 0 >$group/attrib/authentication
+echo 1 >$group/enable
+"""
+# The commands that hang in the array fail. No fencing could keep an array from executing them late.
+_RESUME: Final = """
+[ "$(dmsetup info -c --noheadings -o suspended $1)" = Suspended ] || exit 0
+table=$(dmsetup table $1)
+dmsetup wipe_table --noflush --nolockfs $1
+until [ "$(dmsetup info -c --noheadings -o suspended $1)" = Active ]; do dmsetup resume $1; done
+sleep 1
+dmsetup reload $1 --table "$table"
+dmsetup resume $1
+"""
+
+
+class Disk(Protocol):
+    """What a recipe's README asks for in prose, and its faults."""
+
+    def provide(self, cluster: Cluster) -> None:
+        """Make the empty disk available to the servers."""
+
+    def remove(self, cluster: Cluster, node: str) -> None:
+        """Let all I/O of a node fail."""
+
+    def hang(self, cluster: Cluster, node: str) -> None:
+        """Let all I/O of a node wait."""
+
+    def restore(self, cluster: Cluster, node: str) -> None:
+        """Undo both faults, if there are any. The node may be off."""
+
+    def is_ready(self, cluster: Cluster, node: str) -> bool:
+        """Return whether the kernel of a running node has a disk with the current data."""
+
+
+@dataclass(frozen=True)
+class Iscsi:
+    """LUN 0 of a target on ``ARRAY``."""
+
+    target: str
+
+    @property
+    def device(self) -> str:
+        """The path on the servers."""
+        return f"/dev/disk/by-path/ip-{_PORTAL}:3260-iscsi-{self.target}-lun-0"
+
+    def provide(self, cluster: Cluster) -> None:
+        """Export the disk, and give each server a name of its own."""
+        cluster.ok(ARRAY, "sh", "-ec", _EXPORT, "sh", self.target, MEDIUM, _PORTAL, _INITIATOR, *SERVERS)
+        for node in SERVERS:
+            cluster.lab.write(node, "/etc/iscsi/initiatorname.iscsi", f"InitiatorName={_INITIATOR}:{node}\n")
+            cluster.ok(node, "systemctl", "try-restart", "iscsid.service")
+
+    def remove(self, cluster: Cluster, node: str) -> None:
+        """Delete the SCSI device, as the kernel does when a transport gives up on it."""
+        script = 'echo 1 >"/sys/block/$(basename "$(readlink -e "$1")")/device/delete"'
+        cluster.ok(node, "sh", "-ec", script, "sh", self.device)
+
+    def hang(self, cluster: Cluster, node: str) -> None:
+        """Let the array accept the node's commands and answer its pings, but complete nothing."""
+        cluster.ok(ARRAY, "dmsetup", "suspend", "--noflush", "--nolockfs", node)
+
+    def restore(self, cluster: Cluster, node: str) -> None:
+        """Let the array work again, and have the node look for the disk."""
+        cluster.ok(ARRAY, "sh", "-ec", _RESUME, "sh", node)
+        if cluster.lab.is_on(node) and cluster.run(node, "test", "-b", self.device).returncode != 0:
+            cluster.ok(node, "iscsiadm", "-m", "session", "--rescan")
+
+    def is_ready(self, cluster: Cluster, node: str) -> bool:
+        """Return whether the node can read from the disk."""
+        argv = ("dd", f"if={self.device}", "of=/dev/null", "iflag=direct", "bs=4k", "count=1")
+        return cluster.run(node, *argv).returncode == 0
+
+
+@dataclass(frozen=True)
+class Replicated:
+    """A logical volume on each server, below a DRBD resource."""
+
+    group: str
+    volume: str
+    resource: str
+
+    @property
+    def device(self) -> str:
+        """The path of the logical volume."""
+        return f"/dev/{self.group}/{self.volume}"
+
+    def provide(self, cluster: Cluster) -> None:
+        """Create the logical volumes."""
+        for node in SERVERS:
+            cluster.ok(node, "vgcreate", self.group, MEDIUM)
+            cluster.ok(node, "lvcreate", "-n", self.volume, "-l", "100%FREE", self.group)
+
+    def remove(self, cluster: Cluster, node: str) -> None:
+        """Replace the volume's mapping by one that fails."""
+        cluster.ok(node, "dmsetup", "wipe_table", "--noflush", "--nolockfs", self.device)
+
+    def hang(self, cluster: Cluster, node: str) -> None:
+        """Suspend the volume's mapping."""
+        cluster.ok(node, "dmsetup", "suspend", "--noflush", "--nolockfs", self.device)
+
+    def restore(self, cluster: Cluster, node: str) -> None:
+        """Load the mapping again, and attach a disk that DRBD has given up. A boot does both."""
+        if cluster.lab.is_on(node):
+            cluster.ok(node, "lvchange", "--refresh", self.device)
+            if "ds:Diskless" in self._state(cluster, node):
+                cluster.ok(node, "drbdadm", "attach", self.resource)
+
+    def is_ready(self, cluster: Cluster, node: str) -> bool:
+        """Return whether both copies are current."""
+        return "ds:UpToDate/UpToDate" in self._state(cluster, node)
+
+    def _state(self, cluster: Cluster, node: str) -> str:
+        return cluster.run(node, "cat", "/proc/drbd").stdout

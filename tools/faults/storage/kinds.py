@@ -1,0 +1,90 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The faults. Each hits the node that has the file system, and lasts until the trial repairs it."""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Final
+
+from faults.storage.disks import Replicated
+from faults.storage.recipes import Recipe
+from faults.storage.testbed import Testbed
+from harness.cluster import NODES
+from synod.lab.process import LabError
+
+_CLUSTER_NETWORK: Final = 0
+_STORAGE_NETWORK: Final = 1
+_EFFECT_SEC: Final = 12.0
+"""Longer than the default lease, during which a node that is cut off may still acknowledge writes."""
+_ALONE_SEC: Final = 3.0
+"""How long a primary writes without its peer before it dies."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Kind:
+    """A kind of fault."""
+
+    name: str
+    inject: Callable[[Testbed, str], None]
+    effect_sec: float = _EFFECT_SEC
+    """A write that begins earlier after the injection does not show that the service has survived."""
+    leaves_current_copy: bool = True
+    """False for the fault that only a replicated disk can have."""
+
+    def applies_to(self, recipe: Recipe) -> bool:
+        """Return whether the recipe can have this fault."""
+        return self.leaves_current_copy or isinstance(recipe.disk, Replicated)
+
+
+def _partition(bed: Testbed, node: str) -> None:
+    """The clients still reach both sides."""
+    for other in (other for other in NODES if other != node):
+        bed.cluster.lab.cut(node, other, only=_CLUSTER_NETWORK)
+
+
+def _cut_storage(bed: Testbed, node: str) -> None:
+    for other in (other for other in bed.cluster.lab.state.nodes if other != node):
+        bed.cluster.lab.cut(node, other, only=_STORAGE_NETWORK)
+
+
+def _cut_both(bed: Testbed, node: str) -> None:
+    _cut_storage(bed, node)
+    _partition(bed, node)
+
+
+def _cut_storage_then_power(bed: Testbed, node: str) -> None:
+    _cut_storage(bed, node)
+    if not (bed.serves() and bed.serves(after=_ALONE_SEC)) or bed.server() != node:
+        raise LabError(f"{node} did not continue without its replication link")
+    bed.cluster.cut_power(node)
+
+
+def _move(bed: Testbed, node: str) -> None:
+    bed.follow("Switch over")
+    if bed.has_file_system(node) and bed.server() == node:
+        raise LabError(f"the file system has not left {node}")
+
+
+def _reboot(bed: Testbed, node: str) -> None:
+    """The lab keeps the node off until the repair."""
+    bed.cluster.run(node, "systemctl", "--no-block", "reboot")
+    bed.require(lambda: not bed.cluster.lab.is_on(node), f"{node} has shut down")
+
+
+def _cycle_all(bed: Testbed, _node: str) -> None:
+    for node in NODES:
+        bed.cluster.cut_power(node)
+    bed.cluster.power_on()
+
+
+KINDS: Final = (
+    Kind(name="move", inject=_move, effect_sec=0),
+    Kind(name="power", inject=lambda bed, node: bed.cluster.cut_power(node), effect_sec=0),
+    Kind(name="partition", inject=_partition),
+    Kind(name="storage-network", inject=_cut_storage),
+    Kind(name="both-networks", inject=_cut_both),
+    Kind(name="link-then-power", inject=_cut_storage_then_power, effect_sec=0, leaves_current_copy=False),
+    Kind(name="vanished-disk", inject=lambda bed, node: bed.recipe.disk.remove(bed.cluster, node)),
+    Kind(name="hung-disk", inject=lambda bed, node: bed.recipe.disk.hang(bed.cluster, node)),
+    Kind(name="reboot", inject=_reboot, effect_sec=0),
+    Kind(name="power-all", inject=_cycle_all, effect_sec=0),
+)

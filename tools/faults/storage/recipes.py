@@ -1,0 +1,107 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The recipes in examples/: what each README leaves to its reader, its client, and its checker."""
+
+import sys
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from faults.storage.disks import ARRAY, MEDIUM, SERVERS, Disk, Iscsi, Replicated
+from harness.examples import client
+from harness.examples.document import for_lab
+from synod.lab.state import OUTSIDE
+
+NFS_CLIENT: Final = "node5"
+_NFS_PROGRAM: Final = Path(__file__).with_name("nfs_client.py").read_text(encoding="utf-8")
+
+
+class Program(NamedTuple):
+    """A command line, and the node that runs it."""
+
+    node: str
+    argv: Sequence[str]
+
+
+@dataclass(frozen=True, kw_only=True)
+class Recipe:
+    """An example. Its README ends with the sections Start, Switch over and Stop."""
+
+    name: str
+    """The directory in examples/."""
+    nodes: int
+    """The size of the lab: the three members, and then the machines that have no faults."""
+    daemons: Sequence[str]
+    """Those that the packages enable on the servers."""
+    disk: Disk
+    directory: str
+    """The mount point."""
+    prepare: Sequence[str] = ()
+    """A command for the active server, which creates what the client needs."""
+    writer: Program
+    """Prints a line for each acknowledged number; see harness.examples.client."""
+    reader: Program
+    contender: Program | None = None
+    """Asks for the lock that the writer holds."""
+    checker: str
+    """A script that fails if the stopped file system is damaged."""
+    checker_nodes: Sequence[str] = ()
+    """Where it runs; by default on the last server."""
+
+
+def _database(verb: str, url: str) -> Program:
+    return Program(OUTSIDE, (sys.executable, "-B", client.__file__, verb, for_lab(url), "numbers"))
+
+
+def _nfs(verb: str, node: str) -> Program:
+    return Program(node, ("python3", "-ISc", _NFS_PROGRAM, verb, "/mnt/shop/numbers"))
+
+
+def _e2fsck(device: str) -> str:
+    # The writes went past the page cache of this device.
+    return f"blockdev --flushbufs {device}; e2fsck -fn {device}"
+
+
+_REDIS: Final = "redis://:secret@192.0.2.110"
+_MARIADB: Final = "mysql://shop:shop@192.0.2.112/shop"
+_SCHEMA: Final = """CREATE DATABASE shop; CREATE TABLE shop.numbers (`key` text, number int) ENGINE=InnoDB;
+GRANT ALL ON shop.* TO shop IDENTIFIED BY 'shop'"""
+_MIRROR: Final = Replicated("vg0", "r0", "r0")
+
+RECIPES: Final = (
+    Recipe(
+        name="iscsi-lvm",
+        nodes=4,
+        daemons=("iscsid", "open-iscsi", "lvm2-monitor", "redis-server"),
+        disk=Iscsi("iqn.2001-04.com.example:redis"),
+        directory="/var/lib/redis",
+        writer=_database("write", _REDIS),
+        reader=_database("read", _REDIS),
+        checker="trap 'vgchange -qq -an redis' EXIT; vgchange -ay redis; xfs_repair -n /dev/redis/data",
+    ),
+    Recipe(
+        name="nfs",
+        nodes=5,
+        daemons=("iscsid", "open-iscsi", "nfs-server", "nfs-client", "rpcbind"),
+        disk=Iscsi("iqn.2001-04.com.example:nfs"),
+        directory="/srv/nfs",
+        writer=_nfs("write", NFS_CLIENT),
+        # On another machine, because a client's own kernel would refuse the lock without asking the server.
+        reader=_nfs("read", ARRAY),
+        contender=_nfs("contend", ARRAY),
+        checker=_e2fsck(MEDIUM),
+        checker_nodes=(ARRAY,),
+    ),
+    Recipe(
+        name="mariadb-drbd",
+        nodes=3,
+        daemons=("lvm2-monitor", "mariadb"),
+        disk=_MIRROR,
+        directory="/var/lib/mysql",
+        prepare=("mariadb", "-e", _SCHEMA),
+        writer=_database("write", _MARIADB),
+        reader=_database("read", _MARIADB),
+        checker=_e2fsck(_MIRROR.device),
+        checker_nodes=SERVERS,
+    ),
+)

@@ -1,0 +1,112 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""One trial: inject a fault, watch the client and the kernels, repair, and check the disk and the data.
+
+A good trial leaves the cluster as it found it, so that the next one can use the same lab. The run never
+tells Synod of a fault or of its repair.
+"""
+
+from typing import Final
+
+from faults.storage.disks import SERVERS
+from faults.storage.kinds import Kind
+from faults.storage.testbed import BACK_SEC, Testbed
+from faults.storage.verdict import Trial, longest_pause, missing
+from harness.cluster import at_once, clock
+from synod.base.errors import SynodError
+from synod.lab.process import LabError
+
+_WRITE_SEC: Final = 2.0
+"""How long the client writes before a fault, and after a takeover."""
+_STALE_SEC: Final = 35.0
+"""The wait for a takeover that must not happen: more than twice as long as one after a power loss takes."""
+# As a container with a volume does, this process keeps the file system after an unmount by systemd.
+_JOB: Final = 'while date >>"$1"; do sync "$1"; sleep 0.2; done'
+_JOB_UNIT: Final = "private-namespace.service"
+
+
+def play(bed: Testbed, kind: Kind, *, has_namespace: bool) -> Trial:
+    """Play a trial. A step that fails ends it, and is recorded as its error."""
+    trial = Trial(
+        recipe=bed.recipe.name,
+        kind=kind.name,
+        has_namespace=has_namespace,
+        leaves_current_copy=kind.leaves_current_copy,
+    )
+    begin = clock()
+    try:
+        victim = _prepare(bed, has_namespace=has_namespace)
+        _inject(bed, kind, victim, trial)
+        _repair(bed, victim, trial)
+        _check(bed, trial)
+    except SynodError as error:
+        trial.error = str(error)
+    trial.acknowledged = sum(write.end >= begin for write in bed.writer.writes())
+    trial.lock_grants = bed.count_answers("granted")
+    return trial
+
+
+def _prepare(bed: Testbed, *, has_namespace: bool) -> str:
+    """Return the node that has the file system."""
+    bed.wait_redundant()
+    victim = bed.server()
+    if has_namespace:
+        job = ("unshare", "--mount", "sh", "-c", _JOB, "sh", f"{bed.recipe.directory}/job")
+        options = ("--collect", "--expand-environment=no", f"--unit={_JOB_UNIT}")
+        bed.cluster.ok(victim, "systemd-run", *options, *job)
+    if not bed.serves(after=_WRITE_SEC):
+        raise LabError("the service was down before the fault")
+    if has_namespace and bed.cluster.systemctl(victim, "is-active", _JOB_UNIT) != 0:
+        raise LabError(f"{victim}: {_JOB_UNIT} has ended before the fault")
+    return victim
+
+
+def _inject(bed: Testbed, kind: Kind, victim: str, trial: Trial) -> None:
+    since = clock()
+    kind.inject(bed, victim)
+    within = BACK_SEC if kind.leaves_current_copy else _STALE_SEC
+    trial.serves_during = bed.serves(after=kind.effect_sec, within=within)
+    if not trial.serves_during:
+        return
+    trial.pause_sec = longest_pause(bed.writer.writes(), since)
+    answers = dict(zip(SERVERS, at_once(bed.has_file_system, SERVERS), strict=True))
+    trial.mounted_on = [node for node, answer in answers.items() if answer]
+    trial.silent = [node for node, answer in answers.items() if answer is None]
+    trial.serves_during = bed.serves(after=_WRITE_SEC)
+    _compare(bed, trial)
+
+
+def _repair(bed: Testbed, victim: str, trial: Trial) -> None:
+    bed.cluster.lab.heal()
+    bed.recipe.disk.restore(bed.cluster, victim)
+    bed.cluster.power_on()
+    bed.cluster.settle()
+    trial.serves_after = bed.serves(after=_WRITE_SEC)
+
+
+def _check(bed: Testbed, trial: Trial) -> None:
+    """Stop the service, so that the checker can run, and so that the data comes from the disk afterwards."""
+    recipe, cluster = bed.recipe, bed.cluster
+    if trial.serves_after:
+        bed.wait_redundant()
+    nodes = recipe.checker_nodes or (bed.server(),)
+    bed.follow("Stop")
+    trial.left_on = [node for node in SERVERS if bed.has_file_system(node) is not False]
+    for node in trial.left_on:  # the trial has failed, but can still tell what was lost
+        cluster.systemctl(node, "stop", _JOB_UNIT)
+    results = at_once(lambda node: cluster.run(node, "sh", "-ec", f"exec 2>&1; {recipe.checker}"), nodes)
+    trial.damage = " ".join(
+        f"status {done.returncode}: {' '.join(done.stdout.split())}" for done in results if done.returncode
+    )
+    bed.follow("Start")
+    if not bed.serves():
+        raise LabError("the service acknowledges nothing after a stop and a start")
+    _compare(bed, trial)
+    trial.is_compared = True
+    if recipe.contender:
+        before = bed.count_answers("refused")
+        bed.require(lambda: bed.count_answers("refused") > before, "the second client is refused the lock")
+
+
+def _compare(bed: Testbed, trial: Trial) -> None:
+    writes = bed.writer.writes()  # first, because the client goes on
+    trial.lost |= missing(writes, bed.stored())
