@@ -8,7 +8,11 @@ import signal
 import socket
 from pathlib import Path
 
+import pytest
+
+from synod.host import lock_groups
 from synod.host.lock_files import LockFiles
+from synod.host.systemd.cgroup import CGROUP_ROOT, hierarchies
 from synod.model.local_locks import LocalLock
 from synod.model.locks import LockRequest
 from tests.paths import ROOT
@@ -67,3 +71,33 @@ async def test_only_a_close_ends_a_lock_whatever_happens_to_its_socket(tmp_path:
         assert unlinked.recv(100, socket.MSG_DONTWAIT) == b"granted 7\n"
     files.forget_closed()
     assert not files.open
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("hierarchy", hierarchies(CGROUP_ROOT), ids=lambda path: path.name)
+async def test_a_daemon_in_the_control_group_keeps_the_lock_until_it_is_killed(
+    tmp_path: Path, hierarchy: Path
+) -> None:
+    group, closed = hierarchy / f"{lock_groups.PREFIX}{os.getpid()}", asyncio.Queue[int]()
+    first, pipe = LockFiles(tmp_path), asyncio.subprocess.PIPE
+    holder = await asyncio.create_subprocess_exec(
+        "sh", "-c", "read go; setsid -f sleep 60", stdin=pipe, stdout=pipe
+    )
+    assert holder.stdin is not None
+    assert holder.stdout is not None
+    descriptor = first.create(LOCKS[0], group)
+    with pytest.raises(ProcessLookupError):
+        lock_groups.enter(group, holder.pid, 12345)
+    lock_groups.enter(group, holder.pid, 0)
+    lock_groups.enter(group / "nested", holder.pid, 0)
+    os.close(descriptor)
+    async with asyncio.timeout(30):
+        holder.stdin.write(b"go\n")
+        while holder.returncode is None:  # noqa: ASYNC110 (wait() would wait for the daemon's output too)
+            await asyncio.sleep(0.01)
+        files = LockFiles(tmp_path)
+        assert len(files.take_over(closed.put_nowait)) == 1
+        files.update(LOCKS[0].granted(7).lost("why", 0).overdue())
+        killer = await asyncio.create_subprocess_exec(ROOT / "libexec/synod-lock-holders", tmp_path)
+        assert (await holder.stdout.read(), await closed.get(), await killer.wait()) == (b"", 1, 0)
+    assert not group.exists()

@@ -20,7 +20,7 @@ from synod.model.locks import NODE_CLAIMS_MAX, LockRequest, LockTable
 from synod.model.node_events import NodeEvent
 from synod.model.snapshot import decode_state, encode_state
 from synod.model.state import ClusterState
-from synod.sim.machine.locks import LockClient
+from synod.sim.machine.locks import LockClient, LockClients
 from tests.scenarios.helpers import (
     MSEC,
     SEC,
@@ -298,3 +298,32 @@ def test_the_checker_catches_a_mutation(
     mutate(monkeypatch)
     with pytest.raises(ViolationError, match=violation):
         test_a_copy_of_the_node_proves_nothing(world)
+
+
+def test_workers_that_outlive_their_holder_keep_the_lock_until_they_are_killed(world: CheckedWorld) -> None:
+    first, second = ask(world, "a", hold_usec=MSEC, worker_usec=None), ask(world, "b")
+    world.run(5 * SEC)
+    assert (first.has_descriptor, second.granted_at) == (False, None)
+    cut_off(world, "a")
+    gets_it(world, second)
+    assert (first.was_killed, world["a"].boots) == (True, 1)
+
+
+def test_the_checker_notices_a_release_that_ignores_the_workers(
+    world: CheckedWorld, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(LockClients, "is_held", lambda _, client: client.has_descriptor)
+    with pytest.raises(ViolationError, match="lock "):
+        ask(world, "a", hold_usec=MSEC, worker_usec=None)
+
+
+def test_a_worker_that_cannot_be_killed_keeps_the_lock_and_causes_an_alarm(world: CheckedWorld) -> None:
+    node = next(name for name in "abc" if world[name] is not world.leader())
+    first = ask(world, node, worker_usec=None, is_killable=False)
+    second = ask(world, "abc".replace(node, "")[0])
+    cut_off(world, node)
+    world.run_until(lambda: first.lock.state is LockState.REVOKED, "the lock is revoked")
+    world.network.heal_all()
+    world.run(30 * SEC)
+    assert (second.granted_at, world[node].boots) == (None, 1)
+    assert sum(f"{node} keeps the revoked lock 'x'" in one.text for _, one in state(world).alarms) == 1

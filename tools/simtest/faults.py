@@ -334,6 +334,7 @@ def _ask_for_lock(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
             hold_usec=rng.pick((1, 100, 1000, 3000, 15_000)) * USEC_PER_MSEC,
             reaction_usec=rng.pick((0, 500 * USEC_PER_MSEC, None)),
             is_killable=rng.chance(0.7),
+            worker_usec=rng.pick((0, 0, 300, 8000)) * USEC_PER_MSEC,
         )
 
 

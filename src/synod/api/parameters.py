@@ -350,6 +350,8 @@ class LockParams(TypedDict):
     uid: KernelId
     pid: KernelId
     value: Text
+    has_group: NotRequired[Flag]
+    """Whether the process ``pid`` and its descendants hold the lock too. This is no field of the request."""
 
 
 class HolderParams(TypedDict):

@@ -86,10 +86,28 @@ async def acquire(
 ) -> Lock:
     """Implement Client.lock()."""
     check_timeout(timeout_sec)
-    arguments = name, is_shared, is_advisory, timeout_sec != 0, value
+    request = "RequestLock", "sbbbs", name, is_shared, is_advisory, timeout_sec != 0, value
+    return await _acquire(call, request, name, timeout_sec)
+
+
+async def acquire_for_process(
+    call: Callable[..., Awaitable[list[Any]]], name: str, *, is_shared: bool, timeout_sec: float | None
+) -> Lock:
+    """Like acquire(), for an enforced lock that this process and its descendants hold until they end."""
+    return await _acquire(
+        call, ("RequestProcessLock", "sbb", name, is_shared, timeout_sec != 0), name, timeout_sec
+    )
+
+
+async def _acquire(
+    call: Callable[..., Awaitable[list[Any]]],
+    request: tuple[object, ...],
+    name: str,
+    timeout_sec: float | None,
+) -> Lock:
     try:
         # polkit may ask for a password. The service bounds that wait.
-        (descriptor,) = await call(INTERFACE, "RequestLock", "sbbbs", *arguments, timeout_sec=None)
+        (descriptor,) = await call(INTERFACE, *request, timeout_sec=None)
     except IndefiniteError:  # a request ends with its descriptor, so the outcome is known
         raise NoAgentError(f"cannot lock '{name}': the bus service has not answered; try again") from None
     try:

@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Kills the processes that have the descriptor of an overdue lock; see synod-lock(7).
+"""Kills the processes that have the descriptor of an overdue lock, or are in its control group.
 
     synod-lock-holders DIRECTORY
 
-The agent starts synod-lock-holders.service again while such a descriptor is open, and does not rely on this
-program's result. synod/host/lock_files.py describes the directory.
+The agent starts synod-lock-holders.service again while such a process is left, and does not rely on this
+program's result. synod/host/lock_files.py describes the directory; see also synod-lock(7).
 """
 
 import contextlib
@@ -26,16 +26,59 @@ def _read(path: str) -> bytes:
         return file.read()
 
 
-def overdue_locks(directory: str) -> Locks:
-    """Map the link text of each overdue socket to the status of its file and the name of its lock."""
-    found = {}
+def overdue_locks(directory: str) -> tuple[Locks, dict[str, str]]:
+    """Return the overdue locks twice.
+
+    The first result maps the link text of each socket to the status of its file and the name of its lock.
+    The second maps the directory of each control group to that name.
+    """
+    sockets, groups = {}, {}
     for stem in [name.removesuffix(".json") for name in os.listdir(directory) if name.endswith(".json")]:
         with contextlib.suppress(OSError, ValueError):  # the agent is changing it
             record = json.loads(_read(f"{directory}/{stem}.json"))
             if record["state"] == "overdue":
+                name = record["request"]["name"]
+                with contextlib.suppress(FileNotFoundError):
+                    groups[os.readlink(f"{directory}/{stem}.group")] = name
                 status = os.stat(f"{directory}/{stem}.lock")
-                found[os.readlink(f"{directory}/{stem}.link")] = status, record["request"]["name"]
-    return found
+                sockets[os.readlink(f"{directory}/{stem}.link")] = status, name
+    return sockets, groups
+
+
+def members(group: str) -> set[int]:
+    """Return the PIDs in the control group with this directory, and in its subgroups."""
+    found: set[int] = set()
+    for directory, _, _ in os.walk(group):
+        with contextlib.suppress(OSError):  # it was removed
+            found.update(map(int, _read(f"{directory}/cgroup.procs").split()))
+    return found - {0}  # a process of another PID namespace
+
+
+def signal_members(group: str, number: int) -> list[int]:
+    """Send a signal to the other processes of a control group, and return the PIDs of those that got it."""
+    signalled = []
+    for pid in sorted(members(group) - {os.getpid()}):
+        with contextlib.suppress(OSError):  # it has exited, or belongs to another user
+            process = os.pidfd_open(
+                pid
+            )  # first, so that the signal cannot reach a later process with this PID
+            try:
+                if os.fsencode(f"/{os.path.basename(group)}") in _read(f"/proc/{pid}/cgroup"):
+                    signal.pidfd_send_signal(process, number)
+                    signalled.append(pid)
+            finally:
+                os.close(process)
+    return signalled
+
+
+def kill_group(group: str, name: str) -> None:
+    """Kill the processes in the control group of the lock ``name``."""
+    killed = signal_members(group, signal.SIGKILL)
+    # This also reaches a child that was forked meanwhile. Before Linux 5.14, the next run does.
+    with contextlib.suppress(OSError), open(f"{group}/cgroup.kill", "wb", buffering=0) as file:
+        file.write(b"1")
+    if killed:
+        print(f"<4>Killed PID {', '.join(map(str, killed))} in the control group of the lock '{name}'.")
 
 
 def held_lock(pid: int, locks: Locks) -> str | None:
@@ -70,7 +113,9 @@ def main(arguments: list[str]) -> int:
     if len(arguments) != 2:
         print("usage: synod-lock-holders DIRECTORY", file=sys.stderr)
         return 2
-    locks = overdue_locks(arguments[1])
+    locks, groups = overdue_locks(arguments[1])
+    for group, name in groups.items():
+        kill_group(group, name)
     for pid in [int(name) for name in os.listdir("/proc") if name.isdecimal() and name != "1"]:
         with contextlib.suppress(OSError):  # it has exited
             kill_holder(pid, locks)

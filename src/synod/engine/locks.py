@@ -8,16 +8,16 @@ Invariants:
 
 1. A program is told that it has an enforced lock only while the gate of an exclusive unit could open.
 2. From then until LockClosed, the node counts as running an exclusive unit (``view.may_run_exclusive``).
-3. A claim is released only after LockClosed.
+3. A claim is released only after LockClosed. The host reports that when its control group is empty too.
 """
 
 from collections.abc import Callable
 from typing import Final
 
 from synod.base.messages import PRIORITY_WARNING, MessageId
-from synod.base.usec import USEC_PER_MSEC, Usec, sooner
+from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec, sooner
 from synod.engine.cluster.departure import LOCK_GRACE_USEC, Departure
-from synod.engine.context.proposals import Proposals
+from synod.engine.context.proposals import Proposals, alarm
 from synod.engine.context.view import NodeView
 from synod.engine.fencing.forced_stop import REPEAT_USEC, ForcedStops
 from synod.engine.fencing.lease import Lease
@@ -31,6 +31,8 @@ ENTRY_USEC: Final = Usec(10 * USEC_PER_MSEC)
 """The mean time between two entries of the whole cluster, at least. Each member has an equal share."""
 BURST_ENTRIES: Final = 8
 """By how many entries a node may be ahead of its share, so that an occasional request does not wait."""
+KILL_USEC: Final = Usec(5 * USEC_PER_SEC)
+"""How long the holders may outlast the first kill without an alarm: the timeout of the unit that kills."""
 
 
 class Locks:
@@ -56,6 +58,8 @@ class Locks:
         view.share_enforced_locks(self._enforced)
         self._delayed_at: Final[dict[int, Usec]] = {}
         """When this agent first had to delay each request that may not wait."""
+        self._alarm_at: Final[dict[int, Usec | None]] = {}
+        """When each overdue lock causes an alarm; None once it has."""
         self._is_proposing = False
         self._next_entry_at = self._next_kill_at = Usec(0)
         self.deadline: Usec | None = None
@@ -69,6 +73,7 @@ class Locks:
             self._locks.pop(event.id, None)
             self._enforced.pop(event.id, None)
             self._delayed_at.pop(event.id, None)
+            self._alarm_at.pop(event.id, None)
 
     def reconcile(self) -> None:
         """Grant, refuse and revoke. Call this after the watchdog was reconciled."""
@@ -81,6 +86,8 @@ class Locks:
             elif lock.state is LockState.HELD:
                 self._reconcile_held(lock)
         self._kill_overdue()
+        for lock in [lock for lock in self._locks.values() if lock.state is LockState.OVERDUE]:
+            self._report_survivors(lock)
         if view.is_current and not self._is_proposing and not view.state.successor:
             self._propose()
 
@@ -163,6 +170,19 @@ class Locks:
             view.outbox.put(KillLockHolders())
             self._next_kill_at = Usec(view.now + REPEAT_USEC)
             self.deadline = sooner(self.deadline, self._next_kill_at)
+
+    def _report_survivors(self, lock: LocalLock) -> None:
+        """Raise an alarm, once, if the kills do not end a holder, for which other nodes may wait."""
+        view, request = self._view, lock.request
+        due = self._alarm_at.setdefault(request.id, Usec(view.now + KILL_USEC))
+        if due is not None and self._is_due(due) and view.is_current and not view.is_lease_expiring:
+            self._alarm_at[request.id] = None
+            text = (
+                f"{view.me} keeps the revoked lock '{request.name}', because its holder (PID "
+                f"{request.pid}, or a descendant) cannot be killed; "
+                "reboot the node, or see there: journalctl -u synod-lock-holders.service"
+            )
+            alarm(view, self._proposals, MessageId.LOCK_REVOKED, text)
 
     def _propose(self) -> None:
         view = self._view

@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The descriptors of locks. Each has three files in /run/synod/locks.
+"""The descriptors of locks. Each has up to four files in /run/synod/locks.
 
 ``ID.lock`` is the file of the program's socket (held_sockets.py). ``ID.link`` is a symbolic link with the
-text that /proc/PID/fd shows for that socket. ``ID.json`` is the record.
+text that /proc/PID/fd shows for that socket. ``ID.json`` is the record. ``ID.group`` is a symbolic link to
+the lock's control group, if it has one (lock_groups.py). Such a lock is open until that group is empty too.
 
 A record has a fixed size and is overwritten in place, so that a lock can be revoked while /run is full.
 libexec/synod-lock-holders reads these files too.
@@ -17,7 +18,10 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Final
 
+from synod.base.errors import IndefiniteError
+from synod.host import lock_groups
 from synod.host.held_sockets import PROBE_SEC, SocketFile, bind
+from synod.host.systemd.cgroup import holds_process
 from synod.log.wal.files import reporting
 from synod.model.local_locks import LocalLock, LockState
 from synod.model.locks import LockRequest
@@ -32,6 +36,8 @@ class LockFiles:
     def __init__(self, directory: Path) -> None:
         self._directory = directory
         self._sockets: dict[int, SocketFile] = {}
+        self._groups: dict[int, Path] = {}
+        """The control groups. That of a refused request stays until its program has ended."""
         self._timer: asyncio.TimerHandle | None = None
         self._closed: Callable[[int], None] = lambda _: None
         self.open: Final[dict[int, LocalLock]] = {}
@@ -44,20 +50,28 @@ class LockFiles:
             found = {int(path.stem) for path in self._directory.glob("*.*") if path.stem.isdecimal()}
             for number in sorted(found - self.open.keys()):
                 with suppress(FileNotFoundError):
+                    self._groups[number] = self._group_link(number).readlink()
+                with suppress(FileNotFoundError):
                     self._watch(number)
-                if number in self._sockets and self._sockets[number].is_held():
+                if number in self._sockets and self._is_held(number):
                     self.update(self._read(number))
                 else:
                     self._delete(number)
         return tuple(self.open.values())
 
-    def create(self, lock: LocalLock) -> int:
-        """Return the descriptor for a new request. The caller passes it on, and closes it."""
+    def create(self, lock: LocalLock, group: Path | None = None) -> int:
+        """Return the descriptor for a new request. The caller passes it on, and closes it.
+
+        ``group`` is the directory of the control group that the caller creates before that.
+        """
         number, descriptor = lock.request.id, None
         with reporting(f"creating a lock in '{self._directory}'"):
             self._directory.mkdir(mode=0o700, exist_ok=True)
             try:
                 self._save(lock, "")
+                if group is not None:
+                    self._group_link(number).symlink_to(group)
+                    self._groups[number] = group
                 descriptor = bind(self._socket(number), 0o600)
                 self._link(number).symlink_to(f"socket:[{os.fstat(descriptor).st_ino}]")
                 self._watch(number)
@@ -85,15 +99,30 @@ class LockFiles:
 
     def forget_closed(self) -> None:
         """Report the descriptors that have been closed, without waiting for the next periodic check."""
-        for number in [number for number, file in self._sockets.items() if not file.is_held()]:
+        for number in [number for number in self._sockets if not self._is_held(number)]:
             self._forget(number)
+        for number in self._groups.keys() - self._sockets.keys():
+            self._remove_group(number)
+
+    def _is_held(self, number: int) -> bool:
+        """Return False only if the kernel says that no process has the socket or is in the control group."""
+        try:
+            group = self._groups.get(number)
+            return self._sockets[number].is_held() or (group is not None and holds_process(group))
+        except IndefiniteError:
+            return True
 
     def _watch(self, number: int) -> None:
         self._sockets[number] = SocketFile(self._socket(number))
-        self._timer = self._timer or asyncio.get_running_loop().call_later(PROBE_SEC, self._tick)
+        self._keep_probing()
+
+    def _keep_probing(self) -> None:
+        if self._timer is None and (self._sockets or self._groups):
+            self._timer = asyncio.get_running_loop().call_later(PROBE_SEC, self._tick)
 
     def _tick(self) -> None:
-        self._timer = asyncio.get_running_loop().call_later(PROBE_SEC, self._tick) if self._sockets else None
+        self._timer = None
+        self._keep_probing()
         self.forget_closed()
 
     def _forget(self, number: int) -> None:
@@ -107,6 +136,14 @@ class LockFiles:
         self._socket(number).unlink(missing_ok=True)
         self._link(number).unlink(missing_ok=True)
         self._record(number).unlink(missing_ok=True)
+        if number in self._groups:
+            self._remove_group(number)
+            self._keep_probing()
+
+    def _remove_group(self, number: int) -> None:
+        if lock_groups.remove(self._groups[number]):
+            del self._groups[number]
+            self._group_link(number).unlink(missing_ok=True)
 
     def _save(self, lock: LocalLock, notice: str) -> None:
         descriptor = os.open(self._record(lock.request.id), os.O_WRONLY | os.O_CREAT, 0o600)
@@ -124,6 +161,9 @@ class LockFiles:
 
     def _link(self, number: int) -> Path:
         return self._directory / f"{number}.link"
+
+    def _group_link(self, number: int) -> Path:
+        return self._directory / f"{number}.group"
 
     def _socket(self, number: int) -> Path:
         return self._directory / f"{number}.lock"

@@ -17,7 +17,7 @@ class LockState(StrEnum):
     REVOKED = "revoked"
     """The holder of an enforced lock was told to close the descriptor. It still excludes all others."""
     OVERDUE = "overdue"
-    """The processes that have the descriptor are being killed."""
+    """The processes that have the descriptor, or are in the lock's control group, are being killed."""
     ENDED = "ended"
     """The descriptor stands for nothing. The host tells the program, and then reports it as closed."""
 

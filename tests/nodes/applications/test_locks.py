@@ -62,6 +62,12 @@ with BlockingClient() as client:
     attempt("y")
 """
 
+DAEMON = """
+import sys
+from subprocess import DEVNULL, Popen
+Popen(["sleep", sys.argv[1]], start_new_session=True, stdin=DEVNULL, stdout=DEVNULL, stderr=DEVNULL)
+"""
+
 WITH_DESCRIPTOR = """
 import asyncio, os
 from synod.host.systemd.shim import Connection, Message
@@ -194,6 +200,49 @@ def test_holders_never_overlap_through_faults(apps: Cluster, tmp_path: Path) -> 
     }
     assert len({one.client for one in holdings.values()}) == 2 * len(NODES)
     assert check_holdings(holdings.values()) is None
+
+
+def test_everything_that_a_command_starts_holds_its_lock(apps: Cluster) -> None:
+    def workers(number: int) -> list[str]:
+        return [node for node in NODES if apps.run(node, "pgrep", "-fx", f"sleep {number}").stdout]
+
+    def daemon(number: int) -> tuple[str, ...]:
+        """Return a command that exits at once, and leaves a daemon without the descriptor."""
+        return "python3", "-c", DAEMON, str(number)
+
+    def is_busy(name: str) -> bool:
+        return apps.run("node3", *LOCK, "-n", name, "true").returncode == 1
+
+    # A user who is not root, under two locks; a terminal; and a caller that is killed.
+    apps.ok("node1", *ALICE, *LOCK, "outer", *LOCK, "-o", "inner", *daemon(611))
+    apps.ok("node1", "script", "-qec", "synodctl lock tty -c 'read x </dev/tty'", "/dev/null", stdin="x\n")
+    script = "setsid -f sleep 612; kill -9 $PPID; sleep 60"
+    apps.ok("node1", "systemd-run", "-p", "KillMode=process", *LOCK, "-o", "killed", "-c", script)
+    apps.wait(lambda: workers(612) and not apps.run("node1", "pgrep", "synodctl").stdout, "synodctl is gone")
+    apps.kill_agent("node1")
+    apps.settle()
+    assert [is_busy(name) for name in ("outer", "inner", "killed")] == [True] * 3
+    assert (workers(611), apps.armed()) == (["node1"], ["node1"])
+
+    # The command stays in the calling service, with its limits, and ends with it.
+    apps.ok(
+        "node2", "systemd-run", "-u", "caller", "-p", "RemainAfterExit=yes", *LOCK, "service", *daemon(613)
+    )
+    apps.wait(lambda: workers(613), "the service has its lock")
+    assert "sleep 613" in apps.ok("node2", "systemctl", "status", "caller")
+    apps.ok("node2", "systemctl", "stop", "caller")
+    assert not workers(613)
+    apps.ok("node3", *LOCK, "-w", "20", "service", "true")
+
+    init = apps.lab.pid("node1")
+    with apps.isolated(["node1"]):
+        apps.ok("node2", *LOCK, "-w", "30", "outer", "true", timeout=40)
+        assert (workers(611), workers(612), apps.lab.pid("node1")) == ([], [], init)
+    apps.settle()
+    for node in NODES:
+        apps.wait(
+            lambda n=node: not apps.ok(n, "find", "/sys/fs/cgroup", "-name", "synod-lock-[0-9]*"), "no group"
+        )
 
 
 def test_the_watchdog_resets_a_node_whose_holder_survives(apps: Cluster) -> None:

@@ -25,7 +25,7 @@ class LockChecker(Checker):
             self._users.append(machine)
         state, shared = self._grants.state, dict[str, bool]()
         for user in self._users:
-            for lock in [lock for lock in user.locks.records if lock.is_enforced]:
+            for lock in [one.lock for one in user.locks.alive.values() if one.lock.is_enforced]:
                 request = lock.request
                 if request.name in shared and not (shared[request.name] and request.is_shared):
                     raise ViolationError(f"lock exclusion: {user.name} and another hold '{request.name}'")

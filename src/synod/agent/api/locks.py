@@ -3,18 +3,19 @@
 
 import asyncio
 import os
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import replace
-from typing import Final
+from typing import Any, Final
 
 from synod.agent.api.calls import PENDING, Call, Pending, serves
 from synod.agent.member.runtime import RunningMember
 from synod.api import methods
 from synod.api.parameters import HolderParams, LockParams, NoParams
 from synod.api.replies import LockClaim
-from synod.base.errors import NotQuorateError, UsageError
+from synod.base.errors import NotQuorateError, SynodError, UsageError
 from synod.base.exits import ExitStatus
 from synod.engine.protocol.events import LockOpened
+from synod.host import lock_groups
 from synod.host.lock_files import LockFiles
 from synod.loop.clock import now
 from synod.model.local_locks import LocalLock
@@ -55,11 +56,12 @@ class LockService:
     @serves(methods.LOCK)
     async def lock(self, call: Call, params: LockParams) -> Pending[None]:
         """Pass a descriptor to the client. REFUSED means that a limit is reached."""
+        fields: dict[str, Any] = {key: value for key, value in params.items() if key != "has_group"}
         self._last_id = max(self._last_id + 1, now())
-        lock = LocalLock(request=replace(LockRequest(**params), id=self._last_id))
+        lock = LocalLock(request=replace(LockRequest(**fields), id=self._last_id))
         if lock.request.problem:  # a request that the log would refuse must not reach the engine
             raise UsageError(lock.request.problem)
-        member, client = call.member, call.client
+        client, _ = call.client, call.member  # raises an error unless this node is a member
         self._files.forget_closed()  # a program may have released this lock just before it asked again
         uid, uids = lock.request.uid, [one.request.uid for one in self._files.open.values()]
         if uid and uids.count(uid) >= USER_LOCKS_MAX:
@@ -67,13 +69,31 @@ class LockService:
         elif len(uids) >= limit_for(uid, NODE_CLAIMS_MAX):
             client.answer(ExitStatus.REFUSED, f"this node already has {len(uids)} locks")
         else:
-            descriptor = self._files.create(lock)
-            try:
-                member.feed(LockOpened(lock=lock))
-                client.answer_with_descriptor(descriptor)
-            finally:
-                os.close(descriptor)
+            await self._open(call, lock, has_group="has_group" in params and params["has_group"])
         return PENDING
+
+    async def _open(self, call: Call, lock: LocalLock, *, has_group: bool) -> None:
+        """Pass the descriptor only when the caller is in its control group, so that no child is outside."""
+        request = lock.request
+        with ExitStack() as stack:
+            try:
+                group = (
+                    lock_groups.group_of(request.pid) / f"{lock_groups.PREFIX}{request.id}"
+                    if has_group
+                    else None
+                )
+                descriptor = self._files.create(lock, group)
+                stack.callback(os.close, descriptor)
+                if group is not None:
+                    await asyncio.to_thread(lock_groups.enter, group, request.pid, request.uid)
+            except OSError as error:
+                raise SynodError(
+                    f"cannot create a control group for the lock '{request.name}' of PID {request.pid}: "
+                    f"{error.strerror}; try to run the command through systemd-run"
+                ) from None
+            if request.id in self._files.open:  # an agent that has entered degraded mode has refused it
+                call.member.feed(LockOpened(lock=self._files.open[request.id]))
+            call.client.answer_with_descriptor(descriptor)
 
     async def _next_holder(self, member: RunningMember, name: str, token: int) -> Claim | None:
         if member is not self._member:

@@ -1,10 +1,11 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """org.synod1.Locks. The service only passes a descriptor on, so its restart affects no lock."""
 
+from dataclasses import asdict
 from typing import Any, Final
 
 from synod.api import methods
-from synod.api.parameters import HolderParams, LockParams, NoParams
+from synod.api.parameters import HolderParams, NoParams
 from synod.base.errors import RefusedError, UsageError
 from synod.bus.callers import Call
 from synod.bus.changes import authorize
@@ -33,19 +34,22 @@ class Locks(Interface):
         self, call: Call, name: str, is_shared: bool, is_advisory: bool, may_wait: bool, value: str
     ) -> int:
         """Queue a request, and return the descriptor on which its result arrives."""
-        params = LockParams(
-            id=0,
-            name=name,
-            is_shared=is_shared,
-            is_advisory=is_advisory,
-            may_wait=may_wait,
-            uid=call.uid,
-            pid=call.pid,
-            value=value,
+        request = LockRequest(
+            id=0, name=name, is_shared=is_shared, is_advisory=is_advisory, may_wait=may_wait, value=value
         )
-        if problem := LockRequest(**params).problem:
-            raise UsageError(problem)
-        await authorize(self.service, call, methods.LOCK, params)
+        return await self._request(call, request, {})
+
+    @method("s name, b shared, b wait", "h descriptor")
+    async def request_process_lock(self, call: Call, name: str, is_shared: bool, may_wait: bool) -> int:
+        """Like RequestLock, for an enforced lock that the caller and all its descendants hold."""
+        request = LockRequest(id=0, name=name, is_shared=is_shared, may_wait=may_wait)
+        return await self._request(call, request, {"has_group": True})
+
+    async def _request(self, call: Call, request: LockRequest, options: dict[str, bool]) -> int:
+        if request.problem:
+            raise UsageError(request.problem)
+        given = asdict(request) | options | {"uid": call.uid, "pid": call.pid}
+        params = await authorize(self.service, call, methods.LOCK, given)
         with self._calls.held(call.uid):
             try:
                 return await self.service.agent.descriptor(methods.LOCK, params)

@@ -24,7 +24,9 @@ from synod.cli.common.unprivileged import password_agent
 from synod.client import Client, Lock
 from synod.client.cluster import MANAGER
 from synod.client.errors import LockBusyError
-from synod.client.locks import INTERFACE
+from synod.client.locks import INTERFACE, acquire_for_process
+from synod.early.lock_holders import members, signal_members
+from synod.host import lock_groups
 from synod.loop.tasks import spawn
 from synod.model.locks import name_problem
 
@@ -72,7 +74,9 @@ def lock(
     if problem := name_problem(name):
         raise UsageError(problem)
     if close and no_fork:
-        raise click.UsageError("with both --close and --no-fork, no process would hold the lock")
+        raise click.UsageError(
+            "with both --close and --no-fork, no process would hold the lock's descriptor"
+        )
     usec = 0 if nonblock or wait == "0" else Span()(wait) or session.timeout_usec
     may_ask = session.may_ask_password and os.isatty(0)
 
@@ -81,7 +85,9 @@ def lock(
             seconds = None if usec is None else usec / USEC_PER_SEC
             explaining = spawn(_explain(client, name, session.output.explain_wait))
             try:
-                return await client.lock(name, is_shared=shared, is_advisory=advisory, timeout_sec=seconds)
+                if advisory:
+                    return await client.lock(name, is_shared=shared, is_advisory=True, timeout_sec=seconds)
+                return await acquire_for_process(client.call, name, is_shared=shared, timeout_sec=seconds)
             finally:
                 explaining.cancel()
 
@@ -102,7 +108,21 @@ def lock(
         except OSError as error:
             print_error(f"cannot run '{argv[0]}': {error.strerror}")
             return os.EX_UNAVAILABLE
-        return _supervise(child, held, is_advisory=advisory)
+        group = None if advisory else _own_group()
+        status = _supervise(child, held, is_advisory=advisory, group=group)
+        if group is not None and (left := sorted(members(group) - {os.getpid()})):
+            session.output.progress(
+                f"The lock '{name}' stays held: the command has left PID {left[0]} behind."
+            )
+        return status
+
+
+def _own_group() -> str | None:
+    """Return the directory of the lock's control group; None if a sandbox hides it."""
+    with suppress(OSError):
+        if (group := lock_groups.group_of(os.getpid())).name.startswith(lock_groups.PREFIX):
+            return str(group)
+    return None
 
 
 async def _explain(client: Client, name: str, tell: Callable[[str], None]) -> None:
@@ -152,7 +172,9 @@ def _send(child: subprocess.Popen[bytes], number: int) -> None:
         child.send_signal(number)
 
 
-def _supervise(child: subprocess.Popen[bytes], held: Lock, *, is_advisory: bool) -> int:
+def _supervise(
+    child: subprocess.Popen[bytes], held: Lock, *, is_advisory: bool, group: str | None = None
+) -> int:
     """Wait for the command, and return its status as a shell does. Raises IndefiniteError after a loss."""
     exited = os.pidfd_open(child.pid)
     for number in (signal.SIGTERM, signal.SIGHUP):
@@ -168,6 +190,8 @@ def _supervise(child: subprocess.Popen[bytes], held: Lock, *, is_advisory: bool)
             print_error(f"the advisory lock '{held.name}' is lost; the command continues without it")
     status = child.wait()
     if is_lost:
+        if group is not None:  # only now, so that the command can end its children in its own way
+            signal_members(group, signal.SIGTERM)
         raise IndefiniteError(f"the lock '{held.name}' was lost during the command; see: synodctl status")
     return status if status >= 0 else 128 - status
 

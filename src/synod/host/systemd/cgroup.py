@@ -33,22 +33,26 @@ def is_populated(control_group: str, root: Path = CGROUP_ROOT) -> bool:
     parts = control_group.strip("/").split("/")
     if not control_group.startswith("/") or ".." in parts:
         raise ValueError(f"'{control_group}' is not a control group")
-    hierarchies = _hierarchies(root)
-    if not hierarchies:
+    found = hierarchies(root)
+    if not found:
         raise IndefiniteError(
             f"cannot tell whether '{control_group}' is empty: no cgroup hierarchy in {root}"
         )
-    return any(_holds_process(hierarchy.joinpath(*parts)) for hierarchy in hierarchies)
+    return any(holds_process(hierarchy.joinpath(*parts)) for hierarchy in found)
 
 
-def _hierarchies(root: Path) -> tuple[Path, ...]:
+def hierarchies(root: Path) -> tuple[Path, ...]:
+    """Return the mount points of the hierarchies in which systemd tracks processes, version 2 first."""
     if (root / "cgroup.controllers").exists():
         return (root,)
     return tuple(path for path in (root / "unified", root / "systemd") if (path / "cgroup.procs").exists())
 
 
-def _holds_process(group: Path) -> bool:
-    """Read cgroup.events on version 2. Version 1 has no such summary, so check all descendants."""
+def holds_process(group: Path) -> bool:
+    """Return whether the group in this directory, or a descendant, has a process. Raises IndefiniteError.
+
+    Version 1 has no summary like cgroup.events, so all its descendants are checked.
+    """
     try:
         events = _read(group / "cgroup.events")
         if events is not None:
@@ -60,7 +64,7 @@ def _holds_process(group: Path) -> bool:
         if error.errno in _GONE:
             return False
         raise IndefiniteError(f"cannot tell whether '{group}' is empty: {error.strerror}") from None
-    return any(_holds_process(entry) for entry in below)
+    return any(holds_process(entry) for entry in below)
 
 
 def _read(path: Path) -> str | None:

@@ -3,6 +3,7 @@
 
 from collections.abc import Callable
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Final
 
 from synod.base.usec import USEC_PER_MSEC
@@ -25,14 +26,18 @@ class LockClient:
     reaction_usec: int | None
     """How long it takes to close a lost lock; None if it ignores the notice."""
     is_killable: bool
+    worker_usec: int | None
+    """How long its workers, which lack the descriptor, outlive it; None until they are killed."""
     asked_at: int
     granted_at: int | None = None
     ended_at: int | None = None
+    """When the last of its processes ended."""
     was_killed: bool = False
+    has_descriptor: bool = True
 
     @property
     def is_holding(self) -> bool:
-        """Whether the program has got the lock, and its descriptor still stands for it."""
+        """Whether the program has got the lock, and it or a worker still relies on it."""
         return self.granted_at is not None and self.ended_at is None
 
 
@@ -44,6 +49,9 @@ class LockClients:
         self._clock = clock
         self._feed = feed
         self.open: Final[dict[int, LockClient]] = {}
+        """The locks that the host has not reported as closed."""
+        self.alive: Final[dict[int, LockClient]] = {}
+        """The programs that have a process."""
         self.all: Final[list[LockClient]] = []
 
     @property
@@ -58,6 +66,7 @@ class LockClients:
         hold_usec: int | None = None,
         reaction_usec: int | None = 0,
         is_killable: bool = True,
+        worker_usec: int | None = 0,
     ) -> LockClient:
         """Start a program. The request gets a new id."""
         lock = LocalLock(request=replace(request, id=len(self.all) + 1))
@@ -66,23 +75,41 @@ class LockClients:
             hold_usec=hold_usec,
             reaction_usec=reaction_usec,
             is_killable=is_killable,
+            worker_usec=0 if request.is_advisory else worker_usec,
             asked_at=self._clock.now,
         )
-        self.open[lock.request.id] = client
+        self.open[lock.request.id] = self.alive[lock.request.id] = client
         self.all.append(client)
         self._feed(LockOpened(lock=lock))
         return client
 
     def close(self, client: LockClient) -> None:
-        """End a program."""
-        if self.open.pop(client.lock.request.id, None) is not None:
-            client.ended_at = self._clock.now
-            self._feed(LockClosed(id=client.lock.request.id))
+        """End a program. Its workers may go on."""
+        if client.has_descriptor:
+            client.has_descriptor = False
+            if client.granted_at is None or client.worker_usec == 0:
+                self._end(client)
+            elif client.worker_usec is not None:
+                self._clock.after(client.worker_usec, lambda: self._end(client))
+            self._probe(client)
 
     def close_all(self) -> None:
-        """End all programs."""
-        for client in list(self.open.values()):
-            self.close(client)
+        """End all programs and their workers."""
+        for client in list(self.alive.values()):
+            self._end(client)
+
+    def _end(self, client: LockClient) -> None:
+        if self.alive.pop(client.lock.request.id, None) is not None:
+            client.has_descriptor, client.ended_at = False, self._clock.now
+            self._probe(client)
+
+    def is_held(self, client: LockClient) -> bool:
+        """Whether a process has the descriptor, or is in the lock's control group."""
+        return client.has_descriptor or client.lock.request.id in self.alive
+
+    def _probe(self, client: LockClient) -> None:
+        if not self.is_held(client) and self.open.pop(client.lock.request.id, None) is not None:
+            self._feed(LockClosed(id=client.lock.request.id))
 
     def update(self, lock: LocalLock) -> None:
         """Execute UpdateLock."""
@@ -103,7 +130,7 @@ class LockClients:
         for client in self.open.values():
             if client.lock.state is LockState.OVERDUE and client.is_killable:
                 client.was_killed = True
-                self._close_after(client, KILL_USEC)
+                self._clock.after(KILL_USEC, partial(self._end, client))
 
     def _close_after(self, client: LockClient, usec: int | None) -> None:
         if usec is not None:

@@ -11,6 +11,12 @@
    <arg name="value" type="s" direction="in"/>
    <arg name="descriptor" type="h" direction="out"/>
   </method>
+  <method name="RequestProcessLock">
+   <arg name="name" type="s" direction="in"/>
+   <arg name="shared" type="b" direction="in"/>
+   <arg name="wait" type="b" direction="in"/>
+   <arg name="descriptor" type="h" direction="out"/>
+  </method>
   <method name="ListLocks">
    <arg name="claims" type="a(ssbbtuus)" direction="out"/>
   </method>
