@@ -213,9 +213,10 @@ def test_everything_that_a_command_starts_holds_its_lock(apps: Cluster) -> None:
     def is_busy(name: str) -> bool:
         return apps.run("node3", *LOCK, "-n", name, "true").returncode == 1
 
-    # A user who is not root, under two locks; a terminal; and a caller that is killed.
+    # A user who is not root, under two locks; a terminal; a user's own group; a caller that is killed.
     apps.ok("node1", *ALICE, *LOCK, "outer", *LOCK, "-o", "inner", *daemon(611))
     apps.ok("node1", "script", "-qec", "synodctl lock tty -c 'read x </dev/tty'", "/dev/null", stdin="x\n")
+    apps.ok("node1", "systemd-run", "--wait", "--uid=alice", "-p", "Delegate=yes", *LOCK, "own", "true")
     script = "setsid -f sleep 612; kill -9 $PPID; sleep 60"
     apps.ok("node1", "systemd-run", "-p", "KillMode=process", *LOCK, "-o", "killed", "-c", script)
     apps.wait(lambda: workers(612) and not apps.run("node1", "pgrep", "synodctl").stdout, "synodctl is gone")
