@@ -80,7 +80,7 @@ def is_full(row: Row) -> bool:
     """Whether an exclusive unit has no room for a further instance: it has enough, or must not run."""
     if row.spec is None or row.spec.instances is None:
         return False
-    is_barred = row.desired is Desired.STOPPED or bool(row.lacks)
+    is_barred = (row.desired is Desired.STOPPED and row.revision > row.annotated) or bool(row.lacks)
     return is_barred or len(row.counted) + len(row.found) >= row.spec.instances
 
 
@@ -336,7 +336,7 @@ class Annotations:
         for unit, report in reports.items():
             row = self.rows.setdefault(unit, Row(unit=unit, is_paused=self.is_paused))
             if command.at_usec and report.spec is not None and not row.reports:
-                row.annotated_usec, row.missed_by = command.at_usec, dict(absent)
+                row.annotated, row.annotated_usec, row.missed_by = index, command.at_usec, dict(absent)
             take(row, command.node, report, self.specs, index)
             self.readopt(row, index)
         units, offered = list(reports), list[UnitName]()

@@ -148,8 +148,10 @@ class Row:
     """The nodes in ``reports`` where an error in the unit's files keeps it from starting, with the error."""
     must_stop_for_ticket: bool = False
     """Whether the unit must stop for a shared ticket. That overrides Manage=no and a pause."""
+    annotated: int = field(default=0, metadata={SINCE: 2})
+    """The index of the entry with the first annotation, since no node had one; 0 if that is unknown."""
     annotated_usec: int = field(default=0, metadata={SINCE: 2})
-    """When a node first reported an annotation, in microseconds since 1970; 0 if that is unknown."""
+    """The time of that entry, in microseconds since 1970."""
     missed_by: dict[NodeName, str] = field(default_factory=dict, metadata={SINCE: 2})
     """The nodes that were absent then and have reported no annotation since, each with its boot then."""
 
@@ -171,6 +173,11 @@ class Row:
             errors=dict(self.errors),
             missed_by=dict(self.missed_by),
         )
+
+    @property
+    def is_requested(self) -> bool:
+        """Whether the desired state is from a request after the first annotation, not from an adoption."""
+        return self.revision > self.annotated and self.desired is not None and self.kept is None
 
     @property
     def is_per_node(self) -> bool:

@@ -80,9 +80,15 @@ def test_a_late_instance_does_not_undo_a_stop() -> None:
     assert where(world, "db") == ""
 
 
+@pytest.mark.parametrize("was_stopped", [False, True], ids=["new", "stopped under an earlier annotation"])
 @pytest.mark.parametrize("how", ["partition", "power"])
-def test_the_only_instance_is_adopted_without_a_restart(how: str) -> None:
+def test_the_only_instance_is_adopted_without_a_restart(how: str, was_stopped: bool) -> None:
     world = without_c(how, is_running=True)
+    if was_stopped:
+        annotate(world, spec("db"), "a")
+        assert synodctl(world, "a", StopUnits(unit=u("db"), is_waiting=True)).status == 0
+        world["a"].reload({})
+        world.run(SEC)
     annotate(world, spec("db"), "ab")
     world.network.heal_all()
     if how == "power":

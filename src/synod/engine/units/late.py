@@ -45,11 +45,10 @@ class LateInstances:
         If the node was absent, a boot shows that without a clock. Otherwise two times of day are compared.
         """
         view, row = self._view, self._view.row(unit)
-        if not row.annotated_usec or view.me in row.reports or view.me in row.found:
+        if not row.annotated or view.me in row.reports or view.me in row.found:
             return False
-        is_requested = row.desired is not None and row.kept is None
         if view.me in row.missed_by and (
-            is_requested or row.missed_by[view.me] not in ("", boot_of(view.boot))
+            row.is_requested or row.missed_by[view.me] not in ("", boot_of(view.boot))
         ):
             return True
         began = self._began.get(unit)
