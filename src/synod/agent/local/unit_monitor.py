@@ -374,9 +374,10 @@ class UnitMonitor:
 
     async def _read_starts(self, units: list[UnitName]) -> dict[UnitName, Usec]:
         """Return ``SpecsLoaded.started``. Units with a grant file are skipped, because each costs a call."""
-        wanted = set(units).difference(self._reported or (), self._gate_files.grants())
+        wanted = set(units).difference(self._reported or ())
         rows = await self.manager.list_units(["*"]) if wanted else ()
         names = [row.unit for row in rows if row.unit in wanted and row.active_state not in DOWN_STATES]
+        names = sorted(set(names).difference(self._gate_files.grants())) if names else []
         times = await _read_each(names, self.manager.inactive_exit)
         suspended_usec = now() - time.monotonic_ns() // 1000
         return {unit: Usec(at + suspended_usec) for unit, at in zip(names, times, strict=True) if at}
