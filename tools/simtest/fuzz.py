@@ -278,6 +278,7 @@ def draw_resource(rng: Rng, unit: UnitName, behaviour: Behaviour) -> None:
     if is_checked(unit):
         behaviour.leak_usec = rng.pick((0, 0, 300, 20_000)) * USEC_PER_MSEC
         behaviour.is_holder_killable = rng.chance(0.6)
+        behaviour.holder_usec = rng.pick((0, 0, 3 * USEC_PER_SEC))
         behaviour.is_brief, behaviour.restart_usec = False, None
     else:
         behaviour.needs_teardown = rng.chance(0.1)

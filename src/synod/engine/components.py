@@ -192,6 +192,7 @@ class Components:
             may_run_any=lambda: self.exclusive.may_run_any,
             may_watchdog_fire=lambda: self.watchdog.may_fire,
             stop_problem=self.stop_failures.problem,
+            is_freeing_mount=lambda: self.stop_failures.is_freeing_mount,
         )
 
         # Tickets and locks

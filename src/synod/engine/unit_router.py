@@ -65,6 +65,8 @@ class UnitRouter:
             # JobDone event for it.
             self._components.stop_failures.survived_stop(unit.unit)
             self._components.per_node.reopen_request(unit.unit)
+        elif was_stopping and unit.is_up:
+            self._components.stop_failures.other_stop_ended(unit.unit)
         self._components.late.seen(unit)
         self._components.reporter.unit_seen(unit.unit)
         self._view.outbox.enqueue([subject_of(unit.unit)])

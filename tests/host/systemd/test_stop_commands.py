@@ -37,3 +37,21 @@ def test_stop_commands(properties: dict[str, Any], is_killed: bool, is_incomplet
     unit = {"Id": "db.service", "ActiveState": "failed", "SubState": "failed", "Job": (0, "/")} | properties
     assert (may_kill(unit), unit_state(unit).is_stop_incomplete) == (is_killed, is_incomplete)
     assert not unit_state(unit | {"ActiveState": "inactive"}).is_stop_incomplete
+
+
+@pytest.mark.parametrize(
+    ("properties", "has_failed"),
+    [
+        ({}, False),
+        ({"ExecStopPost": command(SUCCEEDED)}, False),
+        ({"ExecStopPost": command(PENDING)}, False),  # after a daemon-reload
+        ({"ExecStopPost": command(FAILED, "-")}, False),
+        ({"ExecStopPost": command(FAILED)}, True),
+        ({"ExecStopPost": command(KILLED, "-")}, True),
+        ({"ExecStop": command(PENDING)}, False),
+        ({"ExecStop": command(PENDING), "RemainAfterExit": True}, True),
+    ],
+)
+def test_the_stop_of_a_oneshot_whose_start_has_failed(properties: dict[str, Any], has_failed: bool) -> None:
+    unit = {"Id": "role.service", "Type": "oneshot", "ActiveState": "failed", "Job": (0, "/")} | properties
+    assert unit_state(unit).has_failed_teardown is has_failed

@@ -118,9 +118,10 @@ def test_a_role_that_loses_its_stop_commands_can_still_be_stopped(cluster: Clust
 def test_an_address_that_stays_on_its_interface_keeps_the_grant(cluster: Cluster) -> None:
     unit, has = "synod-address@10.77.0.131-24.service", ("sh", "-c", "ip -o address | grep 10.77.0.131/")
     again = "[Service]\nExecStopPost=/bin/ip address add 10.77.0.131/32 dev lo\n"
-    with cluster.units({f"{unit}.d/place.conf": PLACE}), cluster.drop_in("node1", unit, again):
+    with cluster.drop_in("node1", unit, again):
         cluster.ok("node1", "systemctl", "daemon-reload")
         cluster.ok("node3", "synodctl", "start", "--wait", unit)
+        cluster.ok("node3", "synodctl", "move", "--wait", unit, "node1")
         cluster.ok("node3", "synodctl", "move", unit, "node2")
         cluster.wait(lambda: "the address is still on lo" in alarms(cluster), "the alarm")
         assert having(cluster, *has) == ["node1"]
@@ -130,15 +131,16 @@ def test_an_address_that_stays_on_its_interface_keeps_the_grant(cluster: Cluster
 
 
 @BOTH_RELEASES
-@pytest.mark.parametrize("is_shutdown", [False, True], ids=["move", "shutdown"])
-def test_the_copy_of_a_mount_in_a_private_namespace_goes_first(cluster: Cluster, is_shutdown: bool) -> None:
+@pytest.mark.parametrize(
+    ("prefix", "is_shutdown"), [("unshare --mount", False), ("unshare --mount", True), ("", True)], ids=str
+)
+def test_the_users_of_a_mount_are_ended_first(cluster: Cluster, prefix: str, is_shutdown: bool) -> None:
     unit = "mnt-held.mount"
     with cluster.units({unit: f"{PLACE}[Mount]\nWhat=held\nType=tmpfs\nWhere=/mnt/held\n"}):
         cluster.ok("node3", "synodctl", "start", "--wait", unit)
-        job = ("unshare", "--mount", "sh", "-c", "cd /mnt/held && (sleep infinity &)")
+        job = (*prefix.split(), "sh", "-c", "cd /mnt/held && trap '' TERM HUP && (sleep infinity &)")
         options = ("--unit=job", "--collect", "--service-type=forking", "--property=DefaultDependencies=no")
         cluster.ok("node1", "systemd-run", "--quiet", *options, "--slice=system", *job)
-        cursor = cluster.cursor("node1")
         if is_shutdown:
             cluster.run("node1", "systemctl", "poweroff")
         else:
@@ -149,4 +151,3 @@ def test_the_copy_of_a_mount_in_a_private_namespace_goes_first(cluster: Cluster,
             cluster.power_on(["node1"])
         else:
             assert cluster.run("node1", "sh", "-c", "grep /mnt/held /proc/*/mountinfo").stdout == ""
-        assert "Sending SIGTERM to sleep" in cluster.since("node1", cursor)

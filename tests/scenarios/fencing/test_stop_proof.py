@@ -94,6 +94,22 @@ def test_the_holder_of_a_file_system_is_ended_without_a_reset(event) -> None:
     assert (world["b"].boots, said(world["b"], MessageId.STOP_FAILED)) == (1, [])
 
 
+@pytest.mark.sweep(keep=2)
+@pytest.mark.parametrize("is_busy", [False, True])
+def test_a_shutdown_waits_until_the_users_of_a_mount_have_ended(is_busy: bool) -> None:
+    world = running(MOUNT)
+    behave(world, MOUNT, "b", is_holder_killable=True, holder_usec=5 * SEC, stuck=int(is_busy))
+    world["b"].shut_down(is_reboot=False)
+    becomes(world, lambda: where(world, MOUNT) == "c" and not world["b"].is_on, "c takes over")
+
+
+def test_a_mount_that_stays_busy_does_not_prevent_a_shutdown() -> None:
+    world = running(MOUNT)
+    behave(world, MOUNT, "b", stuck=1000)
+    world["b"].shut_down(is_reboot=False)
+    world.run_until(lambda: not world["b"].is_on, "b is off", 30 * SEC)
+
+
 def test_kill_mount_users_no_spares_the_holder() -> None:
     world = running(MOUNT, kills_mount_users=False)
     behave(world, MOUNT, "b", is_holder_killable=True)

@@ -157,6 +157,7 @@ class Departure:
         may_run_any: Callable[[], bool],
         may_watchdog_fire: Callable[[], bool],
         stop_problem: Callable[[UnitName], str],
+        is_freeing_mount: Callable[[], bool],
     ) -> None:
         """Store the callbacks into other components.
 
@@ -165,6 +166,7 @@ class Departure:
           without it.
         - ``may_run_any`` returns whether an exclusive unit may be running here.
         - ``stop_problem`` returns why a unit cannot be stopped, or "".
+        - ``is_freeing_mount`` returns whether the users of a mount are being ended, or its stop is checked.
         """
         self._view = view
         self._proposals = proposals
@@ -175,6 +177,9 @@ class Departure:
         self._may_run_any = may_run_any
         self._may_watchdog_fire = may_watchdog_fire
         self._stop_problem = stop_problem
+        self._is_freeing_mount = is_freeing_mount
+        self._freeing_until = Usec(0)
+        """Until when the end of a shutdown waits for the release of a mount that was being freed."""
         self._state = DepartureState.STAYING
         self._shutdown_clients: Final[Clients] = {}
         """Clients that wait, at the beginning of a shutdown, until ``leaving`` is committed."""
@@ -220,6 +225,8 @@ class Departure:
             self._power_off_if_requested()
         if self._shutdown_clients and view.is_departure_committed and not self._is_awaited():
             self._reply_all(self._shutdown_clients)
+        if self._final_clients and view.now < self._stay_until and self._is_freeing_mount():
+            self._freeing_until = Usec(view.now + QUORUM_USEC)
         if self._final_clients and self._is_done() and not self._is_awaited() and not self._must_stay():
             self._reply_all(self._final_clients)
         if self._agent_stop_clients:
@@ -234,6 +241,7 @@ class Departure:
         text = "" if self._view.is_departure_committed else text
         self._reply_overdue(self._shutdown_clients, success, text)
         must_stay = self._final_clients and self._is_done() and self._must_stay()
+        must_stay = must_stay or self._view.now < self._freeing_until
         must_renew = self._must_renew() and self._is_quorate()
         for clients, stays in (self._final_clients, must_stay), (self._agent_stop_clients, must_renew):
             for client in clients if stays else ():

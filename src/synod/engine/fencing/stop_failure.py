@@ -24,7 +24,7 @@ from synod.engine.fencing.stop_proof import StopProofs, explain
 from synod.log.protocol.quorum import majority
 from synod.log.protocol.two_node import PAIR
 from synod.model.commands import AlarmKind
-from synod.model.unit_state import LocalUnit
+from synod.model.unit_state import LocalUnit, hold_of, is_mount
 
 TIMEOUT_USEC: Final = Usec(5 * USEC_PER_SEC)
 """The pause between a failed stop and the next, and the time that leftover processes get to exit."""
@@ -70,6 +70,21 @@ class StopFailures:
         if has_failed and seen.is_up:
             self.survived_stop(seen.unit)
 
+    def other_stop_ended(self, unit: UnitName) -> None:
+        """Check a unit that is up after a stop job of somebody else. PID 1 tries only once in a shutdown."""
+        view = self._view
+        has_run = view.observed(hold_of(unit)).is_down  # otherwise the job was canceled
+        if view.is_shutting_down and has_run and is_mount(unit) and view.is_exclusive(unit):
+            self.survived_stop(unit)
+
+    @property
+    def is_freeing_mount(self) -> bool:
+        """Whether the first attempt to free a mount is under way. Its timeouts are those of PID 1's jobs."""
+        jobs = self._view.jobs
+        busy = (unit for unit, count in self._failures.items() if count == 1 and is_mount(unit))
+        is_busy = any(self.busy_mounts.is_searching(unit) or jobs.is_being_stopped(unit) for unit in busy)
+        return is_busy or self.proofs.has_first_check
+
     def survived_stop(self, unit: UnitName) -> None:
         """Record that a unit has survived a stop job. Several components may report the same job."""
         if unit in self._stop_failed:
@@ -86,6 +101,8 @@ class StopFailures:
         if self._failures.get(unit) == 1 and self.busy_mounts.has_signalled(unit):
             self._stop_failed.pop(unit, None)
             self._view.outbox.enqueue(self.busy_mounts.owners(unit))
+            if self._view.is_shutting_down:  # the controller then requests no job
+                self._view.jobs.stop(unit)
 
     def reconcile(self, unit: UnitName) -> None:
         """Check whether a unit that is down has left processes behind."""

@@ -82,6 +82,11 @@ class StopProofs:
         mounts = [one.unit for one in self._view.observed(unit).unproved if is_mount(one.unit)]
         return known is not None and any(mount not in known.search_at for mount in mounts)
 
+    @property
+    def has_first_check(self) -> bool:
+        """Whether is_first_check() holds for any unit."""
+        return any(map(self.is_first_check, self._unproved))
+
     def tick(self) -> None:
         """Read the units again."""
         for unit, known in self._unproved.items():

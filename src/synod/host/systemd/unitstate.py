@@ -81,7 +81,7 @@ class UnitState:
     is_stop_incomplete: bool = False
     """Whether the unit has failed, and a stop command that must succeed has not; see may_kill()."""
     has_failed_teardown: bool = False
-    """Whether the unit is a failed oneshot, and PID 1 still knows that a stop command has failed."""
+    """Whether the unit is a failed oneshot, and PID 1 shows that its stop has failed or was skipped."""
     has_run_nothing: bool = False
     """Whether the unit has failed because PID 1 could not execute the first command of its start."""
     keeps_record: bool = False
@@ -179,7 +179,9 @@ def _has_failed_teardown(get: Callable[[str, Any], Any]) -> bool:
     # An active oneshot can fail only in its stop.
     was_active = 0 < get("InactiveExitTimestampMonotonic", 0) <= get("ActiveEnterTimestampMonotonic", 0)
     ended = [command for command in commands if command[-2]]
-    return bool(commands) and (was_active or not _have_succeeded(ended))
+    # Nothing undoes a failed start then, because synod-teardown is an ExecStopPost= too.
+    is_skipped = get("RemainAfterExit", False) and not get("ExecStopPost", ())
+    return bool(commands) and (was_active or is_skipped or not _have_succeeded(ended))
 
 
 def _has_run_nothing(commands: Sequence[Sequence[Any]]) -> bool:

@@ -404,18 +404,19 @@ class Machine:
         """Run synod-mount-users@, which outlives the agent that has started it."""
         services = self.services
 
-        def step(action: Callable[[], None]) -> None:
-            delay = self.rng.between(20, 100) * USEC_PER_MSEC
+        def step(action: Callable[[], None], delay: int = 0) -> None:
+            delay += self.rng.between(20, 100) * USEC_PER_MSEC
             self.clock.after(delay, lambda: action() if services is self.services and self.is_on else None)
 
         def search() -> None:
-            is_left = services.show(mount).is_down and services.resources.is_held(mount)
-            if is_left and self.agent is not None:
-                self.agent.ask(MountBusy(unit=mount, users="a container"), answered)
-            step(check)
+            is_held, is_down = services.resources.is_held(mount), services.show(mount).is_down
+            if is_held and self.agent is not None:
+                request = MountBusy(unit=mount, users="a container")
+                self.agent.ask(request, lambda status, _: end_holder() if is_down and not status else None)
+            step(check, services.behaviour(mount).holder_usec if is_held else 0)
 
-        def answered(status: int, _: str) -> None:
-            if status == 0 and services.behaviour(mount).is_holder_killable:
+        def end_holder() -> None:
+            if services.behaviour(mount).is_holder_killable:
                 assert services.show(mount).is_down, f"the users of {mount} are killed after a new start"
                 services.resources.clean_up(mount)
 

@@ -77,6 +77,8 @@ class Behaviour:
     """For a mount or an address: how long its resource outlives the unit, as with a container's volume."""
     is_holder_killable: bool = True
     """Whether synod-mount-users@ can end what keeps the file system of a mount alive."""
+    holder_usec: int = 0
+    """How long that takes."""
     is_skipped: bool = False
     """Whether a condition of its own keeps it from starting."""
     is_brief: bool = False
