@@ -71,6 +71,7 @@ def test_a_feature_that_needs_pacemaker_is_reported_while_it_is_on(host, agent, 
         (["Parameter=options=-u me -pcanary"], 0o644, 1),
         (["Parameter=passwd=canary"], 0o600, 0),
         (["Parameter=portal=192.0.2.1:3260", "Parameter=target=iqn.2027-01.org.example:a"], 0o644, 0),
+        (["Parameter=adjust_master_score=5 10 1000 10000"], 0o644, 0),
         (["[X-Synod]", "HealthCheck=/bin/check canary"], 0o600, 1),
     ],
 )

@@ -13,10 +13,10 @@ SAFE_WAY: Final = "keep a secret in /etc/credstore on each node, and pass it wit
 _SECRET_NAME: Final = re.compile(r"pass|pw|secret|token|key|credential|community|auth|cookie", re.IGNORECASE)
 _PUBLIC_VALUE: Final = re.compile(
     r"|\w[\w.+-]*|-\d+|([\w.-]+:(?!//))?/[\w./:+-]*|([\d.]+|[\da-f]*:[\da-f]*:[\da-f:.]*)(/[\d.]+)?"
-    r"|\d+(\.\d+){3}:\d+|iqn\.\d{4}-\d\d\.[\w.:-]+",
+    r"|\d+( \d+)+|\d+(\.\d+){3}:\d+|iqn\.\d{4}-\d\d\.[\w.:-]+",
     re.ASCII | re.IGNORECASE,
 )
-"""Nothing, a word, a number, an absolute path, HOST:/PATH, an IP address, perhaps with a port, or an iSCSI
+"""Nothing, a word, numbers, an absolute path, HOST:/PATH, an IP address, perhaps with a port, or an iSCSI
 name. None needs quoting."""
 _PASSWORD: Final = re.compile(
     r"://[^/\s@:]*:[^/\s@]+@"
