@@ -34,6 +34,7 @@ def test_the_set_is_complete():
         "synod-await@.service",
         "synod-bound@.target",
         "synod-bus.service",
+        "synod-disks.service",
         "synod-drain.service",
         "synod-event@.service",
         "synod-exporter.service",

@@ -71,6 +71,7 @@ from synod.model.commands import (
     UnitExited,
     UseTicket,
 )
+from synod.model.disks import Disk, ReportDisks
 from synod.model.encoding import COMMANDS, PARTS, decode_command, encode_command
 from synod.model.files.aliases import Alias, ReportNames
 from synod.model.files.pushes import PushedTicket, RecordPush, Subscribe
@@ -161,6 +162,8 @@ GOLDEN: list[tuple[Command, str]] = [
         "970fa161a26231a6646576696365a162a36f666607",
     ),
     (ReportDevices(node=A, targets=(), auxiliary=(B,), timeout_usec=7), "9510a1619091a16207"),
+    (ReportDisks(node=A, disks=(Disk(unit=DB, path="p", size_bytes=7, name="n", identity="i", user="u"),)),
+     "93ccaba1619198aa64622e73657276696365a17007a16ea169a175a0c2"),
     (SetAttribute(node=A, name="n", value="v", boot="b1", is_by_program=True), "9614a161a16ea176a26231c3"),
     (ForgetFailures(unit=DB, node=A, count=3), "9415aa64622e73657276696365a16103"),
     (CloseLog(successor="etcd"), "9216a465746364"),
@@ -342,7 +345,7 @@ OLDER: list[tuple[Command, str]] = [
 
 RETIRED_TAGS: tuple[int, ...] = ()
 """The tags of removed commands. Old logs may contain them, so no other command may get them."""
-TAGS_ASSIGNED = 69
+TAGS_ASSIGNED = 70
 """The number of tags that were ever assigned. It never decreases."""
 
 

@@ -13,6 +13,7 @@ from synod.base.ids import Epoch, NodeName, UnitName
 from synod.model import commands
 from synod.model.attributes import Condition, Operator, Preference
 from synod.model.commands import Command, Desired, NodeState, Proof, RequestedRole, StopReason, TicketVerb
+from synod.model.disks import Disk, ReportDisks
 from synod.model.placement import Share
 from synod.model.rows import Row
 from synod.model.snapshot import SnapshotEncoder, decode_state, encode_state
@@ -189,6 +190,14 @@ anything = st.one_of(
     st.builds(commands.Alarm, node=nodes, unit=units, text=st.just("something"), kind=...),
     builds(commands.ResetFailed, units=st.just(()) | st.tuples(units)),
     builds(
+        ReportDisks,
+        node=nodes,
+        disks=st.lists(
+            st.builds(Disk, unit=units, path=st.sampled_from(["", "/dev/a"]), size_bytes=st.integers(0, 2)),
+            max_size=2,
+        ).map(tuple),
+    ),
+    st.builds(
         commands.ReportDevices,
         node=nodes,
         targets=st.lists(nodes, unique=True).map(tuple),

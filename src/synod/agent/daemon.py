@@ -19,6 +19,7 @@ from synod.agent.api.locks import LockService
 from synod.agent.api.restricted import Restricted
 from synod.agent.local.clock import CoalescedTimer, boot_id
 from synod.agent.local.control_socket import Client, ControlServer
+from synod.agent.local.disks import DiskService
 from synod.agent.local.installer import Installer
 from synod.agent.local.jobs import JobRunner
 from synod.agent.local.port import Port
@@ -150,6 +151,11 @@ class Daemon:
     def jobs(self) -> JobRunner:
         """The job runner, through which handlers query PID 1."""
         return self._unit_monitor.jobs
+
+    @property
+    def disks(self) -> DiskService:
+        """The mounts that synod-disks.service watches."""
+        return self._unit_monitor.disks
 
     async def run(self) -> None:
         """Serve until cancelled."""

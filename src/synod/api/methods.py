@@ -109,6 +109,7 @@ RESET_FAILED: Final = Method(
 ADOPT: Final = Method("adopt", parameters.AdoptParams, None, record="adopt {unit} {node}")
 HEALTH_CHECK: Final = Method("health-check", parameters.UnitParams, replies.HealthCheck | None)
 HEALTH_CHECK_FAILED: Final = Method("health-check-failed", parameters.FailedCheckParams, None)
+REPORT_DISKS: Final = Method("report-disks", parameters.DisksParams, list[replies.WatchedMount])
 MOUNT_BUSY: Final = Method("mount-busy", parameters.BusyMountParams, None)
 """Its success permits the caller to end the processes."""
 

@@ -9,7 +9,7 @@ parameter must not be removed or become required.
 from collections.abc import Mapping, Sequence
 from typing import Annotated, Any, Final, Literal, NotRequired, TypedDict, get_args
 
-from synod.api.validation import Rule, list_of, number, text
+from synod.api.validation import Rule, fields_of, list_of, number, text
 from synod.base.ids import is_node_name, is_ticket_name, is_unit_name
 
 TicketOperation = Literal["grant", "revoke", "move", "standby", "activate"]
@@ -89,6 +89,33 @@ class FailedCheckParams(UnitParams):
     """Why a health check has failed. The agent keeps 80 characters."""
 
     reason: NonEmpty
+
+
+class SeenDisk(TypedDict):
+    """The device of a mount. ``Disk`` and ``DiskSeen`` of the engine describe the fields."""
+
+    unit: Unit
+    path: Text
+    size_bytes: Number
+    name: Text
+    identity: Text
+    user: Text
+    fault: Text
+    is_hung: Flag
+    has_just_failed: Flag
+
+
+def _is_disk(value: object) -> bool:
+    rules = fields_of(SeenDisk)
+    return isinstance(value, dict) and all(
+        rule.accepts(value.get(name)) for name, (rule, _) in rules.items()
+    )
+
+
+class DisksParams(TypedDict):
+    """The devices of all mounts that synod-disks.service watches."""
+
+    disks: Annotated[Sequence[SeenDisk], list_of(Rule("the description of a disk", _is_disk))]
 
 
 class BusyMountParams(UnitParams):

@@ -242,6 +242,19 @@ class HealthCheck(TypedDict):
     threshold: int
 
 
+class WatchedMount(TypedDict):
+    """An item of the reply to ``report-disks``. config/mounts.py describes the first fields."""
+
+    unit: str
+    where: str
+    device: str
+    is_read_only: bool
+    interval_usec: int
+    """0 if the I/O check is switched off."""
+    timeout_usec: int
+    threshold: int
+
+
 # Sites and tickets
 
 

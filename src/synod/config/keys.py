@@ -9,6 +9,7 @@ from typing import Final
 
 from synod.config.terms import (
     parse_affinity,
+    parse_check_interval,
     parse_command,
     parse_condition,
     parse_failure_limit,
@@ -101,7 +102,7 @@ SCALAR_KEYS: Final[dict[str, tuple[str, Callable[[str], int | str | None]]]] = {
     "MoveMode": ("starts_first", parse_move_mode),
     "OnQuorumLoss": ("stops_without_quorum", parse_quorum_loss),
     "HealthCheck": ("health_check", parse_command),
-    "HealthCheckIntervalSec": ("health_interval_usec", parse_timeout),
+    "HealthCheckIntervalSec": ("health_interval_usec", parse_check_interval),
     "HealthCheckTimeoutSec": ("health_timeout_usec", parse_timeout),
     "HealthCheckThreshold": ("health_threshold", parse_threshold),
     "KillMountUsers": ("kills_mount_users", parse_yes_no),

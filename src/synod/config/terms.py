@@ -11,12 +11,20 @@ from dataclasses import replace
 from typing import Final
 
 from synod.base.ids import UnitName, is_node_name, is_ticket_name
+from synod.base.usec import Usec
 from synod.config.specifiers import Host, expand
 from synod.config.values import parse_timeout
 from synod.early.unit_syntax import parse_boolean
 from synod.model.attributes import INFINITY, MEASURE, NAME, Condition, Operator, Preference
 from synod.model.placement import AMOUNT_MAX, MOST_MAX, Affinity, Share, Spread, Use
-from synod.model.spec import FAILURE_LIMIT_MAX, HEALTH_CHECK_LENGTH_MAX, INSTANCES_MAX, NEGATION, Reaction
+from synod.model.spec import (
+    FAILURE_LIMIT_MAX,
+    HEALTH_CHECK_LENGTH_MAX,
+    HEALTH_INTERVAL_OFF,
+    INSTANCES_MAX,
+    NEGATION,
+    Reaction,
+)
 
 _SHOWN_MAX: Final = 80
 _PROVIDED_MAX: Final = 3
@@ -57,6 +65,11 @@ def parse_failure_limit(text: str) -> int:
     if not _is_count(text, len(str(FAILURE_LIMIT_MAX))) or int(text) > FAILURE_LIMIT_MAX:
         raise ValueError(f"write a number from 0 to {FAILURE_LIMIT_MAX}")
     return int(text)
+
+
+def parse_check_interval(text: str) -> Usec:
+    """Parse HealthCheckIntervalSec=."""
+    return HEALTH_INTERVAL_OFF if text == "infinity" else parse_timeout(text)
 
 
 def parse_threshold(text: str) -> int:

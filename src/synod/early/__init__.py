@@ -5,7 +5,7 @@ The stubs in generators/ and libexec/ run generator/, address/, wait, health, mo
 in_use has the records that only the proof of a stop removes; mount_table and mount_holders serve that proof.
 unit_names, unit_syntax, unit_search and specifiers are the only reader of unit files. gating and paths hold
 the facts on which the generator and the agent must agree. notify and agent_call talk to PID 1 and the agent.
-Every program of Synod begins with standard_streams.
+Every program of Synod begins with standard_streams. disks/ is a service that stays resident, and small.
 
 Importing re, typing or dataclasses would take longer than the work of most of these programs. So a contract
 in pyproject.toml allows only modules that are written in C, and lists the exceptions.

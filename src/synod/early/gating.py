@@ -19,6 +19,7 @@ OWN_UNITS = (
     "synod-drain.",
     "synod-watchdog.",
     "synod-pre.target",
+    "synod-disks.",
     "synod-health@",
     "synod-mount-users@",
     "synod-lock-holders.",

@@ -9,6 +9,7 @@ import posix
 MEMBER = "etc/synod/member"
 CLUSTER_ALIASES = "etc/synod/aliases"
 """The agent keeps a line ``ALIAS UNIT`` in this file for each alias that the nodes have reported."""
+STOP_MARKS = "run/synod/stop"
 AGENT_SOCKET = "run/synod/agent.sock"
 BOOTED = "run/synod/booted"
 GRANTS = "run/synod/grant"

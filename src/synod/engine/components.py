@@ -58,6 +58,7 @@ from synod.engine.sites.owner import SiteOwner
 from synod.engine.sites.tenures import Tenures
 from synod.engine.sites.ticket_leases import TicketLeases
 from synod.engine.units.controllers import Controllers
+from synod.engine.units.disks import LocalDisks
 from synod.engine.units.exclusive import ExclusiveController
 from synod.engine.units.gates import Gates, StartLocks
 from synod.engine.units.health import HealthFailures
@@ -182,6 +183,14 @@ class Components:
         self.alarms: Final = LocalAlarms(
             view, self.proposals, self.stop_failures, self.drift, self.exclusive
         )
+        self.disks: Final = LocalDisks(
+            view,
+            self.proposals,
+            self.start_check,
+            self.exclusive,
+            self.health,
+            self.stop_failures.stop_hangs,
+        )
         self.departure: Final = Departure(
             view,
             self.proposals,
@@ -260,6 +269,7 @@ class Components:
             (self.reporter, self.reporter.tick),
             (self.stop_failures, self.stop_failures.tick),
             (self.stop_failures.proofs, self.stop_failures.proofs.tick),
+            (self.disks, self.disks.tick),
             (self.lease, self.lease.tick),
             (self.pending_starts, self.pending_starts.tick),
             (self.replica, self.replica.tick),

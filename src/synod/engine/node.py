@@ -312,6 +312,8 @@ class Node:
                 components.failure_detector.observe(event)
             case events.DevicesLoaded():
                 components.reporter.set_devices(event)
+            case events.DisksSeen():
+                components.disks.handle(event, is_quorate=self.log_core.quorate)
             case events.WatchdogChecked():
                 components.watchdog.checked(event)
             case events.HardwareWatchdogRead():
@@ -386,6 +388,7 @@ class Node:
             for unit in touched:
                 # Check for an exit before the controller can release the grant under which the unit ran.
                 components.exit_reporter.reconcile(unit)
+            components.disks.reconcile(around)
             for unit in around:
                 components.controllers.reconcile(unit)
                 components.rechecks.reconcile(unit)

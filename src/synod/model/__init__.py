@@ -17,6 +17,7 @@ Units:
 - transaction: the desired states that follow from the dependencies.
 - grants: grants, the targets of moves, and start locks.
 - unit_recovery, failures: whether and where a failed unit starts again; ``synodctl reset-failed``.
+- disks, disk_rules: what the nodes see of the devices of mounts, and where these may start.
 - ocf, ocf_rules: the instances of OCF clones, and the rules for their commands.
 - copies: which copies of a replicated device are current.
 - files/: the unit files that the cluster distributes.

@@ -15,6 +15,7 @@ from synod.base.exits import ExitStatus
 from synod.base.ids import Epoch, NodeName, UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.model.applications import ApplicationCommand
+from synod.model.disks import ReportDisks
 from synod.model.files.aliases import ReportNames
 from synod.model.files.pushes import PushCommand
 from synod.model.files.store import ReportFiles, SetFiles
@@ -900,6 +901,7 @@ Command = (
     | ResetFailed
     | Fenced
     | ReportDevices
+    | ReportDisks
     | SetAttribute
     | ForgetFailures
     | CloseLog

@@ -46,6 +46,8 @@ def reset_failed(
     found = [rows[unit] for unit in dict.fromkeys(units) if unit in rows]
     for row in found:
         row.fail_counts = {}
+        if command.units and row.desired is Desired.STOPPED:
+            row.known_disks = ()  # the administrator accepts another disk
         # Each online node resets the unit in its PID 1 when it applies this entry.
         row.observed.update(
             {

@@ -18,7 +18,7 @@ from collections.abc import Container, Iterable, Mapping
 from dataclasses import replace
 
 from synod.base.ids import NodeName, UnitName
-from synod.model import adoption
+from synod.model import adoption, disk_rules
 from synod.model.commands import (
     Desired,
     MoveUnit,
@@ -180,6 +180,7 @@ def observe(
         if row is not None:
             _note(row, nodes, transaction, command, observation)
             _count_oneshot_results(row, nodes)
+            disk_rules.note_mounted(row, command.node)
             # Ignore a stop that was reported before the node knew of its pre-existing instance's entry. The
             # node may have started the unit again since, and will report again.
             is_early = command.applied is not None and command.applied < row.found.get(command.node, 0)

@@ -32,6 +32,7 @@ from synod.model.commands import (
     SetNode,
     StopReason,
 )
+from synod.model.disks import Disk
 from synod.model.spec import Reaction, UnitSpec
 from synod.model.unit_state import AUTO_RESTART, DOWN_STATES, UP_STATES
 
@@ -91,6 +92,8 @@ class FailCount:
     """The reason for the last failure."""
     is_first_start: bool = False
     """Whether the unit had not been up since its start request. One such failure excludes the node."""
+    lacked_disk: bool = field(default=False, metadata={SINCE: 2})
+    """Whether the device of the mount was missing. The count then ends when the device appears."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -154,6 +157,10 @@ class Row:
     """The time of that entry, in microseconds since 1970."""
     missed_by: dict[NodeName, str] = field(default_factory=dict, metadata={SINCE: 2})
     """The nodes that were absent then and have reported no annotation since, each with its boot then."""
+    disks: dict[NodeName, Disk] = field(default_factory=dict, metadata={SINCE: 2})
+    """For a mount: what each node has last reported about its device."""
+    known_disks: tuple[tuple[int, str], ...] = field(default=(), metadata={SINCE: 2})
+    """The size in bytes and the identity that the device had while it was mounted, the latest last."""
 
     def copy(self) -> "Row":
         """Return a copy that shares no mutable part with this row."""
@@ -172,6 +179,7 @@ class Row:
             start_locks=dict(self.start_locks),
             errors=dict(self.errors),
             missed_by=dict(self.missed_by),
+            disks=dict(self.disks),
         )
 
     @property
@@ -338,6 +346,7 @@ class Row:
         self.oneshot_results.pop(node, None)
         self.stopping.pop(node, None)
         self.missed_by.pop(node, None)
+        self.disks.pop(node, None)
 
     def grant_on(self, node: NodeName) -> Grant | None:
         """Return the grant that a node holds, if any."""

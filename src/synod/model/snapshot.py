@@ -42,6 +42,7 @@ from synod.model.commands import (
     SetNode,
     StopReason,
 )
+from synod.model.disks import Disk
 from synod.model.files.aliases import Alias, ReportNames
 from synod.model.files.store import FileStore, NodeFiles, ReportFiles
 from synod.model.placement import Affinity, Share, Spread, Use
@@ -86,6 +87,7 @@ _FIELDS: Final[dict[type, tuple[str, ...]]] = {
         Alarm,
         Affinity,
         Condition,
+        Disk,
         OneshotResult,
         Failure,
         FileStore,
@@ -316,4 +318,5 @@ def _row_in(values: Any, specs: list[tuple[str, UnitSpec]], node_set: Callable[[
         node: _make(OneshotResult, oneshot_result)
         for node, oneshot_result in named.get("oneshot_results", {}).items()
     }
+    named["disks"] = {node: _make(Disk, disk) for node, disk in named.get("disks", {}).items()}
     return Row(**named)

@@ -27,6 +27,8 @@ within FAILURE_EXPIRE_DEFAULT, a fourth start is unlikely to help.
 FAILURE_LIMIT_MAX: Final = 1000
 HEALTH_SPAN_DEFAULT: Final = Usec(10 * USEC_PER_SEC)
 """The interval and the timeout of a health check: long enough that a busy service is not stopped."""
+HEALTH_INTERVAL_OFF: Final = Usec((1 << 63) - 1)
+"""HealthCheckIntervalSec=infinity, which switches the checks of a unit off."""
 HEALTH_THRESHOLD_DEFAULT: Final = 3
 HEALTH_CHECK_LENGTH_MAX: Final = 4096
 """In characters. A longer command belongs in a script, because every node keeps a copy."""
@@ -193,6 +195,11 @@ class UnitSpec:
     def is_exclusive(self) -> bool:
         """Whether the number of instances is limited, so that each needs a grant and a lease."""
         return self.instances is not None
+
+    @property
+    def has_checks_on(self) -> bool:
+        """Whether HealthCheck= and the I/O check of a mount may run."""
+        return self.health_interval_usec != HEALTH_INTERVAL_OFF
 
     @property
     def needs_room(self) -> bool:

@@ -19,7 +19,7 @@ from typing import assert_never
 
 from synod.base.codec import SINCE
 from synod.base.ids import NodeName, UnitName, is_unit_name
-from synod.model import adoption, members, parents
+from synod.model import adoption, disk_rules, members, parents
 from synod.model.adoption import Annotations
 from synod.model.alarms import ALARM_LENGTH_MAX, apply_alarm_command, uncured
 from synod.model.applications import ApplicationCommand, Applications
@@ -76,6 +76,7 @@ from synod.model.commands import (
     UseTicket,
 )
 from synod.model.commands import Change as Change
+from synod.model.disks import ReportDisks
 from synod.model.facts import Facts
 from synod.model.failures import reset_failed
 from synod.model.files.aliases import ReportNames
@@ -200,6 +201,7 @@ class ClusterState:
                 | SetAttribute()
                 | RemoveNode()
                 | ReportDevices()
+                | ReportDisks()
                 | ReportSpecs()
                 | Observe()
                 | SetAddress()
@@ -244,6 +246,8 @@ class ClusterState:
                 return Change(units=observe(self.rows, self.nodes, self._transaction(index), command))
             case ReportSpecs() | AdoptSpec():
                 return self._annotations.apply(command, index)
+            case ReportDisks():
+                return disk_rules.record(self.rows, command, index)
             case MoveUnit():
                 return self._move(command, index)
             case ResetFailed():

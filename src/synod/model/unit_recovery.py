@@ -45,7 +45,10 @@ def note_failure(
         before = row.fail_counts.get(release.node)
         count = before.count + 1 if before is not None else 1
         row.fail_counts[release.node] = FailCount(
-            count=count, reason=release.reason, is_first_start=is_first_start
+            count=count,
+            reason=release.reason,
+            is_first_start=is_first_start,
+            lacked_disk=release.node in row.disks and row.disks[release.node].is_missing,
         )
         others = (nodes[name] for name in eligible_nodes(row, nodes, specs) if not row.is_given_up_on(name))
         # A first start fails instead of waiting for an absent node, because a user waits for its result.

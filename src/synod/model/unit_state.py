@@ -145,7 +145,7 @@ def with_parts(unit: LocalUnit, parts: tuple[LocalUnit, ...], *, is_umbrella: bo
 
 def must_stay_active(unit: UnitName) -> bool:
     """Whether a unit cannot finish, so that each end which nobody has requested is a failure."""
-    return unit.endswith(".mount")
+    return is_mount(unit)
 
 
 def unclear(unit: UnitName) -> LocalUnit:

@@ -97,6 +97,27 @@ def test_a_file_system_becomes_a_mount_whose_name_survives_a_shell(root: Path) -
 
 
 @pytest.mark.parametrize(
+    ("monitor", "lines"),
+    [
+        ('interval="20s" timeout="40s"', ["IntervalSec=20", "Threshold=2", "TimeoutSec=40"]),
+        (
+            'interval="1min" timeout="1min" on-fail="fence"',
+            ["IntervalSec=60", "Threshold=1", "TimeoutSec=60"],
+        ),
+        ('interval="20s" enabled="false"', ["IntervalSec=infinity"]),
+    ],
+)
+def test_a_monitor_tunes_the_check_of_a_mount(root: Path, monitor: str, lines: list[str]) -> None:
+    stop = '<op name="stop" interval="0" on-fail="block"/>'
+    operations = f'<operations>{stop}<op name="monitor" {monitor}/></operations>'
+    found = Imported(root, cib(primitive("r", "Filesystem", operations, **DISK)))
+    written = found.lines("srv-my\\x2ddata.mount")
+    assert [one.removeprefix("HealthCheck") for one in written if one.startswith("HealthCheck")] == lines
+    assert ("OnStopFailure=fence" in written) == ("fence" in monitor)
+    assert not found.remarks("dropped")
+
+
+@pytest.mark.parametrize(
     ("resources", "line"),
     [
         (f'<clone id="c">{primitive("r", "Filesystem", **DISK)}</clone>', "Instances=all"),

@@ -426,4 +426,4 @@ def test_a_file_system_keeps_its_force_unmount(cib: Path, force: str, is_killing
     assert ("KillMountUsers=no" not in text) is is_killing
     hints = {one["what"]: one["hint"] for one in found["dropped"]}
     assert "fs: force_unmount" not in hints
-    assert "HealthCheck=" in hints["fs: operation monitor"]
+    assert "fs: operation monitor" not in hints

@@ -2,35 +2,51 @@
 """A cluster with data.mount, which prefers b, and the service db on it."""
 
 from dataclasses import replace
+from typing import Any
 
 from simtest.world import Call, CheckedWorld
 from synod.api.problems import health_of
 from synod.base.health import Health
 from synod.base.ids import UnitName
+from synod.engine.protocol.events import DiskSeen
 from synod.engine.protocol.requests import StartUnits
 from synod.engine.status.cluster import list_units
+from synod.model.disks import Disk
 from synod.model.spec import UnitSpec
 from synod.sim.machine.unit_files import Behaviour, UnitFile
 from tests.scenarios.helpers import SEC, node_of, spec, synodctl, u, where
 
 DATA = UnitName("data.mount")
+MIB = 1 << 20
 
 
 def mount(unit: UnitName = DATA, **keys: object) -> UnitSpec:
     return replace(spec("data", **{"prefer": "b:100", **keys}), unit=unit)
 
 
-def formed(*specs: UnitSpec, section: str = "X-Synod") -> CheckedWorld:
-    """Return the cluster before any start. ``section`` is where db has its Requires= and After=."""
+def formed(*specs: UnitSpec, section: str = "X-Synod", **sizes: int) -> CheckedWorld:
+    """Return the cluster before any start. ``sizes`` has the MiB of the device on each node.
+
+    ``section`` is where db has its Requires= and After=.
+    """
     needs = (DATA,) if section == "X-Synod" else ()
     db = replace(spec("db"), requires=needs, after=needs, colocate_with=(DATA,))
     world = CheckedWorld(0, "abc", (*(specs or (mount(),)), db))
     for machine in world.machines.values() if section == "Unit" else ():
         machine.files.local.append(UnitFile(unit=u("db"), requires=(DATA,), after=(DATA,)))
         machine.files.load(machine.specs)
+    for name in world.machines:
+        set_disk(world, name, size_bytes=sizes[name] * MIB if sizes else 64 * MIB)
     world.form()
     world.run(3 * SEC)
     return world
+
+
+def set_disk(world: CheckedWorld, nodes: str, *, is_hung: bool = False, **fields: Any) -> None:
+    """Change what some nodes see of /dev/data. A ``fault`` is that of a check which has just failed."""
+    disk = Disk(**{"unit": DATA, "path": "/dev/data", "name": "sda", "size_bytes": 64 * MIB, **fields})
+    for node in nodes:
+        world[node].set_disk(DiskSeen(disk=disk, is_hung=is_hung, has_just_failed=bool(disk.fault)))
 
 
 def start(world: CheckedWorld, unit: UnitName = DATA) -> Call:

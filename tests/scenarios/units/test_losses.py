@@ -7,7 +7,17 @@ from synod.base.health import Health
 from synod.engine.protocol.requests import HealthCheckFailed, PauseAll
 from synod.model.commands import Desired
 from tests.scenarios.helpers import MSEC, SEC, Order, becomes, behave, cluster, row, state, synodctl, u
-from tests.scenarios.units.mounts import DATA, alarms, behaviour, mount, places, running, shown, start
+from tests.scenarios.units.mounts import (
+    DATA,
+    alarms,
+    behaviour,
+    mount,
+    places,
+    running,
+    set_disk,
+    shown,
+    start,
+)
 
 pytestmark = pytest.mark.sweep(keep=2)
 SECTIONS = pytest.mark.parametrize("section", ["X-Synod", "Unit"])
@@ -44,15 +54,15 @@ def test_an_umount_while_no_agent_runs_is_recovered() -> None:
 
 
 @SECTIONS
-@pytest.mark.parametrize("kill_after_msec", [None, 0])
+@pytest.mark.parametrize("kill_after_msec", [None, 0, 10, 30, 50])
 def test_the_loss_of_the_device_moves_the_group(section: str, kill_after_msec: int | None) -> None:
     world = running(mount(failure_limit=1), section=section)
-    world["b"].services.set_device(DATA, is_present=False)
+    set_disk(world, "b", size_bytes=0)
     if kill_after_msec is not None:
         world.run(kill_after_msec * MSEC)
         world["b"].kill_agent()
     becomes(world, lambda: places(world) in (("a", "a"), ("c", "c")), "the group has moved")
-    assert "its device /dev/data " in shown(world)[1]
+    assert "its device /dev/data" in shown(world)[1]
     assert row(world, "db").desired is Desired.STARTED
     assert not row(world, "db").fail_counts
 

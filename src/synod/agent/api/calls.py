@@ -12,6 +12,7 @@ from typing import Any, Final, Generic, Protocol, TypeVar, overload
 
 from synod.agent.api.long_waits import LongWaits
 from synod.agent.local.control_socket import Client
+from synod.agent.local.disks import DiskService
 from synod.agent.local.jobs import JobRunner
 from synod.agent.member.degraded import DegradedMode
 from synod.agent.member.runtime import RunningMember
@@ -51,6 +52,10 @@ class Agent(Protocol):
     @property
     def jobs(self) -> JobRunner:
         """The job runner, through which handlers query PID 1."""
+
+    @property
+    def disks(self) -> DiskService:
+        """The mounts that synod-disks.service watches."""
 
     @property
     def recovery(self) -> Recovery:

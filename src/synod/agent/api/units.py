@@ -9,6 +9,7 @@ from synod.api import methods
 from synod.api.parameters import (
     AdoptParams,
     BusyMountParams,
+    DisksParams,
     FailedCheckParams,
     JobParams,
     MoveParams,
@@ -16,7 +17,15 @@ from synod.api.parameters import (
     UnitParams,
     UnitsParams,
 )
-from synod.api.replies import Explanation, HealthCheck, UnitBounds, UnitDependencies, UnitDetails, UnitInfo
+from synod.api.replies import (
+    Explanation,
+    HealthCheck,
+    UnitBounds,
+    UnitDependencies,
+    UnitDetails,
+    UnitInfo,
+    WatchedMount,
+)
 from synod.base.errors import NoSuchObjectError
 from synod.base.ids import NodeName, UnitName
 from synod.engine.protocol import requests
@@ -136,6 +145,13 @@ async def health_check_failed(call: Call, params: FailedCheckParams) -> Pending[
     """Have the engine recover a unit."""
     unit = await _introduced(call, params)
     return call.submit(requests.HealthCheckFailed(unit=unit, reason=params["reason"][:80]))
+
+
+@serves(methods.REPORT_DISKS)
+async def report_disks(call: Call, params: DisksParams) -> list[WatchedMount]:
+    """Pass a report of synod-disks.service to the engine, and return the mounts that it must watch."""
+    call.member.feed(call.agent.disks.event(params["disks"]))
+    return call.agent.disks.watched
 
 
 @serves(methods.MOUNT_BUSY)

@@ -30,7 +30,7 @@ class HealthChecks:
 
     def load(self, specs: Iterable[UnitSpec]) -> None:
         """Replace this node's annotations."""
-        self._units = {spec.unit: None for spec in specs if spec.health_check}
+        self._units = {spec.unit: None for spec in specs if spec.health_check and spec.has_checks_on}
         for unit in self._units:
             self.reconcile(unit)
 
@@ -54,7 +54,7 @@ def check_settings(spec: UnitSpec | None) -> HealthCheck | None:
     ``spec`` must be this node's own annotation: root runs the command, so it must not come from the log.
     Raises UsageError if a specifier cannot be expanded for the unit's name.
     """
-    if spec is None or not spec.health_check:
+    if spec is None or not spec.health_check or not spec.has_checks_on:
         return None
     try:
         argv = split_command(spec.health_check, spec.unit, host_below(Path("/")))

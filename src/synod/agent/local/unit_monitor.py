@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any, Final, TypeVar
 
 from synod.agent.local.activation import ActivationFilter
+from synod.agent.local.disks import DiskService
 from synod.agent.local.health import HealthChecks
 from synod.agent.local.jobs import JobRunner
 from synod.agent.local.linter import lint
@@ -24,6 +25,7 @@ from synod.base.messages import MessageId
 from synod.base.usec import Usec
 from synod.config.dropins import scan
 from synod.config.load import LoadedUnit, host_below, parse_unit
+from synod.config.mounts import mount_settings
 from synod.config.specifiers import Host
 from synod.config.verify.linter import errors as find_errors
 from synod.early.unit_names import split_name, template_of
@@ -89,6 +91,7 @@ class UnitMonitor:
         self.activation_filter = ActivationFilter(Activation(bus), self.manager, journal)
         self.jobs = JobRunner(self.manager, feed)
         self._health_checks = HealthChecks(self.manager)
+        self.disks = DiskService(self.manager)
         self._generated = generated
         self._gate_files = gate_files
         self._journal = journal
@@ -281,6 +284,10 @@ class UnitMonitor:
         )
         self._reported = frozenset(units)
         self._health_checks.load(specs)
+        mounts = {
+            name: mount_settings(one, index, host) for name, one in units.items() if name.endswith(".mount")
+        }
+        self.disks.load(specs, {name: one for name, one in mounts.items() if one is not None})
 
     async def _write(self, change: Callable[[], _ReadT], instead: _ReadT) -> _ReadT:
         """Change drop-ins in a thread. If that fails, retry later: the engine needs the units meanwhile."""

@@ -226,11 +226,12 @@ def _idle_keys(spec: UnitSpec) -> Iterator[tuple[str, str]]:
         yield "Influence", "without ColocateWith=, PreferWith= or PreferApart="
     if spec.is_exclusive and spec.instances != 1:
         yield "OnNodeShutdown", f"with Instances={spec.instances}"
-    if not spec.health_check:
+    has_check = bool(spec.health_check) or spec.unit.endswith(".mount")
+    if not has_check:
         settings = ("HealthCheckIntervalSec", "HealthCheckTimeoutSec", "HealthCheckThreshold")
         yield from ((key, "without HealthCheck=") for key in settings)
     if not spec.is_exclusive:
-        is_checked = spec.health_check or is_resource(spec.unit)
+        is_checked = has_check or is_resource(spec.unit)
         used = ("FailureLimit", "FailureExpireSec", "OnUnitFailure") if is_checked else ()
         yield from ((key, "with Instances=all") for key in _EXCLUSIVE_KEYS if key not in used)
     elif not spec.is_managed:

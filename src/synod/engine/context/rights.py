@@ -22,6 +22,7 @@ from synod.model.commands import (
     SaveMember,
     SetSite,
 )
+from synod.model.disks import ReportDisks
 from synod.model.files.aliases import ReportNames
 from synod.model.files.pushes import RecordPush, Subscribe
 from synod.model.files.store import ReportFiles, SetFiles
@@ -68,6 +69,7 @@ def required(command: Command, sender: NodeName) -> Right:  # noqa: C901 (a tabl
             | commands.ReportSpecs()
             | ReportFiles()
             | ReportNames()
+            | ReportDisks()
             | commands.Observe()
             | commands.ClearAlarm()
             | commands.RecordRequest()

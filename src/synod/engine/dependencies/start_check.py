@@ -125,6 +125,7 @@ class StartCheck:
         self._stop_causes = stop_causes
         self.eligibility: Final = Eligibility(view)
         self._unprepared: Container[UnitName] = ()
+        self._awaiting_disk: Container[UnitName] = ()
         self._last_missing: dict[UnitName, UnitName] = {}
         """For each unit, the provider that was missing at the last check.
 
@@ -147,6 +148,10 @@ class StartCheck:
         """Keep a reference to the restarting units that must wait for the commit of their gate's request."""
         self._unprepared = units
 
+    def share_awaiting_disk(self, units: Container[UnitName]) -> None:
+        """Keep a reference to the mounts whose device is missing, or is not known to be free."""
+        self._awaiting_disk = units
+
     # Whether a unit may start on this node now
 
     def may_start(self, unit: UnitName, *, is_running: bool = False) -> bool:
@@ -163,7 +168,7 @@ class StartCheck:
         if self._view.row(unit).lacks and not self._view.is_without_hold(unit):
             return False
         has_bad_files = unit in self._view.errors or self._view.has_outdated_files
-        if not is_running and (has_bad_files or self._is_apart(spec)):
+        if not is_running and (has_bad_files or unit in self._awaiting_disk or self._is_apart(spec)):
             return False
         if not is_running and (self._awaits_stop_cause(unit) or self.has_conflict(unit)):
             return False

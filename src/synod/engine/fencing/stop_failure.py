@@ -96,6 +96,10 @@ class StopFailures:
             self._escalate(unit, f"it is still active after a stop job{self.busy_mounts.describe(unit)}")
         self.busy_mounts.search(unit, lambda _: self._retry_now(unit))
 
+    def stop_hangs(self, unit: UnitName, cause: str) -> None:
+        """Treat a stop as failed without waiting for PID 1's timeouts, which add up to several minutes."""
+        self._escalate(unit, cause)
+
     def _retry_now(self, unit: UnitName) -> None:
         """Retry at once after the first failed stop. Later retries keep their delay, to avoid a loop."""
         if self._failures.get(unit) == 1 and self.busy_mounts.has_signalled(unit):

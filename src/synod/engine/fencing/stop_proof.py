@@ -101,6 +101,8 @@ class StopProofs:
         for unit, known in self._unproved.items():
             if unit in view.open_gates or view.jobs.is_stale(unit):
                 continue  # it may be starting
+            if view.jobs.is_being_stopped(unit):
+                continue  # after umount -l, its dependents stop in order before the other users are killed
             for one in view.observed(unit).unproved:
                 if is_mount(one.unit) and known.search_at.get(one.unit, 0) <= view.now:
                     self._search(unit, one.unit, known)

@@ -172,6 +172,9 @@ class GracePeriod:
             return Usec(added_at + GRACE_USEC)
         spec = self._view.row(unit).spec
         partners = spec.colocate_with if spec is not None else ()
+        near = (unit, *partners, *(spec.needed if spec is not None else ()))
+        if any(self._view.row(name).disks for name in near):
+            return Usec(self._view.now + GRACE_USEC)  # a node may be about to report that a device is free
         is_alone = any(not self._view.row(name).is_wanted for name in partners)
         return Usec(self._view.now + COLOCATION_USEC) if is_alone else NEVER
 

@@ -15,6 +15,7 @@ from synod.gossip.messages import Attributes
 from synod.log.protocol.events import Answered
 from synod.log.protocol.messages import Message
 from synod.model.commands import FENCE_TIMEOUT_USEC, RequestedRole
+from synod.model.disks import Disk
 from synod.model.local_locks import LocalLock
 from synod.model.spec import UnitSpec
 from synod.model.unit_state import LocalUnit
@@ -215,6 +216,24 @@ class SpecsLoaded:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class DiskSeen:
+    """The device of a mount, and the state of its I/O check."""
+
+    disk: Disk
+    is_hung: bool = False
+    """Whether a check is overdue, and the device completes no other request either."""
+    has_just_failed: bool = False
+    """Whether a check has failed since the last report, and HealthCheckThreshold= is reached."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DisksSeen:
+    """A report of synod-disks.service about all mounts that it watches."""
+
+    disks: tuple[DiskSeen, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Forged:
     """Another process changed one of the agent's files. The change was undone, as ``text`` describes."""
 
@@ -347,6 +366,7 @@ Event = (
     | LockClosed
     | SiteReceived
     | SiteLinkLost
+    | DisksSeen
 )
 
 

@@ -8,7 +8,7 @@ from synod.base.health import Health
 from synod.base.ids import NodeName
 from synod.engine.dependencies.start_check import CheckResult, Outlook
 from synod.engine.node import Node
-from synod.model import adoption
+from synod.model import adoption, disk_rules
 from synod.model.commands import AlarmKind, Desired, NodeState
 from synod.model.failures import has_failures, is_failed, is_job
 from synod.model.rows import Row, barred
@@ -30,8 +30,11 @@ def describe_unit(node: Node, row: Row) -> UnitInfo:
         states, result = _states(node, row), node.start_check.evaluate(row.unit)
         defects = _defects(node, row, states)
         summary = conflict or _with_failures(_summary(row, result, states), row, states)
-        reason = "; ".join([summary, *_limits(node, row), *defects])
-        health = Health.CRITICAL if conflict or is_stuck else _availability(node, row, result, states)
+        dangers = disk_rules.dangers(node.state.rows, row, node.state.nodes)
+        notes = [text for text in dict.fromkeys((*dangers, *defects)) if text not in summary]
+        reason = "; ".join([summary, *_limits(node, row), *notes])
+        is_critical = conflict or is_stuck or dangers
+        health = Health.CRITICAL if is_critical else _availability(node, row, result, states)
         health = max(health, Health.WARNING if defects or _failed_nodes(row, states) else Health.OK)
     else:
         states, reason, health = _local_states(node, row), _reason_without_quorum(node, row), None
@@ -130,7 +133,7 @@ def _defects(node: Node, row: Row, states: States) -> list[str]:
         have = "have" if len(others) > 1 else "has"
         drift = f"{', '.join(others)} {have} a different annotation and cannot start the unit"
         found.append(f"{drift}; to use that annotation: synodctl adopt {row.unit} --from {others[0]}")
-    return found + _ticket_defects(node, row)
+    return found + _ticket_defects(node, row) + disk_rules.defects(node.state.rows, row, node.state.nodes)
 
 
 def _ticket_defects(node: Node, row: Row) -> list[str]:

@@ -34,7 +34,7 @@ from synod.engine.units.exclusive_state import ExclusiveRun, RunState, restore_r
 from synod.engine.units.gates import Gates, StartLocks
 from synod.engine.units.per_node import PerNodeController
 from synod.engine.units.rogue import RogueInstances
-from synod.model import adoption
+from synod.model import adoption, disk_rules
 from synod.model.commands import FINISHED_NORMALLY, AlarmKind, Desired, Release, StopReason
 from synod.model.rows import Grant
 from synod.model.saved_state import SavedExclusiveRun
@@ -223,13 +223,16 @@ class ExclusiveController:
     def _why_unusable(self, unit: UnitName) -> str:
         """Return the reason to release a grant without starting the unit; empty if the grant is usable.
 
-        The unit's files may have an error. The instance limit may have been lowered while the grant was
+        The unit's files, or the device of a mount, may have an error.
+        The instance limit may have been lowered while the grant was
         being committed. Or the cluster lacks a ticket that the unit needs (model/tickets.py). The unit may
         have been allowed to keep running without the ticket, but once it is down, it waits without a grant.
         """
         view, row = self._view, self._view.row(unit)
         if error := row.errors.get(view.me):
             return error
+        if obstacle := disk_rules.obstacle(row, view.state.nodes, view.me):
+            return obstacle
         is_unprotected = view.is_watchdog_running is False and view.me in declining(row, view.state.tickets)
         if is_unprotected and not row.is_left_alone:
             return "its ticket expires, and synod-watchdog.service does not run"
@@ -547,6 +550,16 @@ class ExclusiveController:
             text = f"Stopping '{unit}': {reason}."
             self._view.outbox.report(MessageId.UNIT_UNHEALTHY, PRIORITY_WARNING, text, unit)
         self._view.outbox.enqueue([unit])
+
+    def fail_start(self, unit: UnitName, reason: str) -> None:
+        """Have the grant of a unit that is down released as failed, because the unit cannot start here."""
+        run = self._runs.get(unit)
+        if run is not None and self.run_state(unit) is not None and not run.attempt.loss:
+            run.attempt.note_loss(reason)
+            if run.is_starting:
+                self._gates.close(unit)
+                self._view.jobs.stop(unit)
+            self._view.outbox.enqueue([unit])
 
     def is_lost(self, unit: UnitName) -> bool:
         """Whether this node still holds the grant of a lost instance (losses.py)."""

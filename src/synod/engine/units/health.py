@@ -49,15 +49,17 @@ class HealthFailures:
 
     def handle(self, client: int, request: HealthCheckFailed, *, is_quorate: bool) -> None:
         """Reply at once, and begin the recovery of the unit if the cluster manages it now."""
-        view, unit = self._view, request.unit
-        view.outbox.put(Reply(client=client, status=ExitStatus.SUCCESS))
-        spec = view.spec(unit)
+        self._view.outbox.put(Reply(client=client, status=ExitStatus.SUCCESS))
+        self.fail(request.unit, f"its health check failed ({request.reason})", is_quorate=is_quorate)
+
+    def fail(self, unit: UnitName, reason: str, *, is_quorate: bool) -> None:
+        """Begin the recovery of a unit that is up and does not work, if the cluster manages it now."""
+        view, spec = self._view, self._view.spec(unit)
         if spec is None or spec.when_failed is Reaction.IGNORE or view.row(unit).is_left_alone:
             return
         has_job = view.jobs.is_being_started(unit) or view.jobs.is_being_stopped(unit)
         if has_job or not (is_quorate and view.is_current and view.observed(unit).is_up):
             return
-        reason = f"its health check failed ({request.reason})"
         if not spec.is_exclusive:
             self._recover_instance(spec, reason)
         else:

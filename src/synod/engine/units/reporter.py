@@ -41,7 +41,7 @@ from synod.model.rows import Row
 from synod.model.spec import UnitSpec
 from synod.model.spec_index import PIECE_UNITS, first_piece
 from synod.model.state import Change
-from synod.model.unit_state import AUTO_RESTART, DOWN_STATES, UP_STATES
+from synod.model.unit_state import AUTO_RESTART, DOWN_STATES, UP_STATES, is_mount
 
 OBSERVE_USEC: Final = Usec(100 * USEC_PER_MSEC)
 """Observations within this span are committed together, because few decisions depend on them."""
@@ -195,6 +195,8 @@ class Reporter:
         is_own = isinstance(command, ReportSpecs) and command.node == view.me
         if is_own:
             view.outbox.enqueue(change.offered)
+        if self._level != view.state.level:
+            view.outbox.enqueue(filter(is_mount, view.specs))  # their disks may be reported now
         if is_own or view.me in change.nodes or self._level != view.state.level:
             self.compare_again()
 

@@ -6,9 +6,11 @@ synod-unit(5).
 """
 
 from collections.abc import Callable, Iterable, Iterator, MutableMapping
+from itertools import chain
+from typing import Final
 
 from synod.base.ids import NodeName, UnitName
-from synod.model import adoption
+from synod.model import adoption, disk_rules
 from synod.model.attributes import INFINITY, format_score, is_number
 from synod.model.commands import FINISHED_NORMALLY, Desired, NodeState, StopReason
 from synod.model.rows import NodeRow, Row, barred
@@ -20,6 +22,9 @@ from synod.planner.units.score import Reason
 
 Placed = MutableMapping[UnitName, tuple[NodeName, ...]]
 """Unit -> its nodes, including the decisions that the current plan has made so far."""
+
+DISK_SCORE: Final = INFINITY // 4
+"""The weight of what is known about a mount's device: more than any finite preference in practice."""
 
 
 def refusal(state: ClusterState, row: Row, node: NodeRow, placed: Placed) -> str:
@@ -39,8 +44,29 @@ def reasons(state: ClusterState, row: Row, node: NodeRow, placed: Placed) -> Ite
     if row.spec is None:
         yield Reason(-INFINITY, state.absence(row.unit))
         return
-    yield from lasting(row.spec, node)
-    yield from _passing(state, row, row.spec, node.name, placed)
+    of_disk = list(_disk(state, row, node.name, placed)) if row.disks else []
+    is_last = any(reason.points < 0 for reason in of_disk)
+    for reason in chain(lasting(row.spec, node), _passing(state, row, row.spec, node.name, placed)):
+        if not is_last or reason.points < INFINITY:  # no sum could outweigh Prefer= or Stickiness=INFINITY
+            yield reason
+    yield from of_disk
+
+
+def _disk(state: ClusterState, row: Row, node: NodeName, placed: Placed) -> Iterator[Reason]:
+    """Yield the reasons from the device of a mount. A failed file system may work after a remount."""
+    for points, text in (
+        (-INFINITY, disk_rules.obstacle(row, state.nodes, node)),
+        (-2 * DISK_SCORE, disk_rules.lack(state.rows, row, state.nodes, node)),
+        (-DISK_SCORE, disk_rules.fault(row, node)),
+    ):
+        if text:
+            yield Reason(points, text)
+    for other in disk_rules.sharers(state.rows, row):
+        if is_at(state, other.unit, node, placed) and other.unit not in state.edges.followed_by.get(
+            row.unit, ()
+        ):
+            yield Reason(DISK_SCORE // 2, f"{other.unit} has the same device, and is placed there")
+            return
 
 
 def lasting(spec: UnitSpec, node: NodeRow) -> Iterator[Reason]:

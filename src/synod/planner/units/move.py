@@ -8,6 +8,7 @@ from collections.abc import Container, Iterator
 from dataclasses import replace
 
 from synod.base.ids import NodeName, UnitName
+from synod.base.node_map import NodeMap
 from synod.model import adoption
 from synod.model.attributes import INFINITY
 from synod.model.commands import Desired, MoveUnit, NodeState
@@ -124,6 +125,9 @@ class _Trial:
                 row,
                 desired=Desired.STARTED,
                 grants={},
+                observed=NodeMap(
+                    {name: seen for name, seen in row.observed.items() if not row.grant_on(name)}
+                ),
                 pin=None,
                 awaited=None,
                 failure=None,

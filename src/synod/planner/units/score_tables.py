@@ -90,7 +90,7 @@ class ScoreTables:
         """List the nodes whose score may differ from the base table of the annotation."""
         same = row.reports.groups.get(adopted_digest(row, self._state.specs), frozenset())
         separated_units = self.separated_units(row)
-        if any(name in along for name in separated_units):
+        if row.disks or any(name in along for name in separated_units):
             return self._nodes
         taken = chain.from_iterable(placed.get(name, ()) for name in (row.unit, *separated_units))
         special = dict.fromkeys((*row.fail_counts, *row.homes.values(), row.awaited, *taken, *self.kept))

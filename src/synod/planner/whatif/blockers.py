@@ -11,7 +11,7 @@ from dataclasses import replace
 from typing import Any
 
 from synod.base.ids import NodeName, UnitName
-from synod.model import adoption
+from synod.model import adoption, disk_rules
 from synod.model.attributes import INFINITY
 from synod.model.commands import NodeState, RequestedRole
 from synod.model.placement import Use
@@ -100,6 +100,8 @@ def by_itself(state: ClusterState, unit: UnitName, name: NodeName) -> Iterator[W
         yield ()
     else:
         yield from _annotation(spec, node)
+    if disk_rules.obstacle(row, state.nodes, name):
+        yield ()  # its text says what to do
     if not state.specs.is_same(row.reports.get(name, ""), spec):
         what = "has a different annotation of" if name in row.reports else "has no annotation of"
         yield (suggestions.install(unit, name, f"{name} {what} {unit}"),)

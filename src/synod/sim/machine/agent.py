@@ -75,6 +75,7 @@ class Machine(Protocol):
     hardware_watchdog_usec: Usec
     files: UnitFiles
     locks: LockClients
+    disks: dict[UnitName, events.DiskSeen]
     run: dict[str, int]
     members: dict[NodeName, RequestedRole]
     news_usec: int

@@ -15,6 +15,7 @@ from typing import Final, Protocol
 from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.engine.protocol import effects, events
+from synod.model.disks import Disk
 from synod.model.spec import UnitSpec
 from synod.model.unit_state import (
     AUTO_RESTART,
@@ -63,6 +64,7 @@ class Host(Protocol):
     news_usec: int
     """The longest delay of an update from PID 1 to the agent; the shortest is a tenth of it."""
     is_reexecuting: bool
+    disks: dict[UnitName, events.DiskSeen]
     bus_error: BusError | None
     run: dict[str, int]
 
@@ -154,6 +156,14 @@ class Bus:
         self.hear(
             events.SpecsLoaded(specs=specs, units=tuple(filter(None, units)), errors=errors, started=started)
         )
+        self.report_disks()
+
+    def report_disks(self, *changed: events.DiskSeen) -> None:
+        """Report as synod-disks.service does, if the node has a mount."""
+        known = self._host.disks | {one.disk.unit: one for one in changed}
+        mounts = [unit for unit in self._host.specs if unit.endswith(".mount")]
+        if disks := tuple(known.get(unit) or events.DiskSeen(disk=Disk(unit=unit)) for unit in mounts):
+            self.hear(events.DisksSeen(disks=disks))
 
     def _retry(self, unit: UnitName | None) -> None:
         def again() -> None:

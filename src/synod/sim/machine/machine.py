@@ -3,6 +3,7 @@
 
 from collections.abc import Callable
 from copy import copy
+from dataclasses import replace
 from typing import Final, Protocol
 
 from synod.base.ids import NodeName, UnitName
@@ -87,6 +88,8 @@ class Machine:
         self.files = UnitFiles(name)
         self.locks = LockClients(clock, self._feed)
         self.behaviours: dict[UnitName, Behaviour] = {}
+        self.disks: dict[UnitName, events.DiskSeen] = {}
+        """What synod-disks.service sees. A mount that is not listed has no block device."""
         self.enabled: list[UnitName] = []
         self.run: dict[str, int] = {}
         self.news_usec = NEWS_USEC
@@ -370,6 +373,13 @@ class Machine:
         self.services.reload()
         if self.agent is not None:
             self.agent.load_specs()
+
+    def set_disk(self, seen: events.DiskSeen) -> None:
+        """Change the device of a mount, or the result of its I/O check."""
+        self.disks[seen.disk.unit] = replace(seen, has_just_failed=False)
+        if self.agent is not None:
+            self.agent.bus.report_disks(seen)
+        self.services.set_device(seen.disk.unit, is_present=not seen.disk.is_missing)
 
     def reexecute(self, span: int) -> None:
         """Run systemctl daemon-reexec, which makes PID 1 unavailable for ``span`` microseconds."""

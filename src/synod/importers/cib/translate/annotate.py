@@ -173,7 +173,12 @@ class _Translator:
         self.result.tick(*reactions.sources(one, self.loaded.options))
         for operation, word in reactions.losses(one, self.loaded.options):
             what = f"{one.facts.name}: operation {operation.get('name')}: on-fail={word}"
-            self.result.drop(operation, what)
+            if unit.endswith(".mount") and reactions.is_fencing_monitor(one, self.loaded.options, operation):
+                self.result.say(unit, "OnStopFailure", "fence")
+                self.result.tick(*operation.walk())
+                self.result.change(operation, what, "the node is reset only if the mount cannot be stopped")
+            else:
+                self.result.drop(operation, what)
 
     def _measure(self, unit: str, facts: Resource) -> None:
         for name, amount in facts.utilization.items() if self.counts_room else ():

@@ -1,10 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Translates a resource with an OCF agent to an instance of synod-ocf@.service(8)."""
 
+import math
 import re
 from collections.abc import Iterator, Mapping
 from typing import Final
 
+from synod.base.usec import USEC_PER_SEC
 from synod.config.drbd import is_drbd, required_lines
 from synod.config.ocf_agents import Harm, limitation_of
 from synod.config.secrets import is_secret
@@ -15,6 +17,7 @@ from synod.importers.cib.parse.resources import ROLES, Configured
 from synod.importers.cib.parse.rules import is_true
 from synod.importers.cib.status.on_fail import find_operation, operation_meta
 from synod.importers.cib.translate.translation import Translation
+from synod.model.spec import HEALTH_SPAN_DEFAULT, HEALTH_THRESHOLD_DEFAULT
 from synod.planner.core.facts import Kind, Role
 
 AGENT: Final = re.compile(r"ocf(:\w[\w.-]*){2}", re.ASCII)
@@ -22,6 +25,8 @@ EXTERNAL_SECRET: Final = "lrm://"  # noqa: S105 (no secret)
 """The value of a parameter that cibsecret(8) keeps outside of the CIB."""
 
 _NAME: Final = re.compile(r"\w[\w.-]{0,63}", re.ASCII)
+_OPERATION_TIMEOUT_SEC: Final = 20
+"""Pacemaker's default."""
 _SPAN_SEC_MAX: Final = 7 * 86400
 """The longest time span that the template accepts."""
 
@@ -153,6 +158,27 @@ def _monitor(
         if pair.get("name") == "OCF_CHECK_LEVEL" and (pair.get("value") or "").isdecimal():
             service.append(f"Environment=OCF_CHECK_LEVEL={pair.get('value')}")
             result.tick(pair)
+
+
+def describe_io_check(loaded: Loaded, one: Configured, unit: str, result: Translation) -> None:
+    """Tune the I/O check of a mount unit by the most frequent monitor of its Filesystem resource.
+
+    Pacemaker acts on the first failure, but its monitor does no I/O by default. So the threshold is the
+    lowest with which the check outlasts the same pause of the disk as with Synod's defaults.
+    """
+    operations = [each for each in one.operations if each.get("name") == "monitor"]
+    monitors = _monitors(one, Role.STARTED)
+    result.tick(*operations)
+    if not monitors:
+        if any(not is_true(each.get("enabled"), default=True) for each in operations):
+            result.say(unit, "HealthCheckIntervalSec", "infinity")
+        return
+    interval = _seconds(min(monitors))
+    timeout = timeout_sec(loaded, one, "monitor", result, min(monitors)) or _OPERATION_TIMEOUT_SEC
+    pause = (2 * HEALTH_THRESHOLD_DEFAULT - 1) * HEALTH_SPAN_DEFAULT // USEC_PER_SEC
+    result.say(unit, "HealthCheckIntervalSec", str(interval))
+    result.say(unit, "HealthCheckTimeoutSec", str(timeout))
+    result.say(unit, "HealthCheckThreshold", str(math.ceil((pause + interval) / (timeout + interval))))
 
 
 def _monitors(one: Configured, *roles: Role) -> dict[int, Element]:

@@ -51,6 +51,15 @@ def losses(one: Configured, options: Options) -> Iterator[tuple[Element, str]]:
             yield operation, word
 
 
+def is_fencing_monitor(one: Configured, options: Options, operation: Element) -> bool:
+    """Whether an operation is a monitor whose failure fences the node."""
+    interval = read_msec(operation.get("interval"))
+    return (
+        _watches(operation)
+        and handling(one, options, "monitor", interval, is_remote=False) is Handling.FENCE
+    )
+
+
 def sources(one: Configured, options: Options) -> Iterator[Element]:
     """Yield the on-fail nvpair elements that were translated, in operations and their defaults."""
     for owner in (options.operation_defaults, *one.operations):

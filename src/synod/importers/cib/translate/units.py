@@ -201,6 +201,8 @@ class Units:
         seconds = max(ocf.timeout_sec(self._loaded, one, task, result) for task in ("start", "stop"))
         if seconds and found.unit.endswith(".mount"):
             result.sections[found.unit].append(f"TimeoutSec={seconds}")
+        if found.unit.endswith(".mount"):
+            ocf.describe_io_check(self._loaded, one, found.unit, result)
         if not found.kills_users:
             result.say(found.unit, "KillMountUsers", "no")
         if found.difference:

@@ -1,0 +1,9 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""synod-disks.service, which watches the devices and the file systems of all annotated mounts of a node.
+
+The agent cannot do this itself: its sandbox hides the devices, and a disk that hangs would block it.
+
+- main: the loop, and the calls to the agent. engine/units/disks.py handles them.
+- device: whether a block device exists, its size, and who uses it.
+- io_check: the built-in check of a mounted file system.
+"""

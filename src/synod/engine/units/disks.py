@@ -1,0 +1,208 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Acts on what synod-disks.service sees of the devices and file systems of this node's mounts.
+
+- It reports each change to the log, where model/disk_rules.py draws the conclusions for all nodes.
+- It delays the start of an exclusive mount until those conclusions are current and its device is there. If
+  the device does not come, the start fails long before PID 1 would give up.
+- It turns a failed I/O check into a failure of the mount. If the disk hangs, so will the stop of the mount
+  and of its dependents, which therefore counts as failed after HealthCheckTimeoutSec=.
+
+The service repeats a failure for as long as it lasts, and reports to each new agent. So nothing is saved.
+"""
+
+from collections.abc import Callable, Iterable
+from dataclasses import replace
+from typing import Final
+
+from synod.base.ids import NodeName, UnitName
+from synod.base.usec import USEC_PER_SEC, Usec
+from synod.engine.context.proposals import Proposals
+from synod.engine.context.view import NodeView
+from synod.engine.dependencies.start_check import StartCheck
+from synod.engine.protocol.events import DiskSeen, DisksSeen
+from synod.engine.units.exclusive import ExclusiveController
+from synod.engine.units.health import HealthFailures
+from synod.model import disk_rules
+from synod.model.disks import Disk, ReportDisks
+from synod.model.unit_recovery import eligible_nodes
+from synod.model.unit_state import is_mount
+
+REPORTS_USEC: Final = Usec(3 * USEC_PER_SEC)
+"""How long a start waits for the first report about a new mount from each node."""
+DEVICE_USEC: Final = Usec(5 * USEC_PER_SEC)
+"""How long a start waits for a missing device once its providers are up. udev may still be probing it."""
+SETTLE_USEC: Final = Usec(USEC_PER_SEC)
+"""How long after the cluster's own unmount a use of the device is taken for a late view of that mount."""
+DISKS_MAX: Final = 200
+"""The number of disks in one entry, which keeps it below the size limit of a command."""
+
+
+class LocalDisks:
+    """The disks of this node's mounts."""
+
+    def __init__(
+        self,
+        view: NodeView,
+        proposals: Proposals,
+        start_check: StartCheck,
+        exclusive: ExclusiveController,
+        health: HealthFailures,
+        stop_hangs: Callable[[UnitName, str], None],
+    ) -> None:
+        """``stop_hangs`` is called with a unit that cannot be stopped, and the reason."""
+        self._view = view
+        self._proposals = proposals
+        self._start_check = start_check
+        self._exclusive = exclusive
+        self._health = health
+        self._stop_hangs = stop_hangs
+        self._seen: dict[UnitName, DiskSeen] = {}
+        self._unreported: dict[UnitName, None] = {}
+        self._is_reporting = False
+        self._own_use: dict[UnitName, None] = {}
+        """The mounts that use their device here, or have done so within SETTLE_USEC."""
+        self._settled_at: dict[UnitName, Usec] = {}
+        self._ready_since: dict[UnitName, Usec] = {}
+        """The granted mounts that are down, each with the time since when its providers have been up."""
+        self._look_at: dict[UnitName, Usec] = {}
+        self._delayed: Final[dict[UnitName, None]] = {}
+        start_check.share_awaiting_disk(self._delayed)
+        self._stop_by: dict[UnitName, Usec] = {}
+
+    @property
+    def deadline(self) -> Usec | None:
+        """The time at which the next wait ends."""
+        if not (self._settled_at or self._look_at or self._stop_by):
+            return None
+        return min([*self._settled_at.values(), *self._look_at.values(), *self._stop_by.values()])
+
+    def handle(self, event: DisksSeen, *, is_quorate: bool) -> None:
+        """Take a report of synod-disks.service, which covers all mounts that it knows."""
+        view, before = self._view, self._seen
+        self._seen = {one.disk.unit: one for one in event.disks}
+        view.outbox.enqueue(unit for unit, one in self._seen.items() if before.get(unit) != one)
+        for unit, one in self._seen.items():
+            spec = view.spec(unit)
+            if not one.has_just_failed or spec is None:
+                continue
+            # A file system that waits for its disk may recover. A stop would help only with another node.
+            if not one.is_hung or self._has_other_node(unit):
+                reason = f"its I/O check failed ({one.disk.fault})"
+                self._health.fail(unit, reason, is_quorate=is_quorate)
+            if one.is_hung:
+                self._stop_by.setdefault(unit, Usec(view.now + spec.health_timeout_usec))
+
+    def _has_other_node(self, unit: UnitName) -> bool:
+        state, row = self._view.state, self._view.row(unit)
+
+        def is_fit(node: NodeName) -> bool:
+            is_free = state.nodes[node].may_be_granted and row.grant_on(node) is None
+            is_barred = row.is_given_up_on(node) or disk_rules.obstacle(row, state.nodes, node)
+            return is_free and not is_barred and not disk_rules.lack(state.rows, row, state.nodes, node)
+
+        return not row.is_per_node and any(map(is_fit, eligible_nodes(row, state.nodes, state.specs)))
+
+    def tick(self) -> None:
+        """End the waits that are over."""
+        view = self._view
+        for unit in _take_due(self._settled_at, view.now):
+            del self._own_use[unit]
+            view.outbox.enqueue(self._seen)
+        for unit in _take_due(self._stop_by, view.now):
+            one, seen = self._seen.get(unit), view.observed(unit)
+            is_stopping = not seen.is_still and (not seen.is_up or self._exclusive.is_lost(unit))
+            if one is not None and one.is_hung and is_stopping and not seen.is_unclear:
+                self._stop_hangs(unit, one.disk.fault)
+        view.outbox.enqueue(_take_due(self._look_at, view.now))
+
+    def reconcile(self, units: Iterable[UnitName]) -> None:
+        """Follow the mounts among some units, before their controller does. The log must be current."""
+        mounts = list(filter(is_mount, units))
+        if not mounts:
+            return
+        for unit in mounts:
+            if not self._view.observed(unit).is_still:
+                self._own_use[unit] = None
+                self._settled_at.pop(unit, None)
+            elif unit in self._own_use:
+                self._settled_at.setdefault(unit, Usec(self._view.now + SETTLE_USEC))
+            self._unreported[unit] = None
+        self._report()
+        for unit in dict.fromkeys((*mounts, *self._ready_since)):  # a mount may wait for another
+            self._follow_start(unit)
+
+    # Reports
+
+    def _news(self, unit: UnitName) -> Disk | None:
+        """Return what the log must be told about a mount's disk, if anything."""
+        view, row, one = self._view, self._view.row(unit), self._seen.get(unit)
+        if view.state.level < ReportDisks.LEVEL or not view.are_units_read:
+            return None
+        logged = row.disks.get(view.me, Disk(unit=unit))
+        if view.me not in row.reports:
+            disk = Disk(unit=unit)
+        elif one is None:
+            return None
+        else:
+            disk = replace(one.disk, user="") if one.disk.user and self._is_own_use(one.disk) else one.disk
+        return None if disk == logged or (disk.is_blank and logged.is_blank) else disk
+
+    def _is_own_use(self, disk: Disk) -> bool:
+        """Whether a mount of the cluster has the device here. The proof of its stop covers other users."""
+        return any(self._seen[unit].disk.name == disk.name for unit in self._own_use if unit in self._seen)
+
+    def _report(self) -> None:
+        if self._is_reporting:
+            return
+        news = list(filter(None, map(self._news, self._unreported)))
+        self._unreported = {disk.unit: None for disk in news}
+
+        def settled(_: object) -> None:
+            self._is_reporting = False
+            self._view.outbox.enqueue(self._unreported)
+
+        if news:
+            self._is_reporting = True
+            self._proposals.put(ReportDisks(node=self._view.me, disks=tuple(news[:DISKS_MAX])), settled)
+
+    # Starts
+
+    def _follow_start(self, unit: UnitName) -> None:
+        view, was_delayed = self._view, unit in self._delayed
+        self._delayed.pop(unit, None)
+        is_due = view.grant(unit) is not None and view.observed(unit).is_down
+        if not is_due or not self._start_check.may_start(unit, is_running=True):
+            self._ready_since.pop(unit, None)
+        elif self._must_wait(unit, view.now - (since := self._ready_since.setdefault(unit, view.now))):
+            self._delayed[unit] = None
+            if ends := [since + span for span in (REPORTS_USEC, DEVICE_USEC) if since + span > view.now]:
+                self._look_at[unit] = Usec(min(ends))
+        if was_delayed and unit not in self._delayed:
+            view.outbox.enqueue([unit])
+
+    def _must_wait(self, unit: UnitName, waited: int) -> bool:
+        """Return whether a start must wait. Fail it if it has waited long enough for its device."""
+        view, state, row = self._view, self._view.state, self._view.row(unit)
+        if unit not in self._seen:
+            return waited < REPORTS_USEC
+        disk = self._seen[unit].disk
+        if disk.is_missing and not disk.is_on_demand:
+            if waited >= DEVICE_USEC and self._news(unit) is None:
+                self._exclusive.fail_start(unit, disk_rules.missing(disk, view.me))
+            return True
+        if self._news(unit) is not None:
+            return True
+        if not disk.path or state.level < ReportDisks.LEVEL:
+            return False
+        is_unheard = any(state.nodes[node].is_present and node not in row.disks for node in row.reports)
+        is_barred = disk_rules.obstacle(row, state.nodes, view.me) or disk_rules.other_holder(
+            state.rows, row, view.me
+        )
+        return bool(is_barred) or (is_unheard and waited < REPORTS_USEC)
+
+
+def _take_due(times: dict[UnitName, Usec], now: Usec) -> list[UnitName]:
+    due = [unit for unit, time in times.items() if time <= now]
+    for unit in due:
+        del times[unit]
+    return due

@@ -1,0 +1,264 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The conclusions from the nodes' reports about the device of a mount (docs/safety.md, 2.7).
+
+Invariant 1: no report stops a mount that is up. The rules apply to placements and starts.
+Invariant 2: a node that lacks the device is tried last, and is never excluded for that. A provider, such as
+    LVM or DRBD, may create the device only when it has started there.
+Invariant 3: a mount with a single instance is placed nowhere while something outside the cluster uses its
+    device on any node, and not on a node where the size shows that the device may be another disk.
+"""
+
+from collections.abc import Iterator, Mapping
+from dataclasses import astuple
+from typing import Final
+
+from synod.base.ids import NodeName, UnitName
+from synod.model.commands import Change, Desired, NodeState, StopReason
+from synod.model.disks import TEXT_LENGTH_MAX, Disk, ReportDisks
+from synod.model.rows import NodeRow, Row, barred
+from synod.model.spec import Reaction
+from synod.model.unit_state import UP_STATES
+
+Rows = Mapping[UnitName, Row]
+Nodes = Mapping[NodeName, NodeRow]
+
+KNOWN_MAX: Final = 4
+"""How many sizes of a growing disk are remembered. A passive node shows an old size until a rescan."""
+_MOUNTED: Final = (*UP_STATES, "deactivating")
+_MEBIBYTE: Final = 1 << 20
+
+
+def record(rows: Rows, command: ReportDisks, index: int) -> Change:
+    """Apply a node's report. Units that the node has not annotated are ignored."""
+    if any(len(str(value)) > TEXT_LENGTH_MAX for disk in command.disks for value in astuple(disk)):
+        return Change(refusal="a text in the report is too long")
+    known = [(rows[disk.unit], disk) for disk in command.disks if disk.unit in rows]
+    for row, disk in known:
+        before = row.disks.pop(command.node, None)
+        if before is not None and disk.path and before.path != disk.path:
+            row.known_disks = ()  # the administrator has changed What=
+        if command.node in row.reports and not disk.is_blank:
+            row.disks[command.node] = disk
+            if disk.size_bytes > 0 and before is not None and before.is_missing:
+                _forgive(row, command.node, index)
+            note_mounted(row, command.node)
+    return Change(units=tuple(dict.fromkeys(row.unit for row, _ in known)))
+
+
+def _forgive(row: Row, node: NodeName, index: int) -> None:
+    """Forget the failures on a node that lacked the device and has it now, and end a final failure."""
+    fail_count = row.fail_counts.get(node)  # it may have expired
+    if (
+        (fail_count is not None and not fail_count.lacked_disk)
+        or row.spec is None
+        or not row.spec.failure_limit
+    ):
+        return
+    row.fail_counts.pop(node, None)
+    is_recovered = row.spec.when_failed is Reaction.RECOVER and not row.is_left_alone
+    has_failed = row.failure is not None and row.failure.ending is StopReason.FAILED
+    if has_failed and is_recovered and row.desired is Desired.STARTED:
+        row.failure, row.revision = None, index  # this also releases the units that it kept down
+
+
+def note_mounted(row: Row, node: NodeName) -> None:
+    """Remember the size and the identity of the device if the mount is up on this node under a grant."""
+    disk = row.disks.get(node)
+    if (
+        disk is not None
+        and disk.size_bytes > 0
+        and row.observed.get(node) in UP_STATES
+        and row.grant_on(node)
+    ):
+        this = (disk.size_bytes, disk.identity)
+        row.known_disks = (*(one for one in row.known_disks if one != this), this)[-KNOWN_MAX:]
+
+
+# The obstacles of invariant 3
+
+
+def obstacle(row: Row, nodes: Nodes, node: NodeName) -> str:
+    """Return why a mount must not start on a node, and what to do; "" if its device gives no reason."""
+    if not row.disks or not _is_single(row):
+        return ""
+    return next(_foreign_uses(row, nodes, node), "") or _wrong_size(row, nodes, node)
+
+
+def _is_single(row: Row) -> bool:
+    """Whether a mount has one instance. Otherwise its file system is shared, or each node has its own."""
+    return row.spec is not None and row.spec.instances == 1
+
+
+def _foreign_uses(row: Row, nodes: Nodes, node: NodeName) -> Iterator[str]:
+    """Describe each use of what may be the same disk as on ``node``. That of a lost node still counts."""
+    own = row.disks.get(node)
+    for name, disk in sorted(row.disks.items()):
+        other = nodes.get(name)
+        is_rogue = row.observed.get(name) in UP_STATES and not (
+            row.grant_on(name) or name in (node, *row.found)
+        )
+        user = disk.user or ("mounted without a grant" if is_rogue and disk.size_bytes else "")
+        if not user or other is None or other.is_proved_off or other.is_going_off or name not in row.reports:
+            continue
+        if own is None or own.is_missing:
+            is_same = name in _allowed(row, nodes)
+        else:
+            is_same = own.size_bytes == disk.size_bytes or "" != own.identity == disk.identity
+        if is_same:
+            hint = "end that use"
+            if other.state is not NodeState.ONLINE:
+                hint = f"bring {name} back, or if it is powered off, run: synodctl confirm-off {name} --yes"
+            yield f"its device {disk.path} is in use on {name} ({user}); {hint}"
+
+
+def _allowed(row: Row, nodes: Nodes) -> list[NodeName]:
+    """List the members that have the unit and that its annotation allows."""
+    names = (name for name in row.reports if name in nodes and nodes[name].is_worker)
+    return sorted(name for name in names if row.spec is not None and not barred(row.spec, nodes[name]))
+
+
+def _present(row: Row, nodes: Nodes) -> dict[NodeName, Disk]:
+    """Return the device on each allowed node that had it at its last report."""
+    disks = ((name, row.disks.get(name)) for name in _allowed(row, nodes))
+    return {name: disk for name, disk in disks if disk is not None and disk.size_bytes > 0}
+
+
+def _wrong_size(row: Row, nodes: Nodes, node: NodeName) -> str:
+    present = _present(row, nodes)
+    disk = present.get(node)
+    if disk is None:
+        return ""
+    if not row.known_disks:
+        online = {name: one for name, one in present.items() if nodes[name].is_present or name == node}
+        if _is_likely(disk, list(online.values())):
+            return ""
+        return (
+            f"{_sizes(online)}; rescan or attach the right disk, or exclude the wrong node with AvoidNodes="
+        )
+    sizes = [size for size, _ in row.known_disks]
+    is_undisputed = all(one.size_bytes == disk.size_bytes for one in present.values())
+    is_same = any("" != identity == disk.identity for _, identity in row.known_disks)
+    was_resized = is_same and (disk.size_bytes > sizes[-1] or is_undisputed)
+    if disk.size_bytes in sizes or was_resized or (is_undisputed and list(present) == _allowed(row, nodes)):
+        return ""
+    return (
+        f"its device {disk.path} has {_size(disk.size_bytes)} on {node}, but had {_size(sizes[-1])} when it "
+        "was last mounted; rescan or attach the right disk, or if this is the right one, stop the unit and "
+        "reset it with synodctl reset-failed"
+    )
+
+
+def _is_likely(disk: Disk, disks: list[Disk]) -> bool:
+    """Whether a disk that was never mounted has the majority's size, or else is the grown form of all."""
+    sizes = [one.size_bytes for one in disks]
+    majority = next((size for size in sizes if 2 * sizes.count(size) > len(sizes)), None)
+    if majority is not None:
+        return disk.size_bytes == majority
+    return disk.size_bytes == max(sizes) and all("" != one.identity == disk.identity for one in disks)
+
+
+def _sizes(disks: Mapping[NodeName, Disk]) -> str:
+    by_size: dict[int, list[NodeName]] = {}
+    for name, disk in disks.items():
+        by_size.setdefault(disk.size_bytes, []).append(name)
+    listed = " but ".join(f"{_size(size)} on {', '.join(names)}" for size, names in by_size.items())
+    return f"its device {next(iter(disks.values())).path} has {listed}"
+
+
+def _size(size_bytes: int) -> str:
+    return f"{size_bytes} bytes" if size_bytes % _MEBIBYTE else f"{size_bytes // _MEBIBYTE} MiB"
+
+
+# The order in which nodes are tried
+
+
+def lack(rows: Rows, row: Row, nodes: Nodes, node: NodeName) -> str:
+    """Describe a missing device, if another node shows that it can exist without a provider."""
+    disk = row.disks.get(node)
+    if disk is None or not disk.is_missing:
+        return ""
+    homes = [home for provider in _providers(rows, row) for home in provider.homes.values()]
+    is_elsewhere = any(name not in homes and nodes[name].is_present for name in _present(row, nodes))
+    return missing(disk, node) if is_elsewhere else ""
+
+
+def missing(disk: Disk, node: NodeName) -> str:
+    """Return the clause for a device that a node lacks."""
+    return f"its device {disk.path} is missing on {node}"
+
+
+def fault(row: Row, node: NodeName) -> str:
+    """Describe a failed I/O check on a node, while the mount is there or the failure still counts."""
+    disk = row.disks.get(node)
+    is_recent = node in row.fail_counts or row.observed.get(node) in _MOUNTED
+    return f"its I/O check has failed on {node}: {disk.fault}" if disk and disk.fault and is_recent else ""
+
+
+def _providers(rows: Rows, row: Row) -> list[Row]:
+    """List the exclusive units that may create the device on their node."""
+    spec = row.spec
+    names = (*spec.needed, *spec.after, *spec.colocate_with) if spec is not None else ()
+    return [rows[name] for name in dict.fromkeys(names) if name in rows and not rows[name].is_per_node]
+
+
+def sharers(rows: Rows, row: Row) -> list[Row]:
+    """List the other single-instance mounts of the same device, such as subvolumes. They need one node."""
+    names = {node: disk.name for node, disk in row.disks.items() if disk.name}
+    paths = [disk.path for disk in row.disks.values() if disk.path]
+    others = (one for one in rows.values() if one.disks and one is not row and _is_single(one))
+    return [
+        other
+        for other in (others if paths and _is_single(row) else ())
+        if any(disk.path in paths or names.get(node) == disk.name for node, disk in other.disks.items())
+    ]
+
+
+def other_holder(rows: Rows, row: Row, node: NodeName) -> str:
+    """Describe a mount of the same device on another node, which a granted mount must wait for; else "".
+
+    Of two mounts that are both down, the one with the older grant goes first.
+    """
+    own = row.grant_on(node)
+    for other in sharers(rows, row) if own is not None else ():
+        taken = [name for name in other.found if name != node]
+        for grant in other.grants.values():
+            is_first = own is not None and (grant.epoch, other.unit) < (own.epoch, row.unit)
+            if grant.node != node and (is_first or other.observed.get(grant.node) in UP_STATES):
+                taken.append(grant.node)
+        if taken:
+            path = next(disk.path for disk in row.disks.values() if disk.path)
+            return f"its device {path} is in use on {taken[0]} by {other.unit}; join them with ColocateWith="
+    return ""
+
+
+# For the administrator
+
+
+def dangers(rows: Rows, row: Row, nodes: Nodes) -> list[str]:
+    """List the problems of the device on the nodes that have the mount now, or are about to mount it."""
+    found = []
+    for node in row.hosts() if row.disks else ():
+        found += [fault(row, node) if row.observed.get(node) in _MOUNTED else ""]
+        if _is_single(row):
+            found += _foreign_uses(row, nodes, node)
+            is_held = row.observed.get(node) not in UP_STATES and row.pin is None
+            found += [other_holder(rows, row, node) if is_held else ""]
+    return list(filter(None, found))
+
+
+def defects(rows: Rows, row: Row, nodes: Nodes) -> list[str]:
+    """List the problems of the device that would keep a wanted mount off some node."""
+    if not row.disks or row.desired is not Desired.STARTED:
+        return []
+    found = []
+    for node in _allowed(row, nodes):
+        disk = row.disks.get(node)
+        if disk is not None and disk.is_missing and nodes[node].is_present:
+            is_expected = not disk.is_on_demand and (
+                lack(rows, row, nodes, node) or not _providers(rows, row)
+            )
+            found += [missing(disk, node)] if is_expected or node in row.fail_counts else []
+    online = {name: disk for name, disk in _present(row, nodes).items() if nodes[name].is_present}
+    if _is_single(row) and len({disk.size_bytes for disk in online.values()}) > 1:
+        found.append(_sizes(online))
+    return found

@@ -1,0 +1,115 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""libexec/synod-disks with a real loop device and ext4, in a mount namespace of its own.
+
+tests/nodes/units/test_disks.py has the faults that need a kernel of their own.
+"""
+
+import json
+import os
+import socket
+import subprocess
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+
+import pytest
+
+from synod.api import methods
+from tests.paths import ROOT
+
+pytestmark = [
+    pytest.mark.root,
+    pytest.mark.slow,
+    pytest.mark.skipif(not Path("/dev/loop-control").exists(), reason="there are no loop devices"),
+]
+WAIT_SEC = 60
+SHUT_DOWN = "import fcntl, os; fcntl.ioctl(os.open('data', 0), 0x8004587D, bytes(4))"
+"""EXT4_IOC_SHUTDOWN."""
+
+
+class Watched:
+    """The program, and a peer on its socket that lists one mount and keeps the reports."""
+
+    def __init__(self, root: Path, device: str) -> None:
+        self.root, self.device, self.reports = root, device, list[dict[str, object]]()
+        self.server = socket.create_server(str(root / "sock"), family=socket.AF_UNIX)
+        threading.Thread(target=self._serve, daemon=True).start()
+        argv = ("unshare", "--mount", ROOT / "libexec/synod-disks", root / "sock")
+        self.program = subprocess.Popen(argv, env={"SYNOD_ROOT": str(root), "PATH": os.environ["PATH"]})
+
+    def _serve(self) -> None:
+        mount = {"unit": "data.mount", "where": f"{self.root}/data", "device": f"{self.root}/link"}
+        mount |= {"is_read_only": False, "interval_usec": 50_000, "timeout_usec": 60_000_000, "threshold": 2}
+        with suppress(OSError, StopIteration):  # the program is killed at the end
+            while True:
+                with self.server.accept()[0] as client, client.makefile() as lines:
+                    self.reports += methods.REPORT_DISKS.validate(json.loads(next(lines))["params"])["disks"]
+                    client.sendall(json.dumps({"exit": 0, "data": [mount]}).encode() + b"\n")
+
+    def sh(self, script: str) -> None:
+        argv = ("nsenter", f"--target={self.program.pid}", "--mount", f"--wd={self.root}", "sh", "-ec")
+        subprocess.run((*argv, f"cd {self.root}; {script}"), check=True, timeout=WAIT_SEC)
+
+    def reports_that(self, **fields: object) -> None:
+        deadline = time.monotonic() + WAIT_SEC
+        while not (self.reports and fields.items() <= self.reports[-1].items()):
+            assert time.monotonic() < deadline, self.reports
+            assert self.program.poll() is None
+            time.sleep(0.02)
+
+
+@pytest.fixture
+def watched(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Watched]:
+    root = tmp_path_factory.mktemp("r")
+    script = "mkdir -p etc/synod data other; touch etc/synod/member; mkfs.ext4 -q image 16M >/dev/null"
+    made = subprocess.check_output(("sh", "-ec", f"{script}; losetup -f --show image"), cwd=root, text=True)
+    one = Watched(root, made.strip())
+    try:
+        one.reports_that(size_bytes=0)
+        (root / "link").symlink_to(one.device)
+        one.reports_that(size_bytes=16 << 20, user="")
+        yield one
+    finally:
+        one.program.kill()
+        one.program.wait()
+        one.server.close()
+        subprocess.run(("losetup", "--detach", one.device), check=True)
+
+
+def test_users_outside_the_cluster_are_reported(watched: Watched) -> None:
+    watched.sh("mount link other")
+    watched.reports_that(user=f"mounted on {watched.root}/other")
+    watched.sh("umount other")
+    watched.reports_that(user="")
+    name = Path("/proc/self/comm").read_text().strip()
+    for flags in (os.O_RDWR, os.O_RDONLY | os.O_EXCL):
+        fd = os.open(watched.device, flags)
+        watched.reports_that(user=f"opened by {name}, PID {os.getpid()}")
+        os.close(fd)
+        watched.reports_that(user="")
+
+
+def test_a_reader_is_no_user_and_the_mount_is_neither_disturbed_nor_written_to(watched: Watched) -> None:
+    with Path(watched.device).open("rb"):
+        watched.sh("sleep 1; mount link data; mount --bind data other; fsfreeze -f data")
+        watched.sh("md5sum image >sum; sleep 1; md5sum image >after; fsfreeze -u data; cmp sum after")
+        watched.sh("umount other")
+    assert {(report["user"], report["fault"]) for report in watched.reports} == {("", "")}
+    watched.sh("mkdir -p run/synod/stop; touch run/synod/stop/data.mount; sleep 0.2")
+    watched.sh("for i in $(seq 50); do umount data; mount link data; done; umount data")
+
+
+@pytest.mark.parametrize(
+    ("fault", "text"),
+    [
+        ("mount -o remount,ro data", "the file system on {} has become read-only"),
+        (f'python3 -c "{SHUT_DOWN}"', "the file system on {}: Input/output error"),
+        ("truncate -s 0 image; losetup -c $(readlink link)", "cannot read {}: No such device or address"),
+    ],
+    ids=["read-only", "shutdown", "emptied"],
+)
+def test_a_fault_is_reported(watched: Watched, fault: str, text: str) -> None:
+    watched.sh(f"mount link data; sleep 0.5; {fault}")
+    watched.reports_that(fault=text.format(watched.device), has_just_failed=True)
