@@ -159,6 +159,13 @@ OOMPolicy=continue
 TasksMax=infinity
 """,
     "usr/lib/systemd/journald.conf.d/lab.conf": "[Journal]\nSyncIntervalSec=1\n",
+    # Only the first process makes these mounts, so they must outlast a soft reboot. The journal also gets
+    # the last messages of a shutdown.
+    **{
+        f"usr/lib/systemd/system/{name}.mount.d/lab.conf": "[Unit]\nDefaultDependencies=no\n"
+        for name in ("var-log-journal", "run-netns", "run-netns-lab")
+    },
+    "usr/lib/systemd/system/systemd-journal-flush.service.d/lab.conf": "[Service]\nExecStop=\n",
 }
 
 # The masked units cost seconds at a boot, and have nothing to do here.

@@ -116,8 +116,8 @@ def kernel_layer() -> str:
     """Return the layer with User-mode Linux for nodes of any release, and build it if it is missing.
 
     It has the modules in /usr/lib/modules, and in KERNEL_ROOT a chroot with the kernel, its C library and
-    bash. The kernel is the one that Debian unstable has at the time of the build. Those of Debian 12 and 13
-    lack the seccomp mode, and cannot start a process on a host with Intel AMX.
+    bash. The kernel is the one that Debian unstable has at the time of the build. That of Debian 13 lacks
+    the seccomp mode, and cannot start a process on a host with Intel AMX.
     """
     found = sources.load(sources.UNSTABLE)
     options = ("--variant=extract", "--include=user-mode-linux,bash")

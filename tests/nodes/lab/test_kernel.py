@@ -113,8 +113,16 @@ def test_a_cluster_survives_a_pause_and_fences_a_node(module_lab: Cluster) -> No
     assert not cluster.lab.is_on("node1")
 
 
-def test_a_node_stays_off_after_a_poweroff(module_lab: Cluster) -> None:
-    cluster = module_lab
+def test_a_node_keeps_its_journal_through_a_soft_reboot_and_stays_off_after_a_poweroff(
+    module_lab: Cluster,
+) -> None:
+    cluster, since = module_lab, clock()
+    cluster.run("node3", "systemctl", "soft-reboot")
+    count = "systemctl", "show", "--value", "-p", "SoftRebootsCount"
+    cluster.wait(lambda: cluster.run("node3", *count).stdout == "1\n", "a soft reboot", 180, poll=1)
+    cluster.lab.wait_booted("node3")
+    cluster.ok("node3", "logger", "back again")
+    assert "back again" in cluster.read_journal("node3", journal.text_command, since)
     cluster.run("node2", "systemctl", "poweroff", "--force")
     cluster.wait(lambda: not cluster.lab.is_on("node2"), "node2 is off", 120)
     cluster.wait(lambda: not cgroup.members(machine.group(cluster.lab.name, "node2")), "its runner ends")
