@@ -102,6 +102,7 @@ class Daemon:
         self._startup = startup
         self._settings = settings = startup.settings
         self._port = Port()
+        self._paths = paths
         self._reserves = Reserves(paths, journal)
         self._journal = journal
         self._notifier = notifier
@@ -329,7 +330,7 @@ class Daemon:
             self.member = RunningMember(
                 membership=membership,
                 files=files,
-                boot=boot_id(soft_reboots),
+                boot=boot_id(self._paths, soft_reboots),
                 is_booting=is_booting,
                 gate_files=self._gate_files,
                 watchdog=self._watchdog,

@@ -91,6 +91,11 @@ class Paths:
         return self.runtime / "incarnation"
 
     @property
+    def own_boot_id(self) -> Path:
+        """Exists if the agents of this boot use PID 1's boot id, and /proc shows them another."""
+        return self.runtime / "own-boot-id"
+
+    @property
     def may_run_units(self) -> Path:
         """Exists on a member until a shutdown has stopped all exclusive units."""
         return self.runtime / "may-run-units"

@@ -7,11 +7,15 @@ it runs. The timers of all periodic tasks therefore expire together.
 
 import asyncio
 import hashlib
+import os
 import time
 from pathlib import Path
 from typing import Final
+from uuid import UUID
 
 from synod.base.usec import Usec
+from synod.host.paths import Paths
+from synod.log.wal.files import reporting
 from synod.loop.clock import now
 
 _ORIGIN_SEC: Final = time.monotonic()
@@ -32,9 +36,19 @@ def from_monotonic(stamp: int) -> Usec | None:
     return Usec(now() - age) if stamp else None
 
 
-def boot_id(soft_reboots: int = 0) -> str:
-    """Return this node's incarnation: the kernel's boot id and the number of soft-reboots."""
+def boot_id(paths: Paths, soft_reboots: int = 0) -> str:
+    """Return this node's incarnation: the boot id and the number of soft-reboots. Raises StorageError.
+
+    PID 1 passes the boot id in $SYNOD_BOOT_ID. In a container with systemd 252, the /proc of a sandboxed
+    service has the id of the host, which stays the same when the container boots. Version 0.1.0 used that
+    id. It is kept after an upgrade until the next boot, because a new id would end the node's grants.
+    """
     text = Path("/proc/sys/kernel/random/boot_id").read_text(encoding="ascii").strip()
+    own = str(UUID(os.environ.get("SYNOD_BOOT_ID", text)))
+    if own != text and (paths.own_boot_id.exists() or not paths.may_run_units.exists()):
+        with reporting(f"creating '{paths.own_boot_id}'"):
+            paths.own_boot_id.touch()
+        text = own
     return f"{text}.{soft_reboots}"
 
 

@@ -8,13 +8,13 @@ is on disk: an annotation is not in force before the generator has gated its uni
 import asyncio
 import logging
 import os
-import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
 from synod.agent.local.activation import ActivationFilter
+from synod.agent.local.clock import from_monotonic
 from synod.agent.local.disks import DiskService
 from synod.agent.local.health import HealthChecks
 from synod.agent.local.jobs import JobRunner
@@ -38,7 +38,6 @@ from synod.host.systemd.bus import Bus, NotDeliveredError
 from synod.host.systemd.jobs import JobResult
 from synod.host.systemd.manager import Manager
 from synod.host.systemd.unitstate import UnitState
-from synod.loop.clock import now
 from synod.model.spec import UnitSpec
 from synod.model.unit_state import (
     DOWN_STATES,
@@ -386,8 +385,7 @@ class UnitMonitor:
         names = [row.unit for row in rows if row.unit in wanted and row.active_state not in DOWN_STATES]
         names = sorted(set(names).difference(self._gate_files.grants())) if names else []
         times = await _read_each(names, self.manager.inactive_exit)
-        suspended_usec = now() - time.monotonic_ns() // 1000
-        return {unit: Usec(at + suspended_usec) for unit, at in zip(names, times, strict=True) if at}
+        return {unit: at for unit, at in zip(names, map(from_monotonic, times), strict=True) if at}
 
     async def _read_units(self) -> tuple[LocalUnit, ...]:
         """Read every watched unit that PID 1 has loaded; the others are inactive."""
