@@ -7,7 +7,7 @@ from synod.api.methods import AnyMethod
 from synod.api.validation import Rule, fields_of
 from synod.base.errors import UsageError
 
-_CANDIDATES = ("grant", "a.service", 1, True, ["a.service"], ["a"], [1, 2, 3], {})
+_CANDIDATES = ("grant", "a.service", 1, True, ["a.service"], ["a"], [1, 2, 3], [], {})
 _BAD_NAMES = {
     **dict.fromkeys(("unit", "node", "parent", "site", "ticket", "verb"), "a b\n"),
     "units": ["a.service", "db"],

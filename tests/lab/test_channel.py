@@ -17,7 +17,11 @@ from synod.lab import channel
 from synod.lab.process import Identity, wait_until
 
 START = "import socket, sys; sys.path.insert(0, sys.argv[1]); import channel; "
-SERVER = START + "channel.serve(socket.socket(fileno=0))"
+# A test run in the background of a shell script inherits an ignored SIGINT. PID 1 would not pass that on.
+SERVER = (
+    START
+    + "import signal; signal.signal(signal.SIGINT, signal.SIG_DFL); channel.serve(socket.socket(fileno=0))"
+)
 CLIENT = (
     f"{START}channel.NODE_ADDRESS, channel.PORT = '127.0.0.1', int(sys.argv[2]); "
     "sys.exit(channel.main(sys.argv[3:]))"

@@ -113,7 +113,7 @@ def test_nothing_starts_after_a_stop_without_effect(host):
     assert stop(host.start())[0] == 1
     status, said = finish(host.begin("run"))
     assert (status, host.actions().count("start")) == (1, 1)
-    assert f"remove {host.saved}" in said
+    assert "synodctl reset-failed --force synod-ocf@r.service" in said
 
 
 def test_a_timeout_ends_an_action(host):

@@ -44,6 +44,7 @@ class LeavingNode:
             may_run_any=lambda: self.may_run_any,
             may_watchdog_fire=lambda: False,
             stop_problem=lambda _: "",
+            is_freeing_mount=lambda: False,
         )
         self.departure.leave(ORDINARY)
         self.departure.reconcile()
