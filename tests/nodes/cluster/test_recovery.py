@@ -76,11 +76,15 @@ def test_a_restore_undoes_changes_in_a_working_cluster(trio: Cluster) -> None:
     before = epoch(trio, "node2")
     trio.ok("node1", "synodctl", "stop", "--wait", "store")
     trio.ok("node1", "synodctl", "set-attribute", "node2", "rack", "8")
+    by_unit = "systemd-run", "--wait", "synodctl", "set-attribute", "node3", "data"
+    trio.ok("node1", *by_unit, "behind")
     distribute(trio, {"store.service": UNIT.replace("sleep", "false")})
     assert "start store.service" in refusal(trio, "node1", "restore", BACKUP)
     trio.ok("node1", "synodctl", "restore", "--yes", BACKUP)
     assert epoch(trio, "node2") > before
     assert trio.ok("node1", "synodctl", "get-attribute", "node2") == "rack=7"
+    assert trio.ok("node1", "synodctl", "get-attribute", "node3") == "data=behind"
+    trio.ok("node1", *by_unit, "")
 
 
 def test_one_voter_recovers_and_the_old_voters_must_join_again(trio: Cluster) -> None:

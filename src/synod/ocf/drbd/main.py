@@ -149,7 +149,7 @@ class Copy:
         return code if code >= 0 else GENERIC_ERROR
 
     def _device_trouble(self, volumes: tuple[Volume, ...]) -> str:
-        node = os.environ.get(f"{_PARAMETER}CRM_meta_on_node")
+        node = saved.node_name(self._paths)
         for one in volumes:
             if one.backing.startswith("/") and (why := obstacle(one.backing)):
                 return f"the backing device {one.backing} of {one.device} on '{node}' is {why}"
@@ -182,7 +182,7 @@ class Copy:
         self.drbd.resume()
 
     def _trouble(self, volumes: tuple[Volume, ...], state: State) -> str:
-        node, name = os.uname().nodename, self.drbd.name
+        node, name = saved.node_name(self._paths), self.drbd.name
         for one, disk in zip(volumes, state.disks, strict=False):
             if disk == "Diskless":
                 return f"{one.device} on '{node}' has lost its backing device {one.backing}"

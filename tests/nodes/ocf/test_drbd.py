@@ -1,0 +1,212 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""DRBD with two volumes, Debian's module and resource agent, and the lines of synod-drbd(8).
+
+A write is acknowledged when dd has returned. The kernel says who is the primary.
+"""
+
+import re
+
+import pytest
+
+from harness.cluster import Cluster, join_all
+from synod.lab.kernel import PRIVATE_DISKS
+from tests.nodes.labs import needs
+from tests.paths import ROOT
+
+pytestmark = [pytest.mark.system, needs(kernel=True, image="storage", in_order=True)]
+
+PAIR = ("node1", "node2")
+RESOURCE, ROLE = "synod-ocf@disk.service", "synod-ocf-promoted@disk.service"
+WAIT_SEC = 90
+FILE = "/etc/drbd.d/r0.res"
+LINES = re.findall(r"(?s)    disk \{ fencing.*?\n    \}\n", (ROOT / "man/synod-drbd.8.rst").read_text())[0]
+CONFIGURATION = """resource r0 {
+    volume 0 { device /dev/drbd0; disk /dev/vg0/a; meta-disk internal; }
+    volume 1 { device /dev/drbd1; disk /dev/vg0/b; meta-disk internal; }
+    net { ping-int 2; connect-int 2; }
+    on node1 { address 10.77.1.1:7789; }
+    on node2 { address 10.77.1.2:7789; }
+%s}
+"""
+DROP_IN = """[X-OCF]
+Agent=ocf:linbit:drbd
+Parameter=drbd_resource=r0
+Parameter=adjust_master_score=5 10 1000 10000
+Promotable=yes
+Notify=yes
+MonitorIntervalSec=3
+MonitorTimeoutSec=60
+[X-Synod]
+Instances=all
+Nodes=node1 node2
+"""
+WRITE = "sh", "-ec", 'for n in 0 1; do echo "$0" | dd of=/dev/drbd$n conv=sync,fsync oflag=direct; done'
+
+
+def sh(cluster: Cluster, node: str, script: str) -> str:
+    return cluster.ok(node, "sh", "-ec", script, timeout=WAIT_SEC)
+
+
+def primaries(cluster: Cluster) -> list[str]:
+    nodes = [node for node in PAIR if node in cluster.on()]
+    return [node for node in nodes if "ro:Primary" in cluster.run(node, "cat", "/proc/drbd").stdout]
+
+
+def wait_primary(cluster: Cluster, node: str) -> None:
+    cluster.wait(lambda: cluster.active(ROLE) == [node], f"{node} is promoted", WAIT_SEC, poll=1)
+    assert primaries(cluster) == [node]
+
+
+def wait_warning(cluster: Cluster, text: str) -> None:
+    cluster.wait(
+        lambda: text in "\n".join(cluster.status()["warnings"]), f"a warning: {text}", WAIT_SEC, poll=1
+    )
+
+
+def wait_mirrored(cluster: Cluster) -> None:
+    def is_mirrored() -> bool:
+        marks = {row["name"]: row["attributes"].get("copy-disk") for row in cluster.status()["nodes"]}
+        return [marks[node] for node in PAIR] == ["current"] * 2
+
+    cluster.wait(is_mirrored, "both copies are current", WAIT_SEC, poll=1)
+    assert sh(cluster, "node1", "drbdadm dstate r0").split() == ["UpToDate/UpToDate"] * 2
+
+
+def wait_no_node(cluster: Cluster, reason: str) -> str:
+    """Wait until the cluster has decided to promote no node, and return its explanation."""
+
+    def why() -> str:
+        return cluster.ok("node3", "synodctl", "why", ROLE)
+
+    cluster.wait(lambda: re.match(f"no node may run.*{reason}", why()), "the role waits", WAIT_SEC, poll=1)
+    assert primaries(cluster) == []
+    return why()
+
+
+def records(cluster: Cluster, node: str) -> list[str]:
+    return sh(cluster, node, "for n in 0 1; do head -c 512 /dev/drbd$n | tr -d '\\0'; done").split()
+
+
+def test_verify_names_the_missing_lines(module_lab: Cluster) -> None:
+    cluster = module_lab
+    for node in cluster.members:
+        cluster.lab.write(node, f"/etc/systemd/system/{RESOURCE}.d/resource.conf", DROP_IN)
+    join_all(cluster)
+    for node, size in zip(PAIR, ("16M", "12M"), strict=True):
+        cluster.lab.write(node, FILE, CONFIGURATION % "")
+        sh(
+            cluster,
+            node,
+            f"vgcreate vg0 {PRIVATE_DISKS[0]}; lvcreate -n a -L 16M vg0; lvcreate -n b -L {size} vg0",
+        )
+    assert " ".join(LINES.split()) in cluster.run("node1", "synodctl", "verify").stdout
+    for node in PAIR:
+        cluster.lab.write(node, FILE, CONFIGURATION % LINES)
+        sh(cluster, node, "modprobe drbd; drbdadm create-md r0; drbdadm up r0; systemctl daemon-reload")
+    assert "drbd-handlers" not in cluster.run("node1", "synodctl", "verify").stdout
+    for volume in "01":
+        script = f"drbdsetup wait-connect {volume} --wfc-timeout=60"
+        sh(cluster, "node1", f"{script}; drbdadm new-current-uuid --clear-bitmap r0/{volume}")
+    for node in PAIR:
+        sh(cluster, node, "drbdadm down r0; sync")
+
+
+def test_a_bad_backing_device_is_named(module_lab: Cluster) -> None:
+    cluster = module_lab
+    sh(cluster, "node1", "lvchange -an vg0/a")
+    sh(cluster, "node2", "dmsetup create holder --table '0 8 linear /dev/vg0/b 0'")
+    cluster.ok("node3", "synodctl", "start", ROLE)
+    wait_warning(cluster, "/dev/vg0/a of /dev/drbd0 on 'node1' is missing")
+    wait_warning(cluster, "/dev/vg0/b of /dev/drbd1 on 'node2' is in use")
+    assert primaries(cluster) == []
+
+    sh(cluster, "node1", f"lvchange -ay vg0/a; systemctl start {RESOURCE}")
+    sh(cluster, "node2", f"dmsetup remove holder; systemctl start {RESOURCE}")
+    wait_warning(
+        cluster, "/dev/vg0/b on 'node1' has 16777216 bytes, /dev/vg0/b on 'node2' has 12582912 bytes"
+    )
+    wait_no_node(cluster, "")
+    cluster.ok("node3", "synodctl", "set-attribute", "node1", "copy-disk", "current")
+    wait_primary(cluster, "node1")
+    wait_mirrored(cluster)
+
+
+def test_writes_wait_for_the_quorum(module_lab: Cluster) -> None:
+    """In a pause the node outlasts its lease, so the test need not race with that."""
+    cluster = module_lab
+    cluster.ok("node3", "synodctl", "pause")
+    cluster.lab.cut("node1", "node2")
+    cluster.lab.cut("node1", "node3")
+    writer = cluster.begin("node1", *WRITE, "alone")
+    cluster.wait(lambda: "are waiting" in cluster.journal("node1", "-t", "synod-drbd"), "it waits", WAIT_SEC)
+    assert writer.poll() is None
+    cluster.lab.heal()
+    cluster.lab.cut("node1", "node2", only=1)
+    assert cluster.finish(writer, WAIT_SEC)[0] == 0
+    cluster.lab.heal()
+    cluster.settle()
+    cluster.ok("node3", "synodctl", "resume")
+    wait_mirrored(cluster)
+
+
+def test_a_failed_disk_of_one_volume_makes_the_copy_stale(module_lab: Cluster) -> None:
+    cluster = module_lab
+    sh(cluster, "node2", "drbdadm detach r0/1")
+    wait_warning(cluster, "/dev/drbd1 on 'node2' has lost its backing device /dev/vg0/b")
+    wait_warning(cluster, "on 'node2' is stale")
+    sh(cluster, "node2", "drbdadm attach r0/1")
+    wait_mirrored(cluster)
+
+
+def test_the_stale_copy_is_not_promoted_after_a_failed_handler_and_a_restore(module_lab: Cluster) -> None:
+    cluster = module_lab
+    cluster.ok("node3", "synodctl", "backup", "/root/backup")
+    cluster.lab.write("node1", FILE, CONFIGURATION % re.sub(r'"\S+ fence-peer"', '"false"', LINES))
+    cluster.lab.cut("node1", "node2", only=1)
+    cluster.ok("node1", *WRITE, "latest", timeout=WAIT_SEC)
+    cluster.lab.write("node1", FILE, CONFIGURATION % LINES)
+    cluster.ok("node3", "synodctl", "restore", "--yes", "/root/backup")
+    cluster.cut_power("node1")
+    cluster.lab.heal()
+    assert "were removed" not in wait_no_node(cluster, "node1: the node is fenced.*copy-disk=stale")
+    cluster.lab.boot("node1")
+    wait_primary(cluster, "node1")
+    assert records(cluster, "node1") == ["latest"] * 2
+    wait_mirrored(cluster)
+
+
+def test_a_current_copy_serves_alone_after_both_nodes_were_off(module_lab: Cluster) -> None:
+    cluster = module_lab
+    cluster.ok("node1", *WRITE, "mirrored")
+    cluster.lab.cut("node1", "node2", only=0)
+    cluster.lab.cut("node1", "node3")  # or node1 could mark node2, which goes off first
+    for node in reversed(PAIR):
+        cluster.cut_power(node)
+    cluster.lab.heal()
+    cluster.lab.boot("node2")
+    wait_primary(cluster, "node2")
+    assert records(cluster, "node2") == ["mirrored"] * 2
+    wait_warning(cluster, "on 'node1' is stale")
+    cluster.lab.boot("node1")
+    wait_mirrored(cluster)
+
+
+def test_a_split_brain_is_named_and_not_promoted(module_lab: Cluster) -> None:
+    cluster = module_lab
+    cluster.ok("node3", "synodctl", "stop", "--wait", RESOURCE, timeout=WAIT_SEC)
+    cluster.lab.cut("node1", "node2", only=1)
+    for node in PAIR:
+        sh(cluster, node, "drbdadm up r0; drbdadm primary --force r0")
+        cluster.ok(node, *WRITE, node)
+        sh(cluster, node, "udevadm settle; drbdadm secondary r0; drbdadm down r0")
+    cluster.lab.heal()
+    cluster.ok("node3", "synodctl", "start", ROLE)
+    wait_warning(
+        cluster, "/dev/drbd0, /dev/drbd1 is in split brain, and is not promoted on 'node1' or 'node2'"
+    )
+    wait_no_node(cluster, "split-brain")
+    for node, option in zip(PAIR, ("", "--discard-my-data"), strict=True):
+        sh(cluster, node, f"drbdadm disconnect r0 || true; drbdadm connect {option} r0")
+    wait_mirrored(cluster)
+    cluster.wait(lambda: cluster.active(ROLE), "a node is promoted", WAIT_SEC, poll=1)
+    assert records(cluster, primaries(cluster)[0]) == ["node1"] * 2
