@@ -131,7 +131,8 @@ def test_devices_of_different_sizes_wait_for_an_administrator():
     assert "/dev/sdb on 'a' has 100 bytes, /dev/sdb on 'b' has 80 bytes" in pair.warnings
     pair.commit(SetAttribute(node="a", name="copy-db", value="current"))
     assert pair.ready == "a"
-    assert pair.mark("a", Mark.CURRENT)
+    for mark in Mark.CURRENT, Mark.SPLIT_BRAIN, Mark.CURRENT:  # the administrator is asked only once
+        assert pair.mark("a", mark)
     assert (pair.ready, pair.warnings) == ("ab", "")
 
 

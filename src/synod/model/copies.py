@@ -63,8 +63,8 @@ class Copies:
 
     @property
     def _awaits_equal_sizes(self) -> bool:
-        """DRBD uses the smaller size without a word. That is a mistake, unless a copy is in use already."""
-        return not self.current and bool(self.size_difference)
+        """DRBD uses the smaller size without a word. That is a mistake, unless a copy has been in use."""
+        return not self.resource.mark_serial and not self.current and bool(self.size_difference)
 
     @property
     def size_difference(self) -> str:
