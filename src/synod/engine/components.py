@@ -188,6 +188,7 @@ class Components:
             self.proposals,
             self.start_check,
             self.exclusive,
+            self.per_node,
             self.health,
             self.stop_failures.stop_hangs,
         )

@@ -92,6 +92,21 @@ def test_a_pause_defers_the_recovery() -> None:
     becomes(world, lambda: places(world) == ("b", "b"), "the mount is back")
 
 
+def test_a_per_node_mount_returns_with_its_device() -> None:
+    world = cluster(mount(instances=None))
+    set_disk(world, "abc")
+    start(world)
+    world.run(2 * SEC)
+    world.wait(world.systemctl("c", "stop", DATA))
+    world.run(2 * SEC)
+    set_disk(world, "bc", size_bytes=0)
+    world.run(5 * SEC)
+    assert ("".join(world.active(DATA)), shown(world)[0]) == ("a", Health.WARNING)
+    set_disk(world, "bc")
+    world.run(5 * SEC)
+    assert "".join(world.active(DATA)) == "ab"
+
+
 def test_a_per_node_mount_returns_after_umount_but_not_after_a_stop() -> None:
     world = cluster(mount(instances=None))
     start(world)

@@ -22,8 +22,11 @@ from synod.engine.dependencies.start_check import StartCheck
 from synod.engine.protocol.events import DiskSeen, DisksSeen
 from synod.engine.units.exclusive import ExclusiveController
 from synod.engine.units.health import HealthFailures
+from synod.engine.units.per_node import PerNodeController
 from synod.model import disk_rules
+from synod.model.commands import Desired
 from synod.model.disks import Disk, ReportDisks
+from synod.model.spec import Reaction
 from synod.model.unit_recovery import eligible_nodes
 from synod.model.unit_state import is_mount
 
@@ -46,6 +49,7 @@ class LocalDisks:
         proposals: Proposals,
         start_check: StartCheck,
         exclusive: ExclusiveController,
+        per_node: PerNodeController,
         health: HealthFailures,
         stop_hangs: Callable[[UnitName, str], None],
     ) -> None:
@@ -54,6 +58,7 @@ class LocalDisks:
         self._proposals = proposals
         self._start_check = start_check
         self._exclusive = exclusive
+        self._per_node = per_node
         self._health = health
         self._stop_hangs = stop_hangs
         self._seen: dict[UnitName, DiskSeen] = {}
@@ -68,6 +73,8 @@ class LocalDisks:
         self._delayed: Final[dict[UnitName, None]] = {}
         start_check.share_awaiting_disk(self._delayed)
         self._stop_by: dict[UnitName, Usec] = {}
+        self._vanished: dict[UnitName, None] = {}
+        """The per-node mounts that have lost their device while they were mounted."""
 
     @property
     def deadline(self) -> Usec | None:
@@ -82,6 +89,7 @@ class LocalDisks:
         self._seen = {one.disk.unit: one for one in event.disks}
         view.outbox.enqueue(unit for unit, one in self._seen.items() if before.get(unit) != one)
         for unit, one in self._seen.items():
+            self._follow_per_node(one.disk)
             spec = view.spec(unit)
             if not one.has_just_failed or spec is None:
                 continue
@@ -91,6 +99,17 @@ class LocalDisks:
                 self._health.fail(unit, reason, is_quorate=is_quorate)
             if one.is_hung:
                 self._stop_by.setdefault(unit, Usec(view.now + spec.health_timeout_usec))
+
+    def _follow_per_node(self, disk: Disk) -> None:
+        """Start a per-node mount again when its device returns. It has no other node to go to."""
+        unit, row = disk.unit, self._view.row(disk.unit)
+        if disk.is_missing and row.is_per_node and unit in self._own_use:
+            self._vanished[unit] = None
+        elif not disk.is_missing and unit in self._vanished:
+            del self._vanished[unit]
+            is_recovered = row.spec is not None and row.spec.when_failed is Reaction.RECOVER
+            if is_recovered and row.desired is not Desired.STOPPED and not row.is_left_alone:
+                self._per_node.wanted_at_boot(unit)
 
     def _has_other_node(self, unit: UnitName) -> bool:
         state, row = self._view.state, self._view.row(unit)
