@@ -88,9 +88,7 @@ HOLDERS = {
     "locked copy": {"children": {"holder": ("unshare --user --map-root-user --mount", ":")}},
     "namespace without a process": {
         "then": "mount --bind volume volume; mount --make-private volume; touch volume/ns; "
-        # The kernel refuses a namespace that seems older than ours, and numbers them for each processor.
-        "for cpu in $(seq 0 $(nproc --ignore=1)); do "
-        "taskset -c $cpu unshare --mount=volume/ns true && break; done"
+        "unshare --mount=volume/ns true"
     },
 }
 
