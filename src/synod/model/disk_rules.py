@@ -95,7 +95,7 @@ def _foreign_uses(row: Row, nodes: Nodes, node: NodeName) -> Iterator[str]:
     for name, disk in sorted(row.disks.items()):
         other = nodes.get(name)
         is_rogue = row.observed.get(name) in UP_STATES and not (
-            row.grant_on(name) or name in (node, *row.found)
+            row.grant_on(name) or name == node or name in row.found
         )
         user = disk.user or ("mounted without a grant" if is_rogue and disk.size_bytes else "")
         if not user or other is None or other.is_proved_off or other.is_going_off or name not in row.reports:
