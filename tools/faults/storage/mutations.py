@@ -61,6 +61,13 @@ MUTATIONS: Final = (
         kinds="link-then-power",
     ),
     Mutation(
+        name="io-check",
+        file="src/synod/early/disks/io_check.py",
+        lines={r"self.has_just_failed = self._failures .*": "self.has_just_failed = False"},
+        recipes="nfs",
+        kinds="hung-disk",
+    ),
+    Mutation(
         name="sysrq",
         file="libexec/synod-watchdog",
         lines={r"sysrq = open_sysrq\(.*": "sysrq = None"},
