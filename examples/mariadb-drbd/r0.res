@@ -10,6 +10,8 @@ resource r0 {
     # Without these two sections, a failover can lose acknowledged writes; see synod-drbd(8).
     disk {
         fencing resource-and-stonith;
+        # There is no failover during a resynchronization. While the database writes, the default is 250 KiB/s.
+        c-min-rate 20M;
     }
     handlers {
         fence-peer "/usr/lib/synod/synod-drbd fence-peer";
