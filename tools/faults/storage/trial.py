@@ -86,13 +86,12 @@ def _repair(bed: Testbed, victim: str, trial: Trial) -> None:
 def _check(bed: Testbed, trial: Trial) -> None:
     """Stop the service, so that the checker can run, and so that the data comes from the disk afterwards."""
     recipe, cluster = bed.recipe, bed.cluster
-    if trial.serves_after:
+    if trial.serves_after and not trial.lost:  # copies that have diverged never become equal
         bed.wait_redundant()
     nodes = recipe.checker_nodes or (bed.server(),)
     bed.follow("Stop")
     trial.left_on = [node for node in SERVERS if bed.has_file_system(node) is not False]
-    for node in trial.left_on:  # the trial has failed, but can still tell what was lost
-        cluster.systemctl(node, "stop", _JOB_UNIT)
+    at_once(lambda node: cluster.systemctl(node, "stop", _JOB_UNIT), SERVERS)
     results = at_once(lambda node: cluster.run(node, "sh", "-ec", f"exec 2>&1; {recipe.checker}"), nodes)
     trial.damage = " ".join(
         f"status {done.returncode}: {' '.join(done.stdout.split())}" for done in results if done.returncode
