@@ -10,7 +10,8 @@ resource r0 {
     # Without these two sections, a failover can lose acknowledged writes; see synod-drbd(8).
     disk {
         fencing resource-and-stonith;
-        # There is no failover during a resynchronization. While the database writes, the default is 250 KiB/s.
+        # Only for speed: no failover is possible during a resynchronization, which by default yields to the
+        # database down to 250 KiB/s.
         c-min-rate 20M;
     }
     handlers {
