@@ -22,6 +22,8 @@ DEVICE, SECTORS = "/dev/mapper/data", 800 << 10
 MOUNT, WRITER = "srv-data.mount", "writer.service"
 CHECK = "HealthCheckIntervalSec=1\nHealthCheckTimeoutSec=2\nHealthCheckThreshold=3"
 """A hang fails the check after 8 to 9 s."""
+NO_START_LIMIT = "[Unit]\nStartLimitIntervalSec=0\n"
+"""The tests start the units more often than five times in ten seconds."""
 WRITES = "exec 3>>/srv/data/log; while :; do echo x >&3; sync /srv/data/log; sleep 1; done"
 """It ignores errors, so that only the cluster can notice them."""
 
@@ -29,8 +31,8 @@ WRITES = "exec 3>>/srv/data/log; while :; do echo x >&3; sync /srv/data/log; sle
 def group(device: str, needs_mount: str) -> dict[str, str]:
     return {
         MOUNT: f"[Mount]\nWhat={device}\nWhere=/srv/data\n[X-Synod]\nNodes=node1 node2\nPrefer=node1:100\n"
-        f"OnStopFailure=fence\n{CHECK}\n",
-        WRITER: f"[Service]\nExecStart=/bin/sh -c '{WRITES}'\n{needs_mount}\n"
+        f"OnStopFailure=fence\n{CHECK}\n{NO_START_LIMIT}",
+        WRITER: f"[Service]\nExecStart=/bin/sh -c '{WRITES}'\n{NO_START_LIMIT}{needs_mount}\n"
         f"[X-Synod]\nColocateWith={MOUNT}\n",
     }
 
