@@ -50,6 +50,7 @@ def test_these_names_are_what_units_and_the_generator_use():
         "resources": "/run/synod-ocf",
         "drbd_directory": "/run/synod-drbd",
         "drbd_program": "/usr/lib/synod/synod-drbd",
+        "own_boot_id": "/run/synod/own-boot-id",
         "local_units": "/etc/systemd/system",
         "handover": "/etc/synod/handover.json",
         "ocf_root": "/usr/lib/ocf",
