@@ -250,7 +250,7 @@ RECIPES :=
 WITHOUT :=
 .PHONY: faults-storage
 faults-storage: TRIALS :=
-faults-storage: containers host deb ## inject 56 faults under iSCSI, NFS and DRBD, and look for lost writes (40 minutes)
+faults-storage: containers host deb ## inject 56 faults under iSCSI, NFS and DRBD, and look for lost writes (50 minutes)
 	@PYTHONPATH=src:tools $(PYTHON) -B -m faults.storage --recipes "$(RECIPES)" --kinds "$(KINDS)" --without "$(WITHOUT)" \
 		$(if $(TRIALS),--trials $(TRIALS)) --deb $(BUILD)/synod_*_all.deb --output $(BUILD)/faults-storage
 
