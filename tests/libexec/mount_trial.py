@@ -18,6 +18,7 @@ from synod.early.mount_table import identify, read_table
 from tests.paths import ROOT
 
 UNIT = UnitName("data.mount")
+REQUESTS: list[str] = []
 
 
 def shell(script: str) -> None:
@@ -41,7 +42,7 @@ def answer(status: int) -> None:
     def serve() -> None:
         while True:
             with listener.accept()[0] as client:
-                client.recv(1 << 16)
+                REQUESTS.append(client.recv(1 << 16).decode())
                 client.sendall(b'{"exit": %d}\n' % status)
 
     threading.Thread(target=serve, daemon=True).start()
@@ -75,7 +76,7 @@ def main() -> None:
         "problem": None if found is None else found.get("problem", ""),
         "is_mounted": Path("/sys/fs/ext4", Path(os.environ["DISK"]).name).exists(),
     }
-    print(json.dumps(outcome))
+    print(json.dumps(outcome | {"reports": "".join(REQUESTS)} if trial["has_reports"] else outcome))
 
 
 if __name__ == "__main__":

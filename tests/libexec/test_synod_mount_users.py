@@ -38,6 +38,7 @@ def play(tmp_path: Path) -> Iterator[Play]:
             "afterwards": ":",
             "reply": 0,
             "is_other_recorded": False,
+            "has_reports": False,
         } | changes
         alone = ("unshare", "--mount", "--pid", "--kill-child", "--mount-proc")
         done = subprocess.run(
@@ -139,3 +140,9 @@ def test_an_earlier_mount_of_the_device_is_left_alone_and_blocks(play: Play) -> 
     outcome = play(mount="mount $DISK other; mount $DISK 'a b'", children=BYSTANDERS)
     assert (outcome["survivors"], outcome["is_mounted"]) == (list(BYSTANDERS), True)
     assert "is also mounted on" in outcome["problem"]
+
+
+def test_a_loop_device_that_keeps_a_mount_busy_is_named(play: Play) -> None:
+    attach = "truncate -s 1M 'a b/image'; losetup --find --show 'a b/image' >loop"
+    outcome = play(then=attach, unmount=":", afterwards="losetup --detach $(cat loop)", has_reports=True)
+    assert "the loop device /dev/loop" in outcome["reports"]

@@ -16,6 +16,7 @@ It changes nothing unless the agent agrees (KillMountUsers=).
 
 import contextlib
 import errno
+import glob
 import os
 import re
 import select
@@ -68,9 +69,11 @@ class Holders(NamedTuple):
 
     pids: list[int]
     mounts: list[tuple[Namespace, Mount]]
+    others: tuple[str, ...] = ()
+    """The users in the kernel, which only an administrator can end."""
 
     def __str__(self) -> str:
-        names = list(map(describe, self.pids))
+        names = [*map(describe, self.pids), *self.others]
         for namespace, mount in self.mounts:
             place = f" in the namespace of {describe(namespace.pids[0])}" if namespace.pids else ""
             names.append(f"a mount on {mount.point!a}{place}")
@@ -117,7 +120,19 @@ def busy_users(path: str) -> Holders:
         mounts += [one for one in below if any(one.groups & ours.groups for ours in mounts)]
     ids, devices = {mount.id for mount in mounts}, {mount.device for mount in mounts}
     pids = [pid for pid in other_pids() if any(file.mount_id in ids for file in open_files(pid, devices))]
-    return Holders(pids, [])
+    return Holders(pids, [], tuple(_kernel_users(path)))
+
+
+def _kernel_users(path: str) -> Iterator[str]:
+    """Describe the loop devices and swap areas whose files are below a path."""
+    for file in sorted(glob.glob("/sys/block/loop*/loop/backing_file")):
+        with contextlib.suppress(OSError):  # it has been detached
+            if _is_within(read_text(file), path):
+                yield f"the loop device /dev/{file.split('/')[3]}"
+    with contextlib.suppress(OSError):  # a kernel without swap
+        for line in read_text("/proc/swaps").split("\n")[1:-1]:
+            if _is_within(name := line.split()[0].replace("\\040", " "), path):
+                yield f"the swap file {name!a}"
 
 
 class FileSystem:
@@ -313,7 +328,7 @@ def main(arguments: list[str]) -> int:
         if (record := in_use.read(unit)) is not None:
             _prove(unit, path, record)
     elif not any(users := busy_users(path)):
-        print(f"No process uses {unit}. Look for loop devices, swap files and NFS exports.")
+        print(f"No process uses {unit}. Look for NFS exports: exportfs -v")
     elif may_end(unit, users):
         end_holders(users, lambda: busy_users(path))
     return 0

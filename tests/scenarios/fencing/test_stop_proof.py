@@ -154,6 +154,15 @@ def test_a_failed_start_whose_teardown_fails_is_not_tried_elsewhere() -> None:
     becomes(world, lambda: where(world, ROLE) != "", "it is started again")
 
 
+def test_a_job_that_succeeds_after_a_failed_teardown_is_not_repeated() -> None:
+    world = cluster(on("job", "b"))
+    behave(world, "job", needs_teardown=True, is_brief=True, failures=1)
+    for _ in range(2):  # as by its timer
+        world.systemctl("b", "start", u("job"))
+        world.run(10 * SEC)
+    assert (world["b"].services.runs(u("job")), is_held(world, "job")) == (2, False)
+
+
 @pytest.mark.parametrize("name", [MOUNT, ADDRESS])
 def test_a_restart_passes_the_check_and_counts_as_no_failure(name: str) -> None:
     world = running(name)

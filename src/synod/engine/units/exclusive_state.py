@@ -206,6 +206,8 @@ class Attempt:
         if seen.unproved and seen.active == "failed" and not (seen.job or seen.awaits_check):
             # A reset-failed may erase the failure in PID 1 before the stop is proved.
             self.failure = self.failure or f"result '{seen.result}'"
+        elif seen.unproved and seen.job == "start":
+            self.failure = ""  # the new run has a result of its own, and may never be seen active
 
     def note_gate(self, seen: LocalUnit, *, was_open: bool, is_open: bool) -> None:
         """Record whether PID 1 may have skipped a start, after the controller has set the gate."""
