@@ -138,6 +138,9 @@ def test_the_users_of_a_mount_are_ended_first(cluster: Cluster, prefix: str, is_
     unit = "mnt-held.mount"
     with cluster.units({unit: f"{PLACE}[Mount]\nWhat=held\nType=tmpfs\nWhere=/mnt/held\n"}):
         cluster.ok("node3", "synodctl", "start", "--wait", unit)
+        for program in ("systemctl", "synodctl"):  # each passes the check between its stop and its start
+            cluster.ok("node1", program, "restart", unit)
+            assert having(cluster, "mountpoint", "/mnt/held") == ["node1"]
         job = (*prefix.split(), "sh", "-c", "cd /mnt/held && trap '' TERM HUP && (sleep infinity &)")
         options = ("--unit=job", "--collect", "--service-type=forking", "--property=DefaultDependencies=no")
         cluster.ok("node1", "systemd-run", "--quiet", *options, "--slice=system", *job)

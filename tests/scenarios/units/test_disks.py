@@ -116,6 +116,17 @@ def test_a_device_in_use_on_any_node_is_mounted_nowhere_until_it_is_free(node: s
     becomes(world, lambda: places(world)[0] == "b", "it is mounted")
 
 
+def test_a_restart_mounts_a_device_in_use_only_when_it_is_free() -> None:
+    world = running()
+    set_disk(world, "c", user="mounted on /mnt")
+    world.run(SEC)
+    world.systemctl("b", "restart", DATA)
+    world.run(10 * SEC)
+    assert [machine.services.runs(DATA) for machine in world.machines.values()] == [0, 1, 0]
+    set_disk(world, "c")
+    becomes(world, lambda: places(world) == ("b", "b"), "it is mounted")
+
+
 def test_a_start_right_after_the_end_of_a_use_succeeds() -> None:
     world = formed()
     set_disk(world, "c", user="mounted on /mnt")

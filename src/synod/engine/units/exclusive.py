@@ -39,7 +39,16 @@ from synod.model.commands import FINISHED_NORMALLY, AlarmKind, Desired, Release,
 from synod.model.rows import Grant
 from synod.model.saved_state import SavedExclusiveRun
 from synod.model.tickets import declining
-from synod.model.unit_state import AUTO_RESTART, DOWN_JOBS, UP_STATES, LocalUnit, hold_of, must_stay_active
+from synod.model.unit_state import (
+    AUTO_RESTART,
+    DOWN_JOBS,
+    RESTART_JOBS,
+    UP_STATES,
+    LocalUnit,
+    hold_of,
+    is_mount,
+    must_stay_active,
+)
 
 _NO_RUN: Final = SavedExclusiveRun()
 
@@ -304,7 +313,9 @@ class ExclusiveController:
         is_going_down = seen.job == "stop" or (seen.is_down and not seen.job and not run.has_job)
         # During the boot no job waits at the gate, so PID 1 may have skipped the parts of this start.
         is_incomplete = seen.parts and self._view.is_booting and seen.is_down and not self.is_open(unit)
-        if is_going_down or run.is_stopping or is_incomplete:
+        # The second half of a restart must wait for the proof of the stop and for the check of the device.
+        is_remounting = is_mount(unit) and seen.job in RESTART_JOBS
+        if is_going_down or run.is_stopping or is_incomplete or is_remounting:
             # The next start waits at the gate until this run has no process left.
             self._gates.close(unit)
         else:
