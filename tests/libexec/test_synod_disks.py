@@ -113,3 +113,19 @@ def test_a_reader_is_no_user_and_the_mount_is_neither_disturbed_nor_written_to(w
 def test_a_fault_is_reported(watched: Watched, fault: str, text: str) -> None:
     watched.sh(f"mount link data; sleep 0.5; {fault}")
     watched.reports_that(fault=text.format(watched.device), has_just_failed=True)
+
+
+def test_a_device_is_not_called_missing_while_udev_is_making_its_link(watched: Watched) -> None:
+    root = watched.root / "new"
+    watched.sh("mkdir -p new/etc/synod new/run/udev; touch new/etc/synod/member new/run/udev/queue")
+    new = Watched(root, watched.device)
+    try:
+        watched.sh("mount link data; umount data; rm link")  # by then, the new program has looked
+        watched.reports_that(size_bytes=0)
+        (root / "link").symlink_to(new.device)
+        new.reports_that(size_bytes=16 << 20)
+        assert all(report["size_bytes"] for report in new.reports)
+    finally:
+        new.program.kill()
+        new.program.wait()
+        new.server.close()

@@ -36,6 +36,8 @@ BUSY_LOOK_SEC = 0.2
 """The interval while a device is in use. The end of a use in the kernel causes no event."""
 PAUSE_SEC = 0.02
 """The least time between two looks, which bounds the cost of many events."""
+UDEV_SEC = 10
+"""How long the first report about a missing device waits while udev has events. It may yet add the link."""
 _NETLINK_KOBJECT_UEVENT, _KERNEL_AND_UDEV = 15, 3
 _IN_OPEN, _IN_ONESHOT = 0x20, 0x80000000
 
@@ -93,6 +95,8 @@ class Watcher:
         self.mounts: list[WatchedMount] = []
         self._checks: dict[str, IoCheck] = {}
         self._openers: dict[Device, Openers] = {}
+        self._report_by: dict[str, float] = {}
+        """The latest time of each mount's first report; 0 after that report."""
 
     @property
     def deadline(self) -> float | None:
@@ -123,7 +127,17 @@ class Watcher:
         for mount in table if any(one["device"] for one in self.mounts) else ():
             mounted.setdefault(devices.mounted_from(mount), []).append(mount)
         before, self._openers = self._openers, {}
-        return [self._describe(settings, mounted, before, now) for settings in self.mounts]
+        disks = [self._describe(settings, mounted, before, now) for settings in self.mounts]
+        return [disk for disk in disks if not self._awaits_udev(disk, now)]
+
+    def _awaits_udev(self, disk: "SeenDisk", now: float) -> bool:
+        """Whether it is too early to call a device missing, as right after mkfs or a login to a target."""
+        is_early = now < self._report_by.setdefault(disk["unit"], now + UDEV_SEC)
+        is_missing = bool(disk["path"]) and not disk["size_bytes"]
+        if is_early and is_missing and os.path.exists(f"{root_directory()}/run/udev/queue"):
+            return True
+        self._report_by[disk["unit"]] = 0
+        return False
 
     def _follow_mounts(self, table: list[Mount], now: float) -> None:
         before, self._checks = self._checks, {}
