@@ -4,8 +4,8 @@
 A record is created before the unit's start, and removed by whoever proves its stop. It does not depend on
 the unit's state, so it outlasts ``systemctl reset-failed``, a daemon-reload and a restart of the agent.
 
-A record has lines of the form ``KEY=VALUE``, and may be empty. libexec/synod-teardown writes that of a
-oneshot service. The keys of a mount are in mount_table.py.
+A record has lines of the form ``KEY=VALUE``, and may be empty. libexec/synod-teardown writes the record
+of a oneshot service. The keys of a mount's record are in mount_table.py.
 """
 
 import posix

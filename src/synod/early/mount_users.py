@@ -69,11 +69,11 @@ class Holders(NamedTuple):
 
     pids: list[int]
     mounts: list[tuple[Namespace, Mount]]
-    others: tuple[str, ...] = ()
-    """The users in the kernel, which only an administrator can end."""
+    kernel_users: tuple[str, ...] = ()
+    """Loop devices and swap files, which only an administrator removes."""
 
     def __str__(self) -> str:
-        names = [*map(describe, self.pids), *self.others]
+        names = [*map(describe, self.pids), *self.kernel_users]
         for namespace, mount in self.mounts:
             place = f" in the namespace of {describe(namespace.pids[0])}" if namespace.pids else ""
             names.append(f"a mount on {mount.point!a}{place}")

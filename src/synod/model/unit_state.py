@@ -164,7 +164,7 @@ def is_address(unit: str) -> bool:
 
 
 def is_checked(unit: str) -> bool:
-    """Return whether the kernel can show at any time that a unit's resource is free."""
+    """Return whether a unit is a mount or an address, whose stop the agent can check in the kernel."""
     return is_mount(unit) or is_address(unit)
 
 
