@@ -13,11 +13,11 @@ from typing import Final, cast
 
 from synod.api import wire
 from synod.api.access import CALLER_UID
-from synod.api.client import bad_reply, broken_off, unreachable
+from synod.api.client import bad_reply, broken_off, timed_out, unreachable
 from synod.api.methods import Method, ReplyT
 from synod.api.validation import ParamsT
 from synod.api.wire import Reply
-from synod.base.errors import NoAgentError, TimedOutError, from_status
+from synod.base.errors import NoAgentError, from_status
 
 SHORT_REPLY_BYTES: Final = 16 << 10
 """The longest reply without data. The kernel delivers so little in one piece."""
@@ -74,6 +74,7 @@ class AgentSocket:
         ``uid`` is the user whom polkit has authorized. Raises IndefiniteError without a valid reply in time.
         """
         name, sent = method.name, params if uid is None else {**params, CALLER_UID: uid}
+        last = ""
         try:
             async with asyncio.timeout(timeout_sec), aclosing(self._lines(name, sent)) as lines:
                 async for line in lines:
@@ -82,10 +83,10 @@ class AgentSocket:
                         status, text, data = reply
                         is_refusal = status and data is None
                         return Reply(status, text, None if is_refusal else method.check_reply(data))
-                    progress(wire.parse_status(message))
+                    last = wire.parse_status(message)
+                    progress(last)
         except TimeoutError:
-            text = f"no answer from the agent within {timeout_sec:g} s; '{name}' may still take effect"
-            raise TimedOutError(text) from None
+            raise timed_out(name, f"{timeout_sec:g} s", last, is_query=False) from None
         except ValueError as error:
             raise bad_reply(name, is_query=False) from error
         raise broken_off(name, is_query=False)

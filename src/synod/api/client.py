@@ -90,20 +90,18 @@ def ask(
     the reply is not of the method's type.
     """
     name, deadline = question.method.name, time.monotonic() + question.timeout_usec / USEC_PER_SEC
+    status = ""
     try:
         _send(connection, question)
         for message in map(wire.decode, _lines(connection, deadline)):
             if (reply := wire.parse_reply(message)) is not None:
                 _raise_refusal(question, reply)
                 return Reply(reply.status, reply.text, question.method.check_reply(reply.data))
-            progress(wire.parse_status(message))
+            status = wire.parse_status(message)
+            progress(status)
     except TimeoutError:
-        text = f"no answer from the agent within {format_span(question.timeout_usec)}"
-        raise TimedOutError(
-            f"{text}; see: systemctl status synod.service"
-            if question.is_query
-            else f"{text}; '{name}' may still take effect; see: synodctl status"
-        ) from None
+        span = format_span(question.timeout_usec)
+        raise timed_out(name, span, status, is_query=question.is_query) from None
     except ValueError as error:
         raise bad_reply(name, is_query=question.is_query, cause=error) from error
     raise broken_off(name, is_query=question.is_query)
@@ -171,6 +169,16 @@ def _raise_refusal(question: Question[ParamsT, ReplyT], reply: Reply[object]) ->
     if reply.status != ExitStatus.SUCCESS and (reply.data is None or not question.is_query):
         text = reply.text or f"the agent refused '{question.method.name}' without a reason"
         raise AgentError(text, reply.status)
+
+
+def timed_out(method: str, span: str, status: str, *, is_query: bool) -> TimedOutError:
+    """Return the error for a request without a reply after ``span``. ``status`` is the last status line."""
+    if status:
+        rest = "" if is_query else "; it goes on, and its outcome is unknown; see: synodctl status"
+        return TimedOutError(f"'{method}' has not finished within {span} ({status}){rest}")
+    hint = "systemctl status synod.service" if is_query else "synodctl status"
+    effect = "" if is_query else f"; '{method}' may still take effect"
+    return TimedOutError(f"no answer from the agent within {span}{effect}; see: {hint}")
 
 
 def broken_off(method: str, *, is_query: bool) -> SynodError:

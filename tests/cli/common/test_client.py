@@ -166,6 +166,20 @@ def test_silence_is_bounded(agent: ScriptedAgent, is_query: bool) -> None:
         over.set()
 
 
+def test_a_timeout_after_progress_says_what_the_change_waits_for(agent: ScriptedAgent) -> None:
+    def stall(connection: socket.socket) -> None:
+        connection.sendall(b'{"status": "waiting for a"}\n{"status": "waiting for b"}\n')
+        connection.recv(1)  # until the client hangs up
+
+    agent.answers(stall)
+    with pytest.raises(TimedOutError) as caught:
+        asked(is_query=False, timeout=Usec(USEC_PER_SEC))
+    assert str(caught.value) == (
+        "'do' has not finished within 1s (waiting for b); it goes on, and its outcome is unknown; "
+        "see: synodctl status"
+    )
+
+
 def test_progress_does_not_extend_the_time(agent: ScriptedAgent) -> None:
     def chatter(connection: socket.socket) -> None:
         while True:  # ends when the client hangs up
