@@ -15,6 +15,7 @@ from typing import Any, Final, TypeVar
 
 from synod.agent.local.activation import ActivationFilter
 from synod.agent.local.clock import from_monotonic
+from synod.agent.local.device_waits import DeviceWaits
 from synod.agent.local.disks import DiskService
 from synod.agent.local.health import HealthChecks
 from synod.agent.local.jobs import JobRunner
@@ -90,7 +91,8 @@ class UnitMonitor:
         self.activation_filter = ActivationFilter(Activation(bus), self.manager, journal)
         self.jobs = JobRunner(self.manager, feed)
         self._health_checks = HealthChecks(self.manager)
-        self.disks = DiskService(self.manager)
+        self.disks = DiskService(self.manager, feed)
+        self._device_waits = DeviceWaits(self.manager)
         self._generated = generated
         self._gate_files = gate_files
         self._journal = journal
@@ -180,6 +182,7 @@ class UnitMonitor:
     def on_connected(self) -> None:
         """Read everything again, because signals may have been missed."""
         self._reread.set()
+        self._device_waits.review()
 
     def on_disconnected(self) -> None:
         """Do nothing. A lost bus connection allows no conclusion about the units."""
@@ -195,11 +198,15 @@ class UnitMonitor:
         self.jobs.parts.add(unit)
         if unit.startswith("synod-gate@"):
             self._feed(GateQueued(unit=subject_of(unit)))
+        elif unit.endswith(".device"):
+            self._device_waits.review()
 
     def on_job_removed(self, job: JobResult) -> None:
         """Report a watched unit's job that was canceled or timed out. Other results go to their callers."""
         if job.result in ("canceled", "timeout") and job.unit in self._watched:
             self._feed(JobDropped(unit=job.unit, is_late=job.result == "timeout"))
+        if job.unit.startswith("synod-gate@"):
+            self._device_waits.review()
 
     def on_reloading(self, is_reloading: bool) -> None:
         """Read the annotations when a reload has ended."""

@@ -213,6 +213,15 @@ class Manager:
         reply = await self._call("ListUnitsByNames", "as", list(units))
         return tuple(listed_unit(row) for row in reply.body[0])
 
+    async def waiting_for(self, job_id: int) -> tuple[UnitName, ...]:
+        """Return the units whose jobs wait for a job. Raises CallError if that job has ended."""
+        return tuple(UnitName(row[1]) for row in (await self._call("GetJobAfter", "u", job_id)).body[0])
+
+    async def required_paths(self, unit: UnitName) -> tuple[str, ...]:
+        """Return the paths in a unit's ConditionPathExists= that have neither the prefix "|" nor "!"."""
+        conditions = await self._property(path_of(unit), UNIT, "Conditions")
+        return tuple(one[3] for one in conditions if tuple(one[:3]) == ("ConditionPathExists", False, False))
+
     async def ping(self, timeout_usec: Usec | None = None) -> None:
         """Return when PID 1 itself has replied to a ping."""
         await self._bus.call(
