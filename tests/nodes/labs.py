@@ -11,6 +11,7 @@ from typing import Final
 
 import pytest
 
+from harness.builds import package_of
 from harness.cluster import FAST_LEASE_SEC, LEASE_FILE, NODES, Cluster, boot
 from harness.packages import ACCESS, PACEMAKER_AND_POSTGRESQL, SERVICES, STORAGE, only_daemons
 from synod.lab import remains
@@ -69,6 +70,8 @@ class Needs:
     """0 stands for the default of ``Lab.up``."""
     package: str = "synod"
     """The package of Synod that the nodes have, or "" for none."""
+    commit: str = ""
+    """The commit whose packages the nodes have instead of those of the working tree."""
     daemons: tuple[str, ...] = ()
     """The services of the image that stay enabled, such as ``postgresql``."""
     on_reset: str = "stay"
@@ -133,12 +136,13 @@ class Labs:
         """Replace the current lab with new machines, which have not formed a cluster."""
         self.discard()
         begin = time.monotonic()
+        current = deb(wanted.package) if wanted.package else None
         machines = boot(
             lab_name(),
             wanted.nodes,
             release=wanted.release,
             packages=wanted.packages,
-            deb=deb(wanted.package) if wanted.package else None,
+            deb=package_of(wanted.commit, ROOT / "build") if wanted.commit else current,
             on_reset=wanted.on_reset,
             networks=wanted.networks or None,
             kernel=wanted.kernel,

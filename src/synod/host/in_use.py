@@ -109,6 +109,20 @@ def _oneshot_remains(state: UnitState, record: in_use.Record | None) -> str:
     return _STOP_FAILED if record is not None or state.has_failed_teardown else ""
 
 
+def adopt(state: UnitState) -> bool:
+    """Create the record of an active oneshot that was started without synod-teardown; return whether it did.
+
+    An earlier version has started the unit, or it was annotated while it ran.
+    """
+    with contextlib.suppress(OSError):
+        if state.keeps_record and state.sub_state == "exited" and in_use.read(state.unit) is None:
+            # Only a record that says "stopped" is removed, and ExecStop= writes that if it succeeds.
+            value = "started" if state.has_stop_command else "stopped"
+            in_use.update(state.unit, {"state": value}, may_create=True)
+            return True
+    return False
+
+
 def forget_orphan(state: UnitState) -> None:
     """Remove the record of a oneshot that has lost the commands which would remove it, unless it has failed.
 

@@ -7,7 +7,7 @@ result is ``unknown``. Both come with the unit's current state, and neither is r
 
 import asyncio
 import contextlib
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from dataclasses import replace
 from typing import Final
 
@@ -250,6 +250,21 @@ class JobRunner:
         while (seen := await self.read(unit)).is_unclear:  # noqa: ASYNC110 (there is no signal)
             await asyncio.sleep(RECHECK_SEC)
         return seen
+
+    async def adopt_oneshots(self, units: Container[UnitName]) -> None:
+        """Create the records that active units or any parts lack. Raises the errors of Bus.call()."""
+        recorded = in_use.units()
+        for row in await self._manager.list_units(["*.service"]):
+            is_due = row.sub_state == "exited" and (row.unit in units or self.parts.owners(row.unit))
+            if (
+                not is_due
+                or row.unit in recorded
+                or not in_use.adopt(await self._manager.unit_state(row.unit))
+            ):
+                continue
+            if (await self._manager.unit_state(row.unit)).active_state == "inactive":
+                with contextlib.suppress(OSError):
+                    in_use.override(row.unit)  # its stop has succeeded since the first read
 
     async def review_records(self) -> list[UnitName]:
         """List the units with an in-use record, after a daemon-reload. Raises the errors of Bus.call()."""

@@ -283,6 +283,9 @@ class UnitMonitor:
             await self.manager.daemon_reload()
         self.jobs.parts.load(parts, {name for name, unit in units.items() if unit.is_umbrella})
         self._watch(specs)
+        await self.jobs.adopt_oneshots(
+            {name for name, one in units.items() if one.value("Service", "ExecStopPost")}
+        )
         texts = {unit: str(found)[:ERROR_CHARACTERS_MAX] for unit, found in errors.items()}
         started = await self._read_starts([*exclusive, *self._tracked_units])
         self._feed(

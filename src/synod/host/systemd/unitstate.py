@@ -86,6 +86,8 @@ class UnitState:
     """Whether the unit has failed because PID 1 could not execute the first command of its start."""
     keeps_record: bool = False
     """Whether the unit has the commands of synod-teardown, which keep its in-use record."""
+    has_stop_command: bool = False
+    """Whether the unit has ExecStop=."""
     is_failed_oneshot: bool = False
     """Whether the unit has failed, and has Type=oneshot without RemainAfterExit=."""
 
@@ -170,6 +172,7 @@ def unit_state(properties: Mapping[str, Any], *, job_type: str = "") -> UnitStat
         has_failed_teardown=is_failed and get("Type", "") == "oneshot" and _has_failed_teardown(get),
         has_run_nothing=is_failed and _has_run_nothing([*get("ExecStartPre", ()), *get("ExecStart", ())]),
         keeps_record=any(path == TEARDOWN for path, *_ in get("ExecStopPost", ())),
+        has_stop_command=bool(get("ExecStop", ())),
     )
 
 
