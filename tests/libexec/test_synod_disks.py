@@ -41,6 +41,7 @@ class Watched:
 
     def _serve(self) -> None:
         mount = {"unit": "data.mount", "where": f"{self.root}/data", "device": f"{self.root}/link"}
+        mount["owner"] = mount["unit"]
         mount |= {"is_read_only": False, "interval_usec": 50_000, "timeout_usec": 60_000_000, "threshold": 2}
         with suppress(OSError, StopIteration):  # the program is killed at the end
             while True:

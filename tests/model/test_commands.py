@@ -163,7 +163,7 @@ GOLDEN: list[tuple[Command, str]] = [
     ),
     (ReportDevices(node=A, targets=(), auxiliary=(B,), timeout_usec=7), "9510a1619091a16207"),
     (ReportDisks(node=A, disks=(Disk(unit=DB, path="p", size_bytes=7, name="n", identity="i", user="u"),)),
-     "93ccaba1619198aa64622e73657276696365a17007a16ea169a175a0c2"),
+     "93ccaba1619199aa64622e73657276696365a17007a16ea169a175a0c2c2"),
     (SetAttribute(node=A, name="n", value="v", boot="b1", is_by_program=True), "9614a161a16ea176a26231c3"),
     (ForgetFailures(unit=DB, node=A, count=3), "9415aa64622e73657276696365a16103"),
     (CloseLog(successor="etcd"), "9216a465746364"),

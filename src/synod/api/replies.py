@@ -246,6 +246,8 @@ class WatchedMount(TypedDict):
     """An item of the reply to ``report-disks``. config/mounts.py describes the first fields."""
 
     unit: str
+    owner: str
+    """The annotated unit under whose grant it is mounted: the mount itself, unless that is a part."""
     where: str
     device: str
     is_read_only: bool

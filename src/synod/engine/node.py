@@ -388,7 +388,7 @@ class Node:
             for unit in touched:
                 # Check for an exit before the controller can release the grant under which the unit ran.
                 components.exit_reporter.reconcile(unit)
-            components.disks.reconcile(around)
+            components.disks.reconcile(around, is_quorate=self.log_core.quorate)
             for unit in around:
                 components.controllers.reconcile(unit)
                 components.rechecks.reconcile(unit)
@@ -470,7 +470,7 @@ class Node:
             components.proposals.settle(entry.req, None)
             return
         self.view.set_has_log()
-        was_replay = not self.view.is_registered
+        was_replay, level = not self.view.is_registered, self.state.level
         state, command, change = self.apply_entry(self.state, entry)
         self.view.set_state(state, change.nodes)
         components.replica.state_changed()
@@ -485,7 +485,7 @@ class Node:
             row = self.state.nodes.get(name)
             if row is not None and row.state is NodeState.ONLINE:
                 components.lease.registered(name)
-        if self.view.me in change.nodes:
+        if self.view.me in change.nodes or state.level > level:  # a report may have waited for the level
             self.view.outbox.enqueue(self.view.specs)
         self._carry_out(command, change, entry)
         self.log_core.avoids_leading = self.view.is_witness

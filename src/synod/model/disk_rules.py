@@ -246,6 +246,17 @@ def dangers(rows: Rows, row: Row, nodes: Nodes) -> list[str]:
     return list(filter(None, found))
 
 
+def watch_warnings(rows: Rows, nodes: Nodes) -> list[str]:
+    """Describe each node that is present, and whose synod-disks.service does not watch its mounts."""
+    names = {node for row in rows.values() for node, disk in row.disks.items() if disk.is_unwatched}
+    return [
+        f"synod-disks.service does not report on {name}, so its mounts and their devices are not watched; "
+        "run there: systemctl unmask synod-disks.service; systemctl restart synod-disks.service"
+        for name in sorted(names)
+        if name in nodes and nodes[name].is_present
+    ]
+
+
 def defects(rows: Rows, row: Row, nodes: Nodes) -> list[str]:
     """List the problems of the device that would keep a wanted mount off some node."""
     if not row.disks or row.desired is not Desired.STARTED:

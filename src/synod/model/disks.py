@@ -15,7 +15,10 @@ TEXT_LENGTH_MAX: Final = 300
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Disk:
-    """The device of a mount on one node. It has no field that an ordinary mount or unmount changes."""
+    """The device of a mount on one node. It has no field that an ordinary mount or unmount changes.
+
+    Another type of unit has only ``fault`` and ``is_unwatched``, for the mounts among its parts.
+    """
 
     unit: UnitName
     path: str = ""
@@ -29,9 +32,11 @@ class Disk:
     user: str = ""
     """How something outside the cluster uses the device, such as "mounted on /mnt"; empty if it is free."""
     fault: str = ""
-    """How the I/O check has failed, until the next mount on this node or the loss of the device."""
+    """How its I/O check or that of a part has failed, until the next mount or the loss of the device."""
     is_on_demand: bool = False
     """Whether the mount's start job pulls in local units that may create the device."""
+    is_unwatched: bool = False
+    """Whether synod-disks.service has stopped reporting. The other fields are from its last report."""
 
     @property
     def is_missing(self) -> bool:
@@ -41,7 +46,7 @@ class Disk:
     @property
     def is_blank(self) -> bool:
         """Whether there is nothing to record, as for a tmpfs or a healthy network file system."""
-        return not (self.path or self.fault)
+        return not (self.path or self.fault or self.is_unwatched)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -5,6 +5,7 @@ Job results are tallied from PID 1's signals, because PID 1 unloads a unit that 
 the simulator share the tally, so the engine is tested with the same input that it gets in production.
 """
 
+from collections.abc import Collection, Container
 from dataclasses import dataclass, replace
 from typing import Final
 
@@ -146,6 +147,14 @@ def with_parts(unit: LocalUnit, parts: tuple[LocalUnit, ...], *, is_umbrella: bo
 def must_stay_active(unit: UnitName) -> bool:
     """Whether a unit cannot finish, so that each end which nobody has requested is a failure."""
     return is_mount(unit)
+
+
+def watched_mounts(parts: Collection[UnitName], owners: Container[UnitName]) -> list[UnitName]:
+    """List the parts that must stay active. The mount of an automount need not, and no check may keep it."""
+    automounts = {one: f"{one.removesuffix('.mount')}.automount" for one in parts if must_stay_active(one)}
+    return [
+        one for one, automount in automounts.items() if automount not in parts and automount not in owners
+    ]
 
 
 def unclear(unit: UnitName) -> LocalUnit:

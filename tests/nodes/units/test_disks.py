@@ -11,7 +11,7 @@ from contextlib import contextmanager
 import pytest
 
 from harness import iscsi
-from harness.cluster import Cluster, join_all
+from harness.cluster import NODES, Cluster, join_all
 from synod.lab.kernel import SHARED_DISKS
 from tests.nodes.labs import needs
 
@@ -181,19 +181,107 @@ def test_a_failed_check_moves_the_group(lab: Cluster, kind: str, fault: str, tex
     assert f"its I/O check failed ({text}" in lab.show(MOUNT)["reason"]
 
 
-def test_a_vanished_device_moves_the_group_and_is_named(lab: Cluster) -> None:
-    iscsi.export(lab, "node3")
-    (device,) = {iscsi.login(lab, node, "node3") for node in PAIR}
-    sh(lab, "node1", f"mkfs.ext4 -q {device}")
+def test_a_watcher_that_is_masked_or_hangs_is_a_warning(lab: Cluster) -> None:
+    def warned() -> list[str]:
+        text = lab.run("node3", "synodctl", "is-healthy").stdout
+        return [node for node in NODES if f"synod-disks.service does not report on {node}" in text]
+
+    start(lab)
+    for node in ("node1", "node3"):  # node3 has no mount
+        sh(lab, node, "systemctl mask --now synod-disks")
+    sh(lab, "node2", "systemctl kill --signal=STOP synod-disks")
+    lab.wait(lambda: warned() == list(PAIR), "both nodes are named", 40, poll=1)
+    for node in NODES:
+        sh(lab, node, "systemctl unmask synod-disks; systemctl restart synod-disks")
+    lab.wait(lambda: not warned(), "the warnings have ended", poll=1)
+
+
+def test_a_node_without_the_device_does_not_wait_for_it(lab: Cluster) -> None:
+    fstab = (
+        "/dev/mapper/far /srv/far ext4 noauto,x-systemd.makefs 0 2\n/dev/mapper/swap none swap noauto 0 0\n"
+    )
+    lab.everywhere("tee", "--append", "/etc/fstab", stdin=fstab)
+    for name, offset in (("far", 0), ("swap", 65536)):
+        sh(lab, "node2", f"dmsetup create {name} --table '0 65536 linear {SHARED_DISKS[1]} {offset}'")
+    sh(lab, "node2", "mkswap /dev/mapper/swap")
+    units = mount, swap, service = "srv-far.mount", "dev-mapper-swap.swap", "far.service"
+    needs_mount = "[Unit]\nRequiresMountsFor=/srv/far\n[Install]\nWantedBy=multi-user.target\n"
+    lab.write_units(
+        {
+            f"{mount}.d/cluster.conf": "[X-Synod]\n",
+            f"{swap}.d/cluster.conf": "[X-Synod]\nNodes=node2\n",
+            service: f"{needs_mount}[X-Synod]\nColocateWith={mount}\n[Service]\nExecStart=sleep infinity\n",
+        }
+    )
+    lab.wait_reported(units)
+    for unit in units:  # systemd would give up after 90 s
+        lab.ok("node3", "systemctl", "start", unit, timeout=40)
+        assert lab.active(unit) == ["node2"]
+        lab.wait(lambda: not lab.ok("node3", "systemctl", "list-jobs", "--no-legend"), "no job is left")
+        lab.stop(mount if unit == mount else swap)
+    sh(lab, "node3", f"systemctl enable {service}; sync")
+    lab.cut_power("node3")
+    lab.power_on()
+    lab.run("node3", "systemctl", "is-system-running", "--wait")
+    lab.settle()
+    assert "Timed out waiting for device" not in lab.journal("node3")
+    for unit in (service, mount):
+        lab.stop(unit)
+
+
+DELETE = "echo 1 >$(echo /sys/block/sd*/device/delete)"
+
+
+@pytest.fixture(scope="module")
+def device(formed: Cluster) -> str:
+    """A disk of node3 with ext4, which the others have through iSCSI."""
+    iscsi.export(formed, "node3")
+    (path,) = {iscsi.login(formed, node, "node3") for node in PAIR}
+    sh(formed, "node1", f"mkfs.ext4 -q {path}")
+    return path
+
+
+def test_a_mount_that_is_a_part_is_watched(lab: Cluster, device: str) -> None:
+    owner = "owner.service"
+    lab.place(
+        {
+            owner: f"{NO_START_LIMIT}RequiresMountsFor=/srv/part\nWants=srv-spare.mount\n[Service]\n"
+            f"ExecStart=sleep infinity\n[X-Synod]\nNodes=node1 node2\nPrefer=node1:100\n{CHECK}\n",
+            "srv-part.mount": f"[Unit]\nPartOf={owner}\n[Mount]\nWhat={device}\nWhere=/srv/part\n",
+            "srv-spare.mount": f"[Unit]\nPartOf={owner}\n[Mount]\nWhat=x\nType=tmpfs\nWhere=/srv/spare\n",
+        },
+        PAIR,
+    )
+    lab.ok("node3", "synodctl", "start", "--wait", owner)
+    for node, fault, successor, reason in (
+        ("node1", "systemctl stop srv-spare.mount; sleep 2; umount /srv/part", "node1", "without a stop"),
+        ("node1", "xfs_io -x -c shutdown /srv/part", "node2", "Input/output error"),
+        ("node2", DELETE, "node1", "has disappeared"),
+    ):
+        before = lab.invocation(successor, owner)
+        sh(lab, node, fault)
+        lab.wait(
+            lambda n=successor, old=before: lab.invocation(n, owner) != old and lab.active(owner) == [n],
+            f"it runs on {successor} after: {fault}",
+            40,
+            poll=0.5,
+        )
+        lab.ok(successor, "touch", "/srv/part/lost+found/file")
+        assert reason in lab.journal(node, "-u", "synod.service")
+    assert "srv-spare.mount" not in lab.journal("node1", "-u", "synod.service")
+    lab.stop(owner)
+    iscsi.login(lab, "node2", "node3")
+
+
+def test_a_vanished_device_moves_the_group_and_is_named(lab: Cluster, device: str) -> None:
     lab.write_units(group(device, "[Unit]\nRequiresMountsFor=/srv/data"), PAIR)
-    delete = "echo 1 >/sys/block/sda/device/delete"
     lab.wait(lambda: not lab.show(WRITER)["spec"]["requires"], "the new annotation is adopted")
     start(lab)
     wait_for(lab, "node1")
-    sh(lab, "node1", delete)
+    sh(lab, "node1", DELETE)
     wait_for(lab, "node2")
     assert f"its device {device} is missing on node1" in lab.run("node3", "synodctl", "status").stdout
-    sh(lab, "node2", delete)
+    sh(lab, "node2", DELETE)
     wait_until_shown(lab, f"its device {device} is missing on node2")
     assert f"its device {device} is missing on node" in refusal(lab)
     iscsi.login(lab, "node1", "node3")

@@ -150,7 +150,7 @@ async def health_check_failed(call: Call, params: FailedCheckParams) -> Pending[
 @serves(methods.REPORT_DISKS)
 async def report_disks(call: Call, params: DisksParams) -> list[WatchedMount]:
     """Pass a report of synod-disks.service to the engine, and return the mounts that it must watch."""
-    call.member.feed(call.agent.disks.event(params["disks"]))
+    call.agent.disks.take(params["disks"])
     return call.agent.disks.watched
 
 

@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Runs synod-disks.service while this node has annotated mounts, and translates its reports."""
+"""Runs synod-disks.service while this node has mounts to watch, and translates its reports."""
 
+import asyncio
 import logging
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
 from synod.api.parameters import SeenDisk
@@ -10,13 +11,15 @@ from synod.api.replies import WatchedMount
 from synod.base.errors import SynodError
 from synod.base.ids import UnitName
 from synod.config.mounts import MountSettings
-from synod.engine.protocol.events import DiskSeen, DisksSeen
+from synod.engine.protocol.events import DiskSeen, DisksSeen, Event
 from synod.host.systemd.manager import Manager
 from synod.loop.tasks import spawn
 from synod.model.disks import TEXT_LENGTH_MAX, Disk
 from synod.model.spec import UnitSpec
 
 SERVICE: Final = UnitName("synod-disks.service")
+SILENCE_SEC: Final = 10
+"""How long the service may stay without a report. It reports every three seconds, and may have to start."""
 
 _logger = logging.getLogger(__name__)
 
@@ -24,18 +27,46 @@ _logger = logging.getLogger(__name__)
 class DiskService:
     """The agent's side of synod-disks.service."""
 
-    def __init__(self, manager: Manager) -> None:
+    def __init__(self, manager: Manager, feed: Callable[[Event], None]) -> None:
         self._manager = manager
+        self._feed = feed
         self._mounts: Mapping[UnitName, MountSettings] = {}
+        self._owners: dict[UnitName, UnitName] = {}
         self.watched: list[WatchedMount] = []
         """The reply to each report."""
+        self._silent_sec = 0
+        self._is_counting = False
 
-    def load(self, specs: Iterable[UnitSpec], mounts: Mapping[UnitName, MountSettings]) -> None:
-        """Replace this node's annotations, and the settings of the mounts among them."""
-        had_mounts, self._mounts = bool(self.watched), mounts
-        self.watched = [_watched(spec, mounts[spec.unit]) for spec in specs if spec.unit in mounts]
+    def load(
+        self,
+        specs: Iterable[UnitSpec],
+        mounts: Mapping[UnitName, MountSettings],
+        parts: Mapping[UnitName, tuple[str, ...]],
+    ) -> None:
+        """Replace this node's annotations and its mounts. ``parts`` has the form of Generated.parts()."""
+        had_mounts, self._mounts, by_name = bool(self.watched), mounts, {spec.unit: spec for spec in specs}
+        pairs = ((unit, UnitName(owner)) for unit in mounts for owner in parts.get(unit) or (unit,))
+        self._owners = {unit: owner for unit, owner in pairs if owner in by_name}
+        self.watched = [_watched(unit, by_name[owner], mounts[unit]) for unit, owner in self._owners.items()]
         if self.watched or had_mounts:
             spawn(self._inform())
+        if self.watched and not self._is_counting:
+            self._is_counting, self._silent_sec = True, 0
+            spawn(self._count_silence())
+
+    async def _count_silence(self) -> None:
+        """Tell the engine when the reports stop. The state of the unit would not show a process that hangs.
+
+        The seconds are counted one by one, so that a pause of the agent or the machine is no silence.
+        """
+        while self.watched:
+            await asyncio.sleep(1)
+            self._silent_sec += 1
+            if self._silent_sec % SILENCE_SEC == 0:
+                missed = (one for one in self.watched if one["interval_usec"] or one["device"])
+                self._feed(DisksSeen(disks=(), unwatched=tuple(UnitName(one["owner"]) for one in missed)))
+        self._is_counting = False
+        self._feed(DisksSeen(disks=()))
 
     async def _inform(self) -> None:
         try:
@@ -46,12 +77,12 @@ class DiskService:
         except SynodError as error:
             _logger.warning("Cannot pass the mounts to %s: %s", SERVICE, error)
 
-    def event(self, disks: Iterable[SeenDisk]) -> DisksSeen:
-        """Return the engine's event for a report. It leaves out what the service saw with older settings."""
-        found = []
+    def take(self, disks: Iterable[SeenDisk]) -> None:
+        """Pass a report to the engine, without what the service saw with older settings."""
+        found, self._silent_sec = [], 0
         for one in disks:
             unit = UnitName(one["unit"])
-            if unit not in self._mounts or one["path"] not in ("", self._mounts[unit].device):
+            if unit not in self._owners or one["path"] not in ("", self._mounts[unit].device):
                 continue
             disk = Disk(
                 unit=unit,
@@ -63,13 +94,20 @@ class DiskService:
                 fault=_text(one["fault"]),
                 is_on_demand=self._mounts[unit].is_on_demand,
             )
-            found.append(DiskSeen(disk=disk, is_hung=one["is_hung"], has_just_failed=one["has_just_failed"]))
-        return DisksSeen(disks=tuple(found))
+            seen = DiskSeen(
+                disk=disk,
+                part_of=None if self._owners[unit] == unit else self._owners[unit],
+                is_hung=one["is_hung"],
+                has_just_failed=one["has_just_failed"],
+            )
+            found.append(seen)
+        self._feed(DisksSeen(disks=tuple(found)))
 
 
-def _watched(spec: UnitSpec, mount: MountSettings) -> WatchedMount:
+def _watched(unit: UnitName, spec: UnitSpec, mount: MountSettings) -> WatchedMount:
     return {
-        "unit": spec.unit,
+        "unit": unit,
+        "owner": spec.unit,
         "where": mount.where,
         "device": mount.device,
         "is_read_only": mount.is_read_only,

@@ -45,9 +45,11 @@ from synod.model.unit_state import (
     LocalUnit,
     bound_of,
     hold_of,
+    is_mount,
     mirror_of,
     pending_of,
     subject_of,
+    watched_mounts,
 )
 
 POWEROFF: Final = UnitName("poweroff.target")
@@ -293,10 +295,12 @@ class UnitMonitor:
         )
         self._reported = frozenset(units)
         self._health_checks.load(specs)
-        mounts = {
-            name: mount_settings(one, index, host) for name, one in units.items() if name.endswith(".mount")
-        }
-        self.disks.load(specs, {name: one for name, one in mounts.items() if one is not None})
+        mounts = {name: unit for name, unit in units.items() if is_mount(name)}
+        for part in watched_mounts(parts, units):
+            if files := [Path(path) for path in await self.manager.unit_files(part)]:
+                mounts[part] = parse_unit(files[0], files[1:], unit=part, host=host)
+        settings = {name: mount_settings(unit, index, host) for name, unit in mounts.items()}
+        self.disks.load(specs, {name: one for name, one in settings.items() if one is not None}, parts)
 
     async def _write(self, change: Callable[[], _ReadT], instead: _ReadT) -> _ReadT:
         """Change drop-ins in a thread. If that fails, retry later: the engine needs the units meanwhile."""

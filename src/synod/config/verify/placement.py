@@ -19,6 +19,7 @@ from synod.config.verify.view import View, at_mention, demands, eligible, rules_
 from synod.early.gating import PULLING
 from synod.model.attributes import INFINITY, NAME, Condition, Operator
 from synod.model.spec import Reaction, UnitSpec
+from synod.model.unit_state import gate_of, is_mount
 
 COLOCATION_KEYS: Final = ("ColocateWith",)
 _COMPULSORY: Final = ("Requires", "BindsTo")
@@ -67,7 +68,7 @@ def placement(view: View, unit: LoadedUnit, annotation: Annotation) -> Iterator[
         yield from _colocations(view, unit, company, spec)
         yield from _too_close(view, unit, annotation, spec)
         yield from _useless_affinities(view, unit, annotation, spec)
-    yield from _useless_preferences(unit, annotation, spec)
+    yield from _useless_preferences(view, unit, annotation, spec)
 
 
 def _quarrels(
@@ -218,7 +219,19 @@ def _useless_affinities(
             yield at_mention(mention, unit, "no-effect", message)
 
 
-def _idle_keys(spec: UnitSpec) -> Iterator[tuple[str, str]]:
+def _has_mount_as_part(view: View, owner: UnitName) -> bool:
+    """Whether an unannotated mount names a unit, or has been ordered after its gate by the generator."""
+    ties = (("PartOf", owner), ("BindsTo", owner), ("After", gate_of(owner)))
+    mounts = (unit for name, unit in view.units.items() if is_mount(name) and unit.annotation is None)
+    return any(
+        name == tied
+        for one in mounts
+        for key, tied in ties
+        for name, *_ in one.names("Unit", key, view.host)
+    )
+
+
+def _idle_keys(view: View, spec: UnitSpec, annotation: Annotation) -> Iterator[tuple[str, str]]:
     """Yield (key, reason) for the keys that have no effect because of another setting."""
     if not spec.tickets:
         yield "LossPolicy", "for a negated ticket" if spec.absent_tickets else "without Ticket="
@@ -227,9 +240,9 @@ def _idle_keys(spec: UnitSpec) -> Iterator[tuple[str, str]]:
     if spec.is_exclusive and spec.instances != 1:
         yield "OnNodeShutdown", f"with Instances={spec.instances}"
     has_check = bool(spec.health_check) or spec.unit.endswith(".mount")
-    if not has_check:
-        settings = ("HealthCheckIntervalSec", "HealthCheckTimeoutSec", "HealthCheckThreshold")
-        yield from ((key, "without HealthCheck=") for key in settings)
+    for key in ("HealthCheckIntervalSec", "HealthCheckTimeoutSec", "HealthCheckThreshold"):
+        if not has_check and any(annotation.of(key)) and not _has_mount_as_part(view, spec.unit):
+            yield key, "without HealthCheck="
     if not spec.is_exclusive:
         is_checked = has_check or is_resource(spec.unit)
         used = ("FailureLimit", "FailureExpireSec", "OnUnitFailure") if is_checked else ()
@@ -241,9 +254,11 @@ def _idle_keys(spec: UnitSpec) -> Iterator[tuple[str, str]]:
         yield "FailureLimit", f"with OnUnitFailure={spec.when_failed}"
 
 
-def _useless_preferences(unit: LoadedUnit, annotation: Annotation, spec: UnitSpec) -> Iterator[Finding]:
+def _useless_preferences(
+    view: View, unit: LoadedUnit, annotation: Annotation, spec: UnitSpec
+) -> Iterator[Finding]:
     """Report preferences that have no effect."""
-    for key, when in _idle_keys(spec):
+    for key, when in _idle_keys(view, spec, annotation):
         for mention in annotation.of(key):
             yield at_mention(mention, unit, "no-effect", f"{key}= has no effect {when}")
     if not spec.is_exclusive:

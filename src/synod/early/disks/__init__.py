@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod-disks.service, which watches the devices and the file systems of all annotated mounts of a node.
+"""synod-disks.service, which watches the devices and the file systems of the cluster's mounts on a node.
 
 The agent cannot do this itself: its sandbox hides the devices, and a disk that hangs would block it.
 

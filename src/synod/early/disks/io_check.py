@@ -44,7 +44,7 @@ def _read_device(device: Device) -> None:
     os.close(fd)
 
 
-def _probe(unit: str, point: str, device: Device | None) -> int:
+def _probe(owner: str, point: str, device: Device | None) -> int:
     """Return the exit status of a check."""
     try:
         if device is not None:
@@ -55,7 +55,7 @@ def _probe(unit: str, point: str, device: Device | None) -> int:
     except OSError as error:
         if error.errno is not None and error.errno in _FAULTS:
             return error.errno
-    if os.path.exists(f"{root_directory()}/{STOP_MARKS}/{unit}"):
+    if os.path.exists(f"{root_directory()}/{STOP_MARKS}/{owner}"):
         return _SKIPPED  # the calls below would make the mount busy for a moment
     try:
         if device is None:
@@ -120,7 +120,7 @@ class IoCheck:
             self.child = os.fork()
             if not self.child:
                 try:
-                    os._exit(_probe(self.settings["unit"], mount.point, self._device))
+                    os._exit(_probe(self.settings["owner"], mount.point, self._device))
                 finally:
                     os._exit(0)
 

@@ -3,9 +3,10 @@
 
     synod-disks SOCKET
 
-It calls the agent when something has changed, after each failed check from the threshold on, and on SIGHUP.
-The reply lists the mounts to watch. Events of the kernel make a change known within milliseconds, because a
-start on another node may follow at once. A look every second finds the changes that cause no event.
+It calls the agent when something has changed, after each failed check from the threshold on, on SIGHUP, and
+every REPORT_SEC. The reply lists the mounts to watch. Events of the kernel make a change known within
+milliseconds, because a start on another node may follow at once. A look every second finds the changes that
+cause no event.
 """
 
 import contextlib
@@ -32,6 +33,8 @@ if TYPE_CHECKING:
 
 AGENT_SEC = 5
 LOOK_SEC = 1
+REPORT_SEC = 3
+"""The longest time between two reports. The agent warns when they stop (agent/local/disks.py)."""
 BUSY_LOOK_SEC = 0.2
 """The interval while a device is in use. The end of a use in the kernel causes no event."""
 PAUSE_SEC = 0.02
@@ -179,7 +182,7 @@ class Watcher:
         }
         if check is not None:
             check.has_just_failed = False
-        if device is not None and size:
+        if device is not None and size and settings["owner"] == unit:  # no rule applies to those of a part
             seen["name"], seen["identity"] = device.name, device.identity
             seen["user"] = self._user(device, mounted.get(device, []), before, now)
         return seen
@@ -208,12 +211,13 @@ def main(arguments: list[str]) -> int:
         print("usage: synod-disks SOCKET", file=sys.stderr)
         return 2
     events = Events()
-    watcher, reported = Watcher(events), None
+    watcher, reported, report_at = Watcher(events), None, 0.0
     notify("READY=1")
     while os.path.exists(f"{root_directory()}/{MEMBER}"):
         notify("WATCHDOG=1")
         disks = watcher.look(time.monotonic())
-        if disks != reported or any(disk["has_just_failed"] for disk in disks):
+        if disks != reported or report_at <= time.monotonic() or any(d["has_just_failed"] for d in disks):
+            report_at = time.monotonic() + REPORT_SEC
             has_succeeded, data = call("report-disks", {"disks": disks}, AGENT_SEC, arguments[1])
             reported = disks if has_succeeded else None
             if has_succeeded and data != watcher.mounts:

@@ -220,6 +220,8 @@ class DiskSeen:
     """The device of a mount, and the state of its I/O check."""
 
     disk: Disk
+    part_of: UnitName | None = None
+    """For an unannotated mount: the exclusive unit of which it is a part."""
     is_hung: bool = False
     """Whether a check is overdue, and the device completes no other request either."""
     has_just_failed: bool = False
@@ -231,6 +233,8 @@ class DisksSeen:
     """A report of synod-disks.service about all mounts that it watches."""
 
     disks: tuple[DiskSeen, ...]
+    unwatched: tuple[UnitName, ...] = ()
+    """If the service has stopped reporting: the annotated units whose mounts it should watch."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

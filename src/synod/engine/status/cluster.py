@@ -41,7 +41,7 @@ from synod.engine.status.copies import copy_warnings
 from synod.engine.status.tiers import describe_tier, lease_state, tier_warnings
 from synod.engine.status.units import describe_unit
 from synod.log.protocol.effects import Role
-from synod.model import adoption
+from synod.model import adoption, disk_rules
 from synod.model.attributes import PROPERTIES, inhibit_max_usec, value_of
 from synod.model.commands import NodeState, RequestedRole
 from synod.model.rows import NodeRow, Row
@@ -253,7 +253,9 @@ def status(node: Node, *troubles: str, units: list[UnitInfo] | None = None) -> C
     """
     troubles += tuple(LinkStatus(node.view, node.suspicions).warnings)
     troubles += (*_unproved_stops(node), *tier_warnings(node), *_retained_locks(node))
-    troubles += (*site_warnings(node.state), *copy_warnings(node.state)) if node.log_core.quorate else ()
+    if node.log_core.quorate:
+        troubles += (*site_warnings(node.state), *copy_warnings(node.state))
+        troubles += tuple(disk_rules.watch_warnings(node.state.rows, node.state.nodes))
     return {
         "cluster": node.state.cluster,
         "cluster_id": node.state.cluster_id,

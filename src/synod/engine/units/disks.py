@@ -6,6 +6,7 @@
   the device does not come, the start fails long before PID 1 would give up.
 - It turns a failed I/O check into a failure of the mount. If the disk hangs, so will the stop of the mount
   and of its dependents, which therefore counts as failed after HealthCheckTimeoutSec=.
+- It fails an exclusive unit if a mount among its parts ends unasked, loses its device or fails that check.
 
 The service repeats a failure for as long as it lasts, and reports to each new agent. So nothing is saved.
 """
@@ -22,10 +23,11 @@ from synod.engine.dependencies.start_check import StartCheck
 from synod.engine.protocol.events import DiskSeen, DisksSeen
 from synod.engine.units.exclusive import ExclusiveController
 from synod.engine.units.health import HealthFailures
+from synod.engine.units.losses import PartLosses
 from synod.engine.units.per_node import PerNodeController
 from synod.model import disk_rules
 from synod.model.commands import Desired
-from synod.model.disks import Disk, ReportDisks
+from synod.model.disks import TEXT_LENGTH_MAX, Disk, ReportDisks
 from synod.model.spec import Reaction
 from synod.model.unit_recovery import eligible_nodes
 from synod.model.unit_state import is_mount
@@ -62,6 +64,10 @@ class LocalDisks:
         self._health = health
         self._stop_hangs = stop_hangs
         self._seen: dict[UnitName, DiskSeen] = {}
+        self._parts: dict[UnitName, list[DiskSeen]] = {}
+        """The reports about parts, by owner."""
+        self._part_losses = PartLosses()
+        self._unwatched: tuple[UnitName, ...] = ()
         self._unreported: dict[UnitName, None] = {}
         self._is_reporting = False
         self._own_use: dict[UnitName, None] = {}
@@ -74,7 +80,7 @@ class LocalDisks:
         start_check.share_awaiting_disk(self._delayed)
         self._stop_by: dict[UnitName, Usec] = {}
         self._vanished: dict[UnitName, None] = {}
-        """The per-node mounts that have lost their device while they were mounted."""
+        """The per-node mounts and the parts that have lost their device while they were mounted."""
 
     @property
     def deadline(self) -> Usec | None:
@@ -86,19 +92,45 @@ class LocalDisks:
     def handle(self, event: DisksSeen, *, is_quorate: bool) -> None:
         """Take a report of synod-disks.service, which covers all mounts that it knows."""
         view, before = self._view, self._seen
-        self._seen = {one.disk.unit: one for one in event.disks}
-        view.outbox.enqueue(unit for unit, one in self._seen.items() if before.get(unit) != one)
-        for unit, one in self._seen.items():
-            self._follow_per_node(one.disk)
+        self._seen, self._parts = {one.disk.unit: one for one in event.disks}, {}
+        changed = (*self._seen.values(), *before.values())
+        view.outbox.enqueue(
+            one.part_of or one.disk.unit
+            for one in changed
+            if before.get(one.disk.unit) != self._seen.get(one.disk.unit)
+        )
+        if event.unwatched != self._unwatched:
+            view.outbox.enqueue((*self._unwatched, *event.unwatched))
+            self._unwatched = event.unwatched
+        for mount, one in self._seen.items():
+            if one.part_of is None:
+                self._follow_per_node(one.disk)
+            else:
+                self._parts.setdefault(one.part_of, []).append(one)
+                self._follow_part(one.part_of, one.disk, is_quorate=is_quorate)
+            unit = one.part_of or mount
             spec = view.spec(unit)
             if not one.has_just_failed or spec is None:
                 continue
             # A file system that waits for its disk may recover. A stop would help only with another node.
             if not one.is_hung or self._has_other_node(unit):
-                reason = f"its I/O check failed ({one.disk.fault})"
-                self._health.fail(unit, reason, is_quorate=is_quorate)
+                check = f"the I/O check of its part {mount}" if one.part_of else "its I/O check"
+                self._health.fail(unit, f"{check} failed ({one.disk.fault})", is_quorate=is_quorate)
             if one.is_hung:
                 self._stop_by.setdefault(unit, Usec(view.now + spec.health_timeout_usec))
+
+    def _follow_part(self, owner: UnitName, disk: Disk, *, is_quorate: bool) -> None:
+        """Fail a unit whose part has lost its device, unless the cluster is taking the unit away anyway."""
+        if not disk.is_missing:
+            self._vanished.pop(disk.unit, None)
+        elif disk.unit in self._own_use and self._exclusive.is_pending(owner):
+            self._vanished[disk.unit] = None
+            self._health.fail(owner, self._vanished_part(owner), is_quorate=is_quorate)
+
+    def _vanished_part(self, unit: UnitName) -> str:
+        """Describe the device that a part of a unit has lost, until it is back; else return ""."""
+        disks = (one.disk for one in self._parts.get(unit, ()) if one.disk.unit in self._vanished)
+        return next((f"the device {one.path} of its part {one.unit} has disappeared" for one in disks), "")
 
     def _follow_per_node(self, disk: Disk) -> None:
         """Start a per-node mount again when its device returns. It has no other node to go to."""
@@ -126,29 +158,44 @@ class LocalDisks:
         view = self._view
         for unit in _take_due(self._settled_at, view.now):
             del self._own_use[unit]
-            view.outbox.enqueue(self._seen)
+            view.outbox.enqueue(name for name, one in self._seen.items() if one.part_of is None)
         for unit in _take_due(self._stop_by, view.now):
-            one, seen = self._seen.get(unit), view.observed(unit)
+            seen = view.observed(unit)
             is_stopping = not seen.is_still and (not seen.is_up or self._exclusive.is_lost(unit))
-            if one is not None and one.is_hung and is_stopping and not seen.is_unclear:
-                self._stop_hangs(unit, one.disk.fault)
+            hung = [one for one in (self._seen.get(unit), *self._parts.get(unit, ())) if one and one.is_hung]
+            if hung and is_stopping and not seen.is_unclear:
+                self._stop_hangs(unit, hung[0].disk.fault)
         view.outbox.enqueue(_take_due(self._look_at, view.now))
 
-    def reconcile(self, units: Iterable[UnitName]) -> None:
-        """Follow the mounts among some units, before their controller does. The log must be current."""
-        mounts = list(filter(is_mount, units))
-        if not mounts:
+    def reconcile(self, units: Iterable[UnitName], *, is_quorate: bool) -> None:
+        """Follow the mounts and their owners among some units, before their controller does.
+
+        The log must be current.
+        """
+        view, followed = self._view, list(filter(self._has_mounts, units))
+        if not followed:
             return
-        for unit in mounts:
-            if not self._view.observed(unit).is_still:
-                self._own_use[unit] = None
-                self._settled_at.pop(unit, None)
-            elif unit in self._own_use:
-                self._settled_at.setdefault(unit, Usec(self._view.now + SETTLE_USEC))
+        for unit in followed:
+            seen = view.observed(unit)
+            for mount in (one for one in (seen, *seen.parts) if is_mount(one.unit)):
+                if not mount.is_still:
+                    self._own_use[mount.unit] = None
+                    self._settled_at.pop(mount.unit, None)
+                elif mount.unit in self._own_use:
+                    self._settled_at.setdefault(mount.unit, Usec(view.now + SETTLE_USEC))
+            if reason := self._part_losses.follow(seen):
+                self._health.fail(unit, reason, is_quorate=is_quorate)
             self._unreported[unit] = None
         self._report()
-        for unit in dict.fromkeys((*mounts, *self._ready_since)):  # a mount may wait for another
+        for unit in dict.fromkeys((*followed, *self._ready_since)):  # a mount may wait for another
             self._follow_start(unit)
+
+    def _has_mounts(self, unit: UnitName) -> bool:
+        """Whether a unit is a mount, has one as a part, or had one at its last report."""
+        if is_mount(unit) or unit in self._parts or unit in self._unwatched:
+            return True
+        row, parts = self._view.state.rows.get(unit), self._view.observed(unit).parts
+        return (row is not None and self._view.me in row.disks) or any(is_mount(one.unit) for one in parts)
 
     # Reports
 
@@ -160,11 +207,24 @@ class LocalDisks:
         logged = row.disks.get(view.me, Disk(unit=unit))
         if view.me not in row.reports:
             disk = Disk(unit=unit)
-        elif one is None:
+        elif unit in self._unwatched:
+            disk = replace(logged, fault="", is_unwatched=True)
+        elif one is None and is_mount(unit):
             return None
         else:
-            disk = replace(one.disk, user="") if one.disk.user and self._is_own_use(one.disk) else one.disk
+            disk = Disk(unit=unit) if one is None else one.disk
+            user = "" if disk.user and self._is_own_use(disk) else disk.user
+            disk = replace(disk, user=user, fault=disk.fault or self._part_fault(unit)[:TEXT_LENGTH_MAX])
         return None if disk == logged or (disk.is_blank and logged.is_blank) else disk
+
+    def _part_fault(self, unit: UnitName) -> str:
+        """Return the fault of a part, unless the unit is up without that part."""
+        seen = self._view.observed(unit)
+        if not seen.is_up and (vanished := self._vanished_part(unit)):
+            return vanished
+        unused = [part.unit for part in seen.parts if part.is_down and seen.is_up]
+        disks = (one.disk for one in self._parts.get(unit, ()) if one.disk.unit not in unused)
+        return next((f"{disk.unit}: {disk.fault}" for disk in disks if disk.fault), "")
 
     def _is_own_use(self, disk: Disk) -> bool:
         """Whether a mount of the cluster has the device here. The proof of its stop covers other users."""
@@ -202,8 +262,12 @@ class LocalDisks:
     def _must_wait(self, unit: UnitName, waited: int) -> bool:
         """Return whether a start must wait. Fail it if it has waited long enough for its device."""
         view, state, row = self._view, self._view.state, self._view.row(unit)
+        if (vanished := self._vanished_part(unit)) and self._has_other_node(unit):
+            if waited >= DEVICE_USEC and self._news(unit) is None:
+                self._exclusive.fail_start(unit, vanished)
+            return True
         if unit not in self._seen:
-            return waited < REPORTS_USEC
+            return is_mount(unit) and unit not in self._unwatched and waited < REPORTS_USEC
         disk = self._seen[unit].disk
         if disk.is_missing and not disk.is_on_demand:
             if waited >= DEVICE_USEC and self._news(unit) is None:

@@ -8,14 +8,20 @@ ended, or if its check fails. The controller in exclusive.py then does the same 
 1. It raises an alarm, which lasts until the fail count in the log shows the failure.
 2. It stops the instance and its dependents, which keep their desired state. It repeats a stop that fails.
 3. It releases the grant as failed, and the cluster recovers the unit (model/unit_recovery.py).
+
+The loss of a part that must stay active is a failure of its owner; see ``PartLosses``.
 """
+
+from typing import Final
 
 from synod.base.ids import UnitName
 from synod.early.unit_names import unescape
 from synod.engine.context.view import NodeView
 from synod.engine.units.exclusive_state import ExclusiveRun, RunState
 from synod.model.spec import Reaction
-from synod.model.unit_state import hold_of, must_stay_active
+from synod.model.unit_state import LocalUnit, hold_of, must_stay_active, watched_mounts
+
+_UNMOUNTED: Final = "was unmounted without a stop request"
 
 
 def unrequested_end(view: NodeView, unit: UnitName, run: ExclusiveRun) -> str:
@@ -30,7 +36,7 @@ def unrequested_end(view: NodeView, unit: UnitName, run: ExclusiveRun) -> str:
     was_skipped = seen.was_skipped and attempt.was_gate_closed  # the second half of a restart
     if not was_up or was_skipped or not view.observed(hold_of(unit)).is_up:
         return ""
-    return f"result '{seen.result}'" if seen.has_failed else "it was unmounted without a stop request"
+    return f"result '{seen.result}'" if seen.has_failed else f"it {_UNMOUNTED}"
 
 
 def binding_loss(ended: UnitName, node: str) -> str:
@@ -47,3 +53,28 @@ def stops_dependents(view: NodeView, unit: UnitName) -> bool:
     """
     row = view.row(unit)
     return not row.is_left_alone and row.spec is not None and row.spec.when_failed is not Reaction.IGNORE
+
+
+class PartLosses:
+    """Finds the mounts that end without a job while their owner is up.
+
+    A part has no hold. The evidence is its number of successful jobs, which a stop job would have raised.
+    """
+
+    def __init__(self) -> None:
+        self._mounted: dict[UnitName, dict[UnitName, int]] = {}
+        """For each owner that is up: the parts that were last seen mounted, each with ``jobs_done``."""
+
+    def follow(self, owner: LocalUnit) -> str:
+        """Take the state of a unit. Return how it has lost a part, for as long as that lasts; else ""."""
+        if owner.is_unclear:
+            return ""
+        before, reason = self._mounted.pop(owner.unit, {}), ""
+        parts = {part.unit: part for part in owner.parts if owner.is_up}
+        for name in watched_mounts(parts, (owner.unit,)):
+            part = parts[name]
+            is_lost = part.is_down and before.get(name) == part.jobs_done
+            if not part.job and (is_lost or part.is_up):
+                self._mounted.setdefault(owner.unit, {})[name] = part.jobs_done
+                reason = f"its part {name} {_UNMOUNTED}" if is_lost else reason
+        return reason

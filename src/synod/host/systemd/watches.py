@@ -210,11 +210,13 @@ class Watches:
         tally.read(state.active_state)
         if state.job_type == "start" and state.active_state in DOWN_STATES and tally.signals == signals:
             tally.waits()
+        # If the state shows a job, do not count that job as done, even if it has ended since the read.
+        done = done_before if state.job_id else tally.jobs_done
         if state.active_state == "inactive":
-            state = replace(state, condition_result=tally.has_run, has_worked=tally.has_worked)
+            state = replace(
+                state, condition_result=tally.has_run, has_worked=tally.has_worked, jobs_done=done
+            )
         elif tally.jobs_done or tally.was_unclean:
-            # If the state shows a job, do not count that job as done, even if it has ended since the read.
-            done = done_before if state.job_id else tally.jobs_done
             state = replace(state, jobs_done=done, was_unclean=tally.was_unclean)
         if state.unit and state.unit != watch.unit:
             self._follow(watch.unit, unit_path(state.unit))

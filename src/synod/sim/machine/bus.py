@@ -162,6 +162,7 @@ class Bus:
         """Report as synod-disks.service does, if the node has a mount."""
         known = self._host.disks | {one.disk.unit: one for one in changed}
         mounts = [unit for unit in self._host.specs if unit.endswith(".mount")]
+        mounts += [unit for unit, one in known.items() if one.part_of]
         if disks := tuple(known.get(unit) or events.DiskSeen(disk=Disk(unit=unit)) for unit in mounts):
             self.hear(events.DisksSeen(disks=disks))
 
@@ -281,6 +282,9 @@ class Bus:
         self._told[known.unit] = known
         self._put_off.pop(known.unit, None)
         tally = self._tally(known.unit)
+        if known.parts:
+            parts = (replace(one, jobs_done=self._tally(one.unit).jobs_done) for one in known.parts)
+            known = replace(known, parts=tuple(parts))
         if known.active == "inactive" or not (tally.jobs_done or tally.was_unclean):
             return known
         return replace(known, jobs_done=tally.jobs_done, was_unclean=tally.was_unclean)
