@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What the [Mount] section of a unit says about its device. Source: systemd.mount(5)."""
+"""What a mount or swap unit says about its device. Source: systemd.mount(5), systemd.swap(5)."""
 
 import re
 from contextlib import suppress
@@ -17,6 +17,7 @@ _CREATE_NOTHING: Final = (
     "synod",
     "systemd-fsck",
     "systemd-makefs",
+    "systemd-mkswap",
     "systemd-growfs",
     "quota",
     "systemd-quota",
@@ -25,9 +26,10 @@ _CREATE_NOTHING: Final = (
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MountSettings:
-    """The settings of a mount unit."""
+    """The settings of a mount or swap unit."""
 
     where: str
+    """Empty for a swap."""
     device: str
     """A path below /dev; empty for a network file system, a bind mount and the like."""
     is_read_only: bool
@@ -36,10 +38,11 @@ class MountSettings:
 
 
 def mount_settings(unit: LoadedUnit, index: UnitIndex, host: Host) -> MountSettings | None:
-    """Return the settings of a mount; None if its name is no path in UTF-8."""
-    where, options, what = _path_of(unit.name), unit.value("Mount", "Options").split(","), ""
+    """Return the settings of a mount or swap; None if its name is no path in UTF-8."""
+    section = "Swap" if unit.name.endswith(".swap") else "Mount"
+    path, options, what = _path_of(unit.name), unit.value(section, "Options").split(","), ""
     with suppress(ValueError):  # a specifier that only systemd knows
-        what = expand(unit.value("Mount", "What"), unit.name, host)
+        what = expand(unit.value(section, "What"), unit.name, host)
     if tagged := _TAGGED.fullmatch(what):
         what = f"/dev/disk/by-{tagged[1].lower()}/{tagged[2]}"
     is_device = what.startswith("/dev/") and what.split("/")[2] != "shm"
@@ -51,12 +54,12 @@ def mount_settings(unit: LoadedUnit, index: UnitIndex, host: Host) -> MountSetti
             pulled_in += [other for _, other in links]
     has_maker = any(name.endswith(".service") and not name.startswith(_CREATE_NOTHING) for name in pulled_in)
     settings = MountSettings(
-        where=where,
+        where=path if section == "Mount" else "",
         device=what if is_device and {"bind", "rbind"}.isdisjoint(options) else "",
         is_read_only="ro" in options,
         is_on_demand=has_maker or any(one.startswith("x-systemd.device-timeout=") for one in options),
     )
-    return settings if where else None
+    return settings if path else None
 
 
 def _path_of(unit: str) -> str:

@@ -17,7 +17,7 @@ from synod.model.commands import Change, Desired, NodeState, StopReason
 from synod.model.disks import TEXT_LENGTH_MAX, Disk, ReportDisks
 from synod.model.rows import NodeRow, Row, barred
 from synod.model.spec import Reaction
-from synod.model.unit_state import UP_STATES
+from synod.model.unit_state import UP_STATES, is_mount
 
 Rows = Mapping[UnitName, Row]
 Nodes = Mapping[NodeName, NodeRow]
@@ -85,8 +85,8 @@ def obstacle(row: Row, nodes: Nodes, node: NodeName) -> str:
 
 
 def _is_single(row: Row) -> bool:
-    """Whether a mount has one instance. Otherwise its file system is shared, or each node has its own."""
-    return row.spec is not None and row.spec.instances == 1
+    """Whether this is a mount with one instance. Otherwise nodes may share the device, or have their own."""
+    return row.spec is not None and row.spec.instances == 1 and is_mount(row.unit)
 
 
 def _foreign_uses(row: Row, nodes: Nodes, node: NodeName) -> Iterator[str]:

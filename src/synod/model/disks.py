@@ -15,9 +15,9 @@ TEXT_LENGTH_MAX: Final = 300
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Disk:
-    """The device of a mount on one node. It has no field that an ordinary mount or unmount changes.
+    """The device of a mount or swap on one node. An ordinary mount or unmount changes no field.
 
-    Another type of unit has only ``fault`` and ``is_unwatched``, for the mounts among its parts.
+    Any other unit has only ``fault`` and ``is_unwatched``, for the mounts among its parts.
     """
 
     unit: UnitName

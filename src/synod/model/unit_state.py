@@ -167,6 +167,11 @@ def is_mount(unit: str) -> bool:
     return unit.endswith(".mount")
 
 
+def may_have_disk(unit: str) -> bool:
+    """Return whether a unit is a mount or a swap, whose What= may name a block device."""
+    return unit.endswith((".mount", ".swap"))
+
+
 def is_address(unit: str) -> bool:
     """Return whether a unit is an instance of synod-address@.service(8)."""
     return unit.startswith("synod-address@")

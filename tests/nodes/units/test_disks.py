@@ -209,7 +209,7 @@ def test_a_node_without_the_device_does_not_wait_for_it(lab: Cluster) -> None:
     lab.write_units(
         {
             f"{mount}.d/cluster.conf": "[X-Synod]\n",
-            f"{swap}.d/cluster.conf": "[X-Synod]\nNodes=node2\n",
+            f"{swap}.d/cluster.conf": "[X-Synod]\nPrefer=node3:100\n",
             service: f"{needs_mount}[X-Synod]\nColocateWith={mount}\n[Service]\nExecStart=sleep infinity\n",
         }
     )
@@ -219,6 +219,7 @@ def test_a_node_without_the_device_does_not_wait_for_it(lab: Cluster) -> None:
         assert lab.active(unit) == ["node2"]
         lab.wait(lambda: not lab.ok("node3", "systemctl", "list-jobs", "--no-legend"), "no job is left")
         lab.stop(mount if unit == mount else swap)
+    lab.ok("node3", "systemctl", "start", "systemd-fsck@dev-mapper-far.service", timeout=40)
     sh(lab, "node3", f"systemctl enable {service}; sync")
     lab.cut_power("node3")
     lab.power_on()

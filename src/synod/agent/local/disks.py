@@ -111,7 +111,7 @@ def _watched(unit: UnitName, spec: UnitSpec, mount: MountSettings) -> WatchedMou
         "where": mount.where,
         "device": mount.device,
         "is_read_only": mount.is_read_only,
-        "interval_usec": spec.health_interval_usec if spec.has_checks_on else 0,
+        "interval_usec": spec.health_interval_usec if spec.has_checks_on and mount.where else 0,
         "timeout_usec": spec.health_timeout_usec,
         "threshold": spec.health_threshold,
     }

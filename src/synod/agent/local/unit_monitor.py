@@ -45,7 +45,7 @@ from synod.model.unit_state import (
     LocalUnit,
     bound_of,
     hold_of,
-    is_mount,
+    may_have_disk,
     mirror_of,
     pending_of,
     subject_of,
@@ -295,7 +295,7 @@ class UnitMonitor:
         )
         self._reported = frozenset(units)
         self._health_checks.load(specs)
-        mounts = {name: unit for name, unit in units.items() if is_mount(name)}
+        mounts = {name: unit for name, unit in units.items() if may_have_disk(name)}
         for part in watched_mounts(parts, units):
             if files := [Path(path) for path in await self.manager.unit_files(part)]:
                 mounts[part] = parse_unit(files[0], files[1:], unit=part, host=host)

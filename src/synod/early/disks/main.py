@@ -182,7 +182,8 @@ class Watcher:
         }
         if check is not None:
             check.has_just_failed = False
-        if device is not None and size and settings["owner"] == unit:  # no rule applies to those of a part
+        # No rule applies to the users of the device of a swap or a part.
+        if device is not None and size and settings["where"] and settings["owner"] == unit:
             seen["name"], seen["identity"] = device.name, device.identity
             seen["user"] = self._user(device, mounted.get(device, []), before, now)
         return seen

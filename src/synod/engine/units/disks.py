@@ -2,8 +2,8 @@
 """Acts on what synod-disks.service sees of the devices and file systems of this node's mounts.
 
 - It reports each change to the log, where model/disk_rules.py draws the conclusions for all nodes.
-- It delays the start of an exclusive mount until those conclusions are current and its device is there. If
-  the device does not come, the start fails long before PID 1 would give up.
+- It delays the start of an exclusive mount or swap until those conclusions are current and its device is
+  there. If the device does not come, the start fails long before PID 1 would give up.
 - It turns a failed I/O check into a failure of the mount. If the disk hangs, so will the stop of the mount
   and of its dependents, which therefore counts as failed after HealthCheckTimeoutSec=.
 - It fails an exclusive unit if a mount among its parts ends unasked, loses its device or fails that check.
@@ -30,7 +30,7 @@ from synod.model.commands import Desired
 from synod.model.disks import TEXT_LENGTH_MAX, Disk, ReportDisks
 from synod.model.spec import Reaction
 from synod.model.unit_recovery import eligible_nodes
-from synod.model.unit_state import is_mount
+from synod.model.unit_state import is_mount, may_have_disk
 
 REPORTS_USEC: Final = Usec(3 * USEC_PER_SEC)
 """How long a start waits for the first report about a new mount from each node."""
@@ -191,8 +191,8 @@ class LocalDisks:
             self._follow_start(unit)
 
     def _has_mounts(self, unit: UnitName) -> bool:
-        """Whether a unit is a mount, has one as a part, or had one at its last report."""
-        if is_mount(unit) or unit in self._parts or unit in self._unwatched:
+        """Whether a unit is a mount or swap, has a mount as a part, or had one at its last report."""
+        if may_have_disk(unit) or unit in self._parts or unit in self._unwatched:
             return True
         row, parts = self._view.state.rows.get(unit), self._view.observed(unit).parts
         return (row is not None and self._view.me in row.disks) or any(is_mount(one.unit) for one in parts)
@@ -209,7 +209,7 @@ class LocalDisks:
             disk = Disk(unit=unit)
         elif unit in self._unwatched:
             disk = replace(logged, fault="", is_unwatched=True)
-        elif one is None and is_mount(unit):
+        elif one is None and may_have_disk(unit):
             return None
         else:
             disk = Disk(unit=unit) if one is None else one.disk
@@ -267,7 +267,7 @@ class LocalDisks:
                 self._exclusive.fail_start(unit, vanished)
             return True
         if unit not in self._seen:
-            return is_mount(unit) and unit not in self._unwatched and waited < REPORTS_USEC
+            return may_have_disk(unit) and unit not in self._unwatched and waited < REPORTS_USEC
         disk = self._seen[unit].disk
         if disk.is_missing and not disk.is_on_demand:
             if waited >= DEVICE_USEC and self._news(unit) is None:

@@ -23,6 +23,7 @@ from synod.model.unit_state import (
     Tally,
     bound_of,
     hold_of,
+    may_have_disk,
     mirror_of,
     pending_of,
     subject_of,
@@ -161,7 +162,7 @@ class Bus:
     def report_disks(self, *changed: events.DiskSeen) -> None:
         """Report as synod-disks.service does, if the node has a mount."""
         known = self._host.disks | {one.disk.unit: one for one in changed}
-        mounts = [unit for unit in self._host.specs if unit.endswith(".mount")]
+        mounts = [unit for unit in self._host.specs if may_have_disk(unit)]
         mounts += [unit for unit, one in known.items() if one.part_of]
         if disks := tuple(known.get(unit) or events.DiskSeen(disk=Disk(unit=unit)) for unit in mounts):
             self.hear(events.DisksSeen(disks=disks))
