@@ -19,7 +19,7 @@ from typing import Final
 
 from synod.base.ids import NodeName, UnitName
 from synod.model import adoption
-from synod.model.commands import NodeState
+from synod.model.commands import AlarmKind, NodeState
 from synod.model.rows import barred
 from synod.model.state import ClusterState
 from synod.planner.units.placer import Placer
@@ -68,9 +68,23 @@ class Answer:
 
 
 def counterfactual(dry_run: DryRun, unit: UnitName, node: NodeName | None = None) -> Answer:
-    """Find the changes that would let a unit run on ``node``, or on any node where it does not run."""
+    """Find the changes that would let a unit run on ``node``, or on any node where it does not run.
+
+    None is found while the unit waits for a stop that has failed. The dry run lets every stop succeed, and
+    the alarm says what to do.
+    """
+    if _awaits_failed_stop(dry_run.state, unit):
+        return Answer(found=None, is_proved=True)
     search = _Search(dry_run, unit, [node] if node is not None else [])
     return search.prove(search.guess())
+
+
+def _awaits_failed_stop(state: ClusterState, unit: UnitName) -> bool:
+    related = [unit]
+    for name in related:
+        spec = state.rows[name].spec if name in state.rows else None
+        related += [one for one in (*spec.needed, *spec.colocate_with) if one not in related] if spec else []
+    return any(alarm.kind is AlarmKind.STOP_FAILED and alarm.unit in related for _, alarm in state.alarms)
 
 
 def as_sentence(least: Answer, node: str | None, *, is_past: bool) -> str:
