@@ -168,6 +168,7 @@ class Daemon:
             tasks.create_task(self._reexecute_after_migration(), name="log")
             tasks.create_task(self._reexecute_after_canceled_shutdown(), name="staying")
             tasks.create_task(self._unit_monitor.power_off_on_request(), name="poweroff")
+            tasks.create_task(self._unit_monitor.report_jobs(), name="jobs")
             tasks.create_task(self._degrade_when_excluded(), name="excluded")
             tasks.create_task(self._reexecute_after_recovery(), name="recovery")
             tasks.create_task(self._reexecute_after_disk_recovery(), name="writing")

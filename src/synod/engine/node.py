@@ -318,6 +318,8 @@ class Node:
                 components.watchdog.checked(event)
             case events.HardwareWatchdogRead():
                 components.reporter.set_hardware_watchdog(event.timeout_usec)
+            case events.JobsListed():
+                components.departure.set_other_jobs(has_others=event.has_others)
             case events.Forged(text=text):
                 components.rogues.forged(text)
             case events.CopyRefused(node=node, address=address):

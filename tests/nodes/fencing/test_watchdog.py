@@ -133,3 +133,26 @@ def test_a_stop_command_that_has_not_succeeded_means_a_reset(booted: Cluster, na
     cut_off(booted)
     booted.wait(lambda: not booted.lab.is_on(HOME), "the node is reset", timeout=FAST_LEASE_SEC + 3)
     drop(booted, name)
+
+
+@pytest.mark.parametrize("is_hung", [False, True])
+def test_a_poweroff_with_a_failed_stop_ends_with_a_takeover(booted: Cluster, is_hung: bool) -> None:
+    """A local service gets its time to stop. A hook of systemd-shutdown runs after the last signals."""
+    hook, mark = "/usr/lib/systemd/system-shutdown/hang", "/var/lib/local-has-stopped"
+    start(booted, "failing")
+    stop = f"--property=ExecStop=/bin/sh -c 'sleep {2 * FAST_LEASE_SEC}; touch {mark}'"
+    booted.ok(HOME, "systemd-run", "--quiet", stop, "sleep", "infinity")
+    if is_hung:
+        script = f"mkdir -p {hook[:-5]}; cat >{hook}; chmod +x {hook}"
+        booted.ok(HOME, "sh", "-c", script, stdin="#!/bin/sh\nexec sleep 80\n")
+    booted.run(HOME, "systemctl", "poweroff")
+
+    def has_moved() -> bool:
+        others = (node for node in NODES if node != HOME)
+        return any(booted.systemctl(node, "is-active", "failing.service") == 0 for node in others)
+
+    booted.wait(has_moved, "another node takes over", timeout=3 * FAST_LEASE_SEC + 20)
+    assert not booted.lab.is_on(HOME)
+    booted.power_on([HOME])
+    booted.ok(HOME, "sh", "-c", f"rm -f {hook}; rm {mark}")
+    drop(booted, "failing")

@@ -9,10 +9,27 @@ import pytest
 from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
-from synod.engine.protocol.requests import Drain, ResetFailures, StartUnits
+from synod.engine.protocol.requests import Drain, MoveTo, ResetFailures, StartUnits
+from synod.engine.status.cluster import why
+from synod.model.snapshot import encode_state
 from synod.model.spec import UnitSpec
+from synod.planner.whatif.counterfactual import counterfactual
+from synod.planner.whatif.dry_run import DryRun
 from synod.sim.machine.bus import BusError
-from tests.scenarios.helpers import MSEC, SEC, Order, becomes, behave, cluster, on, said, synodctl, u, where
+from tests.scenarios.helpers import (
+    MSEC,
+    SEC,
+    Order,
+    becomes,
+    behave,
+    cluster,
+    node_of,
+    on,
+    said,
+    synodctl,
+    u,
+    where,
+)
 
 MOUNT, ADDRESS, ROLE = "srv.mount", "synod-address@192.0.2.1-24", "primary"
 HOUR = 3600 * SEC
@@ -108,6 +125,62 @@ def test_a_mount_that_stays_busy_does_not_prevent_a_shutdown() -> None:
     behave(world, MOUNT, "b", stuck=1000)
     world["b"].shut_down(is_reboot=False)
     world.run_until(lambda: not world["b"].is_on, "b is off", 30 * SEC)
+    becomes(world, lambda: where(world, MOUNT) == "c", "c takes over")
+
+
+@pytest.mark.parametrize("others", [0, 80 * SEC])
+@pytest.mark.parametrize("is_drained", [False, True])
+@pytest.mark.parametrize("name", OUTLIVING)
+def test_a_poweroff_frees_a_resource_that_stays(name: str, is_drained: bool, others: int) -> None:
+    """The units outside the cluster get their time to stop, and the machine stays off."""
+    world = running(name)
+    if is_drained:
+        drain(world)
+        world.run(10 * SEC)
+    ends: list[None] = []
+    world["b"].shut_down(is_reboot=False, done=lambda: ends.append(None), others=others, tail=3 * SEC)
+    world.run_until(lambda: where(world, name) == "c", "c takes over", others + 30 * SEC)
+    assert (len(ends), world["b"].is_on) == (1, False)
+
+
+@pytest.mark.parametrize("delay", [0, 1, 2, 3, 5, 7, 8, 9, 11])
+@pytest.mark.parametrize("event", [cut_off, lambda world: world["b"].kill_agent(), lambda world: None])
+@pytest.mark.parametrize("name", OUTLIVING)
+def test_a_shutdown_that_hangs_with_the_resource_allows_no_second_copy(name: str, event, delay: int) -> None:
+    world = running(name)
+    world["b"].shut_down(is_reboot=False, tail=HOUR)
+    world.run(delay * SEC + 50 * MSEC)
+    event(world)
+    world.run(40 * SEC)
+    assert where(world, name) != "c" or not is_held(world, name)
+
+
+@pytest.mark.parametrize("name", OUTLIVING)
+def test_a_shutdown_that_hangs_with_the_resource_ends_with_a_reset(name: str) -> None:
+    world = running(name)
+    world["b"].shut_down(is_reboot=False, tail=HOUR)
+    becomes(world, lambda: where(world, name) == "c", "c takes over")
+    assert world["b"].boots == 2 or not world["b"].is_on
+
+
+@pytest.mark.parametrize("delay", range(4, 14))
+def test_a_poweroff_does_not_end_the_self_fencing_without_a_takeover(delay: int) -> None:
+    world = running(ROLE, fences_when_stuck=True)
+    drain(world)
+    world.run(delay * SEC)
+    world["b"].shut_down(is_reboot=False, tail=SEC)
+    becomes(world, lambda: where(world, ROLE) == "c", "c takes over")
+
+
+def test_why_suggests_no_move_while_a_stop_has_failed() -> None:
+    world = running(MOUNT, on("writer", "b", "c", requires=MOUNT, after=MOUNT, colocate_with=MOUNT))
+    assert synodctl(world, "a", StartUnits(unit=u("writer"), is_waiting=True)).status == 0
+    synodctl(world, "a", MoveTo(unit=u("writer"), node=NodeName("c")))
+    world.run(15 * SEC)
+    node = node_of(world, "a")
+    for name in MOUNT, "writer":
+        assert counterfactual(DryRun(encode_state(node.state)), u(name)).found is None
+        assert "cannot be stopped on b" in why(node, u(name))["text"]
 
 
 def test_kill_mount_users_no_spares_the_holder() -> None:

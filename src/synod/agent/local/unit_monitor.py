@@ -6,6 +6,7 @@ is on disk: an annotation is not in force before the generator has gated its uni
 """
 
 import asyncio
+import contextlib
 import logging
 import os
 from collections.abc import Awaitable, Callable, Iterable, Mapping
@@ -30,7 +31,15 @@ from synod.config.mounts import mount_settings
 from synod.config.specifiers import Host
 from synod.config.verify.linter import errors as find_errors
 from synod.early.unit_names import split_name, template_of
-from synod.engine.protocol.events import BootOver, Event, GateQueued, JobDropped, ShutdownBegun, SpecsLoaded
+from synod.engine.protocol.events import (
+    BootOver,
+    Event,
+    GateQueued,
+    JobDropped,
+    JobsListed,
+    ShutdownBegun,
+    SpecsLoaded,
+)
 from synod.host.generated import Check, FallbackChange, Generated
 from synod.host.journal import Journal, Priority
 from synod.host.runtime_files import GateFiles
@@ -69,6 +78,8 @@ MENTION_ROUNDS_MAX: Final = 8
 """The maximum depth to which template instances name further instances. The chain could be endless."""
 WRITE_RETRY_SEC: Final = 10.0
 """The interval between attempts to write drop-ins to a full file system. Each reads all annotations."""
+JOBS_SEC: Final = 0.5
+"""The interval at which PID 1's jobs are listed during a shutdown."""
 
 _UNCHECKED: Final = Check(has_run=False, restored=(), ungated=(), needs_reload=False)
 _UNCHANGED: Final = FallbackChange(written=(), removed=())
@@ -120,6 +131,7 @@ class UnitMonitor:
         self.called_off = asyncio.Event()
         """Set when a shutdown that had begun is canceled."""
         self.must_power_off = asyncio.Event()
+        self._is_stopping = asyncio.Event()
 
     async def power_off_on_request(self) -> None:
         """Wait for ``must_power_off``, then start poweroff.target as systemctl does without logind."""
@@ -135,6 +147,15 @@ class UnitMonitor:
                 _logger.error("Cannot power off this machine: %s", error)
                 break
         self.called_off.set()  # a job that succeeds does not end before this process
+
+    async def report_jobs(self) -> None:
+        """Wait for a shutdown, and then feed JobsListed at intervals."""
+        await self._is_stopping.wait()
+        while True:
+            with contextlib.suppress(SynodError):
+                units = await self.manager.running_jobs()
+                self._feed(JobsListed(has_others=any(unit != "synod.service" for unit in units)))
+            await asyncio.sleep(JOBS_SEC)
 
     def reread(self) -> None:
         """Schedule another read of the annotations."""
@@ -223,6 +244,7 @@ class UnitMonitor:
     def on_stopping(self) -> None:
         """Report a shutdown, which may not have begun with the stop of the drain service."""
         self._feed(ShutdownBegun())
+        self._is_stopping.set()
 
     def on_staying(self) -> None:
         """Make the agent re-execute itself, because the cluster still regards this node as leaving."""

@@ -6,7 +6,8 @@ state to the log, and only then lets units stop or the watchdog be disarmed (doc
 Every wait has a timeout, so that a machine can shut down without a quorum.
 
 - Shutdown: commit ``leaving``, let PID 1 stop the units, and keep the agent running until the log has
-  recorded that they are down.
+  recorded that they are down. If a stop has failed, the log would wait for ever for a machine that is off.
+  So the node arms its watchdog again and declares itself lost: the expiry of its lease is then the proof.
 - Agent stop: commit ``unmanaged`` and wait until the watchdog is disarmed. The units keep running. Without
   that commit the watchdog stays armed, and the exclusive units stop when the lease expires.
 - ``synodctl leave``: see DepartureState, which docs/state-machines.md draws.
@@ -25,6 +26,7 @@ from typing import Final
 
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName, UnitName
+from synod.base.messages import PRIORITY_ERROR, MessageId
 from synod.base.transitions import Transitions
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.context.proposals import Proposals
@@ -143,7 +145,7 @@ DEPARTURE_TRANSITIONS: Final = Transitions({
 
 
 class Departure:
-    """Handles departures. Owns the view's ``is_shutting_down``, ``is_leaving`` and ``is_quorum_ending``."""
+    """Handles departures, and owns the view's fields about them."""
 
     def __init__(
         self,
@@ -180,6 +182,8 @@ class Departure:
         self._is_freeing_mount = is_freeing_mount
         self._freeing_until = Usec(0)
         """Until when the end of a shutdown waits for the release of a mount that was being freed."""
+        self._has_other_jobs = False
+        self._is_lost_proposed = False
         self._state = DepartureState.STAYING
         self._shutdown_clients: Final[Clients] = {}
         """Clients that wait, at the beginning of a shutdown, until ``leaving`` is committed."""
@@ -227,6 +231,8 @@ class Departure:
             self._reply_all(self._shutdown_clients)
         if self._final_clients and view.now < self._stay_until and self._is_freeing_mount():
             self._freeing_until = Usec(view.now + QUORUM_USEC)
+        if view.ends_with_lease and view.is_current and not self._is_lost_proposed:
+            self._declare_lost()
         if self._final_clients and self._is_done() and not self._is_awaited() and not self._must_stay():
             self._reply_all(self._final_clients)
         if self._agent_stop_clients:
@@ -241,7 +247,7 @@ class Departure:
         text = "" if self._view.is_departure_committed else text
         self._reply_overdue(self._shutdown_clients, success, text)
         must_stay = self._final_clients and self._is_done() and self._must_stay()
-        must_stay = must_stay or self._view.now < self._freeing_until
+        must_stay = must_stay or self._view.now < self._freeing_until or self._stays_for_failed_stop()
         must_renew = self._must_renew() and self._is_quorate()
         for clients, stays in (self._final_clients, must_stay), (self._agent_stop_clients, must_renew):
             for client in clients if stays else ():
@@ -281,6 +287,39 @@ class Departure:
             self._hand_over()
             # Retry indefinitely: the planner uses this node as long as the log lists it as online.
             self._propose(NodeState.LEAVING, FOR_EVER)
+
+    def set_other_jobs(self, *, has_others: bool) -> None:
+        """Record whether PID 1 is still stopping other units than the agent."""
+        self._has_other_jobs = has_others
+
+    def _stays_for_failed_stop(self) -> bool:
+        """Whether the last wait of a shutdown is repeated, because an exclusive unit has not stopped.
+
+        The agent stays while other units stop. They may have the resource, and the watchdog must not cut
+        their stops short. Without a quorum, or with a fence device, the watchdog is of no use.
+        """
+        view = self._view
+        is_over = any(until <= view.now for until in self._final_clients.values())
+        if not is_over or view.ends_with_lease or self._is_done() or not self._may_run_any():
+            return False
+        if self._has_other_jobs and view.now < self._stay_until:
+            return True
+        if view.is_watchdog_running and self._is_quorate() and not view.may_withdraw_watchdog:
+            view.set_ends_with_lease()
+        return view.ends_with_lease
+
+    def _declare_lost(self) -> None:
+        """Announce the watchdog once it is armed, and let the lease run out (docs/safety.md, 4.2)."""
+        view = self._view
+        if self._may_watchdog_fire():
+            self._is_lost_proposed = True
+            since = view.state.nodes[view.me].since
+            command = SetNode(
+                node=view.me, state=NodeState.LOST, boot=view.boot, has_watchdog=True, since=since
+            )
+            self._proposals.put(command, lambda _: self._reply_all(self._final_clients))
+            text = "A unit has not stopped. The machine is reset unless it is off before its lease expires."
+            view.outbox.report(MessageId.STOP_FAILED, PRIORITY_ERROR, text)
 
     def _power_off_if_requested(self) -> None:
         """Power this machine off if the last entry about this node is that of ``synodctl poweroff``."""

@@ -92,6 +92,7 @@ class NodeView:
         self.may_announce_watchdog = True
         self.is_watchdog_running: bool | None = None
         self.is_self_fencing = self.is_shutting_down = self.is_leaving = self.is_quorum_ending = False
+        self.ends_with_lease = False
         self.connected: Mapping[NodeName, None] = {}
         self.detours: Mapping[NodeName, Mapping[NodeName, None]] = {}
         self.parent: NodeName | None = None
@@ -220,6 +221,10 @@ class NodeView:
     def set_shutting_down(self) -> None:
         """Record that the machine is shutting down."""
         self.is_shutting_down = True
+
+    def set_ends_with_lease(self) -> None:
+        """Record that the shutdown may leave a resource in use, so that the watchdog must limit its end."""
+        self.ends_with_lease = True
 
     def set_leaving(self, *, is_leaving: bool) -> None:
         """Record whether ``synodctl leave`` is in progress, during which no unit starts here."""

@@ -22,6 +22,7 @@ Invariants:
 2. A required watchdog is disarmed only when no exclusive unit can be running here, or after the log has
    recorded that this node is leaving or unmanaged (cluster/departure.py).
 3. A node that must fence itself (stop_failure.py) keeps the watchdog armed and stops renewing its lease.
+   So does a node that shuts down with a failed stop (cluster/departure.py).
 4. A fenced node returns as a new incarnation, and only after it has observed that no exclusive unit of the
    old incarnation is running.
 """
@@ -204,7 +205,8 @@ class WatchdogControl:
         has_grant = any(self._units.granted()) or view.me in view.state.applications.locks.enforced
         may_start = is_fresh and not view.is_shutting_down and has_grant
         has_purpose = may_run_any or view.is_self_fencing or may_start
-        is_needed = has_purpose and self._needs_lease and self._needs_watchdog
+        is_final = view.is_shutting_down and (view.ends_with_lease or view.is_self_fencing)
+        is_needed = has_purpose and (is_final or (self._needs_lease and self._needs_watchdog))
         if is_needed and is_fresh and not self.may_fire:
             self._set_deadline(self._lease.watchdog_deadline)
         elif not is_needed and (view.is_registered or (view.must_stop_exclusive and not has_purpose)):

@@ -270,6 +270,13 @@ class HardwareWatchdogRead:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class JobsListed:
+    """Whether PID 1 is executing a job of any unit but the agent; sent repeatedly during a shutdown."""
+
+    has_others: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class FenceReported:
     """A Fence effect ended. Only ``is_confirmed`` proves that the node is off."""
 
@@ -365,6 +372,7 @@ Event = (
     | JobDropped
     | WatchdogChecked
     | HardwareWatchdogRead
+    | JobsListed
     | StopPropagated
     | LockOpened
     | LockClosed

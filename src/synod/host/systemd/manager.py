@@ -158,6 +158,10 @@ class Manager:
         """Return RestartSec= of a service."""
         return Usec(int(await self._property(path_of(unit), SERVICE, "RestartUSec")))
 
+    async def running_jobs(self) -> list[UnitName]:
+        """List the units whose jobs PID 1 is executing, as opposed to those that wait for other jobs."""
+        return [row[1] for row in (await self._call("ListJobs", "")).body[0] if row[3] == "running"]
+
     async def unit_state(self, unit: UnitName) -> UnitState:
         """Return the state of a unit, loading it if necessary. ``load_state`` shows whether it exists."""
         path = path_of(unit)

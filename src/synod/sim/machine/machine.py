@@ -199,15 +199,24 @@ class Machine:
             self._end_agent(is_silent=True)
             self.locks.close_all()
 
-    def shut_down(self, *, is_reboot: bool, done: Callable[[], None] = lambda: None) -> None:
-        """Power off or reboot in order, as systemctl does."""
+    def shut_down(
+        self, *, is_reboot: bool, done: Callable[[], None] = lambda: None, others: int = 0, tail: int = 0
+    ) -> None:
+        """Power off or reboot in order, as systemctl does.
+
+        The units outside the cluster take ``others`` microseconds to stop. After them and the agent, the
+        machine runs for ``tail`` microseconds more.
+        """
         if not self.is_on:
             return
         services, self.is_going_down = self.services, True
+        others_end = self.clock.now + others
 
+        def in_this_boot(action: Callable[[], None]) -> Callable[[], None]:
+            return lambda: action() if services is self.services and self.is_on else None
+
+        @in_this_boot
         def down() -> None:
-            if services is not self.services or not self.is_on:
-                return
             self.is_agent_wanted = False
             if self.agent is not None:
                 self.agent.stop(off)
@@ -215,19 +224,25 @@ class Machine:
             else:
                 off()
 
+        @in_this_boot
         def off() -> None:
-            if services is not self.services or not self.is_on:
-                return
             if self.agent is not None and self.agent.node.has_ended:
                 self.ended = self.boot
             self._end_agent(is_silent=False)
+            rest = max(others_end - self.clock.now, 0) + tail
+            self.clock.after(rest, cut) if rest else cut()
+
+        @in_this_boot
+        def cut() -> None:
             self.power_cut()
             done()
             if is_reboot:
                 self.power_on_later(USEC_PER_SEC)
 
-        if self.agent is not None:
-            self.agent.step(events.ShutdownBegun())
+        self._feed(events.ShutdownBegun())
+        if others:
+            self._feed(events.JobsListed(has_others=True))
+            self.clock.after(others, lambda: self._feed(events.JobsListed(has_others=False)))
         self.clock.after(self.rng.below(60) * USEC_PER_MSEC, lambda: services.shut_down(down))
 
     def _time_out_stop(self, agent: Agent, delay: int, action: Callable[[], None]) -> None:
