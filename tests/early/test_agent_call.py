@@ -10,7 +10,7 @@ from synod.base.ocf import Report
 from synod.early import health, mount_users
 from synod.early.address.settings import parse_instance
 from synod.early.address.watch import fail
-from synod.early.mount_users import Holders
+from synod.early.mount_holders import Holders
 from synod.host.paths import Paths
 from synod.ocf.agent_link import AgentLink
 from tests.libexec.test_synod_wait import ScriptedAgent

@@ -8,104 +8,156 @@ from the file system that it comes from.
 The caller must be root and have a single thread. Source: mount_namespaces(7), setns(2).
 """
 
-import contextlib
-import ctypes
-import os
-from collections.abc import Collection, Iterator
-from typing import NamedTuple
+import posix
 
 from synod.early.mount_table import Mount, read_table, read_text, top_mount
 
+NAMED_MAX = 5
 _CLONE_NEWNS = 0x20000
 _MNT_DETACH, _UMOUNT_NOFOLLOW = 2, 8
 _OWN = "/proc/self/ns/mnt"
+_EXITED = (FileNotFoundError, ProcessLookupError)
 
-_libc = ctypes.CDLL(None, use_errno=True)
 
-
-class Namespace(NamedTuple):
+class Namespace:
     """A mount namespace. ``path`` is a file that refers to it, and ``pids`` may be empty."""
 
-    inode: int
-    path: str
-    pids: list[int]
-    table: list[Mount]
+    __slots__ = ("inode", "path", "pids", "table")
+
+    def __init__(self, inode: int, path: str, table: list[Mount]) -> None:
+        self.inode, self.path, self.table = inode, path, table
+        self.pids: list[int] = []
 
 
-class OpenFile(NamedTuple):
-    """A file that a process uses. ``link`` is its symbolic link in /proc."""
+class Holders:
+    """The processes that must end, and the mounts that must then be unmounted. False if there is nothing."""
 
-    mount_id: str
-    link: str
+    __slots__ = ("kernel_users", "mounts", "pids")
+
+    def __init__(
+        self, pids: list[int], mounts: list[tuple[Namespace, Mount]], kernel_users: tuple[str, ...] = ()
+    ) -> None:
+        self.pids, self.mounts = pids, mounts
+        self.kernel_users = kernel_users
+        """Loop devices and swap files, which only an administrator removes."""
+
+    def __bool__(self) -> bool:
+        return bool(self.pids or self.mounts or self.kernel_users)
+
+    def __str__(self) -> str:
+        names = [*map(describe, self.pids), *self.kernel_users]
+        for namespace, mount in self.mounts:
+            place = f" in the namespace of {describe(namespace.pids[0])}" if namespace.pids else ""
+            names.append(f"a mount on {mount.point!a}{place}")
+        more = f" and {len(names) - NAMED_MAX} more" if len(names) > NAMED_MAX else ""
+        return ", ".join(names[:NAMED_MAX]) + more
+
+
+def describe(pid: int) -> str:
+    """Return the printable name and the PID of a process."""
+    try:
+        name = "".join(one if " " <= one <= "~" else "?" for one in read_text(f"/proc/{pid}/comm").strip())
+    except OSError:
+        name = "?"
+    return f"{name} (PID {pid})"
 
 
 def other_pids() -> list[int]:
     """List all processes but this one."""
-    return sorted(int(name) for name in os.listdir("/proc") if name.isdecimal() and int(name) != os.getpid())
+    return sorted({int(name) for name in posix.listdir("/proc") if name.isdecimal()} - {posix.getpid()})
 
 
 def namespaces() -> list[Namespace]:
     """List the caller's namespace, and then those that a thread or a bind mount keeps. Raises OSError."""
-    own = Namespace(os.stat(_OWN).st_ino, _OWN, [], read_table())
+    own = Namespace(posix.stat(_OWN).st_ino, _OWN, read_table())
     found = {own.inode: own}
     paths = [(0, mount.point) for mount in own.table if mount.type == "nsfs" and mount.root[:4] == "mnt:"]
     for pid in other_pids():
-        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
-            paths += [(pid, f"/proc/{pid}/task/{name}/ns/mnt") for name in os.listdir(f"/proc/{pid}/task")]
+        try:
+            paths += [
+                (pid, f"/proc/{pid}/task/{name}/ns/mnt") for name in posix.listdir(f"/proc/{pid}/task")
+            ]
+        except _EXITED:
+            continue
     for pid, path in paths:
-        with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # the thread has exited
-            inode = os.stat(path).st_ino
+        try:
+            inode = posix.stat(path).st_ino
             if inode not in found:
                 # /proc/PID/mountinfo would show only the mounts below the root directory of the process.
-                with _entered(inode, path) as proc:
-                    found[inode] = Namespace(inode, path, [], read_table("self/mountinfo", proc))
-            if pid and pid not in found[inode].pids[-1:]:
-                found[inode].pids.append(pid)
+                with _Entered(inode, path) as proc:
+                    found[inode] = Namespace(inode, path, read_table("self/mountinfo", proc))
+        except _EXITED:
+            continue
+        if pid and pid not in found[inode].pids[-1:]:
+            found[inode].pids.append(pid)
     return list(found.values())
 
 
-@contextlib.contextmanager
-def _opened(path: str, flags: int = os.O_RDONLY) -> Iterator[int]:
-    fd = os.open(path, flags)
-    try:
-        yield fd
-    finally:
-        os.close(fd)
+class _Opened:
+    """A descriptor for the duration of a block. Raises OSError."""
+
+    def __init__(self, path: str, flags: int = posix.O_RDONLY) -> None:
+        self._fd = posix.open(path, flags)
+
+    def __enter__(self) -> int:
+        return self._fd
+
+    def __exit__(self, *_: object) -> None:
+        posix.close(self._fd)
 
 
-def _check(result: int) -> None:
-    if result:
-        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+def _call(name: str, *arguments: int | bytes) -> None:
+    """Make a system call. Python has setns() since 3.12, and lacks umount2(). Raises OSError."""
+    if hasattr(posix, name):
+        getattr(posix, name)(*arguments)
+        return
+    import ctypes
+
+    if getattr(ctypes.CDLL(None, use_errno=True), name)(*arguments):
+        raise OSError(ctypes.get_errno(), posix.strerror(ctypes.get_errno()))
 
 
-@contextlib.contextmanager
-def _entered(inode: int, path: str) -> Iterator[int]:
-    """Run a block in a namespace, and yield a descriptor of our own /proc. Raises OSError."""
-    with _opened("/proc") as proc, _opened(_OWN) as home, _opened(path) as target:
-        if os.fstat(target).st_ino != inode:
-            raise ProcessLookupError(path)
-        _check(_libc.setns(target, _CLONE_NEWNS))
+class _Entered:
+    """Runs a block in a namespace, with a descriptor of our own /proc. Raises OSError."""
+
+    def __init__(self, inode: int, path: str) -> None:
+        self._inode, self._path = inode, path
+
+    def __enter__(self) -> int:
+        with _Opened("/proc") as proc, _Opened(_OWN) as home, _Opened(self._path) as target:
+            if posix.fstat(target).st_ino != self._inode:
+                raise ProcessLookupError(self._path)
+            _call("setns", target, _CLONE_NEWNS)
+            self._proc, self._home = posix.dup(proc), posix.dup(home)
+        return self._proc
+
+    def __exit__(self, *_: object) -> None:
         try:
-            yield proc
-        finally:
-            if _libc.setns(home, _CLONE_NEWNS):
-                raise SystemExit("Cannot return to the mount namespace of PID 1.")
+            _call("setns", self._home, _CLONE_NEWNS)
+        except OSError:
+            raise SystemExit("Cannot return to the mount namespace of PID 1.") from None
+        posix.close(self._proc)
+        posix.close(self._home)
 
 
 def detach(namespace: Namespace, mount: Mount) -> bool:
     """Unmount a mount and those below it, even if they are in use. Return whether it is gone."""
+    import ctypes  # noqa: F401 (nothing may be imported from the files of another namespace)
+
     try:
-        with _entered(namespace.inode, namespace.path) as proc:
+        with _Entered(namespace.inode, namespace.path) as proc:
             for _ in namespace.table:  # a sandbox may have stacked several mounts of it on the path
                 table = read_table("self/mountinfo", proc)
                 if all(one.line != mount.line for one in table):
                     return True
-                with _opened(mount.point, os.O_PATH | os.O_NOFOLLOW) as fd:
+                with _Opened(mount.point, posix.O_PATH | posix.O_NOFOLLOW) as fd:
                     reached = _mount_id(f"self/fdinfo/{fd}", proc)
                 top = top_mount(table, mount.point)
                 if top is None or top.id != reached or not top.has_file_system_of(mount):
                     return False  # another file system covers it
-                _check(_libc.umount2(os.fsencode(mount.point), _MNT_DETACH | _UMOUNT_NOFOLLOW))
+                _call(
+                    "umount2", mount.point.encode("utf-8", "surrogateescape"), _MNT_DETACH | _UMOUNT_NOFOLLOW
+                )
     except OSError:
         pass  # for example, a mount that a user namespace has inherited is locked
     return False
@@ -115,35 +167,44 @@ def _mount_id(fdinfo: str, directory: int | None = None) -> str:
     return read_text(fdinfo, directory).partition("mnt_id:")[2].partition("\n")[0].strip()
 
 
-def open_files(pid: int, devices: Collection[str]) -> Iterator[OpenFile]:
-    """Yield the files that a process uses; of its mapped files, only those on the devices MAJOR:MINOR."""
-    links, mapped = [f"/proc/{pid}/{name}" for name in ("cwd", "root", "exe")], set()
-    with contextlib.suppress(OSError):  # it has exited
-        links += [entry.path for entry in os.scandir(f"/proc/{pid}/fd")]
-        for line in read_text(f"/proc/{pid}/maps").split("\n")[:-1]:
-            span, _, _, device, inode, *_ = line.split(" ")
-            if (device, inode) not in mapped and _decimal(device) in devices:
-                links.append(
-                    f"/proc/{pid}/map_files/" + "-".join(end.lstrip("0") for end in span.split("-"))
-                )
-            mapped.add((device, inode))
+def open_files(pid: int, devices: set[str]) -> dict[str, str]:
+    """Map the link in /proc of each file that a process uses to the ID of its mount.
+
+    Of the mapped files, only those on the devices MAJOR:MINOR are included.
+    """
+    links = [f"/proc/{pid}/{name}" for name in ("cwd", "root", "exe")]
+    try:
+        links += [f"/proc/{pid}/fd/{name}" for name in posix.listdir(f"/proc/{pid}/fd")]
+        links += _mapped_files(pid, devices)
+    except OSError:
+        pass  # it has exited
+    found = {}
     for link in links:
-        with contextlib.suppress(OSError):
-            if os.readlink(link).startswith("/"):
+        try:
+            if posix.readlink(link).startswith("/"):
                 # Unlike stat(2), O_PATH does not ask a network file system, which may hang.
-                with _opened(link, os.O_PATH) as fd:
-                    mount_id = _mount_id(f"/proc/self/fdinfo/{fd}")
-                yield OpenFile(mount_id, link)
+                with _Opened(link, posix.O_PATH) as fd:
+                    found[link] = _mount_id(f"/proc/self/fdinfo/{fd}")
+        except OSError:
+            continue
+    return found
 
 
-def _decimal(device: str) -> str:
-    return ":".join(str(int(number, 16)) for number in device.split(":"))
+def _mapped_files(pid: int, devices: set[str]) -> list[str]:
+    maps = read_text(f"/proc/{pid}/maps")
+    wanted = {":".join(f"{int(number):02x}" for number in device.split(":")) for device in devices}
+    spans = {}
+    for line in maps.split("\n")[:-1] if any(device in maps for device in wanted) else ():
+        span, _, _, device, inode, *_ = line.split(" ")
+        if device in wanted:
+            spans[device, inode] = "-".join(end.lstrip("0") for end in span.split("-"))
+    return [f"/proc/{pid}/map_files/{span}" for span in spans.values()]
 
 
-def device_of(file: OpenFile) -> str:
+def device_of(link: str) -> str:
     """Return MAJOR:MINOR of a file's file system, or "" if the file has been closed or cannot be read."""
     try:
-        number = os.stat(file.link).st_dev
+        number = posix.stat(link).st_dev
     except OSError:
         return ""
-    return f"{os.major(number)}:{os.minor(number)}"
+    return f"{posix.major(number)}:{posix.minor(number)}"

@@ -45,6 +45,8 @@ class Mount:
 
 
 def _unescape(field: str) -> str:
+    if "\\" not in field:
+        return field
     first, *rest = field.split("\\")
     return first + "".join(chr(int(part[:3], 8)) + part[3:] for part in rest)
 
@@ -63,6 +65,11 @@ def read_text(path: str, directory: int | None = None) -> str:
 def read_table(path: str = "/proc/self/mountinfo", directory: int | None = None) -> list[Mount]:
     """Return the mounts of a namespace, in the order in which they were made. Raises OSError."""
     return [Mount(line) for line in read_text(path, directory).split("\n")[:-1]]
+
+
+def is_within(path: str, directory: str) -> bool:
+    """Return whether a path is a directory, or is below it."""
+    return (path + "/").startswith(directory.rstrip("/") + "/")
 
 
 def top_mount(table: list[Mount], path: str) -> Mount | None:
