@@ -43,6 +43,7 @@ def begin_generation(state: ClusterState, founder: NodeRow, index: int, *, runni
     All tickets are revoked, because the lost part of the log may have given them up to another site. For
     the same reason the cluster is no longer a site: it may have voted in the ticket registry.
     """
+    facts = state.facts  # before the conditions of the tickets are gone
     state.successor, state.poweroff, state.tokens = "", 0, {}
     state.mesh, state.mesh_index = (), 0
     state.sites.leave()
@@ -53,7 +54,7 @@ def begin_generation(state: ClusterState, founder: NodeRow, index: int, *, runni
     if own is not None and (own.fingerprint != founder.fingerprint or own.state is NodeState.LEFT):
         own = None
     others = [row for row in state.nodes.values() if row is not own]
-    inherited = {row.name: state.facts.for_new_machine(row.attributes) for row in others}
+    inherited = {row.name: facts.for_new_machine(row.attributes) for row in others}
     for row in others:
         row.state = NodeState.LOST  # mark all first, or the last online node's annotations would be adopted
     for row in others:
@@ -66,7 +67,7 @@ def begin_generation(state: ClusterState, founder: NodeRow, index: int, *, runni
         )
     if own is None:
         row = state.nodes[founder.name] = founder.succeeding(state.nodes.get(founder.name))
-        row.attributes = state.facts.for_new_machine(row.attributes)
+        row.attributes = facts.for_new_machine(row.attributes)
     else:
         own.address, own.address_serial = founder.address, founder.address_serial
         if own.boot != running:
@@ -182,9 +183,10 @@ def differences(state: ClusterState, backup: ClusterState) -> list[str]:
                 lines += [f"start {unit}" for unit in state.lacking(command.started, Desired.STARTED)]
                 lines += [f"stop {unit}" for unit in state.lacking(command.stopped, Desired.STOPPED)]
     lines += [
-        f"leave the attribute {name} of {node} as it is, because it is a fact about data"
+        f"leave the attribute {name} of {node} as it is, because it may be a fact about data "
+        f"(the backup has {old or 'none'})"
         for node, row in state.nodes.items()
-        for name, _ in _changes(row.attributes, backup.nodes.get(node, row).attributes)
+        for name, old in _changes(row.attributes, backup.nodes.get(node, row).attributes)
         if name in state.facts or name in backup.facts
     ]
     newer = sorted(name for name in state.files.contents if name not in backup.files.contents)

@@ -187,7 +187,13 @@ class ClusterState:
     @property
     def facts(self) -> Facts:
         """The attributes that are facts about data. The result is valid until the next entry."""
-        return Facts(self.recorded_facts, self.nodes, self.rows, self.applications.resources)
+        return Facts(
+            self.recorded_facts,
+            self.nodes,
+            self.rows,
+            self.applications.resources,
+            self.sites.registry.tickets,
+        )
 
     def _levels(self) -> Iterator[int]:
         return (row.level for row in self.nodes.values() if row.state is not NodeState.LEFT)

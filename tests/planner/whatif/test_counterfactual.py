@@ -58,10 +58,11 @@ def ask(made: Stage, unit: UnitName, node: str | None = None) -> tuple[str, list
         "Where=data!=stale; Nodes=a",
         "Prefer=data=stale:-INFINITY",
         "Where=master-db>=0",
+        "Where=replica=good",
     ],
 )
 def test_nothing_is_suggested_that_would_use_stale_data(db: str) -> None:
-    marks = ("set a data=current", "set a master-db=1", "set b data=stale")
+    marks = ("set a data=current", "set a master-db=1", "set b data=stale", "set a replica=good")
     made = stage(
         *marks, "start db.service", "start web.service", db=db, web="ColocateWith=db.service", nodes="ab"
     )
@@ -88,7 +89,7 @@ def test_a_unit_that_runs_may_be_moved() -> None:
         (("lost b", "start db.service"), "", "b were online"),
         (("start db.service", "lost b"), "", "b were online"),
         (("start db.service",), "AvoidNodes=b", "AvoidNodes=b of db.service were removed"),
-        (("start db.service",), "Where=ram>=8", "Where=ram>=8 of db.service were removed"),
+        (("start db.service",), "Where=zone=z", "Where=zone=z of db.service were removed"),
         (("start db.service",), "Prefer=b:-INFINITY", "Prefer=b:-INFINITY of db.service were removed"),
         (
             ("start db.service", "up db.service b", "failed db.service b"),

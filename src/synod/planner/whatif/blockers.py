@@ -144,7 +144,9 @@ def _may_lack_data(state: ClusterState, spec: UnitSpec, node: NodeRow) -> bool:
     """
     is_outside = node.name in spec.avoid_nodes or bool(spec.nodes and node.name not in spec.nodes)
     tested = [
-        one.attribute for one in spec.where if is_outside or not one.holds(node.attribute(one.attribute))
+        one.attribute
+        for one in spec.where
+        if (is_outside and one.holds(None)) or not one.holds(node.attribute(one.attribute))
     ]
     for preference in spec.prefer if spec.is_exclusive else ():
         if preference.points_on(node.attribute) == -INFINITY:
