@@ -204,7 +204,7 @@ GOLDEN: list[tuple[Command, str]] = [
     (SetOcfAttribute(node=A, boot="b", resource="r", target="t", name="n", value="v", is_runtime=True),
      "98cc88a161a162a172a174a16ea176c3"),
     (ReportCopy(node=A, boot="b", resource="r", volumes=(Volume(device="d", backing="l", size_bytes=9),),
-                trouble="t"), "96cc96a161a162a1729193a164a16c09a174"),
+                trouble="t", is_unconfirmed=True), "97cc96a161a162a1729193a164a16c09a174c3"),
     (MarkCopies(node=A, boot="b", resource="r", mark=Mark.STALE, serial=3),
      "96cc97a161a162a172a57374616c6503"),
 ]  # fmt: skip

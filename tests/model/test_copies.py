@@ -43,7 +43,8 @@ class Pair:
 
     @property
     def ready(self):
-        return "".join(name for name, row in self.log.state.nodes.items() if row.attribute("ready-db"))
+        nodes = self.log.state.nodes
+        return "".join(name for name, row in nodes.items() if row.attribute("ready-db") == "yes")
 
     @property
     def warnings(self):
@@ -88,6 +89,17 @@ def test_a_stale_copy_is_not_promoted_even_by_a_role_without_conditions():
     promotion = Notification(node="b", serial=1, operation=Operation.PROMOTE, is_post=False, members=members)
     pair.instance("b", Role.UNPROMOTED, notification=promotion)
     assert pair.log.state.resource("db").view("b").refusal == "its copy may lack acknowledged writes"
+
+
+def test_a_current_copy_is_not_ready_while_only_its_peer_can_confirm_it():
+    pair = Pair()
+    pair.mark("a", Mark.CURRENT)
+    report = replace(pair.log.state.resource("db").resource.copies[1], boot="b")
+    assert pair.commit(replace(report, is_unconfirmed=True))
+    assert pair.ready == "a"
+    assert "on 'b' is not promoted before DRBD has reached its peer" in pair.warnings
+    assert pair.commit(report)
+    assert (pair.ready, pair.warnings) == ("ab", "")
 
 
 def test_an_administrator_can_accept_a_stale_copy_which_then_excludes_the_other():

@@ -437,6 +437,7 @@ class OcfCopyParams(TypedDict):
     resource: Text
     volumes: Annotated[Sequence[Mapping[str, Any]], Rule("a list", lambda value: isinstance(value, list))]
     trouble: Printable
+    is_unconfirmed: Flag
 
 
 class OcfMarkParams(TypedDict):

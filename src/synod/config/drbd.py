@@ -8,6 +8,9 @@ FENCING: Final = "resource-and-stonith"
 """The only policy under which DRBD acknowledges no write until the fence-peer handler has succeeded."""
 HANDLERS: Final = ("fence-peer", "unfence-peer", "split-brain")
 """Each is also a verb of PROGRAM."""
+PARAMETERS: Final = {"adjust_master_score": "5 10 1000 10000"}
+"""Defaults for the resource agent. Its own first score is 0, which bars every copy that is only Consistent,
+even one that is ahead of its peer. Synod tells the two apart (docs/safety.md, 4.17)."""
 
 
 def is_drbd(agent: str) -> bool:

@@ -41,6 +41,8 @@ SCORE_PREFIX: Final = "master-"
 READY_PREFIX: Final = "ready-"
 COPY_PREFIX: Final = "copy-"
 """With the name of an OCF resource: the attributes that decide where it is promoted."""
+UNCONFIRMED: Final = "unconfirmed"
+"""The value of ready-NAME while a replicated device has to meet its peer before a promotion (copies.py)."""
 
 MEASURE: Final = "@"
 """As the value of a Preference: the attribute is not compared, but used as a number of points."""

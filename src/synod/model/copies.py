@@ -53,13 +53,18 @@ class Copies:
         return self.nodes[node].attribute(self.attribute)
 
     def has_all_writes(self, node: NodeName) -> bool:
-        """Whether a node's copy lacks no acknowledged write. Before the first mark, only DRBD can tell."""
+        """Whether the marks call a node's copy current. Before the first mark, only DRBD can tell."""
         mark = self.mark_of(node)
         return mark == Mark.CURRENT or (mark is None and not self.resource.mark_serial and not self.current)
 
+    def is_unconfirmed(self, node: NodeName) -> bool:
+        """Whether a node's disk may have failed after its last mark, which only its peer can tell."""
+        return any(one.node == node and one.is_unconfirmed for one in self.resource.copies)
+
     def may_promote(self, node: NodeName) -> bool:
-        """Whether the marks let a node be promoted."""
-        return not self.is_tracked or (self.has_all_writes(node) and not self._awaits_equal_sizes)
+        """Whether the marks and the reports let a node be promoted."""
+        is_known = self.has_all_writes(node) and not self.is_unconfirmed(node)
+        return not self.is_tracked or (is_known and not self._awaits_equal_sizes)
 
     @property
     def _awaits_equal_sizes(self) -> bool:

@@ -62,6 +62,8 @@ class ReportCopy:
     volumes: tuple[Volume, ...]
     trouble: str
     """A problem that an administrator has to solve, as a line for ``synodctl status``; or ""."""
+    is_unconfirmed: bool = False
+    """Whether the copy was attached without its peer, and nothing on it shows that it has all writes."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -18,6 +18,7 @@ from synod.model.attributes import (
     ATTRIBUTES_MAX,
     READY_PREFIX,
     SCORE_PREFIX,
+    UNCONFIRMED,
     Condition,
     Operator,
     assignment_problem,
@@ -232,6 +233,8 @@ class ResourceRules:
             node = self._nodes[one.node]
             is_healthy = is_ready and one.report.role.is_active and not one.report.has_failed
             value = "yes" if is_healthy and self.copies.may_promote(one.node) else ""
+            if is_healthy and self.copies.is_unconfirmed(one.node):
+                value = UNCONFIRMED
             if value != (node.attribute(name) or "") and not node.set_attribute(name, value, node.boot):
                 changed.append(one.node)
         return tuple(changed)

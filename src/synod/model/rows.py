@@ -18,6 +18,7 @@ from synod.model.attributes import (
     READY_PREFIX,
     ROLE,
     TICKET_PREFIX,
+    UNCONFIRMED,
     assignment_problem,
 )
 from synod.model.commands import (
@@ -634,6 +635,8 @@ def barred(spec: UnitSpec, node: NodeRow) -> str:
             copy = COPY_PREFIX + condition.attribute.removeprefix(READY_PREFIX)
             if condition.attribute.startswith(READY_PREFIX) and node.attribute(copy) not in (None, CURRENT):
                 return f"its copy may lack acknowledged writes ({copy}={node.attribute(copy)})"
+            if condition.attribute.startswith(READY_PREFIX) and found == UNCONFIRMED:
+                return "its copy may lack acknowledged writes, and waits for its peer (see synod-drbd(8))"
             known = "has no such attribute" if found is None else f"has {condition.attribute}={found}"
             return f"Where={condition}, and the node {known}"
     return ""

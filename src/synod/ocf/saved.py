@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from synod.base.errors import ConfigError
-from synod.config.drbd import is_drbd
+from synod.config.drbd import PARAMETERS, is_drbd
 from synod.config.dropins import UnitIndex, scan
 from synod.config.ocf import Setting, Timing, parse_instances, parse_resource, role_of
 from synod.config.secrets import has_password
@@ -79,6 +79,8 @@ def configure(unit: str, paths: Paths, inherited: Mapping[str, str]) -> Saved:
         raise ConfigError(str(errors[0]))
     secrets = {name: _read_credential(name, one, inherited) for name, one in resource.credentials.items()}
     values = {name: one.value for name, one in resource.parameters.items()} | secrets
+    if is_drbd(resource.agent.value):
+        values = PARAMETERS | values
     passwords = [value for name, value in values.items() if has_password(f"{name}={value}")]
     node, count = node_name(paths), clone_max(instance, resource, paths)
     meta = {"on_node": node}

@@ -31,7 +31,6 @@ CONFIGURATION = """resource r0 {
 DROP_IN = """[X-OCF]
 Agent=ocf:linbit:drbd
 Parameter=drbd_resource=r0
-Parameter=adjust_master_score=5 10 1000 10000
 Promotable=yes
 Notify=yes
 MonitorIntervalSec=3
@@ -175,19 +174,67 @@ def test_the_stale_copy_is_not_promoted_after_a_failed_handler_and_a_restore(mod
     wait_mirrored(cluster)
 
 
-def test_a_current_copy_serves_alone_after_both_nodes_were_off(module_lab: Cluster) -> None:
+def lose_disk_then_power(cluster: Cluster, node: str, record: str) -> None:
+    """Acknowledge a record without a node's disk, and switch both nodes off before the log knows of it."""
+    (primary,) = primaries(cluster)
+    for one in PAIR:  # no further monitor
+        cluster.ok(one, "systemctl", "kill", "--signal=STOP", RESOURCE)
+    sh(cluster, node, "for one in a b; do dmsetup wipe_table --noflush --nolockfs vg0-$one; done")
+    cluster.ok(primary, *WRITE, record)
+    (other,) = set(PAIR) - {node}
+    cluster.wait(
+        lambda: sh(cluster, other, "drbdadm dstate r0").count("/Diskless") == 2, "DRBD has detached"
+    )
+    for one in sorted(PAIR, key=lambda one: one != primary):  # a primary would mark a peer that goes first
+        cluster.cut_power(one)
+
+
+def test_a_disk_that_failed_just_before_a_power_loss_does_not_serve_alone(module_lab: Cluster) -> None:
     cluster = module_lab
-    cluster.ok("node1", *WRITE, "mirrored")
-    cluster.lab.cut("node1", "node2", only=0)
-    cluster.lab.cut("node1", "node3")  # or node1 could mark node2, which goes off first
-    for node in reversed(PAIR):
-        cluster.cut_power(node)
-    cluster.lab.heal()
+    lose_disk_then_power(cluster, "node2", "unmarked")
     cluster.lab.boot("node2")
-    wait_primary(cluster, "node2")
-    assert records(cluster, "node2") == ["mirrored"] * 2
-    wait_warning(cluster, "on 'node1' is stale")
+
+    def has_decided() -> bool:
+        why = cluster.run("node3", "synodctl", "why", ROLE).stdout
+        return bool(primaries(cluster) or re.search("node1: the node is fenced.*waits for its peer", why))
+
+    cluster.wait(has_decided, "node2 is promoted, or waits", WAIT_SEC, poll=1)
+    cluster.run("node2", "drbdadm", "primary", "r0")  # as if the cluster had asked before the node's report
+    assert [records(cluster, node) for node in primaries(cluster)] in ([], [["unmarked"] * 2])
+    assert sh(cluster, "node2", "head -c 512 /dev/vg0/a | tr -d '\\0'") == "latest"
+    wait_warning(cluster, "on 'node2' is not promoted before DRBD has reached its peer")
     cluster.lab.boot("node1")
+    cluster.wait(lambda: cluster.active(ROLE), "a node is promoted", WAIT_SEC, poll=1)
+    assert records(cluster, primaries(cluster)[0]) == ["unmarked"] * 2
+    sh(cluster, "node2", "while drbdadm dstate r0 | grep -qv UpToDate/UpToDate; do sleep 1; done")
+    wait_mirrored(cluster)
+
+
+def test_the_disk_that_outlived_the_primarys_serves_alone_after_a_power_loss(module_lab: Cluster) -> None:
+    cluster = module_lab
+    (failed,) = primaries(cluster)
+    (other,) = set(PAIR) - {failed}
+    lose_disk_then_power(cluster, failed, "remote")
+    cluster.lab.boot(other)
+    wait_primary(cluster, other)
+    assert records(cluster, other) == ["remote"] * 2
+    wait_warning(cluster, f"on '{failed}' is stale")
+    cluster.lab.boot(failed)
+    wait_mirrored(cluster)
+
+
+def test_an_administrator_can_accept_a_copy_without_its_peer(module_lab: Cluster) -> None:
+    cluster = module_lab
+    cluster.ok("node3", "synodctl", "stop", "--wait", RESOURCE, timeout=WAIT_SEC)
+    cluster.lab.cut("node1", "node2", only=1)
+    cluster.ok("node3", "synodctl", "start", ROLE)
+    wait_no_node(cluster, "node2: [^;]*waits for its peer")
+    cluster.ok("node3", "synodctl", "set-attribute", "node1", "copy-disk", "stale")
+    cluster.ok("node3", "synodctl", "set-attribute", "node2", "copy-disk", "current")
+    sh(cluster, "node2", "drbdadm primary --force r0; udevadm settle; drbdadm secondary r0")
+    wait_primary(cluster, "node2")
+    assert records(cluster, "node2") == ["remote"] * 2
+    cluster.lab.heal()
     wait_mirrored(cluster)
 
 

@@ -1,10 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What the output of drbdsetup 9.22 for DRBD 8.4.11 proves about the peer's copy."""
+"""What the output of drbdsetup 9.22 for DRBD 8.4.11 proves about the two copies."""
+
+from dataclasses import replace
 
 import pytest
 
 from synod.base.ocf import Mark
-from synod.ocf.drbd.state import parse_events
+from synod.ocf.drbd.state import is_ahead, parse_events
 
 EVENTS = """exists resource name:r0 role:{} suspended:no
 exists connection name:r0 peer-node-id:0 conn-name:peer connection:{} role:Secondary
@@ -27,12 +29,35 @@ exists -
         ("Primary NetworkFailure UpToDate UpToDate", Mark.STALE),
         ("Secondary Connecting UpToDate DUnknown", None),
         ("Secondary Connected UpToDate Consistent", None),
-        ("Secondary Connected Inconsistent UpToDate", None),
+        ("Primary Connected Diskless UpToDate", Mark.CURRENT),
+        ("Secondary Connected Inconsistent Inconsistent", None),
         ("Primary Connected Diskless Diskless", None),
     ],
 )
 def test_every_volume_counts(states, proof):
     assert parse_events(EVENTS.format(*states.split())).proof is proof
+
+
+@pytest.mark.parametrize(
+    ("disk", "ahead", "is_complete", "is_unconfirmed"),
+    [
+        ("UpToDate", (), True, False),
+        ("Consistent", (), False, True),
+        ("Consistent", ("0",), False, True),
+        ("Consistent", ("1",), True, False),
+        ("Diskless", (), False, False),
+    ],
+)
+def test_each_volume_must_show_that_it_has_all_writes(disk, ahead, is_complete, is_unconfirmed):
+    state = replace(parse_events(EVENTS.format("Secondary", "Connecting", disk, "DUnknown")), ahead=ahead)
+    assert (state.is_complete, state.is_unconfirmed) == (is_complete, is_unconfirmed)
+
+
+@pytest.mark.parametrize(("bitmap", "expected"), [("0000000000000000", False), ("0C5E0A7B00D1F230", True)])
+def test_a_bitmap_uuid_means_that_the_disk_is_ahead(bitmap, expected):
+    assert (
+        is_ahead(f"9A1B44C07E0F3D52:{bitmap}:0000000000000004:0000000000000000:1:1:0:0:0:0:0\n") is expected
+    )
 
 
 def test_a_resource_that_is_down_proves_nothing():

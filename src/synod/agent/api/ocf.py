@@ -111,7 +111,12 @@ class _Resources:
         try:
             volumes = tuple(Volume(**one) for one in params["volumes"])
             report = ReportCopy(
-                node=me, boot="", resource=resource, volumes=volumes, trouble=params["trouble"]
+                node=me,
+                boot="",
+                resource=resource,
+                volumes=volumes,
+                trouble=params["trouble"],
+                is_unconfirmed=params["is_unconfirmed"],
             )
             decode_command(encode_command(report))  # checks the types of the fields
         except (TypeError, ValueError, OverflowError):

@@ -60,3 +60,8 @@ def _of_device(copies: Copies, row: Row, nodes: list[NodeName]) -> Iterator[str]
                 f"the copy of {devices} on '{node}' is stale ({copies.attribute} is "
                 f"{copies.mark_of(node) or 'not set'}), and cannot take over before a resynchronization"
             )
+        elif copies.is_unconfirmed(node):
+            yield (
+                f"the copy of {devices} on '{node}' is not promoted before DRBD has reached its peer, which "
+                "may have later writes; see 'A copy without its peer' in synod-drbd(8)"
+            )

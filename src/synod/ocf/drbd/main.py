@@ -110,7 +110,7 @@ class Copy:
         was_logged = False
         while True:
             try:
-                self._mark(Mark.STALE)
+                self._continue_alone()
             except RefusedError:
                 raise
             except SynodError as error:
@@ -122,6 +122,12 @@ class Copy:
                 time.sleep(RETRY_SEC)
             else:
                 return
+
+    def _continue_alone(self) -> None:
+        """The log cannot know of a disk that has failed since the last monitor, so ask the kernel first."""
+        if not self.drbd.state().is_complete:
+            raise RefusedError(f"this node's copy of '{self.drbd.name}' may lack acknowledged writes")
+        self._mark(Mark.STALE)
 
     def note_split_brain(self) -> None:
         """Remember a split brain until the log has it."""
@@ -158,25 +164,28 @@ class Copy:
     def reconcile(self, volumes: tuple[Volume, ...]) -> None:
         """Make the marks agree with the kernel, and let frozen I/O continue if that is safe."""
         with self._locked():
-            known = self._report(volumes, self._trouble(volumes, self.drbd.state()))
+            state = self.drbd.state()
+            known = self._report(volumes, self._trouble(volumes, state), is_unconfirmed=state.is_unconfirmed)
             # The order matters: a fence-peer handler that begins after this look changes the serial number.
             state = self.drbd.state()
             is_first = state.is_primary and not known["serial"]
             is_mirrored = known["is_current"] and known["is_peer_current"]
+            # If the only current copy has lost its disk after a resynchronization, it passes its mark on.
+            may_vouch = state.is_complete or known["is_current"]
             if state.is_frozen:
                 self._thaw()
             elif self._split_brain.exists():
                 if not state.is_connected:
                     self._mark(Mark.SPLIT_BRAIN)
                 self._split_brain.unlink()
-            elif state.proof is Mark.CURRENT and not is_mirrored:
+            elif state.proof is Mark.CURRENT and not is_mirrored and may_vouch:
                 self._mark(Mark.CURRENT, known["serial"])
             elif state.proof is Mark.STALE and (is_mirrored or is_first):
                 self._mark(Mark.STALE)
 
     def _thaw(self) -> None:
         try:
-            self._mark(Mark.STALE)
+            self._continue_alone()
         except RefusedError as error:
             raise _FrozenError(f"writes to '{self.drbd.name}' cannot continue: {error}") from None
         self.drbd.resume()
@@ -214,8 +223,9 @@ class Copy:
                     time.sleep(RETRY_SEC)
             yield
 
-    def _report(self, volumes: tuple[Volume, ...], trouble: str) -> Any:
-        return self._ask("ocf-report-copy", volumes=list(map(asdict, volumes)), trouble=trouble)
+    def _report(self, volumes: tuple[Volume, ...], trouble: str, *, is_unconfirmed: bool = False) -> Any:
+        listed = list(map(asdict, volumes))
+        return self._ask("ocf-report-copy", volumes=listed, trouble=trouble, is_unconfirmed=is_unconfirmed)
 
     def _mark(self, mark: Mark, serial: int = 0) -> None:
         """Return only when the log has the mark. Raises RefusedError if it has refused the mark."""

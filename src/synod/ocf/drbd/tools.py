@@ -5,13 +5,13 @@ import errno
 import os
 import subprocess
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from synod.base.errors import SynodError
 from synod.base.ocf import Volume
 from synod.config.drbd import FENCING, HANDLERS, PROGRAM, required_lines
-from synod.ocf.drbd.state import State, parse_events
+from synod.ocf.drbd.state import CONSISTENT, State, is_ahead, parse_events
 
 COMMAND_SEC: Final = 5
 """None of the commands waits for a disk or for the peer."""
@@ -36,7 +36,11 @@ class Drbd:
 
     def state(self) -> State:
         """Ask the kernel."""
-        return parse_events(_output("drbdsetup", "events2", "--now", self.name))
+        state = parse_events(_output("drbdsetup", "events2", "--now", self.name))
+        alone = [minor for minor, disk in zip(state.minors, state.disks, strict=True) if disk == CONSISTENT]
+        return replace(
+            state, ahead=tuple(one for one in alone if is_ahead(_output("drbdsetup", "get-gi", one)))
+        )
 
     def resume(self) -> None:
         """Let frozen I/O continue."""
