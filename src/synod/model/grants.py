@@ -16,6 +16,7 @@ Invariant 3: instances of the same unit do not wait for each other, because a me
 
 from collections.abc import Container, Iterable, Mapping
 from dataclasses import replace
+from typing import Final
 
 from synod.base.ids import NodeName, UnitName
 from synod.model import adoption, disk_rules
@@ -36,6 +37,9 @@ from synod.model.spec_index import Edges, SpecIndex
 from synod.model.transaction import Transaction
 from synod.model.unit_recovery import went_with
 from synod.model.unit_state import DOWN_STATES, UP_STATES
+
+REQUEST_LEVEL: Final = 2
+"""The feature level from which ``Grant.requested`` is kept."""
 
 
 def record_move(rows: Mapping[UnitName, Row], command: MoveUnit, index: int) -> tuple[UnitName, ...]:
@@ -93,6 +97,17 @@ def give(
             row.grant(order, index)
             units[order.unit] = None
     return tuple(units)
+
+
+def note_start_request(row: Row, index: int) -> None:
+    """Tell the holders of a unit that is not up about the start request at ``index``.
+
+    A holder that keeps its grant after a failed teardown then starts the unit again. ``Row.revision`` cannot
+    tell it, because a move changes that too.
+    """
+    for grant in list(row.grants.values()):
+        if row.observed.get(grant.node) not in UP_STATES:
+            row.grants[grant.instance] = replace(grant, requested=index)
 
 
 def end_move(

@@ -65,6 +65,8 @@ class Grant:
     """Whether the holder must stop the unit. No other node gets the instance until the grant has ended."""
     relieves: int | None = None
     """The instance that stops when this instance is up. Until then, Instances= counts the two as one."""
+    requested: int = field(default=0, metadata={SINCE: 2})
+    """Log index of the last start request that found this instance not up; 0 if there was none."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

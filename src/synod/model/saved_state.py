@@ -37,6 +37,8 @@ class SavedExclusiveRun:
     """The entry that reports the unit's exit, until the log has it."""
     unannotated_epoch: Epoch = _NO_EPOCH
     """The grant under which the unit may run, although this node's annotation does not make it exclusive."""
+    served_request: int = 0
+    """The last ``Grant.requested`` for which the unit was started, or was running already."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -82,7 +82,18 @@ from synod.model.failures import reset_failed
 from synod.model.files.aliases import ReportNames
 from synod.model.files.pushes import PushCommand, RecordPush, Subscribe, apply_push
 from synod.model.files.store import FileStore, ReportFiles, SetFiles
-from synod.model.grants import carry_out, end_move, give, observe, record_move, release, take_or_end, void
+from synod.model.grants import (
+    REQUEST_LEVEL,
+    carry_out,
+    end_move,
+    give,
+    note_start_request,
+    observe,
+    record_move,
+    release,
+    take_or_end,
+    void,
+)
 from synod.model.inhibitors import InhibitorCommand
 from synod.model.node_events import NodeEvent
 from synod.model.ocf import OcfCommand, SetOcfAttribute
@@ -550,6 +561,10 @@ class ClusterState:
             transaction.request_stop(command.unit, is_canceled=command.is_canceled)
         elif refusal := transaction.start(command.unit, is_patient=command.only_if_absent):
             return Change(refusal=refusal)
+        elif self.level >= REQUEST_LEVEL:
+            for started in map(self.rows.__getitem__, transaction.touched):
+                if started.is_wanted and started.revision == index:
+                    note_start_request(started, index)
         transaction.settle()
         grants = command.grants if command.applied == self.applied else ()
         granted = give(self.rows, self.nodes, grants, index)

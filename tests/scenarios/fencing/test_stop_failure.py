@@ -440,4 +440,7 @@ def test_a_failed_teardown_keeps_the_grant_until_the_node_is_reset(is_fenced: bo
     world.run_until(lambda: not world["b"].is_on, "b is reset")
     assert where(world, "db") == ""
     becomes(world, lambda: where(world, "db") == "c", "c takes over")
-    assert "on b with: synodctl reset-failed --force db.service" in raised(world)[0]
+    assert (
+        "on b, or stop it by hand and confirm that there with: synodctl reset-failed --force db.service"
+        in raised(world)[0]
+    )

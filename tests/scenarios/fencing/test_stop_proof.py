@@ -6,10 +6,11 @@ The simulator's checkers fail any of these runs in which a node holds a resource
 
 import pytest
 
-from simtest.world import CheckedWorld
+from simtest.world import Call, CheckedWorld
+from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
-from synod.engine.protocol.requests import Drain, MoveTo, ResetFailures, StartUnits
+from synod.engine.protocol.requests import Drain, MoveTo, ResetFailures, StartUnits, StopUnits
 from synod.engine.status.cluster import why
 from synod.model.snapshot import encode_state
 from synod.model.spec import UnitSpec
@@ -26,7 +27,9 @@ from tests.scenarios.helpers import (
     node_of,
     on,
     said,
+    state,
     synodctl,
+    systemctl,
     u,
     where,
 )
@@ -234,6 +237,54 @@ def test_a_job_that_succeeds_after_a_failed_teardown_is_not_repeated() -> None:
         world.systemctl("b", "start", u("job"))
         world.run(10 * SEC)
     assert (world["b"].services.runs(u("job")), is_held(world, "job")) == (2, False)
+
+
+def start(world: CheckedWorld, program: str, name: str) -> Call:
+    """Start a unit from the node a, and wait for the result."""
+    if program == "systemctl":
+        return systemctl(world, "a", "start", name)
+    return synodctl(world, "a", StartUnits(unit=u(name), is_waiting=True))
+
+
+@pytest.mark.sweep(keep=2)
+@pytest.mark.parametrize("program", ["systemctl", "synodctl"])
+def test_each_start_request_runs_a_job_once_more_where_its_teardown_has_failed(program: str) -> None:
+    world = cluster(on("job", "b", "c", prefer="b:10"))
+    world.run(3 * SEC)
+    behave(world, "job", needs_teardown=True, is_brief=True, failures=2)
+    for runs, status in enumerate([ExitStatus.FAILURE, ExitStatus.FAILURE, ExitStatus.SUCCESS], 1):
+        assert start(world, program, "job").status == status
+        world["b"].kill_agent()
+        world.run(10 * SEC)
+        assert [world[node].services.runs(u("job")) for node in "bc"] == [runs, 0]
+    assert (is_held(world, "job"), state(world).alarms) == (False, [])
+
+
+def test_a_start_request_waits_for_the_agent_of_the_node_with_the_failed_teardown() -> None:
+    world = cluster(on("job", "b"))
+    behave(world, "job", needs_teardown=True, is_brief=True, failures=1)
+    assert "start it again to repeat that on b" in start(world, "synodctl", "job").answer
+    world["b"].kill_agent()
+    assert start(world, "synodctl", "job").status == 0
+    assert world["b"].services.runs(u("job")) == 2
+
+
+def test_a_role_whose_stop_has_failed_can_be_started_from_another_node() -> None:
+    world = running(ROLE)
+    synodctl(world, "a", StopUnits(unit=u(ROLE), is_waiting=False))
+    world.run(SEC)
+    assert (start(world, "synodctl", ROLE).status, where(world, ROLE)) == (0, "b")
+
+
+def test_a_start_request_repeats_the_stop_that_blocks_a_move() -> None:
+    world = running(ROLE)
+    drain(world)
+    world.run(20 * SEC)
+    behave(world, ROLE, "b", is_unclean=False)
+    assert (world["b"].services.runs(u(ROLE)), where(world, ROLE)) == (1, "")
+    assert start(world, "systemctl", ROLE).status == 0
+    becomes(world, lambda: where(world, ROLE) == "c", "the move continues")
+    assert world["b"].services.runs(u(ROLE)) == 2
 
 
 @pytest.mark.parametrize("name", [MOUNT, ADDRESS])

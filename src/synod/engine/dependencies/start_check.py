@@ -105,6 +105,8 @@ def _last_alarm(state: ClusterState, row: Row, node: NodeName) -> str:
     """Return a clause with the node's last alarm about the unit since it received the grant, or ""."""
     grant = row.grant_on(node)
     since = grant.epoch if grant is not None else state.applied
+    if grant is not None and row.observed.get(node) == "activating":
+        since = max(since, grant.requested)  # an older alarm is about the previous run
     texts = [
         alarm.text
         for index, alarm in state.alarms

@@ -111,10 +111,16 @@ class StopFailures:
     def reconcile(self, unit: UnitName) -> None:
         """Check whether a unit that is down has left processes behind."""
         seen = self._view.observed(unit)
+        if self._is_starting_again(seen):
+            self._alarms.pop(unit, None)  # another failure raises the alarm again, which ends the request
         if seen.is_down and seen.is_populated and self._view.grant(unit) is not None:
             self._check_at.setdefault(unit, Usec(self._view.now + TIMEOUT_USEC))
         elif seen.is_down:
             self._forget(unit)
+
+    def _is_starting_again(self, seen: LocalUnit) -> bool:
+        is_called = seen.job == "start" or self._view.jobs.is_being_started(seen.unit)
+        return is_called and bool(seen.unproved) and seen.unit in self._view.open_gates
 
     def is_cured(self, unit: UnitName) -> bool:
         """Whether a unit has stopped, or is up and no longer has to stop."""
@@ -143,7 +149,7 @@ class StopFailures:
             self._check_at[unit] = Usec(view.now + TIMEOUT_USEC)
             seen = view.observed(unit)
             is_searching = any(self._awaits_first_search(one.unit) for one in (seen, *seen.parts))
-            if is_searching or self.proofs.is_first_check(unit):
+            if is_searching or self.proofs.is_first_check(unit) or self._is_starting_again(seen):
                 continue
             if seen.is_down:
                 self._check_remains(seen)

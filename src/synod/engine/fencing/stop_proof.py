@@ -23,6 +23,7 @@ from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.context.view import NodeView
 from synod.engine.fencing.busy_mounts import BusyMounts
 from synod.engine.protocol.effects import MarkInUse
+from synod.model.alarms import START_AGAIN
 from synod.model.unit_state import LocalUnit, is_checked, is_mount
 
 READ_USEC: Final = Usec(USEC_PER_SEC)
@@ -125,7 +126,7 @@ def explain(seen: LocalUnit, node: NodeName) -> str:
     if is_checked(one.unit):
         return cause
     command = f"synodctl reset-failed --force {quote(one.unit)}"
-    return f"{cause} (stop it by hand, then confirm that on {node} with: {command})"
+    return f"{cause} ({START_AGAIN} on {node}, or stop it by hand and confirm that there with: {command})"
 
 
 def _needs_record(one: LocalUnit) -> bool:

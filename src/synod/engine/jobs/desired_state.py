@@ -323,6 +323,8 @@ class DesiredStateProposer:
             row = rows[name]
             if (row.desired is Desired.STOPPED or row.stopped_with) and self._view.is_exclusive(unit):
                 return True  # also while instances are up that have yet to carry out that stop
+            if any(row.observed.get(grant.node) == "deactivating" for grant in row.grants.values()):
+                return True  # its teardown may have failed (Grant.requested)
             needs_entry = (
                 (not row.is_wanted or row.kept is not None or is_held_up(row, self._view.state.nodes))
                 if not row.is_per_node

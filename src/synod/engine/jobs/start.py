@@ -367,6 +367,8 @@ class StartRequests:
 
     def _fail_if_unsatisfiable(self, request: PendingRequest, result: CheckResult) -> bool:
         """Return whether the start cannot succeed. If so, fail the request after its grace period."""
+        if text := self._start_wait.failed_teardown(request.unit):
+            result = CheckResult(Outlook.UNSATISFIABLE, text)
         if not self._start_wait.is_stalled(request, result) and result.outlook is not Outlook.UNSATISFIABLE:
             return False
         if self._view.now < request.grace_until:

@@ -23,7 +23,9 @@ from synod.engine.jobs.request_state import PendingAwait, PendingCommand, Pendin
 from synod.engine.jobs.waiters import Waiters
 from synod.engine.units.reset import failed_stops
 from synod.model.adoption import UNHEARD
-from synod.model.commands import Desired, NodeState
+from synod.model.alarms import START_AGAIN
+from synod.model.commands import AlarmKind, Desired, NodeState
+from synod.model.grants import REQUEST_LEVEL
 from synod.model.rows import Row, barred
 
 REPORT_USEC: Final = Usec(500 * USEC_PER_MSEC)
@@ -155,6 +157,20 @@ class StartWait:
             and not self._start_check.has_conflict(request.unit)
         )
         return request.track_ended_usec(now, have_ended=have_ended) >= FAILURE_USEC
+
+    def failed_teardown(self, unit: UnitName) -> str:
+        """Return an alarm if each instance has run for the last request, and has failed in its teardown."""
+        state, row = self._view.state, self._view.row(unit)
+        if state.level < REQUEST_LEVEL or not row.is_wanted:
+            return ""
+        texts = [
+            alarm.text
+            for index, alarm in state.alarms
+            if alarm.unit == unit and alarm.kind is AlarmKind.STOP_FAILED and START_AGAIN in alarm.text
+            if (grant := row.grant_on(alarm.node)) is not None and index > max(grant.epoch, grant.requested)
+            if row.observed.get(alarm.node) == "deactivating"
+        ]
+        return texts[0] if texts and len(texts) == len(row.grants) else ""
 
     def is_stalled(self, request: PendingRequest, result: CheckResult) -> bool:
         """Whether a provider has been down on all nodes for FAILURE_USEC without having become ready."""

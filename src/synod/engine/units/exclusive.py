@@ -15,6 +15,9 @@ The controller keeps three invariants:
   that is not proved to be free (fencing/stop_proof.py).
 - If a unit has failed or finished by itself, or an administrator has stopped it, the controller does not
   start it again on its own. It releases the grant and reports the reason to the log.
+
+After a failed teardown the grant cannot be released. Each start request then starts the unit once more on
+this node, because the stop of that run is the only way to repeat the stop commands of a oneshot.
 """
 
 from collections.abc import Container, Iterator
@@ -147,7 +150,9 @@ class ExclusiveController:
         unannotated = EPOCH_NONE if run is None or (own is not None and own.is_exclusive) else run.epoch
         last = known if isinstance(known, SavedExclusiveRun) else _NO_RUN
         saved = known.stopped_by, known.is_start_pending, last.begun_epoch, last.release
-        if (stopped_by, is_pending, begun, release) != saved or unannotated != last.unannotated_epoch:
+        served = max(run.served_request, last.served_request) if run is not None else 0
+        is_same = (unannotated, served) == (last.unannotated_epoch, last.served_request)
+        if (stopped_by, is_pending, begun, release) != saved or not is_same:
             record = SavedExclusiveRun(
                 handled_revision=known.handled_revision,
                 stopped_by=stopped_by,
@@ -155,6 +160,7 @@ class ExclusiveController:
                 begun_epoch=begun,
                 release=release,
                 unannotated_epoch=unannotated,
+                served_request=served,
             )
             self._saved.save(unit, record)
 
@@ -197,7 +203,9 @@ class ExclusiveController:
         if run.state is RunState.RELEASING:
             return
         self._release_start_lock(unit, grant, seen)
-        if self._is_unwanted(unit, grant):
+        if self._serve_request(unit, grant, run, seen):
+            pass
+        elif self._is_unwanted(unit, grant, run):
             self._stop_and_release(unit, run, seen)
         elif self._view.must_stop_for_lease(unit) or self._start_check.has_propagated_stop(unit):
             # Keep the grant: the lease may be renewed before another node can take over, and the provider
@@ -218,6 +226,27 @@ class ExclusiveController:
         else:
             self._gates.close(unit)
             self._prepare(unit, run)
+
+    def _serve_request(self, unit: UnitName, grant: Grant, run: ExclusiveRun, seen: LocalUnit) -> bool:
+        """Start a unit whose stop is not proved, if the log has a new request. Return whether it did so."""
+        view, saved = self._view, self._saved.run(unit)
+        served = saved.served_request if isinstance(saved, SavedExclusiveRun) else 0
+        if grant.requested <= max(served, run.served_request):
+            return False
+        if run.is_starting or seen.is_up or (seen.job == "start" and self.is_open(unit)):
+            run.serve(grant.requested)  # as in PID 1, the request joins the start
+            return False
+        is_idle = not (run.has_job or seen.has_busy_part or seen.awaits_check) and seen.job in ("", "start")
+        is_due = is_idle and bool(seen.unproved) and view.row(unit).is_wanted and not run.attempt.loss
+        if not is_due or self._is_start_deferred(unit) or self._start_check.is_kept_down(unit):
+            return False
+        if self._why_unusable(unit) or not self._start_locks.try_acquire(unit, grant):
+            return False
+        run.reset()
+        self._start(unit, grant, run)
+        if run.has_job:
+            run.serve(grant.requested, defers_revocation=grant.is_revoked)
+        return run.has_job
 
     def _release_start_lock(self, unit: UnitName, grant: Grant, seen: LocalUnit) -> None:
         """Release the Serialize= lock when the start has ended, or cannot happen at present."""
@@ -260,10 +289,10 @@ class ExclusiveController:
             run = self._runs[unit] = ExclusiveRun(epoch, handled_revision=self._view.row(unit).revision)
         return run
 
-    def _is_unwanted(self, unit: UnitName, grant: Grant) -> bool:
-        row = self._view.row(unit)
+    def _is_unwanted(self, unit: UnitName, grant: Grant, run: ExclusiveRun) -> bool:
+        row, is_revoked = self._view.row(unit), grant.is_revoked and not run.defers_revocation
         is_departing = self._view.is_leaving or self._view.is_shutting_down
-        return grant.is_revoked or row.desired is not Desired.STARTED or is_departing
+        return is_revoked or row.desired is not Desired.STARTED or is_departing
 
     def _is_start_deferred(self, unit: UnitName) -> bool:
         """Whether an administrator may have stopped the unit here, and the log does not record that yet."""

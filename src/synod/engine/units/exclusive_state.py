@@ -199,15 +199,15 @@ class Attempt:
         """Record that the unit is up, or was up under an earlier agent."""
         self.was_up = True
 
-    def note_activity(self, seen: LocalUnit) -> None:
+    def note_activity(self, seen: LocalUnit, *, is_starting: bool) -> None:
         """Record that the unit has a process or a job, or that the agent has requested a job."""
         self.is_unsure = self.is_unsure and seen.is_gone
         self.is_inherited, self.failed_check = False, ""
-        if seen.unproved and seen.active == "failed" and not (seen.job or seen.awaits_check):
+        if seen.unproved and (is_starting or seen.job == "start"):
+            self.failure = ""  # the new run has a result of its own, and may never be seen active
+        elif seen.unproved and seen.active == "failed" and not (seen.job or seen.awaits_check):
             # A reset-failed may erase the failure in PID 1 before the stop is proved.
             self.failure = self.failure or f"result '{seen.result}'"
-        elif seen.unproved and seen.job == "start":
-            self.failure = ""  # the new run has a result of its own, and may never be seen active
 
     def note_gate(self, seen: LocalUnit, *, was_open: bool, is_open: bool) -> None:
         """Record whether PID 1 may have skipped a start, after the controller has set the gate."""
@@ -276,6 +276,10 @@ class ExclusiveRun:
     """The release that reports the exit: in EXITED and FAILED_STOPPING, and in RELEASING after them."""
     is_prepared: bool = False
     """PID 1 was asked to load the unit ahead of its start."""
+    served_request: int = 0
+    """The last ``Grant.requested`` for which the unit was started, or was running already."""
+    defers_revocation: bool = False
+    """The agent's start job began under a revoked grant, so that a failed stop is repeated after it."""
 
     @property
     def is_starting(self) -> bool:
@@ -306,7 +310,7 @@ class ExclusiveRun:
     def job_done(self, done: JobDone, seen: LocalUnit) -> None:
         """Record the result of the job that was passed to start() or stop()."""
         self._advance(RunInput.JOB_DONE)
-        self.job = None
+        self.job, self.defers_revocation = None, False
         self.attempt.note_result(done, seen)
 
     def found_started(self) -> None:
@@ -316,7 +320,7 @@ class ExclusiveRun:
 
     def note_activity(self, seen: LocalUnit) -> None:
         """Record that the unit has a process or a job. That cancels an exit which is not proposed yet."""
-        self.attempt.note_activity(seen)
+        self.attempt.note_activity(seen, is_starting=self.is_starting)
         if self.state is RunState.EXITED:
             was_started = self.origin is RunState.RUNNING
             self._advance(RunInput.REVIVED if was_started else RunInput.REVIVED_AFTER_RESET)
@@ -352,6 +356,11 @@ class ExclusiveRun:
             self._advance(RunInput.UNKNOWN_OUTCOME_AFTER_START)
         else:
             self._advance(RunInput.UNKNOWN_OUTCOME)
+
+    def serve(self, request: int, *, defers_revocation: bool = False) -> None:
+        """Record that the start request with this log index needs no further start."""
+        self.served_request = request
+        self.defers_revocation = self.defers_revocation or defers_revocation
 
     def note_prepared(self) -> None:
         """Record that PID 1 was asked to load the unit."""
