@@ -51,6 +51,14 @@ def test_a_part_has_a_record_of_its_own(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
+    ("line", "is_kept"), [("", False), ("RootImage=/a.raw", True), ("RootImage=/a.raw\nType=exec", False)]
+)
+def test_a_oneshot_that_cannot_get_them_is_kept_loaded(tmp_path: Path, line: str, is_kept: bool) -> None:
+    added(tmp_path, f"{ROLE}ExecStop=/bin/down\n{line}\n")
+    assert ("Wants=synod-proof@a.service.service" in lines(tmp_path / "normal", "a.service")) is is_kept
+
+
+@pytest.mark.parametrize(
     "line", ["Type=forking", "ExecStop=", "RootDirectory=/srv", "[X-Synod]\nInstances=all"]
 )
 def test_other_units_get_none(tmp_path: Path, line: str) -> None:

@@ -54,9 +54,11 @@ def test_the_set_is_complete():
         "synod-mirror@.target",
         "synod-mount-users@.service",
         "synod-ocf-promoted@.service",
+        "synod-ocf-stop@.service",
         "synod-ocf@.service",
         "synod-pending@.target",
         "synod-pre.target",
+        "synod-proof@.service",
         "synod-push@.path",
         "synod-push@.service",
         "synod-push@.timer",
@@ -72,7 +74,8 @@ def test_every_unit(name):
     assert not file.problems
     unit = load(name)
     # An address or a resource is an ordinary unit of the administrator's: isolate may stop it.
-    assert unit.is_true("Unit", "IgnoreOnIsolate") is not name.startswith(("synod-address@", "synod-ocf"))
+    is_ordinary = name.startswith(("synod-address@", "synod-ocf@", "synod-ocf-promoted@"))
+    assert unit.is_true("Unit", "IgnoreOnIsolate") is not is_ordinary
     assert unit.value("Unit", "Description")
     assert all(word.startswith("man:") for word in unit.value("Unit", "Documentation").split())
 

@@ -22,6 +22,8 @@ OWN_UNITS = (
     "synod-disks.",
     "synod-health@",
     "synod-mount-users@",
+    "synod-ocf-stop@",
+    "synod-proof@",
     "synod-lock-holders.",
 )
 """The name prefixes of Synod's own units. synod-address@ is not listed: it is placed like any other unit."""

@@ -10,8 +10,11 @@ oneshot     PID 1, before the unit's commands   PID 1, after the stop commands h
 OCF         the runner, before the first action the runner, when a monitor has shown the stop
 ==========  ==================================  ========================================================
 
-The generator cannot add commands to every oneshot. The agent records the failed stop of such a unit when it
-sees the failure. Any other service needs no record, because the kernel keeps its control group.
+The generator cannot add commands to every oneshot. synod-proof@ keeps such a unit loaded, so that PID 1
+itself records each run. ``Paths.proved`` has the end of the last run whose stop is proved, and any later run
+gets a record unless PID 1 shows that its stop has succeeded.
+
+Any other service needs no record, because the kernel keeps its control group.
 """
 
 import contextlib
@@ -29,6 +32,8 @@ from synod.host.systemd.unitstate import UnitState
 from synod.model.unit_state import UNCHECKED, is_checked, is_mount
 
 _STOP_FAILED: Final = "its stop commands have not succeeded"
+_END: Final = "end"
+"""The key for ``LastRun.end_usec`` of the run whose stop is not proved."""
 
 
 def _is_ocf(unit: UnitName) -> bool:
@@ -102,11 +107,38 @@ def _address_remains(unit: UnitName) -> str:
 
 
 def _oneshot_remains(state: UnitState, record: in_use.Record | None) -> str:
+    if not state.keeps_record and (proved_usec := _proved_usec(state.unit)) is not None:
+        return _last_run_remains(state, proved_usec)
     if state.has_run_nothing and (record is None or record.get(in_use.INVOCATION) == state.invocation_id):
         if record is not None:
             in_use.remove(state.unit)
         return ""
     return _STOP_FAILED if record is not None or state.has_failed_teardown else ""
+
+
+def _last_run_remains(state: UnitState, proved_usec: int) -> str:
+    unit, run = state.unit, state.last_run
+    if run.end_usec > proved_usec and not run.is_torn_down:
+        in_use.update(unit, {in_use.PROBLEM: _STOP_FAILED, _END: str(run.end_usec)}, may_create=True)
+    elif run.end_usec > proved_usec:
+        if run.has_started:  # otherwise it shows nothing about the run before it
+            in_use.remove(unit)
+        _note_proved(unit, str(run.end_usec))  # a daemon-reload may erase the evidence
+    return "" if in_use.read(unit) is None else _STOP_FAILED
+
+
+def _proved_usec(unit: UnitName) -> int | None:
+    try:
+        text = (Paths.from_environment().proved / unit).read_bytes().strip()
+    except FileNotFoundError:
+        return None
+    return int(text) if text.isdigit() else 0
+
+
+def _note_proved(unit: UnitName, end_usec: str) -> None:
+    # In place, which needs no space in /run. The number never gets shorter.
+    with (Paths.from_environment().proved / unit).open("r+", encoding="ascii") as file:
+        file.write(f"{end_usec}\n")
 
 
 def adopt(state: UnitState) -> bool:
@@ -137,5 +169,7 @@ def forget_orphan(state: UnitState) -> None:
 
 def override(unit: UnitName) -> None:
     """Remove a unit's record without a proof, for an administrator. Raises OSError."""
+    if (end_usec := (in_use.read(unit) or {}).get(_END)) and _proved_usec(unit) is not None:
+        _note_proved(unit, end_usec)
     in_use.remove(unit)
     Paths.from_environment().resource_saved(unit).unlink(missing_ok=True)

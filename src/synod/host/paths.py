@@ -51,6 +51,11 @@ class Paths:
         return self.runtime / "stop"
 
     @property
+    def proved(self) -> Path:
+        """A file for each unit with synod-proof@: the end of its last run whose stop is proved."""
+        return self.root / "run/synod/proved"
+
+    @property
     def in_use(self) -> Path:
         """A record for each unit whose resource may be in use; see early/in_use.py."""
         return self.root / IN_USE

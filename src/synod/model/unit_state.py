@@ -187,6 +187,13 @@ def mount_users_of(mount: UnitName) -> UnitName:
     return UnitName(f"synod-mount-users@{mount.removesuffix('.mount')}.service")
 
 
+def ocf_stop_of(unit: UnitName) -> UnitName | None:
+    """Return the service that repeats the failed stop of an OCF resource or role; None for other units."""
+    template, _, instance = unit.partition("@")
+    is_ocf = template in ("synod-ocf", "synod-ocf-promoted")
+    return UnitName(f"synod-ocf-stop@{instance}") if is_ocf else None
+
+
 def mirror_of(unit: UnitName) -> UnitName:
     """Return the name of a provider's mirror, the target that represents it while it is up on any node."""
     return UnitName(f"synod-mirror@{unit}.target")

@@ -5,6 +5,7 @@ Usage:
     synod-ocf run UNIT      start the resource, monitor it, and stop it at SIGTERM
     synod-ocf reload UNIT   have the runner reload the resource
     synod-ocf stop UNIT     stop a resource that its runner has left behind
+    synod-ocf repeat UNIT   repeat the failed stop of a resource, and the failed demotion of its role
     synod-ocf promote ROLE  have the runner promote its instance; ROLE is a synod-ocf-promoted@ unit
     synod-ocf demote ROLE   have the runner demote it
 """
@@ -19,7 +20,7 @@ from typing import Final
 from synod.base.errors import ConfigError
 from synod.base.exits import ExitStatus
 from synod.base.ids import is_unit_name
-from synod.config.ocf import is_resource, is_role
+from synod.config.ocf import is_resource, is_role, role_of
 from synod.early.standard_streams import ensure_standard_streams
 from synod.host.paths import Paths
 from synod.ocf import handover, requests, saved
@@ -27,7 +28,7 @@ from synod.ocf.actions import log
 from synod.ocf.protocol import GENERIC_ERROR, NOT_CONFIGURED, NOT_INSTALLED, SUCCESS, Request
 from synod.ocf.runner import Runner, show
 
-USAGE: Final = "usage: synod-ocf run|reload|stop|promote|demote UNIT; see synod-ocf@.service(8)"
+USAGE: Final = "usage: synod-ocf run|reload|stop|repeat|promote|demote UNIT; see synod-ocf@.service(8)"
 _REQUESTS: Final = {"reload": requests.reload, "promote": requests.promote, "demote": requests.demote}
 
 
@@ -35,7 +36,7 @@ def main() -> int:
     """Run the command line, and return the exit status of the man page."""
     ensure_standard_streams()
     match sys.argv[1:]:
-        case ["run" | "reload" | "stop" as verb, unit] if is_unit_name(unit) and is_resource(unit):
+        case [verb, unit] if verb in ("reload", *_COMMANDS) and is_unit_name(unit) and is_resource(unit):
             paths = Paths.from_environment()
         case ["promote" | "demote" as verb, unit] if is_unit_name(unit) and is_role(unit):
             paths = Paths.from_environment()
@@ -45,7 +46,7 @@ def main() -> int:
     try:
         if verb in _REQUESTS:
             return _REQUESTS[verb](unit, paths)
-        return (_run if verb == "run" else _stop)(unit, paths, _catch_termination())
+        return _COMMANDS[verb](unit, paths, _catch_termination())
     except ConfigError as error:
         show(str(error), is_problem=True)
         return NOT_CONFIGURED
@@ -85,6 +86,20 @@ def _stop(unit: str, paths: Paths, terminated: int) -> int:
     return _drive(Runner(unit, resource, paths, terminated), Request.STOP, unit, paths)
 
 
+def _repeat(unit: str, paths: Paths, terminated: int) -> int:
+    """Act in place of the ExecStopPost= of those units that are down. synod-ocf-stop@ keeps them down."""
+    resource, role = saved.read(paths.resource_saved(unit)), role_of(unit)
+    if resource is not None and requests.is_down(unit):
+        if resource.is_confined:  # a monitor outside of the sandbox could miss the resource
+            log(f"{unit} has a sandbox. Stop it by hand, then run: synodctl reset-failed --force {unit}")
+            return GENERIC_ERROR
+        if status := _stop(unit, paths, terminated):
+            return status
+    if paths.resource_saved(role).exists() and requests.is_down(role):
+        return requests.demote(role, paths)
+    return SUCCESS
+
+
 def _drive(runner: Runner, first: Request, unit: str, paths: Paths) -> int:
     end = runner.run(first)
     paths.resource_socket(unit).unlink(missing_ok=True)
@@ -93,3 +108,6 @@ def _drive(runner: Runner, first: Request, unit: str, paths: Paths) -> int:
         with suppress(OSError):
             paths.resource_saved(unit).parent.rmdir()
     return end.status
+
+
+_COMMANDS: Final = {"run": _run, "stop": _stop, "repeat": _repeat}

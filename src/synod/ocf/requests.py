@@ -37,7 +37,7 @@ def demote(role: str, paths: Paths) -> int:
     marker, unit = paths.resource_saved(role), resource_of(role)
     # Without a runner, the ExecStopPost= of the resource may still stop it.
     while _ask("demote", unit, paths) != "ok" and paths.resource_saved(unit).exists():
-        if _is_down(unit) and paths.resource_saved(unit).exists():
+        if is_down(unit) and paths.resource_saved(unit).exists():
             return _status(f"The instance may still be promoted; see: systemctl status {unit}")
         time.sleep(POLL_SEC)
     with suppress(FileNotFoundError):
@@ -46,7 +46,8 @@ def demote(role: str, paths: Paths) -> int:
     return SUCCESS
 
 
-def _is_down(unit: str) -> bool:
+def is_down(unit: str) -> bool:
+    """Return whether PID 1 reports a unit as inactive or failed."""
     script = 'systemctl is-active "$0" | grep -q -x -e failed -e inactive'
     return not os.waitpid(os.posix_spawn("/bin/sh", ["sh", "-c", script, unit], os.environ), 0)[1]
 

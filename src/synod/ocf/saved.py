@@ -45,6 +45,8 @@ class Saved:
     """The number of instances at the start, or 0 if the resource is no clone."""
     wrapper: str = ""
     """A program that runs start and monitor for ``program``, with checks of its own; or ""."""
+    is_confined: bool = False
+    """Whether the runner has other namespaces than PID 1, so that only its own unit can run the actions."""
 
 
 def program_of(agent: Setting, paths: Paths) -> Path:
@@ -106,7 +108,16 @@ def configure(unit: str, paths: Paths, inherited: Mapping[str, str]) -> Saved:
         notifies=resource.notifies,
         clone_max=count,
         wrapper=str(paths.drbd_program) if is_drbd(resource.agent.value) else "",
+        is_confined=_is_confined(paths),
     )
+
+
+def _is_confined(paths: Paths) -> bool:
+    try:
+        own, init = (paths.root / "proc" / pid / "ns" for pid in ("self", "1"))
+        return any(one.readlink() != (init / one.name).readlink() for one in own.glob("*"))
+    except OSError:
+        return True
 
 
 def node_name(paths: Paths) -> str:

@@ -55,3 +55,25 @@ def test_stop_commands(properties: dict[str, Any], is_killed: bool, is_incomplet
 def test_the_stop_of_a_oneshot_whose_start_has_failed(properties: dict[str, Any], has_failed: bool) -> None:
     unit = {"Id": "role.service", "Type": "oneshot", "ActiveState": "failed", "Job": (0, "/")} | properties
     assert unit_state(unit).has_failed_teardown is has_failed
+
+
+@pytest.mark.parametrize(
+    ("properties", "is_torn_down"),
+    [
+        ({"StateChangeTimestampMonotonic": 5}, True),
+        ({}, False),  # after systemctl reset-failed and a daemon-reload
+        ({"ExecStop": command(SUCCEEDED), "ExecStopPost": command(SUCCEEDED)}, True),
+        ({"ExecStopPost": command(SUCCEEDED)}, False),
+        ({"ExecStart": command(FAILED), "ExecStopPost": command(SUCCEEDED)}, True),
+        ({"ExecStart": command(FAILED), "ExecStopPost": command(FAILED)}, False),
+        ({"ExecStart": command(FAILED), "ExecStopPost": []}, True),
+        ({"ExecStart": command(FAILED), "ExecStopPost": [], "RemainAfterExit": True}, False),
+        ({"ExecStart": command((1, 203))}, True),
+        ({"Type": "simple"}, True),
+    ],
+)
+def test_the_last_run_of_an_inactive_oneshot(properties: dict[str, Any], is_torn_down: bool) -> None:
+    unit = {"Type": "oneshot", "ActiveState": "inactive", "Result": "success", "Job": (0, "/")}
+    times = {"InactiveEnterTimestampMonotonic": 5, "StateChangeTimestampMonotonic": 9}
+    commands = {"ExecStop": command(PENDING), "ExecStopPost": command(PENDING)}
+    assert unit_state(unit | times | commands | properties).last_run.is_torn_down is is_torn_down

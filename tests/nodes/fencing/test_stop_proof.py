@@ -84,19 +84,51 @@ def test_only_a_command_that_names_the_unit_ends_a_failed_stop(
         assert len(primaries(cluster)) == 1
 
 
-def test_a_failed_stop_that_no_agent_has_seen_keeps_the_grant(cluster: Cluster) -> None:
-    with role(cluster, f"ExecStop={DEMOTE}"):
+@pytest.mark.parametrize("sandbox", ["", "TemporaryFileSystem=/mnt"])
+def test_a_stop_that_no_agent_has_seen_counts_only_if_it_succeeded(cluster: Cluster, sandbox: str) -> None:
+    def stop_unseen(first: str) -> None:
+        script = (
+            f"{first}; systemctl daemon-reload; systemctl stop synod; systemctl stop {ROLE}; "
+            "systemctl reset-failed; systemctl daemon-reload; systemctl start synod"
+        )
+        cluster.ok("node1", "sh", "-c", script)
+
+    hold = cluster.drop_in("node1", "synod-hold@role.service.service", "[Service]\nExecStop=\n")
+    with role(cluster, f"ExecStop={DEMOTE}", sandbox), hold:
         cluster.ok("node3", "synodctl", "start", "--wait", ROLE)
-        with cluster.drop_in("node1", "synod-hold@role.service.service", "[Service]\nExecStop=\n"):
-            script = (
-                "touch /tmp/bad-stop; systemctl daemon-reload; systemctl stop synod; "
-                f"systemctl stop {ROLE}; systemctl reset-failed; systemctl start synod"
-            )
-            cluster.ok("node1", "sh", "-c", script)
-            cluster.wait(lambda: "cannot be stopped" in alarms(cluster), "the alarm")
-            assert primaries(cluster) == ["node1"]
-            confirm(cluster, "node1")
-            cluster.wait(lambda: not alarms(cluster), "the end of the alarm")
+        stop_unseen("touch /tmp/bad-stop")
+        cluster.wait(lambda: "cannot be stopped" in alarms(cluster), "the alarm")
+        assert primaries(cluster) == ["node1"]
+        cluster.ok("node3", "synodctl", "start", "--wait", ROLE)
+        assert cluster.active(ROLE) == ["node1"]
+        stop_unseen("rm /tmp/bad-stop")
+        cluster.ok("node3", "synodctl", "stop", "--wait", ROLE)
+        assert primaries(cluster) == []
+        cluster.wait(lambda: not alarms(cluster), "the end of the alarm")
+
+
+@BOTH_RELEASES
+def test_each_request_runs_a_job_once_more_after_a_failed_teardown(cluster: Cluster) -> None:
+    job, generator = "job.service", "/run/systemd/system-generators/job"
+    text = (
+        "[Service]\nType=oneshot\nExecStart=sh -c 'echo >>/tmp/runs'\nExecStopPost=test ! -e /tmp/bad-stop"
+    )
+    script = f'#!/bin/sh\ncat >"$1/{job}" <<END\n{text}\nEND\n'
+    cluster.everywhere("install", "-D", "/dev/stdin", generator, stdin=script)
+    try:
+        with cluster.drop_in("node1", job, PLACE), cluster.drop_in("node2", job, PLACE):
+            cluster.everywhere("systemctl", "daemon-reload")
+            cluster.ok("node2", "systemctl", "start", job)
+            cluster.ok("node1", "touch", "/tmp/bad-stop")
+            assert cluster.run("node2", "systemctl", "start", job).returncode != 0
+            assert "cannot be stopped" in cluster.run("node3", "synodctl", "start", "--wait", job).stderr
+            cluster.ok("node1", "sh", "-c", "rm /tmp/bad-stop; systemctl reset-failed")
+            cluster.ok("node2", "systemctl", "start", job)
+            cluster.wait(lambda: not alarms(cluster) and not cluster.show(job)["placed_on"], "the release")
+            assert having(cluster, "test", "-e", "/tmp/runs") == ["node1"]
+            assert cluster.ok("node1", "grep", "-c", "", "/tmp/runs").strip() == "4"
+    finally:
+        cluster.everywhere("sh", "-c", f"rm -f {generator} /tmp/runs /tmp/bad-stop; systemctl daemon-reload")
 
 
 def test_a_node_that_lacks_the_program_has_started_nothing(cluster: Cluster) -> None:

@@ -197,10 +197,21 @@ def test_no_other_node_starts_a_resource_that_has_not_stopped(nodes: Cluster, na
     nodes.wait(lambda: alarm in nodes.journal("node1", "-u", "synod.service"), "an alarm", poll=0.5)
     assert "may still be running" in nodes.run("node1", "systemctl", "status", "-n0", unit).stdout
     assert holders(nodes, f"test -e /run/{name}") == ["node1"]
-    nodes.ok("node1", "sh", "-c", f"rm /run/{name} /run/fault-*; synodctl reset-failed --force {unit}")
+    nodes.ok("node1", "sh", "-c", "rm /run/fault-*")
     nodes.wait(lambda: nodes.active(unit), "it runs again")
     assert len(holders(nodes, f"test -e /run/{name}")) == 1
     nodes.stop(unit)
+
+
+def test_a_node_without_the_drop_in_of_a_clone_holds_up_no_other(nodes: Cluster) -> None:
+    unit, text = unit_of("partial"), dropin("heartbeat:Dummy", "state=/run/partial", CLONE)
+    with nodes.drop_in("node1", unit, text), nodes.drop_in("node2", unit, text):
+        nodes.everywhere("systemctl", "daemon-reload")
+        nodes.ok("node3", "synodctl", "start", unit)
+        nodes.wait(lambda: holders(nodes, "test -e /run/partial") == ["node1", "node2"], "two instances")
+        nodes.wait(lambda: "cannot start on node3" in nodes.show(unit)["reason"], "the reason")
+        assert "no resource agent is set" in nodes.run("node1", "synodctl", "why", unit).stdout
+        nodes.stop(unit)
 
 
 def test_move_and_failover(nodes: Cluster) -> None:

@@ -137,7 +137,7 @@ class TestStateful:
         nodes.wait(lambda: "cannot be stopped" in str(nodes.status()["alarms"]), "node3 raises an alarm")
         assert promoted(nodes) == ["node3"]
         assert "may still be promoted" in nodes.journal("node3", "-u", ROLE)
-        shell(nodes, "node3", f"rm /run/state; synodctl reset-failed --force {BASE} {ROLE}")
+        shell(nodes, "node3", "rm /run/state")
         wait_promoted(nodes, "node1")
 
     def test_a_crashed_primary_and_a_second_one_are_recovered(self, nodes: Cluster) -> None:

@@ -239,6 +239,20 @@ def test_a_job_that_succeeds_after_a_failed_teardown_is_not_repeated() -> None:
     assert (world["b"].services.runs(u("job")), is_held(world, "job")) == (2, False)
 
 
+@pytest.mark.parametrize("name", ["synod-ocf@db", "synod-ocf-promoted@db"])
+def test_the_failed_stop_of_an_ocf_resource_is_repeated(name: str) -> None:
+    world = cluster(on(name, "b", "c", prefer="b:10"))
+    world.run(3 * SEC)
+    behave(world, name, "b", **OUTLIVING[ROLE])
+    assert start(world, "synodctl", name).status == 0
+    drain(world)
+    world.run(30 * SEC)
+    assert (where(world, name), is_held(world, name)) == ("", True)
+    behave(world, name, "b", is_unclean=False)
+    becomes(world, lambda: where(world, name) == "c", "c takes over")
+    assert world["b"].services.runs(u(name)) == 1
+
+
 def start(world: CheckedWorld, program: str, name: str) -> Call:
     """Start a unit from the node a, and wait for the result."""
     if program == "systemctl":

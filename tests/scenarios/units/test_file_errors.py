@@ -4,8 +4,23 @@
 import pytest
 
 from simtest.world import CheckedWorld
+from synod.engine.protocol.requests import StartUnits
+from synod.engine.status.cluster import why
+from synod.engine.status.units import describe_unit
 from synod.model.alarms import ALARM_LENGTH_MAX
-from tests.scenarios.helpers import SEC, becomes, cluster, gate_text, spec, state, systemctl, u, where
+from tests.scenarios.helpers import (
+    SEC,
+    becomes,
+    cluster,
+    gate_text,
+    node_of,
+    row,
+    spec,
+    state,
+    systemctl,
+    u,
+    where,
+)
 
 ERROR = "/etc/systemd/system/db.service:3: db.service: error: KillMode=process [kill-mode]"
 
@@ -62,3 +77,24 @@ def test_the_alarm_about_a_long_error_is_shortened_and_not_repeated() -> None:
         world.run(SEC)
     ((_, alarm),) = state(world).alarms
     assert (len(alarm.text), alarm.text[-4:]) == (ALARM_LENGTH_MAX, "x...")
+
+
+@pytest.mark.sweep(keep=2)
+@pytest.mark.parametrize("order", ["abc", "cab"])
+def test_the_annotation_of_a_node_with_an_error_does_not_hold_up_the_others(order: str) -> None:
+    """As when c has synod-ocf@.service, whose template is exclusive, but lacks the drop-in of a clone."""
+    world = cluster()
+    world.run(3 * SEC)
+    world["c"].files.errors = {u("db"): ERROR}
+    for name in order:
+        world[name].reload({u("db"): spec("db", instances=1 if name == "c" else None)})
+        world.run(SEC)
+    world.synodctl("a", StartUnits(unit=u("db"), is_waiting=False))
+    becomes(world, lambda: where(world, "db") == "ab", "the other instances run")
+    world.run(SEC)
+    shown = describe_unit(node_of(world, "a"), row(world, "db"))
+    assert (shown["health"], f"it cannot start on c: {ERROR}" in shown["reason"]) == ("warning", True)
+    assert ERROR in str(why(node_of(world, "a"), u("db")))
+    world["c"].files.errors = {}
+    world["c"].reload(world["a"].specs)
+    becomes(world, lambda: where(world, "db") == "abc", "c has its drop-in")

@@ -30,6 +30,7 @@ from synod.config.load import LoadedUnit, host_below, parse_unit
 from synod.config.mounts import mount_settings
 from synod.config.specifiers import Host
 from synod.config.verify.linter import errors as find_errors
+from synod.config.verify.ocf import missing_agents
 from synod.early.unit_names import split_name, template_of
 from synod.engine.protocol.events import (
     BootOver,
@@ -310,6 +311,7 @@ class UnitMonitor:
         await self.jobs.adopt_oneshots(
             {name for name, one in units.items() if one.value("Service", "ExecStopPost")}
         )
+        errors = missing_agents(units.values()) | errors  # not logged: the resource may have been removed
         texts = {unit: str(found)[:ERROR_CHARACTERS_MAX] for unit, found in errors.items()}
         started = await self._read_starts([*exclusive, *self._tracked_units])
         self._feed(

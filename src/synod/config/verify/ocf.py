@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Checks the files of an instance of synod-ocf@.service(8). ocf/metadata.py asks its resource agent."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final
 
@@ -39,6 +39,15 @@ def resource(view: View, unit: LoadedUnit) -> Iterator[Finding]:
         if parsed is not None and not parsed.is_promotable:
             message = f"{base.name} has no roles"
             yield parsed.agent.finding(unit.name, "bad-resource", message, "add Promotable=yes")
+
+
+def missing_agents(units: Iterable[LoadedUnit]) -> dict[UnitName, Finding]:
+    """Return an error for each resource without Agent=, also for those that resource() passes over.
+
+    Every node has the template, so a node that lacks the drop-in of an instance still has its unit.
+    """
+    found = {unit.name: parse_resource(unit.name, unit.files)[1] for unit in units if is_resource(unit.name)}
+    return {name: errors[0] for name, errors in found.items() if errors}
 
 
 def unsupported_agent(unit: LoadedUnit) -> Iterator[Finding]:

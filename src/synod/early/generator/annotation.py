@@ -10,7 +10,7 @@ from synod.early.gating import (
     annotation_line,
     is_own_unit,
 )
-from synod.early.generator.teardown import teardown_lines
+from synod.early.generator.teardown import proof_lines, teardown_lines
 from synod.early.generator.tree import STORAGE_SUFFIXES, Tree
 from synod.early.paths import ENVIRONMENTS, GRANTS, LEASE
 from synod.early.specifiers import NAME_SPECIFIERS, UnknownSpecifierError, expand_specifiers
@@ -219,6 +219,7 @@ class Annotation:
             "Wants=synod-hold@" + name + ".service",
             "Before=synod-drain.service",
             *self.late(),
+            *self.proof(self.conditions(name)),
         ]
         after = self.lists["After"]
         for key, edge, mirror in (
@@ -260,6 +261,11 @@ class Annotation:
         if NEEDS_LEASE in conditions:
             lines += teardown_lines(self.namer.name, self.assignments)
         return lines
+
+    def proof(self, conditions: list[str]) -> list[str]:
+        """Return the lines that keep the evidence of a failed stop, if service() cannot record it."""
+        is_service = self.namer.unit.endswith(".service") and NEEDS_LEASE in conditions
+        return proof_lines(self.namer.name, self.assignments) if is_service else []
 
     def late(self) -> list[str]:
         """Return the default dependencies without those that order the unit before an early target.

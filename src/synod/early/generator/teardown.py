@@ -28,14 +28,9 @@ def teardown_lines(name: str, assignments: list[Assignment]) -> list[str]:
     ``name`` may contain specifiers, and ``assignments`` are those of all the unit's files.
     """
     service = [one for one in assignments if one.section == "Service"]
-    kinds = [one.value for one in service if one.key == "Type"]
-    # systemd.service(5): a service without Type= and ExecStart= is a oneshot.
-    is_oneshot = kinds[-1] == "oneshot" if kinds else not _values(service, "ExecStart")
-    if not is_oneshot or name.startswith(ROLE) or any(_values(service, key) for key in CONFINING):
+    if not _has_teardown(name, service) or _is_confined(service):
         return []
     stops = _values(service, "ExecStop")
-    if not stops and not _values(service, "ExecStopPost"):
-        return []
     unit = name.replace("\\", "\\\\")
     # The ExecStop= of a job may mean "after success", and a job declares no state that needs undoing.
     has_state = boolean_setting(service, "Service", "RemainAfterExit", default=False)
@@ -48,6 +43,30 @@ def teardown_lines(name: str, assignments: list[Assignment]) -> list[str]:
             f"ExecStop=-+{TEARDOWN} set {unit} stopped",
         ]
     return [*lines, *(undos if all(undos) else ()), f"ExecStopPost=-+{TEARDOWN} end {unit}"]
+
+
+def proof_lines(name: str, assignments: list[Assignment]) -> list[str]:
+    """Return the lines for the [Unit] section of a service that may need teardown_lines() but gets none.
+
+    ``assignments`` is empty if another generator writes the unit, whose type is then unknown.
+    """
+    service = [one for one in assignments if one.section == "Service"]
+    if assignments and not (_has_teardown(name, service) and _is_confined(service)):
+        return []
+    # Upholds= is for a unit that already runs when it is annotated.
+    return [f"{key}=synod-proof@{name}.service" for key in ("Wants", "Upholds")]
+
+
+def _has_teardown(name: str, service: list[Assignment]) -> bool:
+    kinds = [one.value for one in service if one.key == "Type"]
+    # systemd.service(5): a service without Type= and ExecStart= is a oneshot.
+    is_oneshot = kinds[-1] == "oneshot" if kinds else not _values(service, "ExecStart")
+    has_stop = any(_values(service, key) for key in ("ExecStop", "ExecStopPost"))
+    return is_oneshot and has_stop and not name.startswith(ROLE)
+
+
+def _is_confined(service: list[Assignment]) -> bool:
+    return any(_values(service, key) for key in CONFINING)
 
 
 def _values(service: list[Assignment], key: str) -> list[str]:

@@ -24,19 +24,19 @@ from synod.engine.context.view import NodeView
 from synod.engine.fencing.busy_mounts import BusyMounts
 from synod.engine.protocol.effects import MarkInUse
 from synod.model.alarms import START_AGAIN
-from synod.model.unit_state import LocalUnit, is_checked, is_mount
+from synod.model.unit_state import LocalUnit, is_checked, is_mount, ocf_stop_of
 
 READ_USEC: Final = Usec(USEC_PER_SEC)
 """The interval between two reads of a unit whose stop is not proved. No signal reports the proof."""
 SEARCH_USEC: Final = Usec(5 * USEC_PER_SEC)
-"""The pause between two checks of a mount. Each may read the open files of all processes."""
+"""The pause between two checks of a mount, which may read all open files, or stops of an OCF resource."""
 
 
 @dataclass(slots=True)
 class _Unproved:
     read_at: Usec
     search_at: dict[UnitName, Usec] = field(default_factory=dict)
-    """The mounts that have been checked, each with the earliest time of the next check."""
+    """The earliest time of the next check, for each OCF unit and each mount that has been checked."""
 
 
 class StopProofs:
@@ -97,7 +97,7 @@ class StopProofs:
                     self._view.jobs.invalidate(unit)
 
     def reconcile(self) -> None:
-        """Check the mounts that are due. This needs no log, so that a node that is cut off does it too."""
+        """Repeat the checks that are due. This needs no log, so that a node that is cut off does it too."""
         view = self._view
         for unit, known in self._unproved.items():
             if unit in view.open_gates or view.jobs.is_stale(unit):
@@ -107,6 +107,17 @@ class StopProofs:
             for one in view.observed(unit).unproved:
                 if is_mount(one.unit) and known.search_at.get(one.unit, 0) <= view.now:
                     self._search(unit, one.unit, known)
+                elif (service := ocf_stop_of(one.unit)) is not None:
+                    self._repeat_stop(one.unit, service, known)
+
+    def _repeat_stop(self, unit: UnitName, service: UnitName, known: _Unproved) -> None:
+        """Stop an OCF resource again, as its API allows. The next read has the result."""
+        view = self._view
+        if unit not in known.search_at or view.jobs.is_being_started(service):
+            known.search_at[unit] = Usec(view.now + SEARCH_USEC)
+        elif known.search_at[unit] <= view.now:
+            known.search_at[unit] = Usec(view.now + SEARCH_USEC)
+            view.jobs.run("start", service)
 
     def _search(self, unit: UnitName, mount: UnitName, known: _Unproved) -> None:
         def searched(result: str) -> None:
@@ -119,12 +130,14 @@ class StopProofs:
 def explain(seen: LocalUnit, node: NodeName) -> str:
     """Return why the stop of a unit is not proved, and what ends that. ``seen.unproved`` must not be empty.
 
-    A mount or an address needs no confirmation, which could only be given wrongly.
+    A check that is repeated needs no confirmation, which could only be given wrongly.
     """
     one = seen.unproved[0]
     cause = one.remains if one.unit == seen.unit else f"its part {one.unit} is down, but {one.remains}"
     if is_checked(one.unit):
         return cause
+    if (service := ocf_stop_of(one.unit)) is not None:
+        return f"{cause} (its stop is being repeated; see on {node}: journalctl -u {quote(service)})"
     command = f"synodctl reset-failed --force {quote(one.unit)}"
     return f"{cause} ({START_AGAIN} on {node}, or stop it by hand and confirm that there with: {command})"
 

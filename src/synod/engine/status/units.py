@@ -129,6 +129,8 @@ def _defects(node: Node, row: Row, states: States) -> list[str]:
     found = []
     if "active" in states.values() and (missing := _missing_instances(node, row)):
         found.append(missing)
+    if row.is_wanted and row.offered_by:  # otherwise the summary has the error
+        found += [f"it cannot start on {name}: {error}" for name, error in sorted(row.errors.items())]
     if others := adoption.differing(row, node.state.nodes, node.state.specs):
         have = "have" if len(others) > 1 else "has"
         drift = f"{', '.join(others)} {have} a different annotation and cannot start the unit"

@@ -197,7 +197,8 @@ class Reporter:
             view.outbox.enqueue(change.offered)
         if self._level != view.state.level:
             view.outbox.enqueue(filter(is_mount, view.specs))  # their disks may be reported now
-        if is_own or view.me in change.nodes or self._level != view.state.level:
+        is_borrowed = view.errors and (change.nodes or any(unit in view.errors for unit in change.units))
+        if is_own or is_borrowed or view.me in change.nodes or self._level != view.state.level:
             self.compare_again()
 
     def _report_specs(self) -> None:
@@ -214,8 +215,8 @@ class Reporter:
         index = view.state.specs
         changed = [
             unit
-            for unit, spec in view.specs.items()
-            if not index.is_same(known.get(unit, ""), spec)
+            for unit in view.specs
+            if not index.is_same(known.get(unit, ""), self._spec_to_report(unit))
             or view.row(unit).errors.get(view.me) != view.errors.get(unit)
         ]
         # An annotation with a key that some member does not know waits for that member's upgrade.
@@ -239,6 +240,20 @@ class Reporter:
 
         self._proposals.put(self._next_report(to_report), settled)
 
+    def _spec_to_report(self, unit: UnitName) -> UnitSpec:
+        """Return this node's annotation, or that of the others if an error keeps the unit from running here.
+
+        Files with an error may lack a whole drop-in. Their annotation must not delay the adoption of the
+        right one, or lower Instances= for the other nodes.
+        """
+        view, own = self._view, self._view.specs[unit]
+        if unit not in view.errors or self._is_running(unit) or view.grant(unit) is not None:
+            return own
+        row = view.row(unit)
+        others = (view.state.nodes[name] for name in sorted(row.offered_by) if name != view.me)
+        sound = [node.name for node in others if node.is_worker and node.state is NodeState.ONLINE]
+        return view.state.specs.get(row.reports[sound[0]]) if sound else own
+
     def _next_report(self, units: list[UnitName]) -> ReportSpecs:
         """Return the entry that reports these units, or the first piece of them if many need their spec."""
         view = self._view
@@ -249,7 +264,7 @@ class Reporter:
         reports = tuple(
             SpecReport(
                 unit=unit,
-                spec=view.specs.get(unit),
+                spec=self._spec_to_report(unit) if unit in view.specs else None,
                 is_running=self._is_running(unit),
                 error=view.errors.get(unit, ""),
                 is_late=self._is_running(unit) and self._late.is_late(unit),

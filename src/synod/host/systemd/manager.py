@@ -12,12 +12,14 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from signal import SIGKILL
 from typing import Any, Final
 
 from synod.base.errors import SynodError
 from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
+from synod.host.paths import Paths
 from synod.host.systemd.bus import DAEMON_NAME, PROPERTIES, Bus, CallError, NoSuchUnitError, Reply, Signal
 from synod.host.systemd.cgroup import GROUPED
 from synod.host.systemd.jobs import JobResult, Jobs
@@ -54,6 +56,7 @@ class Manager:
         self._observer = observer
         self._jobs = Jobs()
         self._rows = Rows(lambda units: self._call("ListUnitsByNames", "as", units))
+        self._proved = Paths.from_environment().proved
         self._watches = Watches(self._watched_state, observer.on_unit_changed)
         self._proper: set[UnitName] = set()
         """Units known to have a fragment of their own name, so no load is needed to rule out an alias."""
@@ -304,6 +307,14 @@ class Manager:
         return self._watches.last(unit)
 
     async def _watched_state(self, unit: UnitName) -> UnitState:
+        """Read the state of a watched unit, with its last run if that has to prove its stop."""
+        state = await self._cheapest_state(unit)
+        if state.active_state != "inactive" or not (self._proved / state.unit).exists():
+            return state
+        full = await self.unit_state(unit)
+        return replace(state, last_run=full.last_run) if full.active_state == "inactive" else full
+
+    async def _cheapest_state(self, unit: UnitName) -> UnitState:
         """Read the state of a watched unit with the cheapest calls, and avoid loading the unit.
 
         PID 1 unloads inactive units. Loading a unit again also loads its dependencies, recursively. That

@@ -15,11 +15,24 @@ from synod.base.ids import UnitName
 from synod.base.usec import Usec
 from synod.early.paths import TEARDOWN
 from synod.host.systemd.shim import plain
+from synod.model.unit_state import DOWN_STATES
 
 UNIT_PATH_PREFIX: Final = "/org/freedesktop/systemd1/unit/"
 CLD_EXITED: Final = 1
 _NOT_EXECUTED: Final = (200, 203, 216, 217, 226, 243)
 """The exit statuses for a missing directory, program, group, user, path or credential (systemd.exec(5))."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LastRun:
+    """What PID 1 shows of the last run of a unit that is down. It outlasts ``systemctl reset-failed``."""
+
+    end_usec: int = 0
+    """When the run ended, on CLOCK_MONOTONIC; 0 if PID 1 knows of none."""
+    is_torn_down: bool = True
+    """False for a oneshot with stop commands, unless PID 1 shows their success, or that nothing ran."""
+    has_started: bool = False
+    """Whether the run has reached its ExecStart=."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -88,6 +101,7 @@ class UnitState:
     """Whether the unit has the commands of synod-teardown, which keep its in-use record."""
     has_stop_command: bool = False
     """Whether the unit has ExecStop=."""
+    last_run: LastRun = field(default_factory=LastRun)
     is_failed_oneshot: bool = False
     """Whether the unit has failed, and has Type=oneshot without RemainAfterExit=."""
 
@@ -173,7 +187,32 @@ def unit_state(properties: Mapping[str, Any], *, job_type: str = "") -> UnitStat
         has_run_nothing=is_failed and _has_run_nothing([*get("ExecStartPre", ()), *get("ExecStart", ())]),
         keeps_record=any(path == TEARDOWN for path, *_ in get("ExecStopPost", ())),
         has_stop_command=bool(get("ExecStop", ())),
+        last_run=_last_run(get) if get("ActiveState", "") in DOWN_STATES else LastRun(),
     )
+
+
+def _last_run(get: Callable[[str, Any], Any]) -> LastRun:
+    begin, end, active, changed, exited = (
+        get(f"{name}TimestampMonotonic", 0)
+        for name in ("InactiveExit", "InactiveEnter", "ActiveEnter", "StateChange", "ExecMainExit")
+    )
+    stops, posts = get("ExecStop", ()), get("ExecStopPost", ())
+    starts = [command for key in ("Pre", "", "Post") for command in get(f"ExecStart{key}", ())]
+    # The change from failed to inactive updates only the time of the last change.
+    is_clean = (get("ActiveState", ""), get("Result", ""), changed) == ("inactive", "success", end)
+    # After a failed start PID 1 skips ExecStop=. A daemon-reload erases all exit statuses.
+    is_undone = not _have_succeeded(_ended(starts)) and (posts or not get("RemainAfterExit", False))
+    has_stopped = is_clean or _have_succeeded([*(() if is_undone else stops), *posts])
+    is_needless = get("Type", "") != "oneshot" or _has_run_nothing(starts)
+    return LastRun(
+        end_usec=end,
+        is_torn_down=is_needless or (has_stopped and _have_succeeded(_ended([*stops, *posts]))),
+        has_started=0 < begin <= max(active, exited) and not _has_run_nothing(starts),
+    )
+
+
+def _ended(commands: Sequence[Sequence[Any]]) -> list[Sequence[Any]]:
+    return [command for command in commands if command[-2]]
 
 
 def _has_failed_teardown(get: Callable[[str, Any], Any]) -> bool:
@@ -181,10 +220,9 @@ def _has_failed_teardown(get: Callable[[str, Any], Any]) -> bool:
     commands = [*get("ExecStop", ()), *get("ExecStopPost", ())]
     # An active oneshot can fail only in its stop.
     was_active = 0 < get("InactiveExitTimestampMonotonic", 0) <= get("ActiveEnterTimestampMonotonic", 0)
-    ended = [command for command in commands if command[-2]]
     # Nothing undoes a failed start then, because synod-teardown is an ExecStopPost= too.
     is_skipped = get("RemainAfterExit", False) and not get("ExecStopPost", ())
-    return bool(commands) and (was_active or is_skipped or not _have_succeeded(ended))
+    return bool(commands) and (was_active or is_skipped or not _have_succeeded(_ended(commands)))
 
 
 def _has_run_nothing(commands: Sequence[Sequence[Any]]) -> bool:

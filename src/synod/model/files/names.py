@@ -17,7 +17,8 @@ SITE_VARIABLES: Final = "site.env"
 _DROPIN: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.:@+-]{0,200}\.conf")
 _OWN: Final = re.compile(
     r"synod(?:-|-(?:mirror|bound|await|gate|hold|pending|disks|drain|watchdog|pre|health"
-    r"|bus|fence-|fence-bus|fenced|groups|hooks|kubernetes|lock-|lock-holders|mount-|mount-users))?[.@]"
+    r"|bus|fence-|fence-bus|fenced|groups|hooks|kubernetes|lock-|lock-holders|mount-|mount-users"
+    r"|ocf-stop|proof))?[.@]"
 )
 """Synod's units except those that users configure, and the prefixes whose drop-ins apply to them."""
 

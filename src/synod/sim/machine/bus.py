@@ -359,6 +359,9 @@ class Bus:
         if effect.unit.startswith("synod-mount-users@"):
             mount = UnitName(effect.unit.partition("@")[2].removesuffix(".service") + ".mount")
             self._host.free_mount(mount, lambda: self._ended(effect, "done"))
+        elif effect.unit.startswith("synod-ocf-stop@"):
+            self._host.services.repeat_stop(effect.unit)
+            self._ended(effect, "done")
         else:
             stopped = self._host.services.stopped_with(effect.unit) if effect.verb == "stop" else ()
             self._host.services.run(effect.verb, effect.unit, lambda result: self._ended(effect, result))

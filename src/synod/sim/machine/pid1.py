@@ -11,7 +11,7 @@ from dataclasses import replace
 from typing import Final
 
 from synod.base.ids import UnitName
-from synod.model.unit_state import DOWN_STATES, DRAIN, LocalUnit
+from synod.model.unit_state import DOWN_STATES, DRAIN, LocalUnit, ocf_stop_of
 from synod.sim.clock import Timekeeper
 from synod.sim.machine.pid1_jobs import Job, Listener, blockers, is_conflicting, merge, outcome, transaction
 from synod.sim.machine.pid1_state import Environment, Unit, Waiter
@@ -202,6 +202,12 @@ class ServiceManager:
             known.result = "success"
             self._move(unit, "inactive", "dead")
             self._settle()
+
+    def repeat_stop(self, service: UnitName) -> None:
+        """Run an instance of synod-ocf-stop@."""
+        for name, known in self._units.items():
+            if ocf_stop_of(name) == service and known.active in DOWN_STATES:
+                self.resources.ended(name, known.behaviour, has_failed=known.behaviour.is_unclean)
 
     def time_out(self, unit: UnitName) -> None:
         """End a unit's job as JobTimeoutSec= does. The operation that the job has begun continues."""
