@@ -69,7 +69,7 @@ class LocalUnit:
     remains: str = ""
     """For a unit that is down: why its resource may still be in use, as a clause; see host/in_use.py."""
     is_failed_oneshot: bool = False
-    """Whether the unit has failed, and has Type=oneshot without RemainAfterExit=."""
+    """Whether the unit has Type=oneshot without RemainAfterExit=, and has failed or has ``remains``."""
     parts: "tuple[LocalUnit, ...]" = ()
     """The unannotated units that run under this unit's grant (docs/safety.md, 2.6)."""
     failed_part: str = ""

@@ -93,7 +93,8 @@ def test_a_stop_that_no_agent_has_seen_counts_only_if_it_succeeded(cluster: Clus
         )
         cluster.ok("node1", "sh", "-c", script)
 
-    hold = cluster.drop_in("node1", "synod-hold@role.service.service", "[Service]\nExecStop=\n")
+    no_wait = "[Service]\nExecStop=\nExecStop=true\n"  # the hold would wait for the agent
+    hold = cluster.drop_in("node1", "synod-hold@role.service.service", no_wait)
     with role(cluster, f"ExecStop={DEMOTE}", sandbox), hold:
         cluster.ok("node3", "synodctl", "start", "--wait", ROLE)
         stop_unseen("touch /tmp/bad-stop")

@@ -230,6 +230,27 @@ def test_a_failed_start_whose_teardown_fails_is_not_tried_elsewhere() -> None:
     becomes(world, lambda: where(world, ROLE) != "", "it is started again")
 
 
+@pytest.mark.parametrize("has_new_agent", [False, True])
+@pytest.mark.parametrize("is_job", [False, True])
+def test_a_failed_start_is_not_forgotten_while_its_stop_is_unproved(
+    is_job: bool, has_new_agent: bool
+) -> None:
+    world = cluster(on(ROLE, "b", "c", prefer="b:10"))
+    world.run(3 * SEC)
+    behave(world, ROLE, is_brief=is_job)
+    behave(world, ROLE, "b", needs_teardown=True, failures=1)
+    world.synodctl("a", StartUnits(unit=u(ROLE), is_waiting=False))
+    world.run(10 * SEC)
+    world["b"].services.reset_failed(u(ROLE))
+    if has_new_agent:
+        world["b"].kill_agent()
+    world.run(10 * SEC)
+    world["b"].confirm_stopped(u(ROLE))
+    world.run(10 * SEC)
+    runs = sum(world[node].services.runs(u(ROLE)) for node in "bc")
+    assert (runs, bool(where(world, ROLE))) == ((1, False) if is_job else (2, True))
+
+
 def test_a_job_that_succeeds_after_a_failed_teardown_is_not_repeated() -> None:
     world = cluster(on("job", "b"))
     behave(world, "job", needs_teardown=True, is_brief=True, failures=1)

@@ -71,7 +71,7 @@ def local_unit(state: UnitState) -> LocalUnit:
         jobs_done=state.jobs_done,
         was_unclean=state.was_unclean,
         is_stop_incomplete=is_incomplete,
-        is_failed_oneshot=state.is_failed_oneshot,
+        is_failed_oneshot=state.last_run.is_job and (state.active_state == "failed" or bool(remains)),
         remains=remains,
     )
 

@@ -120,15 +120,16 @@ class Annotation:
         self.pulls_in: list[str] = []
         self.storage: dict[str, str] = {}
         self.roots: dict[str, str] = {}
+        self.is_visible = bool(tree.fragment(unit))
         # A file that cannot be seen, because another generator writes it, may have Restart=.
-        self.comes_back = not (tree.fragment(unit) or self.namer.is_prefix)
+        self.comes_back = not (self.is_visible or self.namer.is_prefix)
         assignments: list[Assignment] = []
         for path in tree.paths(unit) if is_read else ():
             file = tree.parse(path)
             self.read(file, tree)
             self.read_systemd_settings(file)
             assignments += file.assignments
-        self.assignments = assignments if assignments and tree.fragment(unit) else []
+        self.assignments = assignments if self.is_visible else []
         """The settings of all files; none if the fragment cannot be seen."""
         self.has_defaults = boolean_setting(assignments, "Unit", "DefaultDependencies", default=True)
         self.accepts = boolean_setting(assignments, "Socket", "Accept", default=False)
@@ -265,7 +266,9 @@ class Annotation:
     def proof(self, conditions: list[str]) -> list[str]:
         """Return the lines that keep the evidence of a failed stop, if service() cannot record it."""
         is_service = self.namer.unit.endswith(".service") and NEEDS_LEASE in conditions
-        return proof_lines(self.namer.name, self.assignments) if is_service else []
+        return (
+            proof_lines(self.namer.name, self.assignments, is_visible=self.is_visible) if is_service else []
+        )
 
     def late(self) -> list[str]:
         """Return the default dependencies without those that order the unit before an early target.

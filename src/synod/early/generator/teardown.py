@@ -45,13 +45,13 @@ def teardown_lines(name: str, assignments: list[Assignment]) -> list[str]:
     return [*lines, *(undos if all(undos) else ()), f"ExecStopPost=-+{TEARDOWN} end {unit}"]
 
 
-def proof_lines(name: str, assignments: list[Assignment]) -> list[str]:
+def proof_lines(name: str, assignments: list[Assignment], *, is_visible: bool) -> list[str]:
     """Return the lines for the [Unit] section of a service that may need teardown_lines() but gets none.
 
-    ``assignments`` is empty if another generator writes the unit, whose type is then unknown.
+    ``is_visible`` is false if another generator may write the unit, whose type is then unknown.
     """
     service = [one for one in assignments if one.section == "Service"]
-    if assignments and not (_has_teardown(name, service) and _is_confined(service)):
+    if is_visible and not (_has_teardown(name, service) and _is_confined(service)):
         return []
     # Upholds= is for a unit that already runs when it is annotated.
     return [f"{key}=synod-proof@{name}.service" for key in ("Wants", "Upholds")]

@@ -511,7 +511,8 @@ class ExclusiveController:
             was_skipped=was_skipped,
             has_worked=has_worked,
             is_unclean=run.attempt.is_unclean(stop_reason, seen),
-            is_failed_oneshot=seen.is_failed_oneshot,
+            is_failed_oneshot=seen.is_failed_oneshot
+            or (run.attempt.is_failed_oneshot and stop_reason is StopReason.FAILED),
         )
 
     def _propose_release(self, run: ExclusiveRun, release: Release) -> None:

@@ -160,6 +160,8 @@ class Attempt:
     """An earlier agent opened the gate, and this agent has observed no start."""
     failure: str = ""
     """Why the agent's last job failed, or why it stopped the unit as failed; otherwise empty."""
+    is_failed_oneshot: bool = False
+    """``LocalUnit.is_failed_oneshot`` while the stop was not proved."""
     failed_check: str = ""
     """How the unit's health check has failed, until the controller has requested the stop job."""
     loss: str = ""
@@ -205,9 +207,13 @@ class Attempt:
         self.is_inherited, self.failed_check = False, ""
         if seen.unproved and (is_starting or seen.job == "start"):
             self.failure = ""  # the new run has a result of its own, and may never be seen active
-        elif seen.unproved and seen.active == "failed" and not (seen.job or seen.awaits_check):
-            # A reset-failed may erase the failure in PID 1 before the stop is proved.
-            self.failure = self.failure or f"result '{seen.result}'"
+        elif seen.unproved and not (seen.job or seen.awaits_check):
+            # A reset-failed may erase the failure in PID 1 before the stop is proved, even unseen.
+            self.is_failed_oneshot = seen.is_failed_oneshot
+            if seen.active == "failed":
+                self.failure = self.failure or f"result '{seen.result}'"
+            elif seen.remains:
+                self.failure = self.failure or seen.remains
 
     def note_gate(self, seen: LocalUnit, *, was_open: bool, is_open: bool) -> None:
         """Record whether PID 1 may have skipped a start, after the controller has set the gate."""

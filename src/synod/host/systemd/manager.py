@@ -30,6 +30,7 @@ from synod.host.systemd.shim import plain
 from synod.host.systemd.unitstate import ListedUnit, UnitState, brief_state, job_of, listed_unit, unit_state
 from synod.host.systemd.unitstate import unit_path as path_of
 from synod.host.systemd.watches import Watches
+from synod.model.unit_state import is_checked
 
 RELOAD_TIMEOUT_USEC: Final = Usec(90 * USEC_PER_SEC)
 """daemon-reload blocks PID 1 for about 0.5 ms for each loaded unit, and generators may take their 90 s."""
@@ -56,7 +57,7 @@ class Manager:
         self._observer = observer
         self._jobs = Jobs()
         self._rows = Rows(lambda units: self._call("ListUnitsByNames", "as", units))
-        self._proved = Paths.from_environment().proved
+        self._paths = Paths.from_environment()
         self._watches = Watches(self._watched_state, observer.on_unit_changed)
         self._proper: set[UnitName] = set()
         """Units known to have a fragment of their own name, so no load is needed to rule out an alias."""
@@ -307,9 +308,10 @@ class Manager:
         return self._watches.last(unit)
 
     async def _watched_state(self, unit: UnitName) -> UnitState:
-        """Read the state of a watched unit, with its last run if that has to prove its stop."""
+        """Read the state of a watched unit, with its last run if the stop of that is in question."""
         state = await self._cheapest_state(unit)
-        if state.active_state != "inactive" or not (self._proved / state.unit).exists():
+        records = (self._paths.proved / state.unit, self._paths.in_use / state.unit)
+        if state.active_state != "inactive" or is_checked(unit) or not any(one.exists() for one in records):
             return state
         full = await self.unit_state(unit)
         return replace(state, last_run=full.last_run) if full.active_state == "inactive" else full

@@ -33,6 +33,8 @@ class LastRun:
     """False for a oneshot with stop commands, unless PID 1 shows their success, or that nothing ran."""
     has_started: bool = False
     """Whether the run has reached its ExecStart=."""
+    is_job: bool = False
+    """Whether the unit has Type=oneshot without RemainAfterExit=."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -102,8 +104,6 @@ class UnitState:
     has_stop_command: bool = False
     """Whether the unit has ExecStop=."""
     last_run: LastRun = field(default_factory=LastRun)
-    is_failed_oneshot: bool = False
-    """Whether the unit has failed, and has Type=oneshot without RemainAfterExit=."""
 
     jobs_done: int = field(default=0, compare=False)
     """The number of its jobs that succeeded while it was watched. A change of only this is not reported."""
@@ -181,8 +181,6 @@ def unit_state(properties: Mapping[str, Any], *, job_type: str = "") -> UnitStat
         state_change_usec=Usec(get("StateChangeTimestamp", 0)),
         is_stop_incomplete=is_failed
         and not (_has_stopped(properties) and _have_succeeded(get("ExecStopPost", ()))),
-        is_failed_oneshot=(get("ActiveState", ""), get("Type", "")) == ("failed", "oneshot")
-        and not get("RemainAfterExit", False),
         has_failed_teardown=is_failed and get("Type", "") == "oneshot" and _has_failed_teardown(get),
         has_run_nothing=is_failed and _has_run_nothing([*get("ExecStartPre", ()), *get("ExecStart", ())]),
         keeps_record=any(path == TEARDOWN for path, *_ in get("ExecStopPost", ())),
@@ -208,6 +206,7 @@ def _last_run(get: Callable[[str, Any], Any]) -> LastRun:
         end_usec=end,
         is_torn_down=is_needless or (has_stopped and _have_succeeded(_ended([*stops, *posts]))),
         has_started=0 < begin <= max(active, exited) and not _has_run_nothing(starts),
+        is_job=get("Type", "") == "oneshot" and not get("RemainAfterExit", False),
     )
 
 

@@ -271,7 +271,9 @@ class Bus:
         services = self._host.services
         known, is_gate_open = services.show(unit), GRANT + unit in self._host.run
         remains = services.resources.remains(unit, is_gate_open=is_gate_open) if known.is_down else ""
-        return replace(known, remains=remains) if remains else known
+        if not remains:
+            return known
+        return replace(known, remains=remains, is_failed_oneshot=services.behaviour(unit).is_brief)
 
     def _look(self, unit: UnitName) -> LocalUnit | None:
         known = self._show(unit)
