@@ -86,6 +86,13 @@ def records(cluster: Cluster, node: str) -> list[str]:
     return sh(cluster, node, "for n in 0 1; do head -c 512 /dev/drbd$n | tr -d '\\0'; done").split()
 
 
+def promoted_records(cluster: Cluster) -> list[str]:
+    """Wait for a promotion. A short resynchronization may end first, and then either node may get it."""
+    cluster.wait(lambda: cluster.active(ROLE), "a node is promoted", WAIT_SEC, poll=1)
+    (primary,) = primaries(cluster)
+    return records(cluster, primary)
+
+
 def test_verify_names_the_missing_lines(module_lab: Cluster) -> None:
     cluster = module_lab
     for node in cluster.members:
@@ -169,8 +176,7 @@ def test_the_stale_copy_is_not_promoted_after_a_failed_handler_and_a_restore(mod
     cluster.lab.heal()
     assert "were removed" not in wait_no_node(cluster, "node1: the node is fenced.*copy-disk=stale")
     cluster.lab.boot("node1")
-    wait_primary(cluster, "node1")
-    assert records(cluster, "node1") == ["latest"] * 2
+    assert promoted_records(cluster) == ["latest"] * 2
     wait_mirrored(cluster)
 
 
@@ -204,8 +210,7 @@ def test_a_disk_that_failed_just_before_a_power_loss_does_not_serve_alone(module
     assert sh(cluster, "node2", "head -c 512 /dev/vg0/a | tr -d '\\0'") == "latest"
     wait_warning(cluster, "on 'node2' is not promoted before DRBD has reached its peer")
     cluster.lab.boot("node1")
-    cluster.wait(lambda: cluster.active(ROLE), "a node is promoted", WAIT_SEC, poll=1)
-    assert records(cluster, primaries(cluster)[0]) == ["unmarked"] * 2
+    assert promoted_records(cluster) == ["unmarked"] * 2
     sh(cluster, "node2", "while drbdadm dstate r0 | grep -qv UpToDate/UpToDate; do sleep 1; done")
     wait_mirrored(cluster)
 
