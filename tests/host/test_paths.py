@@ -47,6 +47,7 @@ def test_these_names_are_what_units_and_the_generator_use():
         "generator_output": "/run/systemd/generator",
         "runtime_units": "/run/systemd/system",
         "in_use": "/run/synod/in-use",
+        "proved": "/run/synod/proved",
         "resources": "/run/synod-ocf",
         "drbd_directory": "/run/synod-drbd",
         "drbd_program": "/usr/lib/synod/synod-drbd",

@@ -202,7 +202,7 @@ def test_a_disk_that_failed_just_before_a_power_loss_does_not_serve_alone(module
 
     def has_decided() -> bool:
         why = cluster.run("node3", "synodctl", "why", ROLE).stdout
-        return bool(primaries(cluster) or re.search("node1: the node is fenced.*waits for its peer", why))
+        return bool(primaries(cluster) or re.search("node1: the node is (fenced|lost).*waits for", why))
 
     cluster.wait(has_decided, "node2 is promoted, or waits", WAIT_SEC, poll=1)
     cluster.run("node2", "drbdadm", "primary", "r0")  # as if the cluster had asked before the node's report
