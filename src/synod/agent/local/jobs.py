@@ -45,6 +45,8 @@ PREPARED_SEC: Final = 60.0
 PREPARED_MAX: Final = 100
 """The maximum number of units kept loaded. Each needs one of PID 1's 512 match rules at dbus-daemon."""
 _URGENT: Final = ("synod-mirror@", "synod-bound@", "synod-hold@")
+_LEAVES_NOTHING: Final = "synod-mount-users@"
+"""This oneshot is inactive after a successful job. A read would load it again, while a move waits."""
 
 
 def local_unit(state: UnitState) -> LocalUnit:
@@ -169,7 +171,8 @@ class JobRunner:
 
     async def _run(self, effect: RunJob) -> None:
         result, text = await self._outcome(effect)
-        unit = await self.read(effect.unit)
+        is_unread = result == "done" and effect.unit.startswith(_LEAVES_NOTHING)
+        unit = LocalUnit(unit=effect.unit) if is_unread else await self.read(effect.unit)
         if effect.unit in self._prepared:  # only after the read, because dependents wait for its result
             self._prepared.pop(effect.unit).set()
         self._feed(JobDone(job=effect.job, result=result, unit=unit, text=text))

@@ -50,6 +50,7 @@ from synod.model.unit_state import (
     LocalUnit,
     hold_of,
     is_mount,
+    mount_users_of,
     must_stay_active,
 )
 
@@ -417,6 +418,8 @@ class ExclusiveController:
 
     def _request_stop_job(self, unit: UnitName, run: ExclusiveRun) -> None:
         run.stop(self._view.jobs.stop(unit, self._job_done))
+        if is_mount(unit):  # PID 1 loads the unit for the proof while umount(8) runs
+            self._view.outbox.put(Prepare(unit=mount_users_of(unit)))
 
     def _handle_down(self, unit: UnitName, run: ExclusiveRun, seen: LocalUnit) -> None:
         """Handle a wanted unit that is down after an attempt: start it again, or release its grant."""
