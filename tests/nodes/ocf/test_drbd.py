@@ -93,6 +93,14 @@ def promoted_records(cluster: Cluster) -> list[str]:
     return records(cluster, primary)
 
 
+def end_split_brain(cluster: Cluster, *, victim: str) -> None:
+    for node in PAIR:
+        sh(cluster, node, "drbdadm disconnect r0 || true")
+    for node in PAIR:
+        sh(cluster, node, f"drbdadm connect {'--discard-my-data' if node == victim else ''} r0")
+    wait_mirrored(cluster)
+
+
 def test_verify_names_the_missing_lines(module_lab: Cluster) -> None:
     cluster = module_lab
     for node in cluster.members:
@@ -240,7 +248,8 @@ def test_an_administrator_can_accept_a_copy_without_its_peer(module_lab: Cluster
     wait_primary(cluster, "node2")
     assert records(cluster, "node2") == ["remote"] * 2
     cluster.lab.heal()
-    wait_mirrored(cluster)
+    wait_warning(cluster, "is in split brain, and is not promoted on 'node1';")  # see findings/
+    end_split_brain(cluster, victim="node1")
 
 
 def test_a_split_brain_is_named_and_not_promoted(module_lab: Cluster) -> None:
@@ -257,8 +266,5 @@ def test_a_split_brain_is_named_and_not_promoted(module_lab: Cluster) -> None:
         cluster, "/dev/drbd0, /dev/drbd1 is in split brain, and is not promoted on 'node1' or 'node2'"
     )
     wait_no_node(cluster, "split-brain")
-    for node, option in zip(PAIR, ("", "--discard-my-data"), strict=True):
-        sh(cluster, node, f"drbdadm disconnect r0 || true; drbdadm connect {option} r0")
-    wait_mirrored(cluster)
-    cluster.wait(lambda: cluster.active(ROLE), "a node is promoted", WAIT_SEC, poll=1)
-    assert records(cluster, primaries(cluster)[0]) == ["node1"] * 2
+    end_split_brain(cluster, victim="node2")
+    assert promoted_records(cluster) == ["node1"] * 2
