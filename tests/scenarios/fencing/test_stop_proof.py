@@ -311,13 +311,14 @@ def test_a_role_whose_stop_has_failed_can_be_started_from_another_node() -> None
     assert (start(world, "synodctl", ROLE).status, where(world, ROLE)) == (0, "b")
 
 
-def test_a_start_request_repeats_the_stop_that_blocks_a_move() -> None:
+@pytest.mark.parametrize("node", "ab")
+def test_a_start_request_repeats_the_stop_that_blocks_a_move(node: str) -> None:
     world = running(ROLE)
     drain(world)
     world.run(20 * SEC)
     behave(world, ROLE, "b", is_unclean=False)
     assert (world["b"].services.runs(u(ROLE)), where(world, ROLE)) == (1, "")
-    assert start(world, "systemctl", ROLE).status == 0
+    assert systemctl(world, node, "start", ROLE).status == 0
     becomes(world, lambda: where(world, ROLE) == "c", "the move continues")
     assert world["b"].services.runs(u(ROLE)) == 2
 

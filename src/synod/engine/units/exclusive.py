@@ -204,6 +204,7 @@ class ExclusiveController:
         if run.state is RunState.RELEASING:
             return
         self._release_start_lock(unit, grant, seen)
+        run.note_job(seen)
         if self._serve_request(unit, grant, run, seen):
             pass
         elif self._is_unwanted(unit, grant, run):
@@ -239,7 +240,12 @@ class ExclusiveController:
             return False
         is_idle = not (run.has_job or seen.has_busy_part or seen.awaits_check) and seen.job in ("", "start")
         is_due = is_idle and bool(seen.unproved) and view.row(unit).is_wanted and not run.attempt.loss
-        if not is_due or self._is_start_deferred(unit) or self._start_check.is_kept_down(unit):
+        if not is_due or self._start_check.is_kept_down(unit):
+            return False
+        if seen.job == "start":  # the request's own job waits at the gate, which _supervise() opens
+            run.serve(grant.requested, defers_revocation=grant.is_revoked)
+            return False
+        if self._is_start_deferred(unit):
             return False
         if self._why_unusable(unit) or not self._start_locks.try_acquire(unit, grant):
             return False

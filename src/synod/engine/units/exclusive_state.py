@@ -285,7 +285,7 @@ class ExclusiveRun:
     served_request: int = 0
     """The last ``Grant.requested`` for which the unit was started, or was running already."""
     defers_revocation: bool = False
-    """The agent's start job began under a revoked grant, so that a failed stop is repeated after it."""
+    """A start job began under a revoked grant, so that a failed stop is repeated after it."""
 
     @property
     def is_starting(self) -> bool:
@@ -367,6 +367,11 @@ class ExclusiveRun:
         """Record that the start request with this log index needs no further start."""
         self.served_request = request
         self.defers_revocation = self.defers_revocation or defers_revocation
+
+    def note_job(self, seen: LocalUnit) -> None:
+        """Let a revocation take effect when the start job that has deferred it is over."""
+        if not (self.has_job or seen.job == "start" or seen.is_unclear):
+            self.defers_revocation = False
 
     def note_prepared(self) -> None:
         """Record that PID 1 was asked to load the unit."""
