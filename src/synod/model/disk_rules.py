@@ -257,6 +257,14 @@ def watch_warnings(rows: Rows, nodes: Nodes) -> list[str]:
     ]
 
 
+def stays_missing(rows: Rows, row: Row, nodes: Nodes, node: NodeName) -> bool:
+    """Whether a node lacks the device, and no start of a unit would create it there."""
+    disk = row.disks.get(node)
+    if disk is None or not disk.is_missing or disk.is_on_demand:
+        return False
+    return bool(lack(rows, row, nodes, node)) or not _providers(rows, row)
+
+
 def defects(rows: Rows, row: Row, nodes: Nodes) -> list[str]:
     """List the problems of the device that would keep a wanted mount off some node."""
     if not row.disks or row.desired is not Desired.STARTED:
@@ -265,10 +273,8 @@ def defects(rows: Rows, row: Row, nodes: Nodes) -> list[str]:
     for node in _allowed(row, nodes):
         disk = row.disks.get(node)
         if disk is not None and disk.is_missing and nodes[node].is_present:
-            is_expected = not disk.is_on_demand and (
-                lack(rows, row, nodes, node) or not _providers(rows, row)
-            )
-            found += [missing(disk, node)] if is_expected or node in row.fail_counts else []
+            is_defect = stays_missing(rows, row, nodes, node) or node in row.fail_counts
+            found += [missing(disk, node)] if is_defect else []
     online = {name: disk for name, disk in _present(row, nodes).items() if nodes[name].is_present}
     if _is_single(row) and len({disk.size_bytes for disk in online.values()}) > 1:
         found.append(_sizes(online))

@@ -10,6 +10,9 @@ from synod.base.ids import NodeName, UnitName
 from synod.engine.protocol.requests import Drain, MoveTo, ResetFailures, StopUnits
 from synod.engine.status.cluster import why
 from synod.model.attributes import INFINITY
+from synod.model.snapshot import encode_state
+from synod.planner.whatif.counterfactual import counterfactual
+from synod.planner.whatif.dry_run import DryRun
 from tests.scenarios.helpers import SEC, becomes, behave, node_of, spec, state, synodctl, u, where
 from tests.scenarios.units.mounts import (
     DATA,
@@ -41,6 +44,12 @@ def test_a_node_without_the_device_is_tried_last(score: int) -> None:
     assert world.clock.now - began < SEC
     assert shown(world) == (Health.WARNING, "data.mount runs on c; its device /dev/data is missing on b")
     assert "its device /dev/data is missing on b" in str(why(node_of(world, "a"), DATA))
+
+
+def test_why_suggests_no_move_to_a_node_without_the_device() -> None:
+    world = formed(mount(), a=0, b=64, c=0)
+    assert (start(world).status, places(world)[0]) == (0, "b")
+    assert counterfactual(DryRun(encode_state(state(world))), DATA).found is None
 
 
 def test_a_vanished_device_moves_the_group_at_the_first_failure() -> None:

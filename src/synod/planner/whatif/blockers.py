@@ -102,6 +102,8 @@ def by_itself(state: ClusterState, unit: UnitName, name: NodeName) -> Iterator[W
         yield from _annotation(spec, node)
     if disk_rules.obstacle(row, state.nodes, name):
         yield ()  # its text says what to do
+    elif disk_rules.stays_missing(state.rows, row, state.nodes, name):
+        yield ()  # the planner would try the node, and the start would fail
     if not state.specs.is_same(row.reports.get(name, ""), spec):
         what = "has a different annotation of" if name in row.reports else "has no annotation of"
         yield (suggestions.install(unit, name, f"{name} {what} {unit}"),)
