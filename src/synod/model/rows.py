@@ -2,6 +2,7 @@
 """The rows of the replicated state: one per unit, one per node."""
 
 import re
+from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Final
 
@@ -621,6 +622,12 @@ class NodeRow:
 def boot_of(incarnation: str) -> str:
     """Return the part of an incarnation that changes only when the machine boots or soft-reboots."""
     return incarnation.partition("+")[0]
+
+
+def file_errors(row: Row, nodes: Mapping[NodeName, NodeRow]) -> dict[NodeName, str]:
+    """Return ``row.errors`` in order, without the nodes that may not run the unit anyway."""
+    errors = sorted(row.errors.items())
+    return {name: text for name, text in errors if row.spec is None or not barred(row.spec, nodes[name])}
 
 
 def barred(spec: UnitSpec, node: NodeRow) -> str:

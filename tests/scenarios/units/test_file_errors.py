@@ -14,6 +14,7 @@ from tests.scenarios.helpers import (
     cluster,
     gate_text,
     node_of,
+    on,
     row,
     spec,
     state,
@@ -98,3 +99,15 @@ def test_the_annotation_of_a_node_with_an_error_does_not_hold_up_the_others(orde
     world["c"].files.errors = {}
     world["c"].reload(world["a"].specs)
     becomes(world, lambda: where(world, "db") == "abc", "c has its drop-in")
+
+
+def test_an_error_on_a_node_that_may_not_run_the_unit_does_not_matter() -> None:
+    world = cluster(on("db", "a", instances=None))
+    world["c"].files.errors = {u("db"): ERROR}
+    world["c"].reload(world["a"].specs)
+    world.synodctl("b", StartUnits(unit=u("db"), is_waiting=False))
+    world.run(5 * SEC)
+    assert describe_unit(node_of(world, "b"), row(world, "db"))["health"] == "ok"
+    world["a"].power_cut()
+    world.run(30 * SEC)
+    assert ERROR not in describe_unit(node_of(world, "b"), row(world, "db"))["reason"]

@@ -5,8 +5,9 @@ from simtest.world import CheckedWorld
 from synod.config.annotation import parse_annotation
 from synod.early.unit_syntax import parse
 from synod.engine.protocol.requests import AttributeRequest
+from synod.engine.status.units import describe_unit
 from tests.generator.test_units import HOST, UNITS
-from tests.scenarios.helpers import SEC, becomes, behave, cluster, spec, synodctl, u, where
+from tests.scenarios.helpers import SEC, becomes, behave, cluster, node_of, row, spec, synodctl, u, where
 
 DB, ROLE = "ocf@db", "role@db"  # the simulator ignores the behaviour of a unit named synod-*
 
@@ -35,6 +36,21 @@ def test_a_start_waits_for_a_score_and_a_failover_takes_the_next_one() -> None:
     assert where(world, "address") == "b"
     world["b"].power_cut()
     becomes(world, lambda: where(world, "address") == "c", "the role has moved")
+
+
+def test_the_health_is_critical_while_no_node_may_be_promoted() -> None:
+    def health() -> list[str]:
+        return [describe_unit(node_of(world, "a"), row(world, name))["health"] for name in (ROLE, "address")]
+
+    world = clone()
+    rate(world, b="100")
+    assert world.wait(world.systemctl("a", "start", u("address"))).status == 0
+    world["b"].power_cut()
+    world.run(30 * SEC)
+    assert (where(world, "address"), health()) == ("", ["critical"] * 2)
+    rate(world, c="5")
+    world.run(SEC)
+    assert (where(world, "address"), health()) == ("c", ["ok"] * 2)
 
 
 def test_a_node_that_has_declined_the_first_promotion_can_take_over() -> None:

@@ -29,7 +29,7 @@ from synod.engine.dependencies.stop_barrier import StopBarriers
 from synod.engine.dependencies.stop_cause import StopCauses
 from synod.model.commands import AlarmKind, Desired, NodeState
 from synod.model.grants import start_lock_holder
-from synod.model.rows import Row
+from synod.model.rows import Row, file_errors
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.model.tickets import is_replaced_by
@@ -63,10 +63,13 @@ class CheckResult:
     """Whether the units wait for each other."""
     stalled: UnitName = NO_UNIT
     """The per-node unit that the start waits for, if it is down on all nodes and needs a new request."""
+    has_no_node: bool = False
+    """Whether no node may run the unit now, or a unit that it waits for. A request may wait all the same."""
 
     def for_dependent(self, text: str) -> "CheckResult":
         """Return a WAITING result for a dependent of this result's unit, with ``text`` as its prefix."""
-        return CheckResult(Outlook.WAITING, f"{text}: {self.text}", stalled=self.stalled)
+        text = f"{text}: {self.text}"
+        return CheckResult(Outlook.WAITING, text, stalled=self.stalled, has_no_node=self.has_no_node)
 
 
 def delay_on(state: ClusterState, row: Row, node: NodeName) -> str:
@@ -556,7 +559,7 @@ class StartCheck:
         if all(refusals.values()) and not self.eligibility.awaits_group(row):
             reasons = "; ".join(f"{node}: {text}" for node, text in refusals.items())
             outlook = Outlook.WAITING if self.eligibility.awaits_score(row) else Outlook.UNSATISFIABLE
-            return CheckResult(outlook, f"no node may run {unit} ({reasons})")
+            return CheckResult(outlook, f"no node may run {unit} ({reasons})", has_no_node=True)
         progress = self.eligibility.inhibition(unit) or "is being placed"
         return CheckResult(Outlook.WAITING, f"{unit} {progress}")
 
@@ -572,10 +575,13 @@ class StartCheck:
         """Return the result for a per-node unit that is not up on any node."""
         unit, failed = row.unit, [name for name, state in sorted(row.observed.items()) if state == "failed"]
         known = self._failed.pop(unit, None)
-        if row.errors and not self.eligibility.may_run_on(row.offered_by, spec):
-            return CheckResult(Outlook.UNSATISFIABLE, row.errors[min(row.errors)])
+        errors = file_errors(row, self._view.state.nodes)
+        if errors and not self.eligibility.may_run_on(row.offered_by, spec):
+            return CheckResult(Outlook.UNSATISFIABLE, errors[min(errors)])
         if not self.eligibility.may_run_on(row.reports, spec):
-            return CheckResult(Outlook.WAITING, f"{unit} may not run on any available node")
+            return CheckResult(
+                Outlook.WAITING, f"{unit} may not run on any available node", has_no_node=True
+            )
         if self.eligibility.may_start_elsewhere(row, spec):
             return CheckResult(Outlook.WAITING, f"{unit} is starting")
         if not failed:

@@ -11,7 +11,7 @@ from synod.engine.node import Node
 from synod.model import adoption, disk_rules
 from synod.model.commands import AlarmKind, Desired, NodeState
 from synod.model.failures import has_failures, is_failed, is_job
-from synod.model.rows import Row, barred
+from synod.model.rows import Row, barred, file_errors
 from synod.model.tickets import lack
 from synod.model.unit_state import AUTO_RESTART
 
@@ -130,7 +130,8 @@ def _defects(node: Node, row: Row, states: States) -> list[str]:
     if "active" in states.values() and (missing := _missing_instances(node, row)):
         found.append(missing)
     if row.is_wanted and row.offered_by:  # otherwise the summary has the error
-        found += [f"it cannot start on {name}: {error}" for name, error in sorted(row.errors.items())]
+        errors = file_errors(row, node.state.nodes)
+        found += [f"it cannot start on {name}: {error}" for name, error in errors.items()]
     if others := adoption.differing(row, node.state.nodes, node.state.specs):
         have = "have" if len(others) > 1 else "has"
         drift = f"{', '.join(others)} {have} a different annotation and cannot start the unit"
@@ -203,7 +204,8 @@ def _availability(node: Node, row: Row, result: CheckResult, states: States) -> 
         return Health.OK if is_job(node.state.rows, row) else Health.WARNING
     if _is_kept_down_by_request(node, row):
         return Health.OK  # the other unit is reported if it has failed
-    has_no_node = row.awaited is not None or (row.is_per_node and not node.start_check.may_come_up(row.unit))
+    has_no_node = result.has_no_node or row.awaited is not None
+    has_no_node = has_no_node or (row.is_per_node and not node.start_check.may_come_up(row.unit))
     is_blocked = result.outlook is Outlook.UNSATISFIABLE or result.stalled or has_no_node
     is_blocked = is_blocked or bool(node.view.wait_for_sites(row.unit))
     is_interrupted = any(state in (UNKNOWN, AUTO_RESTART) for state in states.values())

@@ -25,7 +25,7 @@ from synod.host.paths import Paths
 from synod.model import adoption
 from synod.model.commands import NodeState
 from synod.model.files.store import change_problem
-from synod.model.rows import Row
+from synod.model.rows import Row, file_errors
 
 
 @click.command()
@@ -179,9 +179,9 @@ def _note_obstacles(session: Session, found: Proposal) -> None:
     state = propose(session, {}, ()).state
     for row in (state.rows[one.unit] for one in found.edits if one.unit in state.rows):
         online = [node for node in row.reports if state.nodes[node].state is NodeState.ONLINE]
-        for node in online:
-            if node in row.errors:
-                session.output.note(f"{row.unit} will not start on {node}: {row.errors[node]}")
+        for node, error in file_errors(row, state.nodes).items():
+            if node in online:
+                session.output.note(f"{row.unit} will not start on {node}: {error}")
         if any(node in online for node in adoption.differing(row, state.nodes, state.specs)):
             session.output.note(
                 f"The annotation of {row.unit} still differs between the nodes, because some have other "
