@@ -202,6 +202,12 @@ class UnitSpec:
         return self.health_interval_usec != HEALTH_INTERVAL_OFF
 
     @property
+    def needs_score(self) -> bool:
+        """Whether Where= tests an attribute of Prefer=@, which a monitor may set at any moment."""
+        measured = [one.attribute for one in self.prefer if one.is_measure]
+        return any(one.attribute in measured for one in self.where)
+
+    @property
     def needs_room(self) -> bool:
         """Whether placement depends on a node's remaining capacity (Uses=) or on Spread=."""
         return bool(self.uses or self.spread)

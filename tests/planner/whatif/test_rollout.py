@@ -81,6 +81,12 @@ def test_what_runs_when_it_is_annotated_runs_on() -> None:
     assert found.reason == "no start was requested; if started, it would run on a"
 
 
+def test_a_unit_that_needs_a_score_is_not_said_to_stay_down() -> None:
+    made = stage("Where=score>=0; Prefer=@score:1", "")
+    (found,) = roll(made, WEB, "Requires=db.service; ColocateWith=db.service")
+    assert found.reason.endswith("if started, it would wait until a node has a score for db.service")
+
+
 def test_an_annotation_that_is_taken_away() -> None:
     made = stage("", "", "start db.service")
     (found,) = roll_out(made.state, {DB: None}, A)

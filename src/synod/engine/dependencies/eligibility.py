@@ -65,15 +65,9 @@ class Eligibility:
         return is_leaving or plan(state, [row.unit]) is not None
 
     def awaits_score(self, row: Row) -> bool:
-        """Whether only Where= keeps a colocated unit off a node, and tests an attribute of Prefer=@.
-
-        Such an attribute is a measurement, such as a promotion score. A monitor may set it at any moment.
-        """
+        """Whether only Where= keeps a colocated unit off a node, and tests a score, as for a promotion."""
         state, spec = self._view.state, row.spec
-        if spec is None or not spec.colocate_with:
-            return False
-        measured = [one.attribute for one in spec.prefer if one.is_measure]
-        if not any(one.attribute in measured for one in spec.where):
+        if spec is None or not spec.colocate_with or not spec.needs_score:
             return False
         placed = self._placed(self._relevant(row.unit))
         return any(

@@ -16,6 +16,7 @@ from synod.model.commands import Desired, NodeState, ReportSpecs, RequestedRole,
 from synod.model.snapshot import decode_state, encode_state
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
+from synod.model.transaction import pulled_in
 from synod.model.unit_state import UP_STATES
 from synod.planner.units.constraints import stands_in_the_way
 from synod.planner.units.plan import Decision, InPlace, Placement, Withdrawal
@@ -156,12 +157,20 @@ def _why_nothing(state: ClusterState, unit: UnitName, here: NodeName) -> str:
     if not row.spec.is_exclusive:
         return "the instances on all nodes are left unchanged"
     now, later = _homes(state)[unit], _after_a_start(state, unit, here)
-    where = f"would run on {', '.join(later)}" if later else "would not run"
+    where = f"would run on {', '.join(later)}" if later else _without_node(state, unit)
     if now:
         return "it stays where it is" if later == now else f"it stays where it is; if restarted, it {where}"
     if row.is_wanted:
         return stands_in_the_way(state, unit) or "it is waiting to be placed"
     return f"no start was requested; if started, it {where}"
+
+
+def _without_node(state: ClusterState, unit: UnitName) -> str:
+    """Describe a start that the dry run cannot place. No monitor runs there, so no node gets a score."""
+    for row in (state.rows[name] for name in pulled_in(state.rows, unit)):
+        if row.spec is not None and row.spec.needs_score and not row.grants:
+            return f"would wait until a node has a score for {row.unit}"
+    return "would not run"
 
 
 def _after_a_start(state: ClusterState, unit: UnitName, here: NodeName) -> tuple[NodeName, ...]:
