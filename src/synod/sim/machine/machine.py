@@ -212,27 +212,25 @@ class Machine:
         services, self.is_going_down = self.services, True
         others_end = self.clock.now + others
 
+        # Not a decorator: mypyc (make soak) loses a decorated inner function that a lambda names.
         def in_this_boot(action: Callable[[], None]) -> Callable[[], None]:
             return lambda: action() if services is self.services and self.is_on else None
 
-        @in_this_boot
         def down() -> None:
             self.is_agent_wanted = False
             if self.agent is not None:
-                self.agent.stop(off)
-                self._time_out_stop(self.agent, AGENT_STOP_USEC, off)
+                self.agent.stop(in_this_boot(off))
+                self._time_out_stop(self.agent, AGENT_STOP_USEC, in_this_boot(off))
             else:
                 off()
 
-        @in_this_boot
         def off() -> None:
             if self.agent is not None and self.agent.node.has_ended:
                 self.ended = self.boot
             self._end_agent(is_silent=False)
             rest = max(others_end - self.clock.now, 0) + tail
-            self.clock.after(rest, cut) if rest else cut()
+            self.clock.after(rest, in_this_boot(cut)) if rest else cut()
 
-        @in_this_boot
         def cut() -> None:
             self.power_cut()
             done()
@@ -243,7 +241,7 @@ class Machine:
         if others:
             self._feed(events.JobsListed(has_others=True))
             self.clock.after(others, lambda: self._feed(events.JobsListed(has_others=False)))
-        self.clock.after(self.rng.below(60) * USEC_PER_MSEC, lambda: services.shut_down(down))
+        self.clock.after(self.rng.below(60) * USEC_PER_MSEC, lambda: services.shut_down(in_this_boot(down)))
 
     def _time_out_stop(self, agent: Agent, delay: int, action: Callable[[], None]) -> None:
         """Run ``action`` when the timeout of the agent's stop has passed, with all its extensions."""
