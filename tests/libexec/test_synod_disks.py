@@ -94,7 +94,9 @@ def test_users_outside_the_cluster_are_reported(watched: Watched) -> None:
 
 def test_a_reader_is_no_user_and_the_mount_is_neither_disturbed_nor_written_to(watched: Watched) -> None:
     with Path(watched.device).open("rb"):
-        watched.sh("sleep 1; mount link data; mount --bind data other; fsfreeze -f data")
+        # The program opens the device exclusively a single time, which may be just when mount(8) does.
+        watched.sh("sleep 1; mount link data || { sleep 1; mount link data; }")
+        watched.sh("mount --bind data other; fsfreeze -f data")
         watched.sh("md5sum image >sum; sleep 1; md5sum image >after; fsfreeze -u data; cmp sum after")
         watched.sh("umount other")
     assert {(report["user"], report["fault"]) for report in watched.reports} == {("", "")}
