@@ -25,8 +25,8 @@ ALARMS_MAX: Final = 100
 """The number of alarms kept for ``synodctl status``. The journal has all alarms."""
 ALARM_LENGTH_MAX: Final = 1000
 """The maximum length of an alarm's fields, in characters. The proposing node's journal has the full text."""
-START_AGAIN: Final = "start it again to repeat that"
-"""A format: a STOP_FAILED alarm with these words is about a stop that no node repeats by itself."""
+START_AGAIN: Final = "start it again to repeat its stop"
+"""Words in a STOP_FAILED alarm whose stop no node repeats by itself. engine/jobs/wait.py looks for them."""
 LOCAL_KINDS: Final = (AlarmKind.STOP_FAILED, AlarmKind.ROGUE, AlarmKind.FILE_ERROR, AlarmKind.UNHEALTHY)
 
 Alarms = list[tuple[int, Alarm]]

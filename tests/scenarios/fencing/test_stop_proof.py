@@ -298,7 +298,7 @@ def test_each_start_request_runs_a_job_once_more_where_its_teardown_has_failed(p
 def test_a_start_request_waits_for_the_agent_of_the_node_with_the_failed_teardown() -> None:
     world = cluster(on("job", "b"))
     behave(world, "job", needs_teardown=True, is_brief=True, failures=1)
-    assert "start it again to repeat that on b" in start(world, "synodctl", "job").answer
+    assert "start it again to repeat its stop on b" in start(world, "synodctl", "job").answer
     world["b"].kill_agent()
     assert start(world, "synodctl", "job").status == 0
     assert world["b"].services.runs(u("job")) == 2
