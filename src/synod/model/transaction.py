@@ -110,12 +110,12 @@ def is_left_without(rows: Rows, user: Row, provider: Row, going: Container[UnitN
     if user.spec is None or provider.unit in user.spec.needed:
         return True
     names = (name for name in user.spec.requires_any if name != provider.unit and name not in going)
-    others = (rows[name] for name in names if name in rows and not _is_cut(rows, name))
+    others = (rows[name] for name in names if name in rows and not is_reached_by_stop(rows, name))
     is_patient = not provider.is_seen_up
     return not any(row.is_seen_up or (is_patient and row.is_due and not row.is_left_down) for row in others)
 
 
-def _is_cut(rows: Rows, unit: UnitName) -> bool:
+def is_reached_by_stop(rows: Rows, unit: UnitName) -> bool:
     """Whether a stop has reached a unit, although it may still be up. Each provider is visited once."""
     queue, users, stopped = [unit], {unit: list[UnitSpec]()}, list[UnitName]()
     for current in queue:

@@ -3,9 +3,23 @@
 
 import pytest
 
+from synod.base.ids import NodeName
 from synod.config.terms import parse_share
 from synod.engine.protocol.requests import StartUnits, StopUnits
-from tests.scenarios.helpers import SEC, becomes, behave, cluster, on, synodctl, systemctl, u, where
+from tests.scenarios.helpers import (
+    MSEC,
+    SEC,
+    Order,
+    becomes,
+    behave,
+    cluster,
+    on,
+    spec,
+    synodctl,
+    systemctl,
+    u,
+    where,
+)
 
 MEANINGS = {
     "db+2": {"shares": (parse_share("", u("db"), "2"),)},
@@ -72,3 +86,30 @@ def test_the_start_of_an_instance_requests_only_the_colocated_provider_instance(
     assert systemctl(world, "b", "start", "web").status == 0
     world.run(SEC)
     assert where(world, "db") == "b"
+
+
+@pytest.mark.sweep(keep=4)
+@pytest.mark.parametrize("instances", [None, 3])
+@pytest.mark.parametrize("stopped", ["db", "role db", "disk"])
+@pytest.mark.parametrize("delay", ["agent", "log"])
+@pytest.mark.parametrize("node", "abc")
+def test_a_stop_of_all_instances_reaches_the_dependent_before_any_of_them(
+    node: str, delay: str, stopped: str, instances: int | None
+) -> None:
+    """A DRBD secondary that stops while the primary still writes is left with an outdated copy."""
+    db = spec("db", instances=instances, requires="disk", after="disk")
+    world = cluster(spec("disk"), db, on("role", node, binds_to="db", after="db", colocate_with="db"))
+    behave(world, "role", stop_usec=2 * SEC)
+    assert systemctl(world, "a", "start", "role").status == 0
+    becomes(world, lambda: (where(world, "db"), where(world, "role")) == ("abc", node), "all run")
+    leader, order = world.leader(), Order(world)
+    assert leader is not None
+    if delay == "agent":
+        world[node].freeze_agent(300 * MSEC)
+    elif node != leader.name:
+        world.network.cut_one_way(leader.name, NodeName(node))
+        world.clock.after(300 * MSEC, world.network.heal_all)
+    for name in stopped.split():
+        world.synodctl(leader.name, StopUnits(unit=u(name), is_waiting=False))
+    becomes(world, lambda: where(world, "db") == "", "all have stopped")
+    assert order.index("role inactive") < order.index("db deactivating"), order.lines

@@ -25,6 +25,7 @@ from synod.model.alarms import ALARMS_MAX
 from synod.model.commands import Desired, NodeState
 from synod.model.rows import NodeRow, Row, barred
 from synod.model.tickets import is_replaced_by
+from synod.model.transaction import is_reached_by_stop
 from synod.model.unit_state import DOWN_JOBS, MOVING_STATES, UP_STATES
 
 SHUTDOWN_JOB_USEC: Final = Usec(2 * USEC_PER_SEC)
@@ -88,7 +89,10 @@ def has_alternative(view: NodeView, readiness: Readiness, unit: UnitName, provid
     # A unit that is only PartOf= the provider would restart immediately after a stop. So an unconfirmed
     # instance is enough to keep it running.
     is_needed = spec is None or provider in spec.needed or provider in spec.requires_any
-    if readiness.serves(provider, spec, is_sure=is_needed):
+    # Instances that the log stops together go down one after another, and none replaces the first.
+    if readiness.serves(provider, spec, is_sure=is_needed) and not is_reached_by_stop(
+        view.state.rows, provider
+    ):
         return True
     if spec is None or provider not in spec.requires_any or provider in spec.needed:
         return False

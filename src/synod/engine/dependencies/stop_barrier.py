@@ -7,6 +7,7 @@
 3. Each of those nodes *serves* the barrier: it stops the dependents, and the local targets that represent
    the provider (mirrors.py). It replies with ``BarrierDone`` when they are down. A dependent keeps running
    if it has an *alternative*: enough other instances of the provider, or another unit of its RequiresAny=.
+   The log may stop those instances too, so a node spares a dependent only by a log as new as the barrier.
 4. When all nodes have replied, the barrier is *answered*: the agent replies to the hold, and PID 1 stops the
    provider.
 5. The barrier is *lowered* when the provider is down, or up again.
@@ -71,6 +72,7 @@ class _RaisedBarrier:
     client: int
     begun: Usec
     ordered_after: list[UnitName]
+    index: int
     is_restart: bool = False
     done: dict[NodeName, None] = field(default_factory=dict)
     missing: list[NodeName] = field(default_factory=list)
@@ -89,8 +91,10 @@ class _ServedBarrier:
     unit: UnitName
     begun: Usec
     ordered_after: list[UnitName]
+    index: int
     is_restart: bool = False
     jobs: dict[int, None] = field(default_factory=dict)
+    awaits_log: bool = False
 
 
 class StopBarriers:
@@ -165,8 +169,12 @@ class StopBarriers:
             known.client, known.is_answered, known.is_restart = client, False, is_restart
         else:
             self._count += 1
-            later = ordered_after(self._view, unit)
-            self._raised[unit] = _RaisedBarrier(self._count, unit, client, self._view.now, later, is_restart)
+            view, later = self._view, ordered_after(self._view, unit)
+            # The stop may come from another node's barrier, whose entry has not arrived here yet.
+            index = max([view.state.applied, *(served.index for served in self._served.values())])
+            self._raised[unit] = _RaisedBarrier(
+                self._count, unit, client, view.now, later, index, is_restart
+            )
         grant = self._view.grant(unit)
         epoch = grant.epoch if grant is not None else EPOCH_NONE
         if self._readiness.exported(unit):
@@ -343,7 +351,14 @@ class StopBarriers:
         self._readiness.retract(peer, message.unit)
         view, later = self._view, ordered_after(self._view, message.unit)
         served = self._served[key] = _ServedBarrier(
-            peer, self._boot(peer), message.barrier, message.unit, view.now, later, message.is_restart
+            peer,
+            self._boot(peer),
+            message.barrier,
+            message.unit,
+            view.now,
+            later,
+            message.index,
+            message.is_restart,
         )
         propagated, is_back_soon = propagated_stops(view, message.unit), view.row(message.unit).is_wanted
         keeps_targets = (message.is_restart or is_back_soon) and self.mirror_stops.would_cancel(
@@ -390,7 +405,8 @@ class StopBarriers:
         if remaining:
             self._stop_again(served, remaining)
             return
-        if self._awaits_ordered_stops(served):
+        served.awaits_log = self._spares_by_old_log(served)
+        if served.awaits_log or self._awaits_ordered_stops(served):
             return
         if served.is_restart and not self._readiness.is_confirmed(served.unit):
             self._restart_deferred(served.unit)
@@ -400,6 +416,16 @@ class StopBarriers:
             self.receive_done(view.me, BarrierDone(barrier=served.barrier, unit=served.unit))
         else:
             view.outbox.send(served.peer, BarrierDone(barrier=served.barrier, unit=served.unit))
+
+    def _spares_by_old_log(self, served: _ServedBarrier) -> bool:
+        """Whether a unit has an alternative that may be stopped by entries which are about to arrive."""
+        view = self._view
+        if view.state.applied >= served.index or not self._log_core.quorate:
+            return False
+        users = (*propagated_stops(view, served.unit), *served.ordered_after)
+        return any(
+            not view.observed(name).is_down and self._has_alternative(name, served.unit) for name in users
+        )
 
     def _awaits_ordered_stops(self, served: _ServedBarrier) -> bool:
         stopping = (
@@ -504,6 +530,8 @@ class StopBarriers:
             if self._boot(served.peer) != served.boot:
                 del self._served[key]
                 self._view.outbox.enqueue([served.unit, *self._dependents(served.unit)])
+            elif served.awaits_log:
+                self._serve_further(served)
 
     def _boot(self, node: NodeName) -> str:
         row = self._view.state.nodes.get(node)
@@ -511,4 +539,10 @@ class StopBarriers:
 
 
 def _message_of(raised: _RaisedBarrier) -> Barrier:
-    return Barrier(barrier=raised.barrier, unit=raised.unit, epoch=EPOCH_NONE, is_restart=raised.is_restart)
+    return Barrier(
+        barrier=raised.barrier,
+        unit=raised.unit,
+        epoch=EPOCH_NONE,
+        is_restart=raised.is_restart,
+        index=raised.index,
+    )

@@ -66,6 +66,8 @@ class Barrier:
     epoch: Epoch
     is_restart: bool = False
     """Whether the same job starts the provider again."""
+    index: int = 0
+    """A committed index of the log. If a stop request caused the barrier, its entry is not later."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
