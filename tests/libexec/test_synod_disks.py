@@ -4,19 +4,22 @@
 tests/nodes/units/test_disks.py has the faults that need a kernel of their own.
 """
 
+import ctypes
 import json
 import os
+import select
 import socket
 import subprocess
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import pytest
 
 from synod.api import methods
+from synod.early.disks.device import Openers, at
 from tests.paths import ROOT
 
 pytestmark = [
@@ -25,6 +28,7 @@ pytestmark = [
     pytest.mark.skipif(not Path("/dev/loop-control").exists(), reason="there are no loop devices"),
 ]
 WAIT_SEC = 60
+IN_CLOSE_NOWRITE = 0x10
 SHUT_DOWN = "import fcntl, os; fcntl.ioctl(os.open('data', 0), 0x8004587D, bytes(4))"
 """EXT4_IOC_SHUTDOWN."""
 
@@ -92,10 +96,41 @@ def test_users_outside_the_cluster_are_reported(watched: Watched) -> None:
         watched.reports_that(user="")
 
 
-def test_a_reader_is_no_user_and_the_mount_is_neither_disturbed_nor_written_to(watched: Watched) -> None:
+@contextmanager
+def closes_of(device: str) -> Iterator[int]:
+    """Yield an inotify(7) descriptor that is readable once a reader has closed a device."""
+    libc = ctypes.CDLL(None)
+    closes = libc.inotify_init1(os.O_NONBLOCK)
+    try:
+        assert libc.inotify_add_watch(closes, os.fsencode(device), IN_CLOSE_NOWRITE) >= 0
+        yield closes
+    finally:
+        os.close(closes)
+
+
+def test_a_short_open_beside_a_reader_causes_no_exclusive_open(watched: Watched) -> None:
+    """mount(8) reads a device just before it claims it, and would then find it busy."""
+    watched.program.kill()
+    watched.program.wait()
+    openers = Openers(at(watched.device))
+
+    def probes(now: float) -> bool:
+        with closes_of(watched.device) as closes:
+            openers.is_outdated = True
+            assert openers.user(now, may_probe=True) == ""
+            return bool(select.select([closes], [], [], 0)[0])
+
     with Path(watched.device).open("rb"):
-        # The program opens the device exclusively a single time, which may be just when mount(8) does.
-        watched.sh("sleep 1; mount link data || { sleep 1; mount link data; }")
+        assert [probes(0), probes(1), probes(2)] == [False, True, False]
+        with Path(watched.device).open("rb"):
+            assert not probes(3)
+        assert not probes(4)
+
+
+def test_a_reader_is_no_user_and_the_mount_is_neither_disturbed_nor_written_to(watched: Watched) -> None:
+    with closes_of(watched.device) as closes, Path(watched.device).open("rb"):
+        assert select.select([closes], [], [], WAIT_SEC)[0]  # the single exclusive open is over
+        watched.sh("mount link data")
         watched.sh("mount --bind data other; fsfreeze -f data")
         watched.sh("md5sum image >sum; sleep 1; md5sum image >after; fsfreeze -u data; cmp sum after")
         watched.sh("umount other")

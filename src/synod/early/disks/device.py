@@ -149,7 +149,9 @@ class Openers:
         self._device = device
         self._since: dict[str, float] = {}
         """/proc/PID/fd/FD -> when that descriptor was first seen."""
+        self._lasting: list[str] = []
         self._is_exclusive: bool | None = None
+        """Whether one of ``_lasting`` has claimed the device; None before the probe."""
         self.is_outdated = True
 
     def __bool__(self) -> bool:
@@ -159,10 +161,11 @@ class Openers:
         """Describe a process that has the device open for writing or exclusively, or return ""."""
         links = _descriptors() if self.is_outdated else list(self._since)
         found = {link: self._since.get(link, now) for link in links if _leads_to(link, self._device.node)}
-        if found.keys() != self._since.keys():
-            self._is_exclusive = None
         self._since, self.is_outdated = found, False
         lasting = [link for link, since in found.items() if since + OPEN_SEC <= now]
+        # A short open must cause no probe: mount(8) and mkfs read a device just before they claim it.
+        if lasting != self._lasting:
+            self._lasting, self._is_exclusive = lasting, None
         writers = list(filter(_is_writable, lasting))
         if lasting and not writers and may_probe and self._is_exclusive is None:
             self._is_exclusive = _is_claimed(self._device.node)
