@@ -26,7 +26,10 @@ ALARMS_MAX: Final = 100
 ALARM_LENGTH_MAX: Final = 1000
 """The maximum length of an alarm's fields, in characters. The proposing node's journal has the full text."""
 START_AGAIN: Final = "start it again to repeat its stop"
-"""Words in a STOP_FAILED alarm whose stop no node repeats by itself. engine/jobs/wait.py looks for them."""
+"""Words in a STOP_FAILED alarm whose stop no node repeats by itself.
+
+They are a format of the log: engine/jobs/wait.py looks for them, also in the alarms of other versions.
+"""
 LOCAL_KINDS: Final = (AlarmKind.STOP_FAILED, AlarmKind.ROGUE, AlarmKind.FILE_ERROR, AlarmKind.UNHEALTHY)
 
 Alarms = list[tuple[int, Alarm]]
