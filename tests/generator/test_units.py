@@ -62,6 +62,7 @@ def test_the_set_is_complete():
         "synod-push@.path",
         "synod-push@.service",
         "synod-push@.timer",
+        "synod-skip-initrd.service",
         "synod-watchdog.service",
         "synod.service",
         "synod.target",

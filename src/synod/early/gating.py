@@ -18,6 +18,7 @@ OWN_UNITS = (
     "synod-pending@",
     "synod-drain.",
     "synod-watchdog.",
+    "synod-skip-initrd.",
     "synod-pre.target",
     "synod-disks.",
     "synod-health@",

@@ -156,3 +156,19 @@ def test_a_poweroff_with_a_failed_stop_ends_with_a_takeover(booted: Cluster, is_
     booted.power_on([HOME])
     booted.ok(HOME, "sh", "-c", f"rm -f {hook}; rm {mark}")
     drop(booted, "failing")
+
+
+@pytest.mark.parametrize("name", ["db", "failing"])
+def test_only_a_shutdown_with_a_failed_stop_skips_the_initrd(booted: Cluster, name: str) -> None:
+    """A container never returns to an initrd, so a hook of systemd-shutdown looks for what would be run."""
+    hook, mark = "/usr/lib/systemd/system-shutdown/look", "/var/lib/initrd-is-used"
+    start(booted, name)
+    script = f"mkdir -p /run/initramfs {hook[:-5]}; cp /bin/true /run/initramfs/shutdown; cat >{hook}"
+    look = f"#!/bin/sh\ntest -x /run/initramfs/shutdown; echo $? >{mark}\n"
+    booted.ok(HOME, "sh", "-ec", f"{script}; chmod +x {hook}", stdin=look)
+    booted.run(HOME, "systemctl", "poweroff")
+    booted.wait(lambda: not booted.lab.is_on(HOME), "the node is off", timeout=3 * FAST_LEASE_SEC + 20)
+    booted.power_on([HOME])
+    status = booted.ok(HOME, "sh", "-c", f"cat {mark}; rm {hook} {mark}")
+    drop(booted, name)
+    assert status == ("0" if name == "db" else "1")
