@@ -4,9 +4,9 @@
 import pytest
 
 from faults.storage.disks import ARRAY, SERVERS
-from faults.storage.kinds import KINDS
+from faults.storage.kinds import KINDS, Kind
 from faults.storage.recipes import RECIPES, Recipe
-from faults.storage.testbed import installed
+from faults.storage.testbed import BACK_SEC, installed
 from faults.storage.trial import play
 from harness.command import select
 from tests.nodes.labs import deb
@@ -21,6 +21,21 @@ def test_no_write_and_no_lock_is_lost_in_a_move_and_a_power_loss(recipe: Recipe)
     with installed(recipe, deb()) as bed:
         for kind in select(KINDS, "move,power", "kind"):
             assert play(bed, kind, has_namespace=True).problems == [], kind.name
+
+
+@pytest.mark.parametrize(
+    "recipe", select(RECIPES, "iscsi-lvm,nfs", "recipe"), ids=lambda recipe: recipe.name
+)
+def test_a_restart_of_the_iscsi_login_takes_no_disk_from_under_a_file_system(recipe: Recipe) -> None:
+    def restart(bed, node):
+        bed.cluster.ok(node, "systemctl", "restart", "open-iscsi.service", timeout=BACK_SEC)
+        assert bed.serves(after=1)
+        assert bed.server() == node
+        assert "I/O error" not in bed.cluster.ok(node, "dmesg")
+
+    with installed(recipe, deb()) as bed:
+        kind = Kind(name="logout", inject=restart, effect_sec=0)
+        assert play(bed, kind, has_namespace=False).problems == []
 
 
 def test_an_nfs_lock_survives_a_second_client_that_reclaims_later() -> None:
