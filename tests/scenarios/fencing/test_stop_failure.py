@@ -305,7 +305,8 @@ def test_a_failed_stop_is_retried_only_after_the_dependents_have_stopped() -> No
     for node, name in (("a", "db"), ("b", "web"), ("c", "web"), ("a", "app")):
         systemctl(world, node, "start", name)
     world["c"].freeze_agent(200 * MSEC)  # so that the instance on b goes first, and app does without it
-    world.systemctl("a", "stop", u("db"))
+    behave(world, "db", stop_usec=5 * SEC)
+    world.systemctl("a", "restart", u("db"))  # after a stop in the log, no instance would go before app
     world.run(100 * MSEC)
     assert (where(world, "web"), where(world, "app")) == ("bc", "a")
     world.run(SEC)
