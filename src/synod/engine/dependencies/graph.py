@@ -89,7 +89,7 @@ def has_alternative(view: NodeView, readiness: Readiness, unit: UnitName, provid
     # A unit that is only PartOf= the provider would restart immediately after a stop. So an unconfirmed
     # instance is enough to keep it running.
     is_needed = spec is None or provider in spec.needed or provider in spec.requires_any
-    # Instances that the log stops together go down one after another, and none replaces the first.
+    # If a request stops all instances, those that are still up are about to stop too.
     if readiness.serves(provider, spec, is_sure=is_needed) and not is_reached_by_stop(
         view.state.rows, provider
     ):

@@ -7,7 +7,7 @@
 3. Each of those nodes *serves* the barrier: it stops the dependents, and the local targets that represent
    the provider (mirrors.py). It replies with ``BarrierDone`` when they are down. A dependent keeps running
    if it has an *alternative*: enough other instances of the provider, or another unit of its RequiresAny=.
-   The log may stop those instances too, so a node spares a dependent only by a log as new as the barrier.
+   A request may stop those instances too, so the node first applies the log up to ``Barrier.index``.
 4. When all nodes have replied, the barrier is *answered*: the agent replies to the hold, and PID 1 stops the
    provider.
 5. The barrier is *lowered* when the provider is down, or up again.
@@ -405,7 +405,7 @@ class StopBarriers:
         if remaining:
             self._stop_again(served, remaining)
             return
-        served.awaits_log = self._spares_by_old_log(served)
+        served.awaits_log = self._must_catch_up(served)
         if served.awaits_log or self._awaits_ordered_stops(served):
             return
         if served.is_restart and not self._readiness.is_confirmed(served.unit):
@@ -417,8 +417,8 @@ class StopBarriers:
         else:
             view.outbox.send(served.peer, BarrierDone(barrier=served.barrier, unit=served.unit))
 
-    def _spares_by_old_log(self, served: _ServedBarrier) -> bool:
-        """Whether a unit has an alternative that may be stopped by entries which are about to arrive."""
+    def _must_catch_up(self, served: _ServedBarrier) -> bool:
+        """Whether a dependent relies on an alternative that an entry not yet applied here may stop."""
         view = self._view
         if view.state.applied >= served.index or not self._log_core.quorate:
             return False

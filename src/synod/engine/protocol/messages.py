@@ -67,7 +67,7 @@ class Barrier:
     is_restart: bool = False
     """Whether the same job starts the provider again."""
     index: int = 0
-    """A committed index of the log. If a stop request caused the barrier, its entry is not later."""
+    """A committed log index, at or after the entry of any stop request that caused the barrier."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
