@@ -23,6 +23,7 @@ from synod.model.commands import (
     CloseLog,
     Command,
     ConfirmPause,
+    CountFailures,
     DeclineTicket,
     Desired,
     DrainNode,
@@ -53,6 +54,7 @@ from synod.model.commands import (
     RequestedRole,
     ResetFailed,
     RestoreDesired,
+    Retry,
     Revocation,
     RevokeToken,
     RotateKeys,
@@ -143,8 +145,9 @@ GOLDEN: list[tuple[Command, str]] = [
         "940b079195aa64622e7365727669636500a161c3c09194ab7765622e736572766963650105c0",
     ),
     (
-        Release(unit=DB, node=A, epoch=Epoch(9), ending=StopReason.FAILED, reason="r", was_up=True),
-        "9b0caa64622e73657276696365a16109a66661696c6564a172c3c2c2c2c2",
+        Release(unit=DB, node=A, epoch=Epoch(9), ending=StopReason.FAILED, reason="r", was_up=True,
+                rules_out_node=True),
+        "9e0caa64622e73657276696365a16109a66661696c6564a172c3c2c2c2c2c2c2c3",
     ),
     (
         Observe(node=A, applied=7, observations=(
@@ -166,6 +169,8 @@ GOLDEN: list[tuple[Command, str]] = [
      "93ccaba1619199aa64622e73657276696365a17007a16ea169a175a0c2c2"),
     (SetAttribute(node=A, name="n", value="v", boot="b1", is_by_program=True), "9614a161a16ea176a26231c3"),
     (ForgetFailures(unit=DB, node=A, count=3), "9415aa64622e73657276696365a16103"),
+    (CountFailures(unit=DB, node=A, count=3, reason="r"), "95ccb4aa64622e73657276696365a16103a172"),
+    (Retry(unit=DB, counts=((A, 3),)), "93ccb5aa64622e736572766963659192a16103"),
     (CloseLog(successor="etcd"), "9216a465746364"),
     (StartLock(unit=DB, node=A, epoch=Epoch(9), is_over=True), "9517aa64622e73657276696365a16109c3"),
     (UnitExited(unit=DB, node=A, epoch=Epoch(9), has_failed=True), "9518aa64622e73657276696365a16109c3"),
@@ -328,6 +333,10 @@ OLDER: list[tuple[Command, str]] = [
         "990caa64622e73657276696365a16109a66661696c6564a172c3c2c2",
     ),
     (
+        Release(unit=DB, node=A, epoch=Epoch(9), ending=StopReason.FAILED, reason="r", was_up=True),
+        "9b0caa64622e73657276696365a16109a66661696c6564a172c3c2c2c2c2",
+    ),
+    (
         Observe(node=A, observations=(Observation(unit=DB, active="active"),)),
         "930da1619192aa64622e73657276696365a6616374697665",
     ),
@@ -345,7 +354,7 @@ OLDER: list[tuple[Command, str]] = [
 
 RETIRED_TAGS: tuple[int, ...] = ()
 """The tags of removed commands. Old logs may contain them, so no other command may get them."""
-TAGS_ASSIGNED = 70
+TAGS_ASSIGNED = 72
 """The number of tags that were ever assigned. It never decreases."""
 
 

@@ -119,6 +119,9 @@ def fitting(draw: st.DrawFn, state: ClusterState) -> Command:
             commands.ForgetFailures(unit=unit, node=where, count=fail_count.count)
             for where, fail_count in row.fail_counts.items()
         ]
+        counts = tuple((where, fail_count.count) for where, fail_count in row.fail_counts.items())
+        choices.append(commands.Retry(unit=unit, counts=counts))
+        choices.append(commands.CountFailures(unit=unit, node=node, count=draw(small), reason="it did"))
     if grant is not None:
         revoke = commands.Revocation(unit=unit, instance=grant.instance, epoch=grant.epoch)
         choices += [
@@ -130,6 +133,8 @@ def fitting(draw: st.DrawFn, state: ClusterState) -> Command:
                 reason="it did",
                 ending=draw(st.sampled_from(StopReason)),
                 was_up=draw(st.booleans()),
+                is_job=draw(st.booleans()),
+                rules_out_node=draw(st.booleans()),
             ),
             commands.StartLock(unit=unit, node=grant.node, epoch=grant.epoch, is_over=draw(st.booleans())),
             commands.UnitExited(

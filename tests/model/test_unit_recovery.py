@@ -32,7 +32,7 @@ class Case:
 
     def fail(self, node: NodeName, *, ending: StopReason = StopReason.FAILED) -> None:
         release = Release(unit=DB, node=node, epoch=Epoch(1), ending=ending, reason="exit-code")
-        note_failure(self.row, self.nodes, self.specs, release)
+        note_failure(self.row, self.nodes, self.specs, release, level=1)
 
     @property
     def eligible_nodes(self) -> list[NodeName]:

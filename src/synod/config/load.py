@@ -14,6 +14,7 @@ from synod.config.annotation import Annotation, parse_annotation
 from synod.config.dropins import UnitFiles, UnitIndex, follow, root_prefix
 from synod.config.finding import Finding, finding
 from synod.config.specifiers import Host, expand
+from synod.early.gating import TRIGGERS
 from synod.early.unit_search import read_host
 from synod.early.unit_syntax import FILE_BYTES_MAX, Assignment, IniFile, boolean_setting, parse, words
 
@@ -47,6 +48,13 @@ class LoadedUnit:
             return self.name.endswith(".target")
         commands = (line.value for _, line in self.assignments("Service", "ExecStart", "ExecStop"))
         return self.is_true("Service", "RemainAfterExit") and all(one in _NO_COMMAND for one in commands)
+
+    def activated(self, host: Host = _NOWHERE) -> str:
+        """Return the name of the unit that a timer, socket or path activates; "" for other types."""
+        stem, _, suffix = self.name.rpartition(".")
+        if suffix not in TRIGGERS:
+            return ""
+        return [f"{stem}.service", *(name for name, _, _ in self.names(*TRIGGERS[suffix], host))][-1]
 
     def assignments(self, section: str, *keys: str) -> Iterator[tuple[IniFile, Assignment]]:
         """Yield every assignment of some keys, in the order in which systemd applies them."""

@@ -60,6 +60,7 @@ from synod.engine.sites.ticket_leases import TicketLeases
 from synod.engine.units.controllers import Controllers
 from synod.engine.units.disks import LocalDisks
 from synod.engine.units.exclusive import ExclusiveController
+from synod.engine.units.fail_counts import FailCounts
 from synod.engine.units.gates import Gates, StartLocks
 from synod.engine.units.health import HealthFailures
 from synod.engine.units.late import LateInstances
@@ -118,8 +119,9 @@ class Components:
         self.late: Final = LateInstances(view, self.proposals)
         self.rogues: Final = RogueInstances(view, self.proposals, self.late)
         gates, start_locks = Gates(view, self.proposals, open_gates), StartLocks(view, self.proposals)
+        self.fail_counts: Final = FailCounts(view, self.proposals)
         self.per_node: Final = PerNodeController(
-            view, gates, self.barriers, self.stop_causes, self.start_check, saved
+            view, gates, self.barriers, self.stop_causes, self.start_check, saved, self.fail_counts
         )
         self.exclusive: Final = ExclusiveController(
             view,
@@ -132,12 +134,15 @@ class Components:
             start_locks,
             open_gates,
             saved,
+            self.fail_counts,
         )
         self.controllers: Final = Controllers(
             view, self.exclusive, self.per_node, publisher, self.barriers, self.start_check, saved
         )
         self.exit_reporter: Final = ExitReporter(view, self.proposals, saved)
-        self.health: Final = HealthFailures(view, self.exclusive, self.exit_reporter, self.proposals)
+        self.health: Final = HealthFailures(
+            view, self.exclusive, self.per_node, self.exit_reporter, self.proposals
+        )
         self.rechecks: Final = Rechecks(view, self.start_check)
 
         # Jobs
@@ -271,6 +276,7 @@ class Components:
             (self.stop_failures, self.stop_failures.tick),
             (self.stop_failures.proofs, self.stop_failures.proofs.tick),
             (self.disks, self.disks.tick),
+            (self.per_node.recovery, self.per_node.recovery.tick),
             (self.lease, self.lease.tick),
             (self.pending_starts, self.pending_starts.tick),
             (self.replica, self.replica.tick),

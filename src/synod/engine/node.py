@@ -503,7 +503,7 @@ class Node:
         """Perform the local action of a command that does more than change the replicated state."""
         if isinstance(command, ResetFailed):
             reset_local_units(self.view, change.units)
-            self._components.health.reset(command.units)
+            self._components.per_node.recovery.reset(command.units or None)
         elif isinstance(command, AskRegistry) and not change.refusal:
             self._components.site.asked(command)
         elif isinstance(command, SaveMember) and not change.refusal:
@@ -514,6 +514,8 @@ class Node:
             self._close(entry.index, entry.term)
         elif isinstance(command, SetNode) and not change.refusal:
             self._components.failure_detector.applied(command)
+            if command.state is NodeState.ONLINE and command.has_watchdog is None:  # an agent has started
+                self._components.per_node.recovery.reset()
         elif isinstance(command, Fenced) and not change.refusal and self.view.is_registered:
             self.fencings[command.node, command.proof.value] += 1
 

@@ -45,6 +45,9 @@ class UnitRouter:
                 now = {spec.unit: spec for spec in specs}
                 gone = [unit for unit in self._view.specs if unit not in now]
                 self._view.set_specs(now, errors)
+                self._view.set_triggers(event.triggers)
+                components.fail_counts.forget(event.edited)
+                components.per_node.recovery.reset(event.edited)
                 for seen in units:
                     self._observe(seen)
                 self._view.set_units_read()

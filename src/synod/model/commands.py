@@ -407,6 +407,12 @@ class Release:
     """Whether the stop left the unit failed, for example with exit status 143. That is not a success."""
     is_failed_oneshot: bool = False
     """Whether a oneshot without RemainAfterExit= has failed. It may have done a part of its work."""
+    is_job: bool = field(default=False, metadata={SINCE: 2})
+    """Whether the unit is meant to end (engine/units/losses.py). Any other unit must stay active."""
+    had_stop_job: bool = field(default=False, metadata={SINCE: 2})
+    """Whether a stop job of unknown origin has ended the unit. It may have been an administrator's."""
+    rules_out_node: bool = field(default=False, metadata={SINCE: 2})
+    """Whether the failure counts as if the unit had reached FailureLimit= on the node."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -567,7 +573,10 @@ class SetAttribute:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ForgetFailures:
-    """Clears a unit's fail count on a node, because FailureExpireSec= has passed on the leader's clock."""
+    """Clears a unit's fail count on a node.
+
+    Either FailureExpireSec= has passed on the leader's clock, or the unit's files have changed on the node.
+    """
 
     TAG = 21
     LEVEL = 1
@@ -576,6 +585,33 @@ class ForgetFailures:
     node: NodeName
     count: int
     """The fail count when it expired. The command is refused if the count has changed since."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CountFailures:
+    """Adds to a fail count when no grant ends: systemd has restarted the unit, or it is a per-node unit."""
+
+    TAG = 180
+    LEVEL = 2
+
+    unit: UnitName
+    node: NodeName
+    count: int
+    """The number of new failures, at least 1."""
+    reason: str
+    """The reason for the last of them."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Retry:
+    """Gives a unit one more attempt on nodes that its failures rule out, after a pause on the leader."""
+
+    TAG = 181
+    LEVEL = 2
+
+    unit: UnitName
+    counts: tuple[tuple[NodeName, int], ...]
+    """The nodes, each with its fail count when the pause began. A count that has changed is left alone."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -904,6 +940,8 @@ Command = (
     | ReportDisks
     | SetAttribute
     | ForgetFailures
+    | CountFailures
+    | Retry
     | CloseLog
     | StartLock
     | UnitExited

@@ -13,10 +13,9 @@ from dataclasses import astuple
 from typing import Final
 
 from synod.base.ids import NodeName, UnitName
-from synod.model.commands import Change, Desired, NodeState, StopReason
+from synod.model.commands import Change, Desired, NodeState
 from synod.model.disks import TEXT_LENGTH_MAX, Disk, ReportDisks
 from synod.model.rows import NodeRow, Row, barred
-from synod.model.spec import Reaction
 from synod.model.unit_state import UP_STATES, is_mount
 
 Rows = Mapping[UnitName, Row]
@@ -28,7 +27,7 @@ _MOUNTED: Final = (*UP_STATES, "deactivating")
 _MEBIBYTE: Final = 1 << 20
 
 
-def record(rows: Rows, command: ReportDisks, index: int) -> Change:
+def record(rows: Rows, command: ReportDisks) -> Change:
     """Apply a node's report. Units that the node has not annotated are ignored."""
     if any(len(str(value)) > TEXT_LENGTH_MAX for disk in command.disks for value in astuple(disk)):
         return Change(refusal="a text in the report is too long")
@@ -39,26 +38,15 @@ def record(rows: Rows, command: ReportDisks, index: int) -> Change:
             row.known_disks = ()  # the administrator has changed What=
         if command.node in row.reports and not disk.is_blank:
             row.disks[command.node] = disk
-            if disk.size_bytes > 0 and before is not None and before.is_missing:
-                _forgive(row, command.node, index)
+            has_returned = disk.size_bytes > 0 and before is not None and before.is_missing
+            if (
+                has_returned
+                and command.node in row.fail_counts
+                and row.fail_counts[command.node].lacked_disk
+            ):
+                del row.fail_counts[command.node]
             note_mounted(row, command.node)
     return Change(units=tuple(dict.fromkeys(row.unit for row, _ in known)))
-
-
-def _forgive(row: Row, node: NodeName, index: int) -> None:
-    """Forget the failures on a node that lacked the device and has it now, and end a final failure."""
-    fail_count = row.fail_counts.get(node)  # it may have expired
-    if (
-        (fail_count is not None and not fail_count.lacked_disk)
-        or row.spec is None
-        or not row.spec.failure_limit
-    ):
-        return
-    row.fail_counts.pop(node, None)
-    is_recovered = row.spec.when_failed is Reaction.RECOVER and not row.is_left_alone
-    has_failed = row.failure is not None and row.failure.ending is StopReason.FAILED
-    if has_failed and is_recovered and row.desired is Desired.STARTED:
-        row.failure, row.revision = None, index  # this also releases the units that it kept down
 
 
 def note_mounted(row: Row, node: NodeName) -> None:

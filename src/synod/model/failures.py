@@ -31,11 +31,23 @@ def is_job(rows: Mapping[UnitName, Row], row: Row) -> bool:
 
     That is a oneshot, or a unit that OnFailure=, OnSuccess=, or a trigger of the same name starts.
     """
-    if row.failure is not None and (row.failure.is_done or row.failure.is_failed_oneshot):
+    if row.failure is not None and (
+        row.failure.is_job or row.failure.is_done or row.failure.is_failed_oneshot
+    ):
         return True
-    stem = row.unit.removesuffix(".service")
-    triggers = (rows.get(UnitName(f"{stem}.{suffix}")) for suffix in _TRIGGER_TYPES)
-    return bool(row.causes) or any(trigger is not None and trigger.reports for trigger in triggers)
+    return bool(row.causes) or bool(namesake_triggers(rows, row.unit))
+
+
+def is_handler(rows: Mapping[UnitName, Row], row: Row) -> bool:
+    """Whether OnFailure= or OnSuccess= has started a unit, and not only a unit that requires it."""
+    spec = rows[row.causes[-1]].spec if row.causes and row.causes[-1] in rows else None
+    return spec is not None and row.unit in (*spec.on_failure, *spec.on_success)
+
+
+def namesake_triggers(rows: Mapping[UnitName, Row], unit: UnitName) -> list[UnitName]:
+    """List the annotated timer, socket and path that have the name of a service."""
+    names = (UnitName(f"{unit.removesuffix('.service')}.{suffix}") for suffix in _TRIGGER_TYPES)
+    return [name for name in names if name in rows and rows[name].reports]
 
 
 def reset_failed(

@@ -85,6 +85,8 @@ class Failure:
     """Whether the unit ran to completion or was skipped, so that its dependents may start."""
     is_failed_oneshot: bool = False
     """See ``Release``. A reset of this failure does not repeat the job."""
+    is_job: bool = field(default=False, metadata={SINCE: 2})
+    """See ``Release``."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -98,6 +100,17 @@ class FailCount:
     """Whether the unit had not been up since its start request. One such failure excludes the node."""
     lacked_disk: bool = field(default=False, metadata={SINCE: 2})
     """Whether the device of the mount was missing. The count then ends when the device appears."""
+    rules_out_node: bool = field(default=False, metadata={SINCE: 2})
+    """Whether the last failure excludes the node, whatever the count is."""
+    retries: int = field(default=0, metadata={SINCE: 2})
+    """The number of pauses after which the node was tried again. It sets the length of the next pause."""
+    may_retry: bool = field(default=False, metadata={SINCE: 2})
+    """Whether a pause has ended since the last failure, so that the node gets one more attempt."""
+
+    def has_reached(self, limit: int) -> bool:
+        """Whether these failures exclude the node at present, with this FailureLimit=."""
+        is_reached = self.is_first_start or self.rules_out_node or 0 < limit <= self.count
+        return is_reached and not self.may_retry
 
 
 @dataclass(slots=True, kw_only=True)
@@ -277,6 +290,12 @@ class Row:
             return self.is_seen_gone
         return self.failure is not None and not self.grants
 
+    @property
+    def failed_instances(self) -> list[NodeName]:
+        """The nodes, sorted, on which a per-node unit is down after a failure, even after a clean exit."""
+        counted = (node for node in self.fail_counts if self.has_ended_on(node))
+        return sorted({*self.observed.groups.get("failed", ()), *counted})
+
     def has_ended_on(self, node: NodeName) -> bool:
         """Whether a node has reported the unit as down; for a per-node unit, since its start request."""
         return self.observed.get(node) in DOWN_STATES
@@ -360,10 +379,15 @@ class Row:
         return None
 
     def is_given_up_on(self, node: NodeName) -> bool:
-        """Whether the unit's fail count on a node has reached FailureLimit=, or its first start failed."""
+        """Whether the unit's failures exclude a node until the next retry (unit_recovery.py)."""
         fail_count = self.fail_counts.get(node)
-        limit = self.spec.failure_limit if self.spec is not None else 0
-        return fail_count is not None and (fail_count.is_first_start or 0 < limit <= fail_count.count)
+        return fail_count is not None and fail_count.has_reached(self.spec.failure_limit if self.spec else 0)
+
+    @property
+    def is_recovered(self) -> bool:
+        """Whether the annotation lets the cluster start the unit again after a failure."""
+        spec = self.spec
+        return spec is not None and spec.when_failed is Reaction.RECOVER and spec.failure_limit > 0
 
 
 @dataclass(slots=True, kw_only=True)

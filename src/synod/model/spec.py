@@ -167,7 +167,7 @@ class UnitSpec:
     kills_mount_users: bool = True
     """Whether the processes that keep the cluster from unmounting the unit are killed."""
     retries_after_expiry: bool = False
-    """Whether a unit that has reached its failure limit on all nodes waits for a fail count to expire."""
+    """FailureRetry= of release 0.1.0. It has an effect only at feature level 1 (unit_recovery.py)."""
     fences_without_ticket: bool = False
     """Whether the unit's node is reset when a ticket expires, even after a clean stop (LossPolicy=fence)."""
     absent_tickets: tuple[str, ...] = ()

@@ -33,6 +33,7 @@ from synod.model.commands import (
     CloseLog,
     Command,
     ConfirmPause,
+    CountFailures,
     DeclineTicket,
     Desired,
     DrainNode,
@@ -59,6 +60,7 @@ from synod.model.commands import (
     ReportSpecs,
     ResetFailed,
     RestoreDesired,
+    Retry,
     RevokeToken,
     RotateKeys,
     SetAddress,
@@ -106,11 +108,14 @@ from synod.model.tickets import Ticket, apply_set_ticket, apply_shared_ticket, h
 from synod.model.transaction import Transaction, is_needed
 from synod.model.unit_recovery import (
     ask_again,
+    count_failures,
     forget,
     give_up_waiting,
     node_changed,
     note_failure,
     pause,
+    retry,
+    shorten_pauses,
 )
 
 _MOVING = "the cluster's log is being migrated; try again in a moment"
@@ -264,13 +269,17 @@ class ClusterState:
             case ReportSpecs() | AdoptSpec():
                 return self._annotations.apply(command, index)
             case ReportDisks():
-                return disk_rules.record(self.rows, command, index)
+                return disk_rules.record(self.rows, command)
             case MoveUnit():
                 return self._move(command, index)
             case ResetFailed():
                 return Change(units=reset_failed(self.rows, self.nodes, command, index))
             case ForgetFailures():
                 return _unit_change(command.unit, forget(self.rows.get(command.unit), command))
+            case CountFailures():
+                return _unit_change(command.unit, count_failures(self.rows.get(command.unit), command))
+            case Retry():
+                return _unit_change(command.unit, retry(self.rows.get(command.unit), command))
             case GiveUpWaiting():
                 units = [row for row in self.rows.values() if row.unit == command.unit]
                 return Change(units=tuple(give_up_waiting(units, command.node)))
@@ -441,6 +450,7 @@ class ClusterState:
         if command.boot and command.boot != row.boot:
             # A new incarnation ends the old grants. Only a reboot proves that per-node units ended too.
             units = self._void(row.name, index, lost_at=index if row.is_same_boot(command.boot) else None)
+            units += shorten_pauses(self.rows.values())
             self.applications.node_changed(row.name, NodeEvent.NEW_INCARNATION, self.nodes, index)
         if command.boot:
             row.apply_set_node(command)
@@ -611,7 +621,7 @@ class ClusterState:
         transaction = self._transaction(index)
         if row.desired is Desired.STARTED and command.ending is not StopReason.STOPPED:
             is_upheld = transaction.is_upheld(row.unit)
-            note_failure(row, self.nodes, self.specs, command, is_upheld=is_upheld)
+            note_failure(row, self.nodes, self.specs, command, level=self.level, is_upheld=is_upheld)
         has_run = command.was_up or (command.ending is not StopReason.STOPPED and not command.was_skipped)
         transaction.ended(row, command.ending, has_run=has_run, is_unclean=command.is_unclean)
         transaction.settle()

@@ -1,14 +1,18 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Recovery of failed units: whether a unit is started again, and on which nodes it may still start.
+"""Recovery of failed units: whether a unit is started again, when, and on which nodes.
+
+A *job* is a unit that is meant to end. Any other unit must stay active, so each end that nobody has
+requested is a failure, and so is a start that a condition skips. The log applies these rules to exclusive
+units. Each node applies them to its own per-node instances (engine/units/instance_recovery.py).
 
 Invariant 1: a unit is restarted in place only if it has been up since its start request, or if another unit
     upholds it. Before that, each available node gets one attempt, as with Pacemaker's
     start-failure-is-fatal. A oneshot without RemainAfterExit= gets a single attempt in the whole cluster.
 Invariant 2: after FailureLimit= failures on a node, the unit is not placed there until the fail count
-    expires (FailureExpireSec=, on the leader's clock) or a new start request resets it.
-Invariant 3: when the limit is reached on every node that may ever run the unit, the unit stays failed.
-    With FailureRetry=yes, a unit that has been up waits for a fail count to expire instead.
-Invariant 4: with OnUnitFailure=stop or ignore, a failed unit is not started again.
+    expires (FailureExpireSec=, on the leader's clock), a start request resets it, or a retry is due.
+Invariant 3: a unit that must stay active, or is upheld, is never abandoned. While it lacks a node, the
+    nodes that it has failed on get one more attempt after each pause. A job stays failed instead.
+Invariant 4: with OnUnitFailure=stop or ignore, or with FailureLimit=0, a unit is not started again.
 Invariant 5: while the cluster is paused, no unit is recovered. Recovery takes place when the pause ends.
 Invariant 6: with OnNodeShutdown=wait, a unit stays down while the node on which it ran is shut down. The
     wait ends with its timeout (on the leader's clock), with a request for the unit, or when the node leaves,
@@ -16,12 +20,54 @@ Invariant 6: with OnNodeShutdown=wait, a unit stays down while the node on which
 """
 
 from collections.abc import Iterable, Mapping
+from dataclasses import replace
+from typing import Final
 
 from synod.base.ids import NodeName, UnitName
-from synod.model.commands import ForgetFailures, NodeState, Release, RequestedRole, StopReason
+from synod.base.usec import USEC_PER_SEC, Usec
+from synod.model.commands import (
+    CountFailures,
+    ForgetFailures,
+    NodeState,
+    Release,
+    RequestedRole,
+    Retry,
+    StopReason,
+)
 from synod.model.rows import FailCount, Failure, Grant, NodeRow, Row, barred
 from synod.model.spec import Reaction
 from synod.model.spec_index import SpecIndex
+
+RETRY_LEVEL: Final = 2
+"""The feature level from which invariant 3 holds. Before, the log treats every unit as a job."""
+PAUSE_MAX_SEC: Final = 60
+"""The longest pause between two attempts. The first is a second, and each is twice the one before."""
+COUNT_MAX: Final = 1 << 31
+"""Keeps a fail count within the integers of a snapshot, whatever a node reports."""
+
+
+def pause_usec(retries: int) -> Usec:
+    """Return the pause before the next attempt, in microseconds, after this number of retries."""
+    return Usec(min(1 << min(retries, PAUSE_MAX_SEC.bit_length()), PAUSE_MAX_SEC) * USEC_PER_SEC)
+
+
+def counted(
+    before: FailCount | None, reason: str, *, is_first_start: bool = False, rules_out_node: bool = False
+) -> FailCount:
+    """Return a fail count after one more failure. A retry is a single attempt."""
+    before = before or FailCount(count=0, reason="")
+    return FailCount(
+        count=before.count + 1,
+        reason=reason,
+        is_first_start=is_first_start,
+        rules_out_node=rules_out_node or before.may_retry,
+        retries=before.retries,
+    )
+
+
+def after_pause(fail_count: FailCount) -> FailCount:
+    """Return a fail count that allows one more attempt."""
+    return replace(fail_count, retries=fail_count.retries + 1, may_retry=True)
 
 
 def note_failure(
@@ -30,31 +76,37 @@ def note_failure(
     specs: SpecIndex,
     release: Release,
     *,
+    level: int,
     is_upheld: bool = False,
 ) -> None:
     """Record that a wanted unit exited by itself. Set ``row.failure`` if it is not to be recovered.
 
     An upheld unit (Upholds=) is also started again after a successful exit.
     """
-    spec, has_failed = row.spec, release.ending is StopReason.FAILED
+    spec, has_failed, has_retries = row.spec, release.ending is StopReason.FAILED, level >= RETRY_LEVEL
+    is_job = release.is_job or release.has_worked or release.is_failed_oneshot
+    must_stay_active = has_retries and not (is_job or release.had_stop_job)
     is_first_start = not (row.has_been_up or is_upheld)
-    is_final = is_first_start and (release.is_failed_oneshot or row.is_left_alone)
-    is_recovered = not is_final and spec is not None and spec.failure_limit > 0
-    is_a_case = spec is not None and spec.when_failed is Reaction.RECOVER if has_failed else is_upheld
-    if is_a_case and is_recovered:
-        before = row.fail_counts.get(release.node)
-        count = before.count + 1 if before is not None else 1
-        row.fail_counts[release.node] = FailCount(
-            count=count,
-            reason=release.reason,
+    is_final = is_first_start and (release.is_failed_oneshot or row.is_left_alone) and not must_stay_active
+    is_counted = spec is not None and spec.failure_limit > 0 and not is_final
+    is_recovered = spec is not None and spec.when_failed is Reaction.RECOVER
+    if is_counted and (is_recovered if has_failed else is_upheld or (is_recovered and must_stay_active)):
+        fail_count = counted(
+            row.fail_counts.get(release.node),
+            release.reason,
             is_first_start=is_first_start,
-            lacked_disk=release.node in row.disks and row.disks[release.node].is_missing,
+            rules_out_node=release.rules_out_node,
         )
-        others = (nodes[name] for name in eligible_nodes(row, nodes, specs) if not row.is_given_up_on(name))
-        # A first start fails instead of waiting for an absent node, because a user waits for its result.
-        if any(node.may_be_granted or not is_first_start for node in others):
+        lacked_disk = release.node in row.disks and row.disks[release.node].is_missing
+        row.fail_counts[release.node] = replace(fail_count, lacked_disk=lacked_disk)
+        if must_stay_active or (has_retries and is_upheld):
             return
-        if spec is not None and spec.retries_after_expiry and row.has_been_up:
+        # Release 0.1.0 also waited for an absent node, and with FailureRetry= for a count to expire.
+        is_patient = not has_retries and not is_first_start
+        others = (nodes[name] for name in eligible_nodes(row, nodes, specs) if not row.is_given_up_on(name))
+        if any(node.may_be_granted or is_patient for node in others):
+            return
+        if is_patient and spec is not None and spec.retries_after_expiry and row.has_been_up:
             return
     row.failure = Failure(
         node=release.node,
@@ -63,7 +115,41 @@ def note_failure(
         was_skipped=release.was_skipped,
         is_done=release.ending is StopReason.FINISHED and (release.has_worked or release.was_skipped),
         is_failed_oneshot=release.is_failed_oneshot,
+        is_job=release.is_job,
     )
+
+
+def count_failures(row: Row | None, command: CountFailures) -> str:
+    """Add failures that ended no grant. Return the reason for a refusal, or ""."""
+    if row is None or command.node not in row.reports or command.count < 1:
+        return f"'{command.unit}' cannot have failed {command.count} times on '{command.node}'"
+    before = row.fail_counts.get(command.node, FailCount(count=0, reason=""))
+    count = min(before.count + command.count, COUNT_MAX)
+    row.fail_counts[command.node] = replace(before, count=count, reason=command.reason)
+    return ""
+
+
+def retry(row: Row | None, command: Retry) -> str:
+    """End a pause. Return the reason for a refusal, or ""."""
+    counts = row.fail_counts if row is not None else {}
+    due = {
+        node: counts[node]
+        for node, count in command.counts
+        if node in counts and counts[node].count == count
+    }
+    counts |= {node: after_pause(fail_count) for node, fail_count in due.items() if not fail_count.may_retry}
+    return "" if due else f"the fail counts of '{command.unit}' have changed"
+
+
+def shorten_pauses(rows: Iterable[Row]) -> list[UnitName]:
+    """Begin again with the shortest pause, because a node has booted. Return the affected units.
+
+    That node may provide what the units lack, such as their storage.
+    """
+    found = [row for row in rows if any(one.retries for one in row.fail_counts.values())]
+    for row in found:
+        row.fail_counts = {node: replace(one, retries=0) for node, one in row.fail_counts.items()}
+    return [row.unit for row in found]
 
 
 def ask_again(
@@ -100,7 +186,7 @@ def _required(row: Row, *, is_moved: bool) -> list[UnitName]:
 
 
 def forget(row: Row | None, command: ForgetFailures) -> str:
-    """Clear an expired fail count. Return the reason for a refusal, or ""."""
+    """Clear a fail count. Return the reason for a refusal, or ""."""
     fail_count = row.fail_counts.get(command.node) if row is not None else None
     if row is None or fail_count is None or fail_count.count != command.count:
         return f"the fail count of '{command.unit}' on '{command.node}' is not {command.count}"

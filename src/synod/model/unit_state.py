@@ -70,6 +70,10 @@ class LocalUnit:
     """For a unit that is down: why its resource may still be in use, as a clause; see host/in_use.py."""
     is_failed_oneshot: bool = False
     """Whether the unit has Type=oneshot without RemainAfterExit=, and has failed or has ``remains``."""
+    is_job: bool = False
+    """For a unit that is down: whether it has Type=oneshot without RemainAfterExit=, or is such a timer."""
+    restarts: int = 0
+    """How often this agent has seen the unit begin to wait for an automatic restart (Restart=)."""
     parts: "tuple[LocalUnit, ...]" = ()
     """The unannotated units that run under this unit's grant (docs/safety.md, 2.6)."""
     failed_part: str = ""
@@ -253,6 +257,9 @@ class Tally:
     """Whether the unit was failed when it last went down. During a restart, only a signal shows that."""
     signals: int = 0
     """The number of state changes received."""
+    restarts: int = 0
+    """How often the unit has entered the SubState auto-restart."""
+    is_in_auto_restart: bool = False
 
     def waits(self) -> None:
         """Record that a read which is newer than all signals shows the unit down with a start job.
@@ -267,9 +274,13 @@ class Tally:
             self.is_alive = active not in DOWN_STATES
             self.has_begun = self.has_sunk = active == "deactivating"  # a deactivating unit was not skipped
 
-    def changed(self, active: str, *, is_restarting: bool) -> None:
-        """Handle the signal PropertiesChanged. An auto-restart is "activating" before conditions apply."""
+    def changed(self, active: str, sub: str = "") -> None:
+        """Handle the signal PropertiesChanged, with its ActiveState and SubState."""
         self.signals += 1
+        self.restarts += sub.startswith(AUTO_RESTART) and not self.is_in_auto_restart
+        self.is_in_auto_restart = sub.startswith(AUTO_RESTART)
+        # In these sub states the unit is "activating" but not running; ExecCondition= may still skip it.
+        is_restarting = self.is_in_auto_restart or sub == "condition"
         if active == "deactivating":
             self.read(active)
         is_up = active in ("active", "activating") and not is_restarting

@@ -222,7 +222,7 @@ async def test_the_outcome_of_a_start_outlives_what_the_manager_remembers(
             watches.job_removed("db.service", word[1:])
         else:
             active = word.replace("auto-restart", "activating")
-            watches.changed(unit_path("db.service"), active, is_restarting=active != word)
+            watches.changed(unit_path("db.service"), active, word)
     await host.answer("dead")
     state = watches.last("db.service")
     assert (state.condition_result, state.has_worked) == (has_run, has_worked)

@@ -118,6 +118,8 @@ def speaking_for_c(world: CheckedWorld, sender: NodeName) -> list[commands.Comma
         commands.UnitExited(unit=DB, node=C, epoch=epoch, has_failed=True),
         commands.Plan(revision=state(world).revision, grants=(), revokes=(revoke,)),
         commands.ForgetFailures(unit=DB, node=C, count=1),
+        commands.CountFailures(unit=DB, node=C, count=1, reason="r"),
+        commands.Retry(unit=DB, counts=((C, 1),)),
         commands.SetMesh(nodes=(sender,)),
         commands.GiveUpWaiting(unit=DB, node=C),
         commands.SetAddress(node=C, address="192.0.2.9", serial=1),

@@ -243,7 +243,7 @@ def test_a_node_s_observations_reach_the_log_in_order(away: int, restart: int | 
 
     After half a minute a proposal is given up; what it said is told anew.
     """
-    world = cluster(spec("db", instances=None))
+    world = cluster(spec("db", instances=None, failure_limit=0))
     world.run(3 * SEC)
     leader = world.leader()
     node = next(machine for machine in world.machines.values() if machine is not leader)

@@ -6,6 +6,7 @@ import pytest
 from simtest.world import Call, CheckedWorld
 from synod.base.exits import ExitStatus
 from synod.engine.protocol.requests import StartUnits
+from synod.engine.units.losses import SKIPPED
 from tests.scenarios.helpers import SEC, behave, cluster, on, synodctl, systemctl, u, where
 
 
@@ -16,10 +17,19 @@ def start(world: CheckedWorld) -> Call:
 @pytest.mark.parametrize(
     ("node", "behaviour", "answer"),
     [
-        ("b", {"failures": 9}, (ExitStatus.FAILURE, "db.service has failed on b; see the journal there")),
+        (
+            "b",
+            {"failures": 99},
+            (ExitStatus.FAILURE, "db.service has failed on b: result 'exit-code'; see the journal there"),
+        ),
         (
             "b",
             {"is_skipped": True},
+            (ExitStatus.FAILURE, f"db.service has failed on b: {SKIPPED}; see the journal there"),
+        ),
+        (
+            "b",
+            {"is_skipped": True, "is_brief": True},
             (ExitStatus.SUCCESS, "db.service was skipped because of an unmet condition on b"),
         ),
         (None, {"is_brief": True}, (ExitStatus.SUCCESS, "db.service has completed on a, b")),

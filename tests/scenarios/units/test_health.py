@@ -108,32 +108,39 @@ def test_a_new_agent_does_not_take_the_stop_for_a_user_s(delay_msec: int) -> Non
     assert (where(world, "db"), where(world, "web"), row(world, "db").desired) == ("b", "a", Desired.STARTED)
 
 
-def test_a_per_node_instance_is_restarted_and_then_loses_its_follower() -> None:
+def test_a_per_node_instance_loses_its_follower_and_is_started_again() -> None:
     address = spec("ip", prefer="b:10", requires="db", after="db", colocate_with="db")
     world = checked(address, instances=None, failure_limit=2)
     systemctl(world, "a", "start", "ip")
     fail(world)
-    assert (where(world, "db"), where(world, "ip"), world["b"].services.runs(u("db"))) == ("abc", "b", 2)
+    assert (where(world, "db"), where(world, "ip"), world["b"].services.runs(u("db"))) == ("abc", "a", 2)
+    fail(world, usec=500 * MSEC)
+    assert where(world, "db") == "ac"
+    becomes(world, lambda: where(world, "db") == "abc", "the pause has ended")
+
+
+def test_a_per_node_instance_without_recovery_is_stopped_with_an_alarm() -> None:
+    world = checked(instances=None, failure_limit=0)
     fail(world)
-    becomes(world, lambda: where(world, "db") == "ac" and where(world, "ip") in ("a", "c"), "the move")
+    assert where(world, "db") == "ac"
     assert "was stopped on b" in said(world["b"], MessageId.UNIT_UNHEALTHY)[-1]
     assert len(state(world).alarms) == 1
     systemctl(world, "b", "start", "db")
     becomes(world, lambda: not state(world).alarms, "the alarm ends")
 
 
-@pytest.mark.parametrize("retries", [False, True])
-def test_failure_retry_brings_a_group_back_after_a_failure_on_all_nodes(retries: bool) -> None:
+def test_a_group_returns_after_a_failure_on_all_nodes() -> None:
     web = spec("web", requires="db", after="db", colocate_with="db")
-    world = checked(web, retries_after_expiry=retries, failure_expire_usec=20 * SEC)
+    world = checked(
+        web,
+    )
     systemctl(world, "a", "start", "web")
     behave(world, "db", failures=1000)
     fail(world, usec=30 * SEC)
     assert where(world, "db") == where(world, "web") == ""
     behave(world, "db", failures=0)
     world.run(22 * SEC)
-    assert where(world, "db") == where(world, "web")
-    assert bool(where(world, "db")) is retries
+    assert where(world, "db") == where(world, "web") != ""
 
 
 @pytest.mark.parametrize("follows", ["", "disk"])

@@ -143,7 +143,7 @@ def test_an_end_that_the_log_has_not_got_outlives_the_agent() -> None:
 )
 def test_an_end_without_a_failure_does_not_read_like_a_fault(setting: str, reason: str) -> None:
     world = cluster(on("report", "b"))
-    behave(world, "report", **{setting: True})
+    behave(world, "report", **{"is_brief": True, setting: True})
     systemctl(world, "a", "start", "report")
     world.run(SEC)
     found = status.why(node_of(world, "a"), u("report"))

@@ -32,9 +32,9 @@ from tests.scenarios.helpers import (
 CONFLICT_KINDS = pytest.mark.parametrize("instances", [1, None])
 
 
-def conflicts(instances: int | None) -> CheckedWorld:
+def conflicts(instances: int | None, **keys: object) -> CheckedWorld:
     """Return a cluster in which db may run on all nodes, and web, which conflicts with it, on a."""
-    world = cluster(spec("db", instances=None), on("web", "a", conflicts="db", instances=instances))
+    world = cluster(spec("db", instances=None, **keys), on("web", "a", conflicts="db", instances=instances))
     world.run(3 * SEC)
     return world
 
@@ -200,7 +200,7 @@ def test_a_claim_is_made_again_after_the_report_of_its_end_was_lost() -> None:
 
 def test_a_claim_does_not_count_while_the_report_of_its_end_is_unsettled() -> None:
     """The others apply that report and start the conflicting unit; the node itself receives nothing."""
-    world = conflicts(1)
+    world = conflicts(1, failure_limit=0)
     order = Order(world)
     systemctl(world, "c", "start", "db")
     world.run(SEC)

@@ -4,6 +4,8 @@
 Other units still see it as down: its Upholds= has no effect, and it satisfies no Requisite=.
 """
 
+from dataclasses import replace
+
 import pytest
 
 from simtest.world import CheckedWorld
@@ -16,7 +18,8 @@ ENDS = pytest.mark.parametrize("end", ["stop", "crash"])
 
 
 def started(*specs: UnitSpec, name: str) -> CheckedWorld:
-    world = cluster(*specs)
+    """Return a cluster in which the unit ``name`` runs, and stays down after a crash."""
+    world = cluster(*(replace(one, failure_limit=0) if one.unit == u(name) else one for one in specs))
     assert synodctl(world, "c", StartUnits(unit=u(name), is_waiting=True)).status == 0
     world.run(SEC)
     return world

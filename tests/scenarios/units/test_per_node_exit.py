@@ -39,7 +39,7 @@ def test_the_failure_of_one_instance_of_three_counts(key: str, place: str) -> No
     world = alarmed(key)
     world["c"].services.crash(u("db"))
     world.run(SEC)
-    assert (where(world, "db"), where(world, "alarm")) == ("ab", place)
+    assert (where(world, "db"), where(world, "alarm")) == ("abc", place)
 
 
 def test_a_restart_counts_when_its_middle_is_not_observed() -> None:
@@ -93,8 +93,9 @@ def test_an_old_failure_is_not_reported_again_by_the_next_agent() -> None:
 
 def test_a_provider_that_has_failed_fails_a_start_and_is_tried_again_by_the_next() -> None:
     world = cluster(on("db", "b", instances=None), on("web", "c", requires="db", after="db"))
-    behave(world, "db", failures=1)
+    behave(world, "db", failures=99)
     assert world.wait(world.systemctl("c", "start", u("web")), 3 * SEC).status == 1
+    behave(world, "db", failures=0)
     world.run(10 * MSEC)
     assert systemctl(world, "c", "start", "web").status == 0
 
@@ -165,27 +166,18 @@ def after_a_crash(world: CheckedWorld) -> str:
     return where(world, "db")
 
 
-def test_an_instance_is_upheld_as_often_as_it_may_fail_and_again_after_a_request() -> None:
-    world = upheld(failure_limit=3)
-    assert [after_a_crash(world) for _ in range(3)] == ["ab", "ab", "a"]
-    world["b"].kill_agent()
-    world.run(3 * SEC)
-    assert where(world, "db") == "a"
-    synodctl(world, "a", StartUnits(unit=u("db"), is_waiting=True))
-    assert after_a_crash(world) == "ab"
-
-
 def test_the_failures_of_an_upheld_instance_expire() -> None:
     world = upheld(failure_limit=2, failure_expire_usec=500 * MSEC)
     assert [after_a_crash(world) for _ in range(3)] == ["ab"] * 3
 
 
-def test_an_upheld_instance_whose_start_fails_is_not_tried_without_end() -> None:
+@pytest.mark.parametrize("is_brief", [False, True])
+def test_an_upheld_instance_whose_start_fails_is_tried_with_pauses(*, is_brief: bool) -> None:
     world = upheld(failure_limit=3)
-    behave(world, "db", "b", failures=1000)
-    after_a_crash(world)
+    behave(world, "db", "b", failures=1000, is_brief=is_brief)
+    world["b"].services.crash(u("db"))
     world.run(5 * SEC)
-    assert (where(world, "db"), world["b"].services.runs(u("db"))) == ("a", 3)
+    assert (where(world, "db"), world["b"].services.runs(u("db"))) == ("a", 5)
 
 
 def test_the_stop_of_an_upheld_instance_is_no_failure() -> None:
@@ -202,7 +194,9 @@ def test_an_instance_whose_failure_is_to_be_ignored_is_not_upheld() -> None:
 def test_an_instance_is_not_upheld_by_a_stopped_unit() -> None:
     world = upheld()
     systemctl(world, "c", "stop", "web")
-    assert after_a_crash(world) == "a"
+    systemctl(world, "b", "stop", "db")
+    world.run(3 * SEC)
+    assert where(world, "db") == "a"
 
 
 def test_an_upheld_instance_that_went_down_with_its_group_waits_for_that() -> None:
@@ -221,7 +215,7 @@ def test_an_upheld_instance_that_went_down_with_its_group_waits_for_that() -> No
 def test_an_instance_that_becomes_the_last_while_its_stop_waits_goes_after_its_dependent(key: str) -> None:
     """Seed 23365: its own node had answered at once, for the other instance was to carry the dependent."""
     web = on("web", "b", after="db", **{key: "db"})
-    world = cluster(on("db", "a", "b", instances=None), web)
+    world = cluster(on("db", "a", "b", instances=None, failure_limit=0), web)
     systemctl(world, "b", "start", "web")
     world.run(SEC)
     assert where(world, "db") == "ab"

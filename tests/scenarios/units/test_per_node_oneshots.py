@@ -74,7 +74,7 @@ def test_skipped_on_all_nodes_it_keeps_nobody_from_starting(instances: int | Non
     assert (start(world).status, where(world, "web"), runs(world)) == (0, "c", [0, 0])
 
 
-@pytest.mark.parametrize(("failures", "status"), [(0, 0), (1, 1)])
+@pytest.mark.parametrize(("failures", "status"), [(0, 0), (99, 1)])
 def test_skipped_on_one_node_it_is_needed_on_the_other(failures: int, status: int) -> None:
     world = prepared(after="")
     behave(world, "tables", "a", is_skipped=True)
@@ -172,7 +172,7 @@ def test_a_service_that_ends_by_itself_has_not_done_its_work() -> None:
     for node in "ab":
         world[node].services.finish(u("tables"))
     world.run(SEC)
-    assert (row(world, "tables").has_ended, row(world, "tables").is_done) == (True, False)
+    assert (where(world, "tables"), row(world, "tables").is_done) == ("ab", False)
 
 
 def test_it_is_done_again_between_the_halves_of_a_restart() -> None:
@@ -236,7 +236,7 @@ def test_only_the_stop_of_all_instances_stops_their_dependents(instances: int | 
 def test_one_with_a_conflicting_unit_counts_although_its_gate_closes_behind_it(behaviour: str) -> None:
     tables, web = on("tables", "a", instances=None, conflicts="other"), on("web", "c", requires="tables")
     world = cluster(tables, web, on("other", "b"))
-    behave(world, "tables", **{behaviour: True})
+    behave(world, "tables", **{"is_brief": True, behaviour: True})
     assert systemctl(world, "b", "start", "other").status == 0
     assert (start(world).status, where(world, "web"), where(world, "other")) == (0, "c", "")
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A failed unit is restarted on its node, then on other nodes, and finally left failed with a reason."""
+"""A failed unit is restarted on its node, and then on other nodes. test_retries.py has the pauses."""
 
 import pytest
 
@@ -68,12 +68,11 @@ def test_a_recovery_that_fails_goes_on_elsewhere() -> None:
     assert row(world, "db").fail_counts[NodeName(home)].count == 2
 
 
-def test_a_unit_that_fails_everywhere_is_given_up_and_a_start_tries_again() -> None:
+def test_a_unit_that_fails_everywhere_is_tried_at_once_after_a_start_request() -> None:
     world = running(on("db", "a", "b", failure_limit=2))
     behave(world, "db", failures=100)
     crash(world)
-    world.run_until(lambda: row(world, "db").failure is not None, "db is given up")
-    world.run(5 * SEC)
+    world.run(20 * SEC)
     assert where(world, "db") == ""
     behave(world, "db", failures=0)
     assert systemctl(world, "c", "start", "db").status == 0
@@ -91,8 +90,10 @@ def test_a_start_that_waits_while_everything_fails_gets_the_reason() -> None:
     # Whichever waiter is answered first ends the start, and with it the other one.
     about = ("synod-gate@web.service.service", "synod-await@db.service.service")
     (text, *_) = [text for _, text, unit, _ in world["c"].journal if unit in about]
-    assert "db.service failed on" in text
-    assert "FailureLimit=1 is reached on a, b" in text
+    assert text.endswith(
+        "db.service failed on a, b: result 'exit-code'; no other node may run it (c: not in Nodes=a b); "
+        "the cluster keeps trying"
+    )
 
 
 def test_a_start_waits_for_a_recovery_that_succeeds() -> None:
@@ -113,9 +114,7 @@ def test_a_start_that_fails_is_tried_once_on_each_node(nodes: str) -> None:
     call = systemctl(world, "c", "start", "db")
     assert call.status == 1
     assert call.ended - call.begun < SEC
-    world.run(10 * SEC)
     assert sorted(line[-1] for line in order.lines if line.startswith("db activating")) == list(nodes)
-    assert row(world, "db").failure is not None
 
 
 @pytest.mark.parametrize(("caller", "status"), [("a", 1), ("b", 0), ("c", 0)])
@@ -134,7 +133,6 @@ def test_a_first_start_that_fails_slowly_is_tried_once_on_each_node() -> None:
         behave(world, "db", node, failures=100, start_usec=5 * SEC)
     order = Order(world)
     assert systemctl(world, "c", "start", "db").status == 1
-    world.run(15 * SEC)
     assert sum(line.startswith("db activating") for line in order.lines) == 2
 
 
@@ -161,30 +159,20 @@ def test_a_oneshot_or_a_unit_without_recovery_gets_a_single_attempt(keys: dict[s
     assert [line for line in order.lines if line.startswith("db activating")] == ["db activating a"]
 
 
-def test_a_unit_with_one_node_left_waits_for_another_and_is_tried_again_after_a_while() -> None:
+def test_a_unit_with_one_node_left_does_not_wait_for_an_absent_node() -> None:
     world = running(on("db", "a", "b", failure_limit=1, failure_expire_usec=60 * SEC))
     home = where(world, "db")
     other = "ab".replace(home, "")
     world[other].power_cut()
     world.run(5 * SEC)
     crash(world)
-    world.run(5 * SEC)
-    assert where(world, "db") == ""
-    assert row(world, "db").is_wanted
-    call = world.wait(world.synodctl("c", StartUnits(unit=u("db"), is_waiting=False)))
-    assert call.status == 0
-    becomes(world, lambda: where(world, "db") == home, "a start counts anew")
-    crash(world)
-    world.run(50 * SEC)
-    assert where(world, "db") == ""
-    becomes(world, lambda: where(world, "db") == home, "the failure is forgotten", 30 * SEC)
+    becomes(world, lambda: where(world, "db") == home, "db is tried again", 2 * SEC)
 
 
 def test_a_new_leader_goes_on_counting_down() -> None:
     world = running(on("db", "c", failure_limit=1, failure_expire_usec=20 * SEC), on("x", "a", "b"))
     world["c"].services.crash(u("db"))
     world.run(SEC)
-    assert row(world, "db").failure is not None
     assert list(row(world, "db").fail_counts) == ["c"]
     leader = world.leader()
     assert leader is not None
@@ -192,7 +180,7 @@ def test_a_new_leader_goes_on_counting_down() -> None:
     world.run_until(lambda: world.leader() not in (None, leader), "somebody else leads")
     forgotten = lambda: world.leader() is not None and row(world, "db").fail_counts == {}  # noqa: E731
     world.run_until(forgotten, "it is forgotten", 30 * SEC)
-    assert row(world, "db").failure is not None
+    assert where(world, "db") == "c"
 
 
 def test_the_group_goes_along() -> None:
@@ -338,7 +326,8 @@ def test_a_start_that_waits_for_a_new_agent_does_not_slip_past_a_conflicting_uni
 
 def test_a_start_that_waits_for_a_new_agent_does_not_trust_an_outdated_state() -> None:
     """The gate was open when the agent died, and the state of the other instance is now unknown."""
-    db, web = on("db", "a", "b", instances=None), on("web", "a", instances=None, requires="db", after="db")
+    db = on("db", "a", "b", instances=None, failure_limit=0)
+    web = on("web", "a", instances=None, requires="db", after="db")
     world = cluster(db, web)
     world.run(3 * SEC)
     assert systemctl(world, "a", "start", "db").status == 0

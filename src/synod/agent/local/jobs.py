@@ -74,6 +74,8 @@ def local_unit(state: UnitState) -> LocalUnit:
         was_unclean=state.was_unclean,
         is_stop_incomplete=is_incomplete,
         is_failed_oneshot=state.last_run.is_job and (state.active_state == "failed" or bool(remains)),
+        is_job=state.last_run.is_job,
+        restarts=state.restarts_seen,
         remains=remains,
     )
 

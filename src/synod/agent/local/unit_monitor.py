@@ -119,6 +119,8 @@ class UnitMonitor:
         """Template instances that a client, the log or a spec has named. PID 1 may not have loaded them."""
         self._reported: frozenset[UnitName] | None = None
         """The units whose annotations the engine has received; None before the first read."""
+        self._contents: dict[UnitName, int] = {}
+        """A hash of the files of each of those units."""
         self._is_about_to_watch = False
         """Whether annotations are being read. The set of watched units is updated afterwards."""
         self._reading = asyncio.Lock()
@@ -314,8 +316,23 @@ class UnitMonitor:
         errors = missing_agents(units.values()) | errors  # not logged: the resource may have been removed
         texts = {unit: str(found)[:ERROR_CHARACTERS_MAX] for unit, found in errors.items()}
         started = await self._read_starts([*exclusive, *self._tracked_units])
+        triggers: dict[UnitName, tuple[UnitName, ...]] = {}
+        for name, unit in units.items():
+            if activated := unit.activated(host):
+                target = UnitName(index.resolve(activated))
+                triggers[target] = (*triggers.get(target, ()), name)
+        states, before = await self._read_units(), self._contents
+        self._contents = {name: _content_hash(unit) for name, unit in units.items()}
+        edited = tuple(name for name, now in self._contents.items() if before.get(name, now) != now)
         self._feed(
-            SpecsLoaded(specs=tuple(specs), units=await self._read_units(), errors=texts, started=started)
+            SpecsLoaded(
+                specs=tuple(specs),
+                units=states,
+                errors=texts,
+                started=started,
+                triggers=triggers,
+                edited=edited,
+            )
         )
         self._reported = frozenset(units)
         self._health_checks.load(specs)
@@ -444,6 +461,10 @@ async def _read_each(units: list[UnitName], read: Callable[[UnitName], Awaitable
     for start in range(0, len(units), TOGETHER):
         found += await asyncio.gather(*map(read, units[start : start + TOGETHER]))
     return found
+
+
+def _content_hash(unit: LoadedUnit) -> int:
+    return hash(tuple((one.section, one.key, one.value) for file in unit.files for one in file.assignments))
 
 
 def _spec_of(unit: LoadedUnit | None) -> UnitSpec | None:

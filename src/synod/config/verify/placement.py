@@ -37,19 +37,15 @@ _EXCLUSIVE_KEYS: Final = (
     "Spread",
     "PreferWith",
     "PreferApart",
-    "Manage",
     "Failback",
-    "OnUnitFailure",
     "OnStopFailure",
     "OnNodeShutdown",
     "MoveMode",
     "OnQuorumLoss",
-    "FailureRetry",
 )
 """Keys that apply only to exclusive units.
 
-They control where an instance is placed, or how the cluster reacts when it ends. A per-node unit runs
-everywhere, and the end of an instance affects only its own node.
+They control where an instance is placed, or when it leaves its node. A per-node unit runs everywhere.
 """
 
 

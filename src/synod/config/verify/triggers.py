@@ -14,11 +14,10 @@ from synod.config.finding import Finding, finding
 from synod.config.load import LoadedUnit
 from synod.config.verify.placement import COLOCATION_KEYS
 from synod.config.verify.view import View, at_annotation, eligible
-from synod.early.gating import TRIGGERS
 from synod.early.unit_names import split_name
 from synod.early.unit_search import is_generated
 
-_PARTNER: Final = {kind: TRIGGERS[kind] for kind in ("socket", "path")}
+_PARTNER: Final = ("socket", "path")
 """The triggers that are useful only on the node of the unit that they activate."""
 
 
@@ -27,8 +26,7 @@ def triggers(view: View, unit: LoadedUnit) -> Iterator[Finding]:
     parts = split_name(unit.name)
     if parts.suffix not in _PARTNER or unit.fragment is None:
         return
-    names = [name for name, _, _ in unit.names(*_PARTNER[parts.suffix], view.host)]
-    target = view.index.resolve(names[-1] if names else f"{unit.name.removesuffix(parts.suffix)}service")
+    target = view.index.resolve(unit.activated(view.host))
     spec = view.spec(target)
     if spec is None or not spec.is_exclusive:
         return

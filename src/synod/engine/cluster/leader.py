@@ -4,9 +4,9 @@
 A *plan* is a log entry that makes and revokes grants. Every decision goes through the log, so a deposed
 leader can at worst propose a plan that is refused.
 
-Three things have a timeout: a fail count, the wait for a node that was shut down, and a running unit that is
-no longer needed (StopWhenUnneeded=). The log has no clock, so the leader measures these times itself, from
-when it first saw the condition. A new leader starts again from zero.
+Four things have a timeout: a fail count, the pause before a retry, the wait for a node that was shut down,
+and a running unit that is no longer needed (StopWhenUnneeded=). The log has no clock, so the leader measures
+these times itself, from when it first saw the condition. A new leader starts again from zero.
 """
 
 from collections.abc import Callable, Iterator
@@ -18,16 +18,26 @@ from synod.engine.cluster.voters import VoterChoice
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
 from synod.log.protocol.membership import Operation
-from synod.model.commands import Desired, ForgetFailures, GiveUpWaiting, NodeState, SetDesired, SetMesh
+from synod.model.commands import (
+    Desired,
+    ForgetFailures,
+    GiveUpWaiting,
+    NodeState,
+    Retry,
+    SetDesired,
+    SetMesh,
+)
 from synod.model.rows import Row
 from synod.model.state import Change
 from synod.model.transaction import is_needed
+from synod.model.unit_recovery import RETRY_LEVEL, pause_usec
 from synod.planner.units.plan import concerned, plan
+from synod.planner.units.retries import retry_nodes
 
 UNNEEDED_USEC: Final = Usec(5 * USEC_PER_SEC)
 """How long an unneeded unit stays up: a unit that will need it may still be waiting for other units."""
 
-TimedCommand = ForgetFailures | GiveUpWaiting | SetDesired
+TimedCommand = ForgetFailures | Retry | GiveUpWaiting | SetDesired
 """A command that the leader proposes after a timeout. It has no effect if its condition has changed."""
 CHECK_USEC: Final = Usec(250 * USEC_PER_MSEC)
 """The interval between checks of the membership and the timeouts while any is pending. They can wait."""
@@ -80,6 +90,10 @@ class Expiry:
             if not (fail_count.is_first_start and is_being_tried):
                 command = ForgetFailures(unit=row.unit, node=node, count=fail_count.count)
                 yield command, spec.failure_expire_usec
+        if self._view.state.level >= RETRY_LEVEL and (nodes := retry_nodes(self._view.state, row)):
+            counts = tuple((node, row.fail_counts[node].count) for node in nodes)
+            retries = min(row.fail_counts[node].retries for node in nodes)
+            yield Retry(unit=row.unit, counts=counts), pause_usec(retries)
         if row.awaited is not None and spec.shutdown_wait_usec is not None:
             yield GiveUpWaiting(unit=row.unit, node=row.awaited), spec.shutdown_wait_usec
         has_been_up = row.is_seen_up or (spec.is_exclusive and row.has_been_up)

@@ -55,7 +55,7 @@ def required(command: Command, sender: NodeName) -> Right:  # noqa: C901 (a tabl
     match command:
         case commands.NoOp():
             return Right.MEMBER
-        case commands.Plan() | commands.ForgetFailures() | commands.GiveUpWaiting() | commands.SetMesh():
+        case commands.Plan() | commands.Retry() | commands.GiveUpWaiting() | commands.SetMesh():
             return Right.LEADER
         case commands.SetNode(boot="", state=NodeState.LOST) | commands.SetDesired(only_if_unneeded=True):
             return Right.LEADER
@@ -77,6 +77,7 @@ def required(command: Command, sender: NodeName) -> Right:  # noqa: C901 (a tabl
             | commands.StartLock()
             | commands.ConfirmPause()
             | commands.UnitExited()
+            | commands.CountFailures()
         ):
             return Right.MEMBER if command.node == sender else Right.NOBODY
         case commands.ReportDevices():
@@ -85,7 +86,7 @@ def required(command: Command, sender: NodeName) -> Right:  # noqa: C901 (a tabl
         case commands.Alarm():
             # One of two voters reports that it cannot fence the other, and may not lead at that time.
             return Right.MEMBER if command.node == sender else Right.VOTER
-        case commands.UseTicket() | commands.DeclineTicket():
+        case commands.UseTicket() | commands.DeclineTicket() | commands.ForgetFailures():
             return Right.MEMBER if command.node == sender else Right.LEADER
         case commands.AddToken():
             return Right.ADMINISTRATOR if command.node == sender else Right.NOBODY

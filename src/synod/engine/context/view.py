@@ -75,6 +75,8 @@ class NodeView:
         """This node's own annotations, adopted or not."""
         self.errors: Mapping[UnitName, str] = {}
         """The units that an error in their files keeps from starting here (docs/safety.md, 7.10)."""
+        self.triggers: Mapping[UnitName, tuple[UnitName, ...]] = {}
+        """See ``SpecsLoaded``."""
         self.are_units_read = False
         """Whether the annotations and units were read from PID 1, which reports changes from then on."""
         self._observed: Final[dict[UnitName, LocalUnit]] = {}
@@ -141,6 +143,10 @@ class NodeView:
     def set_specs(self, specs: Mapping[UnitName, UnitSpec], errors: Mapping[UnitName, str]) -> None:
         """Replace this node's annotations, and the errors in them."""
         self.specs, self.errors = specs, errors
+
+    def set_triggers(self, triggers: Mapping[UnitName, tuple[UnitName, ...]]) -> None:
+        """Replace the timers, sockets and paths that activate each unit."""
+        self.triggers = triggers
 
     def set_units_read(self) -> None:
         """Record that the state of every annotated unit has been observed."""

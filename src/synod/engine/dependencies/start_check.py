@@ -33,6 +33,7 @@ from synod.model.rows import Row, file_errors
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.model.tickets import is_replaced_by
+from synod.model.unit_recovery import RETRY_LEVEL
 from synod.model.unit_state import AUTO_RESTART, MOVING_STATES
 from synod.planner.units.constraints import awaited, stands_in_the_way
 
@@ -42,6 +43,7 @@ FAILURE_USEC: Final = Usec(1 * USEC_PER_SEC)
 At first, the reported failure may be from before that request.
 """
 TRANSIENT_STATES: Final = (AUTO_RESTART, *MOVING_STATES)
+_KEEPS_TRYING: Final = "; the cluster keeps trying"
 
 
 class Outlook(Enum):
@@ -50,7 +52,7 @@ class Outlook(Enum):
     UP = auto()
     WAITING = auto()
     UNSATISFIABLE = auto()
-    """The unit will not come up without intervention."""
+    """The unit will not come up without intervention, or has failed on every node and awaits a retry."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -557,11 +559,22 @@ class StartCheck:
             hint = f"to start it elsewhere, run: systemctl start {unit}"
             return CheckResult(Outlook.WAITING, f"{unit} waits for {home}, which was shut down; {hint}")
         if all(refusals.values()) and not self.eligibility.awaits_group(row):
-            reasons = "; ".join(f"{node}: {text}" for node, text in refusals.items())
-            outlook = Outlook.WAITING if self.eligibility.awaits_score(row) else Outlook.UNSATISFIABLE
-            return CheckResult(outlook, f"no node may run {unit} ({reasons})", has_no_node=True)
+            return self._without_node(row, refusals)
         progress = self.eligibility.inhibition(unit) or "is being placed"
         return CheckResult(Outlook.WAITING, f"{unit} {progress}")
+
+    def _without_node(self, row: Row, refusals: dict[NodeName, str]) -> CheckResult:
+        """Return the result for an exclusive unit that every node refuses."""
+        has_retries = self._view.state.level >= RETRY_LEVEL
+        failed = sorted(filter(row.is_given_up_on, row.fail_counts)) if has_retries else []
+        others = "; ".join(f"{node}: {text}" for node, text in refusals.items() if node not in failed)
+        text = f"no node may run {row.unit} ({others})"
+        if failed:
+            causes = ", ".join(sorted({row.fail_counts[node].reason for node in failed}))
+            rest = f"; no other node may run it ({others})" if others else ""
+            text = f"{row.unit} failed on {', '.join(failed)}: {causes}{rest}{_KEEPS_TRYING}"
+        outlook = Outlook.WAITING if self.eligibility.awaits_score(row) else Outlook.UNSATISFIABLE
+        return CheckResult(outlook, text, has_no_node=True)
 
     def _unrequested(self, row: Row) -> CheckResult:
         """Return the result for a unit without a desired state. An instance may have run earlier."""
@@ -573,7 +586,7 @@ class StartCheck:
 
     def _per_node(self, row: Row, spec: UnitSpec) -> CheckResult:
         """Return the result for a per-node unit that is not up on any node."""
-        unit, failed = row.unit, [name for name, state in sorted(row.observed.items()) if state == "failed"]
+        unit, failed = row.unit, row.failed_instances
         known = self._failed.pop(unit, None)
         errors = file_errors(row, self._view.state.nodes)
         if errors and not self.eligibility.may_run_on(row.offered_by, spec):
@@ -591,7 +604,8 @@ class StartCheck:
         since = known[1] if known is not None and known[0] == row.revision else self._view.now
         self._failed[unit] = (row.revision, since)
         outlook = Outlook.UNSATISFIABLE if since + FAILURE_USEC <= self._view.now else Outlook.WAITING
-        return CheckResult(
-            outlook,
-            f"{unit} has failed on {failed[0]} (see its journal); start it with: systemctl start {unit}",
-        )
+        fail_count = row.fail_counts.get(failed[0])
+        cause = f": {fail_count.reason}" if fail_count is not None else " (see its journal)"
+        is_retried = fail_count is not None and row.is_recovered and not row.is_left_alone
+        outcome = _KEEPS_TRYING if is_retried else f"; start it with: systemctl start {unit}"
+        return CheckResult(outlook, f"{unit} has failed on {failed[0]}{cause}{outcome}")

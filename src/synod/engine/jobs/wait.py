@@ -181,8 +181,10 @@ class StartWait:
 
     def _end(self, command: PendingCommand, row: Row, missing: list[NodeName]) -> None:
         """Reply with the state of the instances that are not up."""
-        if failed := [name for name in missing if row.observed[name] == "failed"]:
-            text = f"{command.unit} has failed on {', '.join(failed)}; see the journal there"
+        if failed := [name for name in row.failed_instances if name in missing]:
+            reasons = sorted({row.fail_counts[name].reason for name in failed if name in row.fail_counts})
+            cause = f": {', '.join(reasons)}" if reasons else ""
+            text = f"{command.unit} has failed on {', '.join(failed)}{cause}; see the journal there"
             self._waiters.end(command, ExitStatus.FAILURE, text)
         else:
             hint = "check in the journal there whether it ran"

@@ -213,6 +213,10 @@ class SpecsLoaded:
     """An error of ``synodctl verify`` for each unit that must not start here. It may have no spec."""
     started: Mapping[UnitName, Usec] = field(default_factory=dict)
     """When the running units began that are new to the engine and have no grant file, on its clock."""
+    triggers: Mapping[UnitName, tuple[UnitName, ...]] = field(default_factory=dict)
+    """For each unit that has any: the annotated timers, sockets and paths of this node that activate it."""
+    edited: tuple[UnitName, ...] = ()
+    """The annotated units whose files have changed in any section since the previous event of this kind."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -21,6 +21,7 @@ this node, because the stop of that run is the only way to repeat the stop comma
 """
 
 from collections.abc import Container, Iterator
+from dataclasses import replace
 from typing import Final
 
 from synod.base.ids import Epoch, UnitName
@@ -34,6 +35,7 @@ from synod.engine.protocol.effects import Prepare
 from synod.engine.protocol.events import JobDone
 from synod.engine.units import losses
 from synod.engine.units.exclusive_state import ExclusiveRun, RunState, restore_runs
+from synod.engine.units.fail_counts import FailCounts
 from synod.engine.units.gates import Gates, StartLocks
 from synod.engine.units.per_node import PerNodeController
 from synod.engine.units.rogue import RogueInstances
@@ -42,6 +44,7 @@ from synod.model.commands import FINISHED_NORMALLY, AlarmKind, Desired, Release,
 from synod.model.rows import Grant
 from synod.model.saved_state import SavedExclusiveRun
 from synod.model.tickets import declining
+from synod.model.unit_recovery import RETRY_LEVEL
 from synod.model.unit_state import (
     AUTO_RESTART,
     DOWN_JOBS,
@@ -53,6 +56,7 @@ from synod.model.unit_state import (
     mount_users_of,
     must_stay_active,
 )
+from synod.planner.units.retries import could_leave
 
 _NO_RUN: Final = SavedExclusiveRun()
 
@@ -72,6 +76,7 @@ class ExclusiveController:
         start_locks: StartLocks,
         tried: dict[UnitName, Epoch],
         saved: SavedStates,
+        fail_counts: FailCounts,
     ) -> None:
         self._view = view
         self._gates = gates
@@ -82,6 +87,7 @@ class ExclusiveController:
         self._rogues = rogues
         self._start_locks = start_locks
         self._saved = saved
+        self._fail_counts = fail_counts
         self._runs = restore_runs(view.me, tried, saved.runs)
         self._replaced: Container[UnitName] = ()
         self._deferred: Final[list[Container[UnitName]]] = []
@@ -194,6 +200,7 @@ class ExclusiveController:
 
     def _reconcile_annotated(self, unit: UnitName) -> None:  # noqa: C901 (a table, one case per state)
         grant, seen = self._view.grant(unit), self._view.observed(unit)
+        restarts, reason = self._fail_counts.take_restarts(unit)
         if grant is None:
             self._gates.close(unit)
             self._runs.pop(unit, None)
@@ -205,6 +212,8 @@ class ExclusiveController:
             return
         self._release_start_lock(unit, grant, seen)
         run.note_job(seen)
+        if restarts and not (run.attempt.loss or self._is_unwanted(unit, grant, run)):
+            self._count_restarts(unit, run, restarts, reason)
         if self._serve_request(unit, grant, run, seen):
             pass
         elif self._is_unwanted(unit, grant, run):
@@ -373,9 +382,24 @@ class ExclusiveController:
             self._lose(unit, run, reason)
         return bool(reason)
 
-    def _lose(self, unit: UnitName, run: ExclusiveRun, reason: str) -> None:
+    def _count_restarts(self, unit: UnitName, run: ExclusiveRun, restarts: int, reason: str) -> None:
+        """Count systemd's restarts as failures. At FailureLimit= the unit leaves, if it has another node.
+
+        Without one, systemd's restarts serve the unit better than the cluster's pauses would.
+        """
+        view, row = self._view, self._view.row(unit)
+        limit = row.spec.failure_limit if row.spec is not None and row.is_recovered else 0
+        is_due = view.state.level >= RETRY_LEVEL and 0 < limit <= self._fail_counts.count(unit) + restarts
+        is_due = is_due and not (row.is_left_alone or row.is_frozen or view.must_stop_for_lease(unit))
+        if is_due and could_leave(view.state, row, view.me, is_retry=not run.attempt.was_up):
+            self._lose(unit, run, reason, rules_out_node=True)
+            restarts -= 1  # the release counts the last one
+        if restarts:
+            self._fail_counts.add(unit, restarts, reason)
+
+    def _lose(self, unit: UnitName, run: ExclusiveRun, reason: str, *, rules_out_node: bool = False) -> None:
         if not run.attempt.loss:
-            run.attempt.note_loss(reason)
+            run.attempt.note_loss(reason, rules_out_node=rules_out_node)
             text, kind = f"'{unit}' has failed on {self._view.me}: {reason}.", AlarmKind.UNHEALTHY
             message_id = MessageId.UNIT_UNHEALTHY
             alarm(self._view, self._proposals, message_id, text, unit, kind=kind, priority=PRIORITY_WARNING)
@@ -465,10 +489,24 @@ class ExclusiveController:
             reason = attempt.failure or f"result '{seen.result}'"
             run.exited(self._release_command(unit, run, StopReason.FAILED, reason))
         else:
-            has_run = attempt.was_up or self._has_worked(unit, run, seen)
-            reason = FINISHED_NORMALLY if has_run else "its start was skipped or canceled"
-            run.exited(self._release_command(unit, run, StopReason.FINISHED, reason))
+            run.exited(self._clean_end(unit, run, seen))
         attempt.note_evaluated()
+
+    def _clean_end(self, unit: UnitName, run: ExclusiveRun, seen: LocalUnit) -> Release:
+        """Return the release of a unit that is down without a failure in PID 1."""
+        view, has_run = self._view, run.attempt.was_up or self._has_worked(unit, run, seen)
+        reason = FINISHED_NORMALLY if has_run else "its start was skipped or canceled"
+        release = self._release_command(unit, run, StopReason.FINISHED, reason)
+        if view.state.level < RETRY_LEVEL or release.is_job or not view.row(unit).is_recovered:
+            return release
+        if release.was_skipped:
+            return replace(release, reason=losses.SKIPPED, rules_out_node=True)
+        if run.attempt.was_canceled:
+            return replace(release, reason="its start was canceled", had_stop_job=True)
+        hold = view.observed(hold_of(unit))  # it outlives a unit that ends by itself
+        if hold.has_failed or (run.attempt.is_inherited and hold.is_gone):
+            return replace(release, reason="it was stopped while no agent ran", had_stop_job=True)
+        return replace(release, reason=losses.EXITED)
 
     def _has_left_no_trace(self, unit: UnitName, seen: LocalUnit) -> bool:
         """Whether the agent that opened the gate may have died before PID 1 received its start job.
@@ -494,8 +532,8 @@ class ExclusiveController:
 
         The grant, provider or lease that was missing then may be present now.
         """
-        has_worked = self._has_worked(unit, run, seen)
-        is_clean = not run.attempt.has_failed(seen) and not has_worked
+        has_finished = run.attempt.was_up and not seen.was_skipped and losses.is_job(self._view, unit)
+        is_clean = not (run.attempt.has_failed(seen) or has_finished or self._has_worked(unit, run, seen))
         was_without_lease = run.attempt.is_inherited and seen.was_skipped  # a new agent has no lease yet
         was_closed = run.attempt.was_gate_closed or run.attempt.was_gate_late or was_without_lease
         return is_clean and (was_closed or not self._start_check.may_start(unit, is_running=True))
@@ -510,6 +548,7 @@ class ExclusiveController:
         has_worked = self._has_worked(unit, run, seen)
         was_up = run.attempt.was_up or has_worked
         was_skipped = seen.was_skipped and not (was_up or run.attempt.was_canceled)
+        has_retries = self._view.state.level >= RETRY_LEVEL
         return Release(
             unit=unit,
             node=self._view.me,
@@ -522,6 +561,8 @@ class ExclusiveController:
             is_unclean=run.attempt.is_unclean(stop_reason, seen),
             is_failed_oneshot=seen.is_failed_oneshot
             or (run.attempt.is_failed_oneshot and stop_reason is StopReason.FAILED),
+            is_job=has_retries and (has_worked or losses.is_job(self._view, unit)),
+            rules_out_node=has_retries and run.attempt.rules_out_node,
         )
 
     def _propose_release(self, run: ExclusiveRun, release: Release) -> None:
@@ -600,6 +641,15 @@ class ExclusiveController:
             text = f"Stopping '{unit}': {reason}."
             self._view.outbox.report(MessageId.UNIT_UNHEALTHY, PRIORITY_WARNING, text, unit)
         self._view.outbox.enqueue([unit])
+
+    def lose(self, unit: UnitName, reason: str, *, rules_out_node: bool = False) -> None:
+        """Have a unit stopped with its dependents, and its grant released as failed.
+
+        With ``rules_out_node`` the failure counts as if the unit had reached FailureLimit= here.
+        """
+        if self.run_state(unit) not in (None, RunState.RELEASING):
+            self._lose(unit, self._runs[unit], reason, rules_out_node=rules_out_node)
+            self._view.outbox.enqueue([unit])
 
     def fail_start(self, unit: UnitName, reason: str) -> None:
         """Have the grant of a unit that is down released as failed, because the unit cannot start here."""

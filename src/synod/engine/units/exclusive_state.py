@@ -166,6 +166,8 @@ class Attempt:
     """How the unit's health check has failed, until the controller has requested the stop job."""
     loss: str = ""
     """Why a unit that must stay active counts as lost (losses.py). Only the end of the grant clears this."""
+    rules_out_node: bool = False
+    """Whether the loss counts as if the unit had reached FailureLimit= here."""
     was_up: bool = False
     """The unit was up in this attempt or in an earlier attempt under the same grant."""
     was_in_transition: bool = False
@@ -193,9 +195,9 @@ class Attempt:
         """Record that the unit is up, and must be stopped as failed."""
         self.failed_check = reason
 
-    def note_loss(self, reason: str) -> None:
+    def note_loss(self, reason: str, *, rules_out_node: bool = False) -> None:
         """Record that the unit must be stopped, and its grant released as failed."""
-        self.loss = reason
+        self.loss, self.rules_out_node = reason, rules_out_node
 
     def note_up(self) -> None:
         """Record that the unit is up, or was up under an earlier agent."""

@@ -10,42 +10,36 @@ Invariants:
 2. It stops no unit that the cluster could not start again because of a pause or a missing quorum.
 """
 
-from collections.abc import Sequence
-from dataclasses import dataclass
-
 from synod.base.exits import ExitStatus
 from synod.base.ids import UnitName
-from synod.base.messages import PRIORITY_WARNING, MessageId
+from synod.base.messages import MessageId
 from synod.engine.context.proposals import Proposals, alarm
 from synod.engine.context.view import NodeView
 from synod.engine.protocol.effects import Reply
 from synod.engine.protocol.requests import HealthCheckFailed
 from synod.engine.units.exclusive import ExclusiveController
 from synod.engine.units.on_exit import ExitReporter
+from synod.engine.units.per_node import PerNodeController
 from synod.model.commands import AlarmKind
 from synod.model.spec import Reaction, UnitSpec
-
-
-@dataclass(frozen=True, slots=True)
-class _FailCount:
-    """The failures of a per-node instance since the request ``revision``."""
-
-    count: int
-    revision: int
-    forget_at: int
 
 
 class HealthFailures:
     """Handles the reports of synod-health@."""
 
     def __init__(
-        self, view: NodeView, exclusive: ExclusiveController, exits: ExitReporter, proposals: Proposals
+        self,
+        view: NodeView,
+        exclusive: ExclusiveController,
+        per_node: PerNodeController,
+        exits: ExitReporter,
+        proposals: Proposals,
     ) -> None:
         self._view = view
         self._exclusive = exclusive
+        self._per_node = per_node
         self._exits = exits
         self._proposals = proposals
-        self._fail_counts: dict[UnitName, _FailCount] = {}
 
     def handle(self, client: int, request: HealthCheckFailed, *, is_quorate: bool) -> None:
         """Reply at once, and begin the recovery of the unit if the cluster manages it now."""
@@ -65,28 +59,13 @@ class HealthFailures:
         else:
             self._exclusive.fail(unit, reason)
 
-    def reset(self, units: Sequence[UnitName]) -> None:
-        """Forget the failed checks of these per-node units, or of all if none is given."""
-        for unit in units or list(self._fail_counts):
-            self._fail_counts.pop(unit, None)
-
     def _recover_instance(self, spec: UnitSpec, reason: str) -> None:
-        """Restart a per-node instance, or stop it at FailureLimit=.
-
-        The fail count is kept in memory, because the log counts only the failures of units with grants.
-        """
+        """Stop a per-node instance as failed. instance_recovery.py decides when it starts again."""
         view, unit = self._view, spec.unit
-        last, revision = self._fail_counts.pop(unit, None), view.row(unit).revision
-        count = last.count + 1 if last and last.revision == revision and view.now < last.forget_at else 1
         self._exits.expect_failure(unit)
-        if spec.when_failed is Reaction.RECOVER and count < spec.failure_limit:
-            self._fail_counts[unit] = _FailCount(count, revision, view.now + spec.failure_expire_usec)
-            self._report(unit, f"Restarting '{unit}': {reason}.")
-            view.jobs.run("restart", unit)
+        if view.row(unit).is_recovered:
+            self._per_node.lose(unit, reason, rules_out_node=False)
         else:
             text = f"'{unit}' was stopped on {view.me}: {reason}; repair it, then start it there."
             alarm(view, self._proposals, MessageId.UNIT_UNHEALTHY, text, unit, kind=AlarmKind.UNHEALTHY)
-            view.jobs.stop(unit)
-
-    def _report(self, unit: UnitName, text: str) -> None:
-        self._view.outbox.report(MessageId.UNIT_UNHEALTHY, PRIORITY_WARNING, text, unit)
+        view.jobs.stop(unit)

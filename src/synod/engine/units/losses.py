@@ -18,10 +18,37 @@ from synod.base.ids import UnitName
 from synod.early.unit_names import unescape
 from synod.engine.context.view import NodeView
 from synod.engine.units.exclusive_state import ExclusiveRun, RunState
+from synod.model.failures import is_handler, namesake_triggers
 from synod.model.spec import Reaction
-from synod.model.unit_state import LocalUnit, hold_of, must_stay_active, watched_mounts
+from synod.model.unit_state import LocalUnit, hold_of, is_mount, must_stay_active, watched_mounts
 
+SKIPPED: Final = "its start was skipped because of an unmet condition"
+EXITED: Final = "it exited without a stop request"
 _UNMOUNTED: Final = "was unmounted without a stop request"
+
+
+def is_job(view: NodeView, unit: UnitName) -> bool:
+    """Whether a unit that is down was meant to end: it is a oneshot, a handler, or activated on demand.
+
+    A socket or path counts only while it is active, because otherwise nothing would bring the unit back.
+    """
+    rows = view.state.rows
+    if view.observed(unit).is_job or is_handler(rows, view.row(unit)):
+        return True
+    return any(
+        name.endswith(".timer") or view.observed(name).is_up or view.row(name).is_seen_up
+        for name in (*view.triggers.get(unit, ()), *namesake_triggers(rows, unit))
+        if unit.endswith(".service")
+    )
+
+
+def end_reason(seen: LocalUnit) -> str:
+    """Return how a unit that must stay active has come to be down without a stop job."""
+    if seen.was_skipped:
+        return SKIPPED
+    if seen.has_failed:
+        return f"result '{seen.result}'"
+    return f"it {_UNMOUNTED}" if is_mount(seen.unit) else EXITED
 
 
 def unrequested_end(view: NodeView, unit: UnitName, run: ExclusiveRun) -> str:

@@ -6,13 +6,12 @@ request by its revision. If an administrator then starts or stops the local inst
 undo that. The saved state records the progress for the next agent, because a request may be committed, or a
 provider may come up again, while no agent runs.
 
-The controller has two helpers. ``UpheldInstances`` decides when to restart an instance for Upholds=.
-``OneshotResults`` detects successful starts that leave no active unit. Both ignore an exit that no agent has
-observed.
+The controller has two helpers. ``InstanceRecovery`` (instance_recovery.py) decides when an instance that has
+ended is started again. ``OneshotResults`` detects successful starts of jobs, which leave no active unit.
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Final
 
 from synod.base.ids import UnitName
@@ -23,77 +22,14 @@ from synod.engine.dependencies.start_check import StartCheck
 from synod.engine.dependencies.stop_barrier import StopBarriers
 from synod.engine.dependencies.stop_cause import Phase, StopCause, StopCauses
 from synod.engine.protocol.events import JobDone
+from synod.engine.units.fail_counts import FailCounts
 from synod.engine.units.gates import Gates
+from synod.engine.units.instance_recovery import InstanceRecovery
 from synod.model import adoption
 from synod.model.commands import Desired, OneshotResult
 from synod.model.rows import Grant, barred
 from synod.model.saved_state import SavedPerNodeRun
-from synod.model.spec import Reaction, UnitSpec
-from synod.model.transaction import Transaction
-from synod.model.unit_state import UP_STATES, LocalUnit, hold_of, must_stay_active
-
-
-@dataclass(slots=True)
-class _Record:
-    """The history of an upheld instance since the last request for its unit."""
-
-    revision: int
-    has_run: bool = False
-    was_up: bool = False
-    is_stopped: bool = False
-    """The instance's last run had a stop job, so its end does not add to the fail count."""
-    fail_count: int = 0
-    """How often the instance has failed or finished."""
-    forget_at: int = 0
-    """Monotonic time in microseconds at which the count expires (FailureExpireSec=)."""
-
-
-class UpheldInstances:
-    """Decides when Upholds= restarts a local instance, however it has ended.
-
-    An instance that must stay active is treated alike if it has ended without a stop job.
-
-    The limits are those that unit_recovery.py applies to exclusive units. An exit that no agent observed
-    restarts nothing: a new agent cannot distinguish it from an exit after which the last agent gave up.
-    """
-
-    def __init__(self, view: NodeView) -> None:
-        self._view = view
-        self._records: dict[UnitName, _Record] = {}
-
-    def reconcile(self, unit: UnitName) -> bool:
-        """Track an instance's state. Return True, once, when it has ended and must be started again."""
-        view, row, seen = self._view, self._view.row(unit), self._view.observed(unit)
-        if row.spec is None or not (unit in view.state.edges.upheld_by or must_stay_active(unit)):
-            self._records.pop(unit, None)
-            return False
-        record = self._records.setdefault(unit, _Record(row.revision))
-        if record.revision != row.revision:
-            record.revision, record.fail_count = row.revision, 0
-        if not seen.is_gone or view.jobs.is_being_started(unit):
-            record.has_run = record.has_run or not seen.is_down or view.jobs.is_being_started(unit)
-            record.was_up = record.was_up or seen.is_up
-            record.is_stopped = seen.job == "stop" or (record.is_stopped and not seen.job and not seen.is_up)
-            return False
-        has_ended, is_stopped = record.has_run and not seen.was_skipped, record.is_stopped
-        was_up = record.was_up and view.observed(hold_of(unit)).is_up  # a stop job would stop the hold
-        record.has_run = record.is_stopped = record.was_up = False
-        is_lost = must_stay_active(unit) and was_up and not is_stopped and not row.is_left_alone
-        if not has_ended or not (is_lost or self._is_upheld(unit)):
-            return False
-        return is_stopped or self._may_try_again(record, row.spec, has_failed=seen.has_failed or is_lost)
-
-    def _is_upheld(self, unit: UnitName) -> bool:
-        state = self._view.state
-        is_stopped = self._view.row(unit).desired is Desired.STOPPED
-        return not is_stopped and Transaction(state.rows, state.edges, state.applied).is_upheld(unit)
-
-    def _may_try_again(self, record: _Record, spec: UnitSpec, *, has_failed: bool) -> bool:
-        """Count an exit; return whether FailureLimit= and OnUnitFailure= allow another start."""
-        record.fail_count = record.fail_count + 1 if self._view.now < record.forget_at else 1
-        record.forget_at = self._view.now + spec.failure_expire_usec
-        is_recoverable = not has_failed or spec.when_failed is Reaction.RECOVER
-        return is_recoverable and record.fail_count < spec.failure_limit
+from synod.model.unit_state import UP_STATES, LocalUnit
 
 
 class OneshotResults:
@@ -154,6 +90,7 @@ class PerNodeController:
         causes: StopCauses,
         start_check: StartCheck,
         saved: SavedStates,
+        fail_counts: FailCounts,
     ) -> None:
         self._view = view
         self._gates = gates
@@ -161,16 +98,17 @@ class PerNodeController:
         self._causes = causes
         self._start_check = start_check
         self._saved = saved
-        self._upheld = UpheldInstances(view)
+        self.recovery: Final = InstanceRecovery(view, fail_counts)
         self.oneshot_results: Final = OneshotResults(view)
         self._handled: dict[UnitName, int] = {}
         """For each unit, the revision of the last request that was carried out."""
         self.pending: Final = {unit: None for unit, run in saved.runs.items() if run.is_start_pending}
         """Instances that the agent must start when it can.
 
-        Either PID 1 skipped their start at a closed gate, as it does at boot, or Upholds= requires a
-        restart.
+        Either PID 1 skipped their start at a closed gate, as it does at boot, or they are being recovered.
         """
+        self._recovering: dict[UnitName, None] = {}
+        """The instances in ``pending`` that are there because they have ended."""
         self._stopped_by_hand: dict[UnitName, None] = {}
         """Instances with an administrator's stop job that began before any stop by the cluster."""
         self._late_starts: dict[UnitName, None] = {}
@@ -212,7 +150,7 @@ class PerNodeController:
         self._set_gate(unit, seen, is_open=is_open, is_running=is_running)
         if self._view.is_current and not seen.is_unclear:
             self._update_stopped_by(unit, seen)
-            self._uphold(unit)
+            self._recover(unit, handled)
             may_start = is_open and self._start_check.may_start(unit)
             if is_stopped and not must_stop and seen.is_up and not self._view.jobs.is_own_stop(unit):
                 self._started_by_hand[unit] = row.revision
@@ -220,9 +158,8 @@ class PerNodeController:
             self._carry_out(unit, handled, is_stopped=is_intended or must_stop, may_start=may_start)
             self._propagate_stop(unit, seen)
             is_pending = unit in self.pending or unit in self._late_starts  # then it was skipped at its gate
-            self.oneshot_results.reconcile(
-                unit, is_handled=self.is_handled(unit) and not (is_pending and seen.was_skipped)
-            )
+            is_undone = seen.was_skipped and (is_pending or self.recovery.covers(unit))
+            self.oneshot_results.reconcile(unit, is_handled=self.is_handled(unit) and not is_undone)
         self._save(unit)
 
     def _update_stopped_by(self, unit: UnitName, seen: LocalUnit) -> None:
@@ -274,14 +211,25 @@ class PerNodeController:
             if seen.is_gone and seen.was_skipped:
                 self.pending[unit] = None
 
-    def _uphold(self, unit: UnitName) -> None:
-        """Make a start pending for Upholds=, unless the unit will restart with the unit that stopped it."""
-        if (
-            self._upheld.reconcile(unit)
-            and unit not in self._barriers.stopped_by
-            and not self._start_check.has_propagated_stop(unit)
-        ):
-            self.pending[unit] = None
+    def _recover(self, unit: UnitName, handled: int) -> None:
+        """Make a start pending after an end, unless a request or the return of a provider will start it."""
+        row, seen = self._view.row(unit), self._view.observed(unit)
+        is_stopped = row.desired is Desired.STOPPED and self._started_by_hand.get(unit) != row.revision
+        is_requested = row.is_wanted and row.revision > handled
+        is_held = unit in self._barriers.stopped_by or self._start_check.has_propagated_stop(unit)
+        is_managed = row.spec is not None and row.spec.is_managed
+        is_wanted = is_managed and not (is_stopped or is_requested or is_held or any(row.lacks.values()))
+        if self.recovery.reconcile(unit, is_wanted=is_wanted):
+            self.pending[unit] = self._recovering[unit] = None
+        elif unit in self._recovering and (is_requested or not seen.is_down):
+            self.forget(unit)  # that start replaces the retry
+
+    def lose(self, unit: UnitName, reason: str, *, rules_out_node: bool = True) -> None:
+        """Have an instance recovered when it is down, although a stop job ends it.
+
+        With ``rules_out_node`` the next start follows a pause, even if this is the first failure.
+        """
+        self.recovery.lose(unit, reason, rules_out_node=rules_out_node)
 
     def _carry_out(self, unit: UnitName, handled: int, *, is_stopped: bool, may_start: bool) -> None:
         """Carry out a request that is newer than the revision ``handled``.
@@ -289,9 +237,11 @@ class PerNodeController:
         Also carry out a pending start, and start an instance again that was stopped with its provider.
         """
         row, seen = self._view.row(unit), self._view.observed(unit)
-        if unit in self.pending and may_start:
+        is_waiting = unit in self._recovering and (self.recovery.is_pausing(unit) or row.is_left_alone)
+        if unit in self.pending and may_start and not is_waiting:
             del self.pending[unit]
-            self._view.jobs.run("start", unit, self._start_done)
+            self._recovering.pop(unit, None)
+            self._start(unit)
             return
         must_resume = unit in self._barriers.stopped_by and not self._start_check.has_propagated_stop(unit)
         self._handled.setdefault(unit, handled)
@@ -310,11 +260,15 @@ class PerNodeController:
         elif may_start and seen.is_gone and not self._start_check.has_propagated_stop(unit):
             self._handled[unit] = row.revision
             self._barriers.forget_stopped_by(unit)
-            self._view.jobs.run("start", unit, self._start_done)
+            self._start(unit)
         elif self._view.jobs.is_own_stop(unit):
             return  # the stop job may not be observed yet
         elif seen.is_up or (seen.active == "activating" and seen.job == "start"):
             self._handled[unit] = row.revision
+
+    def _start(self, unit: UnitName) -> None:
+        self._view.jobs.run("start", unit, self._start_done)
+        self.recovery.note_start(unit)
 
     def _stop(self, unit: UnitName, *, is_requested: bool) -> None:
         self._view.jobs.stop(unit, self._stop_done)
@@ -379,7 +333,9 @@ class PerNodeController:
         record = SavedPerNodeRun(
             handled_revision=handled if is_unsure else max(self._handled.get(unit, handled), 0),
             stopped_by=self._barriers.stopped_by.get(unit) or (known.stopped_by if is_starting else None),
-            is_start_pending=unit in self.pending or (known.is_start_pending and is_starting),
+            is_start_pending=unit in self.pending
+            or self.recovery.is_lost(unit)
+            or (known.is_start_pending and is_starting),
             is_started_by_hand=self._started_by_hand.get(unit) == view.row(unit).revision,
             overridden=tuple(self._overridden.get(unit, ())),
             is_held=was_held if is_unsure else self._held.get(unit, False),
@@ -417,11 +373,13 @@ class PerNodeController:
     def wanted_at_boot(self, unit: UnitName) -> None:
         """Record that PID 1 tried to start a unit during the boot, before the cluster could decide."""
         self.pending[unit] = None
+        self._recovering.pop(unit, None)
         self._saved.save(unit, replace(self._saved.run(unit), is_start_pending=True))
 
     def forget(self, unit: UnitName) -> None:
         """Drop the pending start, because the unit has received a grant or a stop request."""
         self.pending.pop(unit, None)
+        self._recovering.pop(unit, None)
         self._late_starts.pop(unit, None)
 
     def job_dropped(self, unit: UnitName) -> None:
@@ -440,6 +398,9 @@ class PerNodeController:
         cause = self._causes.of(unit, Phase.QUEUED) if done.result == "canceled" else None
         if cause is StopCause.DEPENDENCY or self._must_repeat(unit, done.result):
             self.reopen_request(unit)
+        elif done.result in ("error", "dependency") and self.recovery.covers(unit):
+            # The unit has not run, so neither its state nor its hold shows this failure.
+            self.lose(unit, done.text or f"its start job ended with result '{done.result}'")
 
     def _stop_done(self, done: JobDone) -> None:
         unit = done.unit.unit

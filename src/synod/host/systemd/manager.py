@@ -446,10 +446,8 @@ class Manager:
             return
         elif signal.interface == PROPERTIES:
             state, sub = (plain(signal.body[1].get(key, "")) for key in ("ActiveState", "SubState"))
-            # In these sub states the unit is "activating" but not running; ExecCondition= may still skip it.
-            is_restarting = sub.startswith("auto-restart") or sub == "condition"
             has_job = "Job" in signal.body[1] and job_of(signal.body[1])[0] != 0
-            self._watches.changed(signal.path, state, is_restarting=is_restarting, has_job=has_job)
+            self._watches.changed(signal.path, state, sub, has_job=has_job)
         elif signal.interface == MANAGER:
             self._manager_signal(signal.member, signal.body)
 

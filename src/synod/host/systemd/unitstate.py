@@ -34,7 +34,7 @@ class LastRun:
     has_started: bool = False
     """Whether the run has reached its ExecStart=."""
     is_job: bool = False
-    """Whether the unit has Type=oneshot without RemainAfterExit=."""
+    """Whether the unit has Type=oneshot without RemainAfterExit=, or has RemainAfterElapse=no."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -111,6 +111,8 @@ class UnitState:
     """Whether the unit failed when it last went down. Set only for a watched unit that is not inactive."""
     has_worked: bool = False
     """Whether the last start succeeded. Set only for a watched unit that is inactive; see watches.py."""
+    restarts_seen: int = 0
+    """Its automatic restarts while it was watched. Unlike ``restarts``, a start does not reset this."""
 
     @property
     def is_down(self) -> bool:
@@ -206,7 +208,8 @@ def _last_run(get: Callable[[str, Any], Any]) -> LastRun:
         end_usec=end,
         is_torn_down=is_needless or (has_stopped and _have_succeeded(_ended([*stops, *posts]))),
         has_started=0 < begin <= max(active, exited) and not _has_run_nothing(starts),
-        is_job=get("Type", "") == "oneshot" and not get("RemainAfterExit", False),
+        is_job=(get("Type", "") == "oneshot" and not get("RemainAfterExit", False))
+        or not get("RemainAfterElapse", True),
     )
 
 

@@ -107,15 +107,13 @@ class Watches:
         watch = self._watches.get(unit)
         return watch.last if watch else None
 
-    def changed(
-        self, path: str, active: str = "", *, is_restarting: bool = False, has_job: bool = False
-    ) -> None:
-        """Note that the object at this path changed, with the ActiveState that the signal shows, if any."""
+    def changed(self, path: str, active: str = "", sub: str = "", *, has_job: bool = False) -> None:
+        """Note that the object at this path changed, with the states that the signal shows, if any."""
         for unit in self._units_by_path.get(path, ()):
             self._watches[unit].has_job = has_job
             self._watches[unit].was_up = active in ("active", "activating")
             if active:
-                self._watches[unit].tally.changed(active, is_restarting=is_restarting)
+                self._watches[unit].tally.changed(active, sub)
             self._stir(self._watches[unit])
 
     def is_loaded(self, unit: UnitName) -> bool:
@@ -218,6 +216,8 @@ class Watches:
             )
         elif tally.jobs_done or tally.was_unclean:
             state = replace(state, jobs_done=done, was_unclean=tally.was_unclean)
+        if tally.restarts:
+            state = replace(state, restarts_seen=tally.restarts)
         if state.unit and state.unit != watch.unit:
             self._follow(watch.unit, unit_path(state.unit))
         if state != watch.last or not watch.is_told:

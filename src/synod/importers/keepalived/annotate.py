@@ -183,7 +183,6 @@ class _Group:
                 *_timing(first),
                 "FailureLimit=1",
                 f"FailureExpireSec={retry_sec}",
-                "FailureRetry=yes",
             ],
         )
         return unit

@@ -142,7 +142,8 @@ def _given_up(row: Row, spec: UnitSpec, node: NodeName) -> str:
     if fail_count.is_first_start:
         return f"its start failed there: {fail_count.reason}"
     times = "once" if fail_count.count == 1 else f"{fail_count.count} times"
-    return f"it failed there {times}, FailureLimit={spec.failure_limit}: {fail_count.reason}"
+    limit = f", FailureLimit={spec.failure_limit}" if fail_count.count >= spec.failure_limit else ""
+    return f"it failed there {times}{limit}: {fail_count.reason}"
 
 
 def _partners(state: ClusterState, spec: UnitSpec, node: NodeName, placed: Placed) -> Iterator[Reason]:

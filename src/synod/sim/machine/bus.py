@@ -18,7 +18,6 @@ from synod.engine.protocol import effects, events
 from synod.model.disks import Disk
 from synod.model.spec import UnitSpec
 from synod.model.unit_state import (
-    AUTO_RESTART,
     LocalUnit,
     Tally,
     bound_of,
@@ -154,8 +153,11 @@ class Bus:
             unit for unit in services.loaded() if unit in self._watched and services.is_populated(unit)
         ]
         started = {unit: Usec(services.started_at(unit)) for unit in running}
+        edited, self._host.files.edited = self._host.files.edited, ()
         self.hear(
-            events.SpecsLoaded(specs=specs, units=tuple(filter(None, units)), errors=errors, started=started)
+            events.SpecsLoaded(
+                specs=specs, units=tuple(filter(None, units)), errors=errors, started=started, edited=edited
+            )
         )
         self.report_disks()
 
@@ -191,7 +193,7 @@ class Bus:
             if unit in parts:
                 self.glance(owner)
         known, told = self._host.services.show(unit), self._told.get(unit)
-        self._tally(unit).changed(known.active, is_restarting=known.sub == AUTO_RESTART)
+        self._tally(unit).changed(known.active, known.sub)
         if told is not None and told.active == "inactive" and known.job:
             self._read_later(unit)
         else:
@@ -258,6 +260,8 @@ class Bus:
         tally, known = self._tally(unit), self._with_remains(unit)
         if parts := self._host.files.parts.get(unit):
             known = with_parts(known, tuple(map(self._with_remains, parts)), is_umbrella=True)
+        if tally.restarts:
+            known = replace(known, restarts=tally.restarts)
         tally.read(known.active)
         if known.job == "start" and known.is_down:
             tally.waits()

@@ -179,6 +179,8 @@ class UnitFiles:
     masked: dict[UnitName, None] = field(default_factory=dict)
     errors: dict[UnitName, str] = field(default_factory=dict)
     """The errors that ``synodctl verify`` would find."""
+    edited: tuple[UnitName, ...] = ()
+    """The units whose files have changed outside [X-Synod], until an agent has read them."""
     parts: dict[UnitName, tuple[UnitName, ...]] = field(default_factory=dict)
     """Umbrella units, each with the parts that it wants. A change takes effect with the next load()."""
     local: list[UnitFile] = field(default_factory=list)

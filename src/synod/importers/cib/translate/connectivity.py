@@ -101,7 +101,6 @@ def ban(element: Element, cases: list[Condition | str], unit: str, result: Trans
     if "OnUnitFailure" in result.units[unit]:
         result.leave(element, what, f"a health check moves {unit} only if you remove OnUnitFailure=", [unit])
     else:
-        result.say(unit, "FailureRetry", "yes")
         result.change(element, what, f"{unit} leaves a node 10 to 20 s later, which counts as a failure")
 
 

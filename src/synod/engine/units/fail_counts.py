@@ -1,0 +1,65 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Keeps this node's fail counts in the log up to date, where the release of a grant does not.
+
+The restarts that systemd makes for Restart= are failures, too (FailureLimit= in synod-unit(5)). So are the
+failures of per-node instances, which the log records only for the health and for start requests.
+"""
+
+from collections.abc import Iterable
+
+from synod.base.ids import UnitName
+from synod.engine.context.proposals import Proposals
+from synod.engine.context.view import NodeView
+from synod.model.commands import CountFailures, ForgetFailures
+from synod.model.unit_recovery import RETRY_LEVEL
+
+
+class FailCounts:
+    """Proposes CountFailures, one at a time for each unit, and ForgetFailures after an edit."""
+
+    def __init__(self, view: NodeView, proposals: Proposals) -> None:
+        self._view = view
+        self._proposals = proposals
+        self._restarts: dict[UnitName, int] = {}
+        """``LocalUnit.restarts`` when it was last taken."""
+        self._proposed: dict[UnitName, int] = {}
+        self._queued: dict[UnitName, CountFailures] = {}
+
+    def take_restarts(self, unit: UnitName) -> tuple[int, str]:
+        """Return how often systemd has restarted a unit since the last call, and the reason for that."""
+        seen = self._view.observed(unit)
+        if seen.is_unclear or seen.restarts == self._restarts.get(unit, 0):
+            return 0, ""
+        before, self._restarts[unit] = self._restarts.get(unit, 0), seen.restarts
+        result = f" after the result '{seen.result}'" if seen.has_failed else ""
+        return max(seen.restarts - before, 0), f"systemd restarted it{result}"
+
+    def count(self, unit: UnitName) -> int:
+        """Return a unit's fail count on this node, including what the log does not have yet."""
+        logged, queued = self._view.row(unit).fail_counts.get(self._view.me), self._queued.get(unit)
+        return sum(one.count for one in (logged, queued) if one is not None) + self._proposed.get(unit, 0)
+
+    def add(self, unit: UnitName, count: int, reason: str) -> None:
+        """Report failures. A report whose outcome is unknown is not repeated."""
+        if self._view.state.level >= RETRY_LEVEL:
+            count += self._queued[unit].count if unit in self._queued else 0
+            self._queued[unit] = CountFailures(unit=unit, node=self._view.me, count=count, reason=reason)
+            self._propose(unit)
+
+    def _propose(self, unit: UnitName) -> None:
+        def settled(_: object) -> None:
+            del self._proposed[unit]
+            self._propose(unit)
+
+        if unit in self._queued and unit not in self._proposed:
+            command = self._queued.pop(unit)
+            self._proposed[unit] = command.count
+            self._proposals.put(command, settled)
+
+    def forget(self, units: Iterable[UnitName]) -> None:
+        """Clear this node's fail counts of units whose files have changed, so that it is tried at once."""
+        view = self._view
+        for unit in units if view.state.level >= RETRY_LEVEL else ():
+            if (known := view.row(unit).fail_counts.get(view.me)) is not None:
+                command = ForgetFailures(unit=unit, node=view.me, count=known.count)
+                self._proposals.put(command, lambda _: None)

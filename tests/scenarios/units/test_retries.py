@@ -1,0 +1,276 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""A unit that must stay active is recovered after every end that nobody has requested, without a limit.
+
+The tests ask the simulated machines. They never read the log's fail counts.
+"""
+
+from itertools import pairwise
+
+import pytest
+
+from simtest.world import CheckedWorld
+from synod.base.ids import UnitName
+from synod.engine.protocol.requests import PauseAll, StartUnits, StopUnits
+from synod.model.spec import Reaction, UnitSpec
+from tests.scenarios.helpers import (
+    MSEC,
+    SEC,
+    becomes,
+    behave,
+    cluster,
+    on,
+    spec,
+    synodctl,
+    systemctl,
+    u,
+    where,
+)
+
+BROKEN = 1_000_000
+DB = u("db")
+KINDS = pytest.mark.parametrize("is_per_node", [False, True], ids=["exclusive", "per-node"])
+
+
+def started(*specs: UnitSpec, nodes: str = "abc") -> CheckedWorld:
+    world = cluster(*specs, nodes=nodes)
+    world.run(3 * SEC)
+    for one in specs:
+        assert synodctl(world, "a", StartUnits(unit=one.unit, is_waiting=True)).status == 0
+    world.run(SEC)
+    return world
+
+
+def db_on_b(*, is_per_node: bool, **keys: object) -> CheckedWorld:
+    return started(on("db", "b", instances=None if is_per_node else 1, **keys))
+
+
+def runs(world: CheckedWorld, name: str = "db") -> int:
+    return sum(machine.services.runs(u(name)) for machine in world.machines.values())
+
+
+def break_db(world: CheckedWorld, usec: int) -> None:
+    """Let db crash, and fail in each start on every node for this long."""
+    behave(world, "db", failures=BROKEN)
+    for name in where(world, "db"):
+        world[name].services.crash(DB)
+    world.run(usec)
+    assert not where(world, "db")
+
+
+@KINDS
+@pytest.mark.parametrize("end", ["finish", "crash"])
+def test_a_daemon_is_started_again_after_any_exit(end: str, *, is_per_node: bool) -> None:
+    world = db_on_b(is_per_node=is_per_node)
+    getattr(world["b"].services, end)(DB)
+    world.run(SEC)
+    assert (where(world, "db"), runs(world)) == ("b", 2)
+
+
+@KINDS
+def test_an_exit_while_no_agent_runs_is_recovered(*, is_per_node: bool) -> None:
+    world = db_on_b(is_per_node=is_per_node)
+    world["b"].kill_agent()
+    world["b"].services.finish(DB)
+    becomes(world, lambda: where(world, "db") == "b", "db runs again")
+    assert runs(world) == 2
+
+
+@KINDS
+def test_a_stop_while_the_agent_is_stopped_is_not_undone(*, is_per_node: bool) -> None:
+    world = db_on_b(is_per_node=is_per_node)
+    world["b"].stop_agent()
+    world.run(5 * SEC)
+    systemctl(world, "b", "stop", "db")
+    world["b"].start_agent()
+    world.run(20 * SEC)
+    assert (where(world, "db"), runs(world)) == ("", 1)
+
+
+@KINDS
+@pytest.mark.parametrize("keys", [{"when_failed": Reaction.IGNORE}, {"failure_limit": 0}], ids=str)
+def test_an_annotation_can_opt_out(keys: dict[str, object], *, is_per_node: bool) -> None:
+    world = db_on_b(is_per_node=is_per_node, **keys)
+    world["b"].services.finish(DB)
+    world.run(70 * SEC)
+    assert runs(world) == 1
+
+
+@KINDS
+@pytest.mark.parametrize("failures", [0, 1])
+def test_a_oneshot_is_not_repeated(failures: int, *, is_per_node: bool) -> None:
+    world = cluster(on("db", "b", instances=None if is_per_node else 1))
+    behave(world, "db", is_brief=True, failures=failures)
+    synodctl(world, "a", StartUnits(unit=DB, is_waiting=True))
+    world.run(70 * SEC)
+    assert runs(world) == 1
+
+
+def test_the_service_of_a_timer_is_not_repeated() -> None:
+    world = started(spec("db"), UnitSpec(unit=UnitName("db.timer")))
+    world[where(world, "db")].services.finish(DB)
+    world.run(10 * SEC)
+    assert runs(world) == 1
+
+
+def test_a_handler_is_not_repeated_but_its_provider_is_recovered() -> None:
+    world = cluster(spec("web", on_failure="mail"), spec("mail", requires="db"), spec("db"))
+    systemctl(world, "a", "start", "web")
+    world[where(world, "web")].services.crash(u("web"))
+    becomes(world, lambda: bool(where(world, "mail")), "the handler runs")
+    for name in ("mail", "db"):
+        world[where(world, name)].services.finish(u(name))
+    world.run(10 * SEC)
+    assert (runs(world, "mail"), runs(world, "db")) == (1, 2)
+
+
+def test_a_clean_exit_starts_the_handler_of_a_success() -> None:
+    world = cluster(spec("db", on_failure="bad", on_success="good"), spec("bad"), spec("good"))
+    systemctl(world, "a", "start", "db")
+    world[where(world, "db")].services.finish(DB)
+    world.run(5 * SEC)
+    assert (runs(world), runs(world, "good"), runs(world, "bad")) == (2, 1, 0)
+
+
+def test_a_false_condition_counts_against_its_node() -> None:
+    world = started(spec("db", prefer="a:100 b:50"))
+    behave(world, "db", "b", is_skipped=True)
+    world["a"].power_cut()
+    becomes(world, lambda: where(world, "db") == "c", "db runs on the third node")
+
+
+@KINDS
+@pytest.mark.parametrize("obstacle", ["failures", "is_skipped"])
+def test_a_start_fails_promptly_and_succeeds_later_by_itself(obstacle: str, *, is_per_node: bool) -> None:
+    world = cluster(spec("db", instances=None if is_per_node else 1), spec("web", requires="db", after="db"))
+    world.run(3 * SEC)
+    behave(world, "db", **{obstacle: BROKEN if obstacle == "failures" else True})
+    call = world.wait(world.synodctl("a", StartUnits(unit=u("web"), is_waiting=True)), 6 * SEC)
+    assert call.status == 1
+    assert ("exit-code" if obstacle == "failures" else "unmet condition") in call.answer
+    world.run(200 * SEC)
+    assert not where(world, "web")
+    behave(world, "db", failures=0, is_skipped=False)
+    becomes(world, lambda: bool(where(world, "web")), "web runs", 63 * SEC)
+
+
+@KINDS
+def test_the_pauses_grow_to_a_minute(*, is_per_node: bool) -> None:
+    world = db_on_b(is_per_node=is_per_node)
+    break_db(world, 500 * MSEC)
+    assert runs(world) == 3
+    times = [world.clock.now]
+    for count in range(4, 13):
+        world.run_until(lambda count=count: runs(world) == count, "another attempt", 70 * SEC)  # type: ignore[misc]
+        times.append(world.clock.now)
+    assert [(later - earlier + 600 * MSEC) // SEC for earlier, later in pairwise(times)][
+        1:
+    ] == pytest.approx([2, 4, 8, 16, 32, 60, 60, 60], abs=1)
+
+
+@KINDS
+def test_a_boot_of_another_node_ends_the_pause(*, is_per_node: bool) -> None:
+    world = db_on_b(is_per_node=is_per_node)
+    break_db(world, 70 * SEC)
+    behave(world, "db", failures=0)
+    world["c"].power_cut()
+    world["c"].power_on()
+    becomes(world, lambda: where(world, "db") == "b", "db runs", 15 * SEC)
+
+
+@KINDS
+def test_a_change_of_its_files_ends_the_pause(*, is_per_node: bool) -> None:
+    world = db_on_b(is_per_node=is_per_node)
+    break_db(world, 70 * SEC)
+    behave(world, "db", failures=0)
+    world["b"].reload(world["b"].specs)
+    world.run(5 * SEC)
+    assert not where(world, "db")
+    world["b"].files.edited = (DB,)
+    world["b"].reload(world["b"].specs)
+    becomes(world, lambda: where(world, "db") == "b", "db runs", 2 * SEC)
+
+
+@KINDS
+def test_a_stop_request_ends_the_retries(*, is_per_node: bool) -> None:
+    world = db_on_b(is_per_node=is_per_node)
+    break_db(world, 20 * SEC)
+    behave(world, "db", failures=0)
+    assert synodctl(world, "a", StopUnits(unit=DB, is_waiting=True)).status == 0
+    world["b"].kill_agent()
+    world.run(70 * SEC)
+    assert not where(world, "db")
+
+
+@pytest.mark.parametrize("broken_usec", [0, 20 * SEC])
+def test_systemctl_stop_of_an_instance_is_not_undone(broken_usec: int) -> None:
+    world = db_on_b(is_per_node=True)
+    if broken_usec:
+        break_db(world, broken_usec)
+        behave(world, "db", failures=0)
+    systemctl(world, "b", "stop", "db")
+    world.run(30 * SEC)
+    world["b"].kill_agent()
+    world.run(40 * SEC)
+    assert not where(world, "db")
+
+
+def test_an_instance_that_systemctl_has_started_is_recovered_without_a_quorum() -> None:
+    world = cluster(spec("db", instances=None))
+    world.run(3 * SEC)
+    systemctl(world, "b", "start", "db")
+    world["a"].power_cut()
+    world["c"].power_cut()
+    world.run(20 * SEC)
+    world["b"].services.crash(DB)
+    becomes(world, lambda: where(world, "db") == "b", "db runs again", 2 * SEC)
+
+
+@KINDS
+def test_a_pause_of_the_cluster_delays_the_recovery(*, is_per_node: bool) -> None:
+    world = db_on_b(is_per_node=is_per_node)
+    synodctl(world, "a", PauseAll(is_paused=True))
+    world["b"].services.finish(DB)
+    world.run(20 * SEC)
+    assert not where(world, "db")
+    synodctl(world, "a", PauseAll(is_paused=False))
+    becomes(world, lambda: where(world, "db") == "b", "db runs again", 5 * SEC)
+
+
+def test_a_node_that_has_used_its_attempts_takes_over_when_no_other_can() -> None:
+    world = started(on("db", "b", "c", prefer="b:10"))
+    behave(world, "db", "b", failures=2)
+    world["b"].services.crash(DB)
+    becomes(world, lambda: where(world, "db") == "c", "db moves")
+    world["c"].power_cut()
+    becomes(world, lambda: where(world, "db") == "b", "db returns")
+
+
+def test_retries_do_not_move_a_healthy_colocated_unit() -> None:
+    world = started(spec("ip"), spec("db", colocate_with="ip"))
+    break_db(world, 10 * SEC)
+    assert runs(world, "ip") == 3  # each node was tried
+    attempts = runs(world)
+    world.run(200 * SEC)
+    assert runs(world, "ip") == 3
+    assert runs(world) > attempts
+    behave(world, "db", failures=0)
+    becomes(world, lambda: where(world, "db") == where(world, "ip"), "db runs", 63 * SEC)
+
+
+@pytest.mark.parametrize("keys", [{}, {"colocate_with": "ip"}], ids=["alone", "colocated"])
+def test_the_restarts_of_systemd_move_a_unit_at_its_limit(keys: dict[str, object]) -> None:
+    world = started(spec("ip", prefer="b:10"), spec("db", prefer="b:10", **keys))
+    behave(world, "db", restart_usec=100 * MSEC)
+    for expected in ("b", "b", "ac"):
+        world["b"].services.crash(DB)
+        world.run(3 * SEC)
+        assert where(world, "db") in tuple(expected)
+
+
+def test_without_another_node_systemd_goes_on_restarting() -> None:
+    world = db_on_b(is_per_node=False)
+    behave(world, "db", restart_usec=100 * MSEC)
+    for _ in range(8):
+        world["b"].services.crash(DB)
+        world.run(300 * MSEC)
+        assert where(world, "db") == "b"
