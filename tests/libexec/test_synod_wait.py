@@ -253,6 +253,17 @@ def test_stops_give_up_before_systemd_does_and_say_so(wait, verb, limit, capsys)
     assert capsys.readouterr().out.startswith("no reply from the agent: ")
 
 
+@pytest.mark.parametrize("verb", ["release", "drain"])
+def test_a_shutdown_does_not_wait_for_an_agent_that_cannot_start(wait, verb, tmp_path, monkeypatch):
+    systemctl = tmp_path / "systemctl"
+    systemctl.write_text('#!/bin/sh\necho "$1" >>"$0.calls"; echo stopping; exit 1\n')
+    systemctl.chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    status, elapsed = alone(wait, verb)
+    assert (status, elapsed < 10) == (1, True)
+    assert (tmp_path / "systemctl.calls").read_text().split() == ["is-system-running", "start"]
+
+
 @pytest.mark.parametrize("verb", ["place", "want"])
 def test_after_the_boot_it_waits_for_the_agent(wait, tmp_path, verb, monkeypatch):
     (tmp_path / "run/synod").mkdir(parents=True)

@@ -194,7 +194,7 @@ def _boot(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
 
 
 def _reboot(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
-    if machine.is_agent_wanted:  # without an agent the drain and the holds wait for minutes
+    if machine.is_agent_wanted or not machine.is_going_down:
         machine.shut_down(is_reboot=fault.amount < 700)
 
 
@@ -255,7 +255,7 @@ def _with_job(world: CheckedWorld, fault: Fault) -> Machine | None:
 
 
 def _stop_agent(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
-    if not machine.is_going_down:  # else its drain would wait for minutes
+    if not machine.is_going_down:  # PID 1 orders that stop after the other stops
         machine.stop_agent()
 
 

@@ -98,7 +98,7 @@ class CheckedWorld(World):
             *checkers,
         )
         for machine in self.machines.values():
-            machine.switch_off = self._switch_off
+            machine.switch_off, machine.has_power = self._switch_off, self._has_power
 
     def step(self, machine: Machine, event: events.Event) -> tuple[effects.Effect, ...]:
         """Pass an event to a node. A node that finds its replica damaged violates I5."""
@@ -106,6 +106,9 @@ class CheckedWorld(World):
             return super().step(machine, event)
         except ReplicaError as error:
             raise ViolationError(f"I5 replica: on {machine.name}: {error}") from None
+
+    def _has_power(self, name: NodeName) -> bool:
+        return (self.originals.running(name) or self.machines[name]).is_on
 
     def _switch_off(self, name: NodeName, action: str) -> None:
         machine = self.originals.running(name) or self.machines[name]

@@ -60,7 +60,7 @@ from synod.base.links import split_addresses
 from synod.base.usec import USEC_PER_SEC
 from synod.config.schema import EMBEDDED
 from synod.engine.fencing.lease import PING_USEC
-from synod.engine.protocol.events import BootOver, Event, PersistFailed
+from synod.engine.protocol.events import BootOver, Event, PersistFailed, ShutdownBegun
 from synod.engine.protocol.requests import InitRequest, KeepToken
 from synod.host.generated import Generated
 from synod.host.journal import Journal, Priority
@@ -351,6 +351,8 @@ class Daemon:
         self._notifier.status(f"node '{membership.node}' of cluster '{membership.cluster}'")
         if not is_booting:
             self.feed(BootOver())
+        if self._unit_monitor.is_stopping:
+            self.feed(ShutdownBegun())
         self._unit_monitor.reread()
 
     async def _query_boot_state(self) -> tuple[int, bool]:

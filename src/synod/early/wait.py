@@ -27,6 +27,7 @@ If the agent does not reply:
 - During boot (no /run/synod/booted), place and want exit with 0 after 5 s. A missing agent must not delay
   the boot, and no unit starts without a grant file. After boot they wait until systemd's own timeout.
 - release, reload and drain print the consequence and exit with 1, shortly before systemd would kill them.
+- During a shutdown, release and drain start the agent, and wait only 5 s more (docs/safety.md, 4.18).
 - unmanaged exits with 0 immediately if the agent's process is gone ($MAINPID), else with 1 after 10 s.
 
 SYNOD_ROOT is prepended to both paths, for tests.
@@ -44,6 +45,17 @@ RETRY_SEC = 0.1
 BOOT_SEC = 5
 # Each is below TimeoutStopSec= of the unit that runs the verb; only the agent can extend that timeout.
 DEADLINES_SEC = {"place": None, "want": None, "release": 55, "reload": 55, "drain": 110, "unmanaged": 10}
+LOOK_SEC = 1
+"""The interval at which a stop without an agent asks PID 1 whether the machine shuts down."""
+SHUTDOWN_SEC = 5
+"""The deadline after the attempt to start the agent. PID 1 restarts no agent during a shutdown."""
+IS_SHUTTING_DOWN = 'test "$(systemctl is-system-running 2>/dev/null)" = stopping'
+# With its dependencies the start would conflict with the shutdown. The stop job then takes the agent's usual
+# place in the order of the shutdown, after synod.target.
+START_AGENT = (
+    "systemctl start --job-mode=ignore-dependencies synod.service"
+    " && systemctl stop --no-block --job-mode=replace-irreversibly synod.service"
+)
 WITH_UNIT = ("place", "want", "release", "reload")
 LINE_BYTES_MAX = 4096
 GIVEN_UP = {
@@ -59,7 +71,8 @@ class Client:
 
     def __init__(self, verb: str, unit: str) -> None:
         self.verb, self.unit = verb, unit
-        self.last_contact = monotonic()
+        self.last_contact = self.looked_at = monotonic()
+        self.is_shutting_down = False
 
     def run(self) -> int:
         """Return the exit status."""
@@ -77,11 +90,23 @@ class Client:
         if self.verb in ("place", "want") and silence >= BOOT_SEC and not self.is_booted():
             print("no reply from the agent during boot; continuing without waiting for " + self.unit)
             return 0
-        deadline = DEADLINES_SEC[self.verb]
+        if self.verb in ("release", "drain") and not self.is_shutting_down and self.start_agent():
+            return None
+        deadline = SHUTDOWN_SEC if self.is_shutting_down else DEADLINES_SEC[self.verb]
         if deadline is not None and silence >= deadline:
             print(GIVEN_UP[self.verb].format(unit=self.unit))
             return 1
         return None
+
+    def start_agent(self) -> bool:
+        """Try to start the agent if the machine shuts down; return whether it does."""
+        if monotonic() - max(self.last_contact, self.looked_at) < LOOK_SEC:
+            return False
+        self.looked_at, self.is_shutting_down = monotonic(), posix.system(IS_SHUTTING_DOWN) == 0
+        if self.is_shutting_down:
+            posix.system(START_AGENT)
+            self.last_contact = monotonic()
+        return self.is_shutting_down
 
     def is_booted(self) -> bool:
         """Return whether the agent has recorded the end of the boot."""

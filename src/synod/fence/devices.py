@@ -191,6 +191,21 @@ class FenceDevices:
             power, problem = Power.UNKNOWN, next((port.problem for port in ports if port.problem), lack)
         return Status(node=node, power=power, ports=tuple(ports), problem=problem)
 
+    async def prove_off(self, node: NodeName, passed: Collection[str]) -> str:
+        """Return the proof that a node is off already, or "" (docs/safety.md, 3.16).
+
+        Only devices with the digests ``passed`` count. Several devices of a level are asked twice: their
+        answers are not simultaneous, and somebody may be switching one power supply after the other.
+        """
+        for level in self._registry.plan(node, passed).levels:
+            is_off = level.supports("status") and not level.is_auxiliary
+            for _ in level.devices[:2]:
+                ports = await asyncio.gather(*map(self._ask, level.devices)) if is_off else []
+                is_off = is_off and all(port.power is Power.OFF and not port.problem for port in ports)
+            if is_off:
+                return ", and ".join(f"{device} reports '{node}' as already off" for device in level.devices)
+        return ""
+
     async def verify(self, is_unseen: Callable[[Device], bool] = lambda _: False) -> Verification:
         """Ask each accepted device about each of its known nodes. ``is_unseen`` is as in start()."""
         registry = self._registry

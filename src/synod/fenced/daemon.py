@@ -22,7 +22,7 @@ from synod.base.errors import RefusedError, SynodError, UsageError
 from synod.base.ids import NodeName, is_node_name
 from synod.config.finding import Severity
 from synod.fence.agent import without_output
-from synod.fence.core.results import Action
+from synod.fence.core.results import Action, Outcome
 from synod.fence.devices import FenceDevices
 from synod.fenced.files import DeviceFiles
 from synod.fenced.history import History
@@ -66,6 +66,7 @@ class Daemon:
             "Review": self._review,
             "Check": self._check,
             "Fence": self._fence,
+            "IsOff": self._is_off,
             "List": self._list,
             "Verify": self._verify,
             "Status": self._status,
@@ -121,7 +122,7 @@ class Daemon:
     async def _answer(self, line: bytes, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> Any:
         method, params = self._parse(line)
         self.files.refresh()
-        if method == "Review" or (method == "Fence" and not self.files.members):
+        if method == "Review" or (method in ("Fence", "IsOff") and not self.files.members):
             self.files.set_members(_field(params, "members", list))
         if method == "Fence":
             await self._devices.ready(_node(params), _field(params, "passed", list))
@@ -136,7 +137,7 @@ class Daemon:
         if "uid" in params:  # synod-fence-bus.service names its caller
             pid, uid = _field(params, "pid", int), _field(params, "uid", int)
         caller = Caller(program=_program(pid), uid=uid, pid=pid, gone=spawn(_until_closed(reader)))
-        if method in ("Check", "Verify", "Status") and (task := asyncio.current_task()) is not None:
+        if method in ("Check", "IsOff", "Verify", "Status") and (task := asyncio.current_task()) is not None:
             # Abandoned queries would keep the devices busy until the cluster's checks fail.
             caller.gone.add_done_callback(lambda _: task.cancel())
         data = await self._methods[method](caller, params)
@@ -176,6 +177,11 @@ class Daemon:
             raise RefusedError("the request expired before synod-fenced could begin it")
         passed = _field(params, "passed", list)
         return vars(await self._requests.fence(caller, _node(params), _action(params), passed))
+
+    async def _is_off(self, _: Caller, params: _Params) -> object:
+        proof = await self._devices.prove_off(_node(params), _field(params, "passed", list))
+        outcome = Outcome.CONFIRMED if proof else Outcome.FAILED
+        return {"outcome": outcome, "text": proof or "no level of fence devices reports the node as off"}
 
     async def _switch(self, caller: Caller, params: _Params) -> object:
         record = await self._requests.switch(

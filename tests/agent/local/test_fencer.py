@@ -15,6 +15,7 @@ from harness.fence_daemon import FenceDaemon
 from synod.agent.local.fencer import Fencer
 from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_SEC, Usec
+from synod.engine.protocol.effects import QUERY_POWER
 from synod.engine.protocol.events import DevicesLoaded, Event, FenceReported
 from synod.fenced.protocol import ask
 from synod.host.journal import Journal
@@ -344,3 +345,27 @@ async def test_no_level_begins_after_a_pause(bench: Bench, is_online: bool, was_
     await ask(bench.daemon.paths.fence_socket, "List", {})  # it has seen the withdrawal
     (bench.root / "fence_slow.go").touch()
     assert ((await order).is_confirmed, "off a" in bench.agents.asked()) == (was_paused, was_paused)
+
+
+async def test_a_query_switches_nothing_and_confirms_only_off(bench: Bench) -> None:
+    await bench.look({A: True})
+    assert not (await bench.fence(A, QUERY_POWER)).is_confirmed
+    (bench.root / "fence_test.a.off").touch()
+    assert (await bench.fence(A, QUERY_POWER)).is_confirmed
+    assert set(bench.agents.asked()) == {"metadata", "status a"}
+
+
+@pytest.mark.parametrize("flaw", ["auxiliary", "unchecked", "second supply"])
+async def test_a_doubtful_off_is_no_proof(bench: Bench, flaw: str) -> None:
+    if flaw == "auxiliary":
+        bench.agents.make(HONEST, xml=metadata(name="fence_virsh"))
+    elif flaw == "second supply":
+        bench.agents.make(HONEST, name="fence_other", xml=metadata(name="fence_other"))
+        bench.daemon.write("y.fence", f"[Device]\nAgent={bench.root}/fence_other\nNodes=a b\nRequires=x\n")
+    bench.restart(added="Requires=y\n" if flaw == "second supply" else "")
+    await bench.look({A: flaw != "unchecked"})
+    (bench.root / "fence_test.a.off").touch()
+    assert not (await bench.fence(A, QUERY_POWER)).is_confirmed
+    if flaw == "second supply":
+        (bench.root / "fence_other.a.off").touch()
+        assert (await bench.fence(A, QUERY_POWER)).is_confirmed

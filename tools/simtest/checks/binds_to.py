@@ -4,7 +4,7 @@
 A unit is an orphan while it is active and its provider is up nowhere, because the provider stopped, crashed
 or lost its machine. The time counts from the latest of: the start of that period, when the node's agent last
 caught up with the log, when the unit's stop last waited for its own dependents, and when a node of the
-provider was last lost in a paused cluster.
+provider was last unmanaged, or lost in a paused cluster.
 """
 
 from dataclasses import dataclass
@@ -100,16 +100,17 @@ class BindsToChecker(Checker):
             elif is_here and agent.node.awaits_dependents(binding.unit):
                 # The stop has begun. If the unit has no hold, its stop job follows only after this wait.
                 self._orphans[binding] = now
-            elif is_here and self._is_lost_in_pause(agent.node.state, binding.provider):
+            elif is_here and self._is_presumed_up(agent.node.state, binding.provider):
                 self._orphans[binding] = now
             elif is_here and max(since, self._knowing_since[name]) + BOUND_USEC < now:
                 self._require_stop_job(machine, binding)
 
     @staticmethod
-    def _is_lost_in_pause(state: ClusterState, provider: UnitName) -> bool:
-        """Whether a paused cluster must assume that the provider is only cut off (docs/safety.md, 3.9)."""
-        hosts = state.rows[provider].hosts() if state.is_paused and provider in state.rows else []
-        return any(state.nodes[name].state is NodeState.LOST for name in hosts)
+    def _is_presumed_up(state: ClusterState, provider: UnitName) -> bool:
+        """Whether the silence of the provider's node must stop nothing (docs/safety.md, 3.9 and 4.1)."""
+        hosts = state.rows[provider].hosts() if provider in state.rows else []
+        states = [state.nodes[name].state for name in hosts]
+        return NodeState.UNMANAGED in states or (state.is_paused and NodeState.LOST in states)
 
     @staticmethod
     def _is_bound(machine: Machine, binding: _Binding) -> bool:

@@ -21,6 +21,7 @@ from synod.base.errors import NoAgentError, NotConfiguredError, StorageError, Sy
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.base.usec import USEC_PER_SEC, Usec
+from synod.engine.protocol.effects import QUERY_POWER
 from synod.engine.protocol.events import DevicesLoaded, Event, FenceReported
 from synod.fence.core.results import Action, Outcome
 from synod.fence.reports import LevelInfo
@@ -258,7 +259,7 @@ class Fencer:
             self._feed(loaded)
 
     def fence(self, order: int, target: NodeName, action: str = "") -> None:
-        """Switch a node off; ``action`` is that of the effect Fence. FenceReported follows."""
+        """Switch a node off, or query it; ``action`` is that of the effect Fence. FenceReported follows."""
         if (check := self._checks.get(target)) is not None:
             check.cancel()  # it would find the node off
         # A level may take a minute to fail. The next must not switch off a node that has returned meanwhile.
@@ -283,7 +284,7 @@ class Fencer:
         try:
             record = await ask(
                 self._socket,
-                "Fence",
+                "IsOff" if action == QUERY_POWER else "Fence",
                 params,
                 timeout_sec=seconds + BEGIN_SEC,
                 greeting_sec=BEGIN_SEC,

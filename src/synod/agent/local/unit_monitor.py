@@ -160,6 +160,11 @@ class UnitMonitor:
                 self._feed(JobsListed(has_others=any(unit != "synod.service" for unit in units)))
             await asyncio.sleep(JOBS_SEC)
 
+    @property
+    def is_stopping(self) -> bool:
+        """Whether a shutdown has begun."""
+        return self._is_stopping.is_set()
+
     def reread(self) -> None:
         """Schedule another read of the annotations."""
         self._reread.set()

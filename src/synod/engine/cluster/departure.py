@@ -42,6 +42,8 @@ AGENT_STOP_USEC: Final = Usec(15 * USEC_PER_SEC)
 """Timeout of an agent stop; shorter than TimeoutStopSec= of synod.service."""
 QUORUM_USEC: Final = Usec(2 * USEC_PER_SEC)
 """Timeout of each of the two waits of a shutdown."""
+START_USEC: Final = Usec(15 * USEC_PER_SEC)
+"""How long a shutdown waits for an agent that it has started: 1,000 annotations take 10 s to read."""
 EXTENSION_USEC: Final = Usec(20 * USEC_PER_SEC)
 """The time for which synod.service may go on stopping, each time that a voter stays for another node."""
 LEAVE_USEC: Final = Usec(300 * USEC_PER_SEC)
@@ -182,6 +184,8 @@ class Departure:
         self._is_freeing_mount = is_freeing_mount
         self._freeing_until = Usec(0)
         """Until when the end of a shutdown waits for the release of a mount that was being freed."""
+        self._ready_by = Usec(0)
+        """Until when a shutdown waits for this agent, which is new, to register and to read its units."""
         self._has_other_jobs = False
         self._is_lost_proposed = False
         self._state = DepartureState.STAYING
@@ -227,7 +231,8 @@ class Departure:
         view.set_quorum_ending(is_ending=self._is_quorum_ending())
         if view.state.poweroff and not view.is_shutting_down:
             self._power_off_if_requested()
-        if self._shutdown_clients and view.is_departure_committed and not self._is_awaited():
+        is_committed = view.is_departure_committed and view.can_classify_stops
+        if self._shutdown_clients and is_committed and not self._is_awaited():
             self._reply_all(self._shutdown_clients)
         if self._final_clients and view.now < self._stay_until and self._is_freeing_mount():
             self._freeing_until = Usec(view.now + QUORUM_USEC)
@@ -275,13 +280,15 @@ class Departure:
         the dependents on other nodes.
         """
         self.shutdown_begun()
-        self._shutdown_clients[client] = Usec(self._view.now + QUORUM_USEC)
+        self._shutdown_clients[client] = Usec(max(self._view.now + QUORUM_USEC, self._ready_by))
 
     def shutdown_begun(self) -> None:
         """Record that the machine is shutting down, and propose ``leaving``. Later calls do nothing."""
         if self._view.is_shutting_down:
             return
         self._view.set_shutting_down()
+        if not self._view.are_units_read and not self._view.is_booting:
+            self._ready_by = Usec(self._view.now + START_USEC)
         self._view.outbox.enqueue(self._view.specs)
         if self._view.is_member:
             self._hand_over()

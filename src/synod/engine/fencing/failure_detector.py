@@ -297,6 +297,8 @@ class FailureDetector:
                 self._check_online(name, row)
             elif row.state in (NodeState.LOST, NodeState.LEAVING) and self._may_run_something(name, row):
                 self._prove(name, row)
+            elif row.state is NodeState.UNMANAGED and row.boot:
+                self._fencing.query(name, row)
             elif self._must_be_off(name, row):
                 self._fencing.fence(name, row)
 

@@ -4,6 +4,8 @@
 A device's confirmation is proof, however late it arrives, if it comes from the node that got the request. A
 failure or a timeout proves nothing (docs/safety.md, 3.4). Each request names an incarnation, so that a
 machine that has rebooted since is not fenced.
+
+A node whose agent was stopped is never switched. Its devices are only queried (docs/safety.md, 3.16).
 """
 
 from collections.abc import Callable
@@ -16,7 +18,7 @@ from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.cluster.authorization import Authorization
 from synod.engine.context.proposals import Proposals, alarm
 from synod.engine.context.view import NodeView
-from synod.engine.protocol.effects import Fence
+from synod.engine.protocol.effects import QUERY_POWER, Fence
 from synod.engine.protocol.messages import FenceDone, FenceOrder
 from synod.model.commands import AlarmKind, Fenced, NodeState, Proof
 from synod.model.rows import NodeRow
@@ -80,12 +82,15 @@ class Fencing:
         """The nodes that were proved to be off and have not connected since; a device's proof has a boot."""
         self._manual: dict[NodeName, Callable[[NodeName, FenceDone], None]] = {}
         """The nodes that manual.py is fencing, each with the receiver of the results."""
+        self._queries: dict[NodeName, _Attempts] = {}
+        """The queries of the power of unmanaged nodes."""
         self._count = 0
 
     @property
     def deadline(self) -> list[Usec]:
         """The times at which a request times out or is retried."""
-        return [attempts.until for attempts in self._attempts.values() if attempts.until is not None]
+        every = (*self._attempts.values(), *self._queries.values())
+        return [attempts.until for attempts in every if attempts.until is not None]
 
     # The leader's side
 
@@ -119,6 +124,21 @@ class Fencing:
             attempts.until = Usec(view.now + RETRY_USEC)
         elif not row.ends_with_lease:
             self._report_lack(name, attempts)
+
+    def query(self, name: NodeName, row: NodeRow) -> None:
+        """Ask the devices of a node in turn whether it is off, with RETRY_USEC before each query."""
+        view = self._view
+        if view.state.is_paused or view.is_in_contact(name) or name in self._proposed:
+            return
+        queries = self._queries.setdefault(name, _Attempts(until=Usec(view.now + RETRY_USEC)))
+        if queries.until is not None and queries.until > view.now:
+            return
+        owners = (node for node in fencers_of(view.state, name) if name in view.state.nodes[node].fences)
+        reachable = [node for node in owners if node == view.me or view.is_in_contact(node)]
+        if all(node in queries.tried for node in reachable):
+            queries.tried.clear()
+        if untried := [node for node in reachable if node not in queries.tried]:
+            self._send(row, untried[0], QUERY_POWER)
 
     def _report_lack(self, name: NodeName, attempts: _Attempts) -> None:
         """Raise an alarm, unless a node with a device is connected again and has yet to register."""
@@ -154,7 +174,8 @@ class Fencing:
         self, row: NodeRow, fencer: NodeName, action: str = "", *, is_manual: bool = False
     ) -> OpenOrder:
         self._count += 1
-        name, attempts = row.name, self._attempts.setdefault(row.name, _Attempts())
+        table = self._queries if action == QUERY_POWER else self._attempts
+        name, attempts = row.name, table.setdefault(row.name, _Attempts())
         until = Usec(self._view.now + request_timeout(self._view.state.nodes[fencer]))
         attempts.order, attempts.fencer, attempts.until = self._count, fencer, until
         attempts.tried[fencer] = None
@@ -200,6 +221,8 @@ class Fencing:
         attempts = self._attempts.get(message.target)
         if message.is_confirmed and row is not None and row.boot == message.boot:
             self.proved_by_device(row, message.text)
+        if (queries := self._queries.get(message.target)) is not None and queries.order == message.order:
+            queries.until = Usec(self._view.now + RETRY_USEC)
         if attempts is not None and attempts.fencer is not None and attempts.order == message.order:
             if message.is_confirmed:
                 attempts.fencer = attempts.until = None
@@ -225,6 +248,7 @@ class Fencing:
     def forget(self, name: NodeName) -> None:
         """Stop fencing a node that has connected again."""
         self._attempts.pop(name, None)
+        self._queries.pop(name, None)
         self._proved_off.pop(name, None)
 
     def confirm_off(self, name: NodeName) -> None:

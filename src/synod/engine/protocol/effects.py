@@ -7,6 +7,7 @@ Answered, RunJob with JobDone, RefreshUnit with UnitRefreshed, and Fence with Fe
 """
 
 from dataclasses import dataclass, field
+from typing import Final
 
 from synod.base.exits import ExitStatus
 from synod.base.ids import Epoch, Index, NodeName, Term, UnitName
@@ -284,6 +285,10 @@ class WriteIncarnation:
     boot: str
 
 
+QUERY_POWER: Final = "status"
+"""The action of a Fence that switches nothing, and is confirmed only if the node is off already."""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Fence:
     """Power off a node with a fence device. A FenceReported event with the same ``order`` follows."""
@@ -291,7 +296,7 @@ class Fence:
     order: int
     target: NodeName
     action: str = ""
-    """Either "off" or "reboot", as an administrator has requested; empty for the device's Action=."""
+    """Either "off" or "reboot", as an administrator has requested, or QUERY_POWER; empty for Action=."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

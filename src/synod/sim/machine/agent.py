@@ -104,6 +104,7 @@ class Machine(Protocol):
     """Switches this node to the next log, after the current log was closed."""
     switch_off: Callable[[NodeName, str], None]
     """Powers off the target of a working fence device. It boots again unless the action is "off"."""
+    has_power: Callable[[NodeName], bool]
     fence_usec: int
     incarnation: str
     is_reexecuting: bool
@@ -454,11 +455,14 @@ class Agent:
         behaviour = self.machine.devices.get(target, "fails")
 
         def report() -> None:
-            if behaviour == "works":
+            is_off = behaviour == "works"
+            if is_off and action == effects.QUERY_POWER:
+                is_off = not self.machine.has_power(target)
+            elif is_off:
                 self.machine.switch_off(target, action)
             if self.is_alive:
-                text = "off" if behaviour == "works" else "the device failed"
-                self.step(events.FenceReported(order=order, is_confirmed=behaviour == "works", text=text))
+                text = "off" if is_off else "the device failed"
+                self.step(events.FenceReported(order=order, is_confirmed=is_off, text=text))
 
         if behaviour != "hangs":
             span = self.machine.fence_usec or self._rng.between(50 * USEC_PER_MSEC, FENCE_USEC)

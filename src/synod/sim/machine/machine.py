@@ -48,6 +48,8 @@ NEWS_USEC: Final = 2 * USEC_PER_MSEC
 """The longest delay of an update from PID 1 to the agent, on a machine that is not busy."""
 BOOT_TIMEOUT_USEC: Final = 5 * USEC_PER_SEC
 """How long a waiter tries to reach the agent while the machine boots (docs/safety.md, 4.3)."""
+LOOK_USEC: Final = 1 * USEC_PER_SEC
+"""How long a waiter tries during a shutdown before it starts the agent (docs/safety.md, 4.18)."""
 
 MakeNode = Callable[..., Node]
 
@@ -128,6 +130,8 @@ class Machine:
         """The time that these devices take; 0 for a random time."""
         self.switch_off: Callable[[NodeName, str], None] = lambda _, __: None
         """Powers off the target of a working fence device."""
+        self.has_power: Callable[[NodeName], bool] = lambda _: True
+        """What a working fence device reports of its target."""
         self.ask_service: Callable[[Ask | CancelRequests], None] = lambda _: None
         self.send_to_site: Callable[[effects.SendToSite], None] = lambda _: None
         self.log_closed: Callable[[effects.LogClosed], None] = lambda _: None
@@ -270,6 +274,7 @@ class Machine:
         clone.enabled, clone.founders, clone.leases = self.enabled, self.founders, self.leases
         clone.is_member, clone.growth_bytes_min = self.is_member, self.growth_bytes_min
         clone.devices, clone.switch_off, clone.members = self.devices, self.switch_off, self.members
+        clone.has_power = self.has_power
         self._network, self._watch, self.devices, self.is_member = Network(clock, rng), watch, {}, False
         if self.agent is not None:
             self.agent.rewire(self._network)
@@ -588,6 +593,10 @@ class Machine:
                 self.agent.serve(waiter, self._exited)
             elif not self.is_member or (waiter.verb in ("place", "want") and has_timed_out):
                 self._exited(waiter, 0, "there is no agent")
+            elif self.is_going_down and self.clock.now - begun >= LOOK_USEC and not self.is_agent_wanted:
+                self.is_agent_wanted = True
+                self.start_agent_later(self.rng.between(50, 300) * USEC_PER_MSEC)
+                self._ask_later(waiter, RETRY_USEC, begun)
             else:
                 self._ask_later(waiter, RETRY_USEC, begun)
 

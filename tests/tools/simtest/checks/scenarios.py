@@ -11,7 +11,7 @@ from simtest.maintenance import maintain_network
 from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.engine.protocol.events import DevicesLoaded
-from synod.engine.protocol.requests import Drain, StartUnits, StopUnits
+from synod.engine.protocol.requests import ConfirmOff, Drain, StartUnits, StopUnits
 from synod.model.commands import Desired
 from synod.model.placement import Share
 from tests.scenarios.helpers import MSEC, SEC, behave, cluster, on, row, spec, systemctl, u, where
@@ -250,6 +250,17 @@ def power_loss_of_a_provider() -> None:
     systemctl(world, "c", "start", "web")
     world["a"].power_cut()
     world.run(30 * SEC)
+
+
+def confirmed_power_loss_of_an_unmanaged_provider() -> None:
+    world = web_on_b_and_db_on_a("binds_to")
+    systemctl(world, "c", "start", "web")
+    world["a"].stop_agent()
+    world.run(SEC)
+    world["a"].power_cut()
+    world.run(12 * SEC)
+    world.synodctl("c", ConfirmOff(node=world["a"].name))
+    world.run(12 * SEC)
 
 
 def fuzz_runs(*seeds: int) -> Callable[[], None]:
