@@ -50,6 +50,7 @@ from synod.model.commands import (
     Release,
     RemoveNode,
     ReportDevices,
+    ReportManager,
     ReportSpecs,
     RequestedRole,
     ResetFailed,
@@ -116,6 +117,7 @@ GOLDEN: list[tuple[Command, str]] = [
                 level=2, origin=Origin(hardware="h", ended="b0"), hardware_watchdog_usec=9_000_000),
         "9b04a161a66f6e6c696e65a26231c307ce008954400292a168a26230c2ce00895440",
     ),
+    (ReportManager(node=A, is_unresponsive=True, lacks_bus=False), "944ca161c3c2"),
     (DrainNode(node=A, is_drained=True), "9305a161c3"),
     (SetRole(node=A, role=RequestedRole.VOTER), "933ea161a5766f746572"),
     (SetAddress(node=NodeName("a"), address="::1", serial=2), "9433a161a33a3a3102"),
@@ -354,7 +356,7 @@ OLDER: list[tuple[Command, str]] = [
 
 RETIRED_TAGS: tuple[int, ...] = ()
 """The tags of removed commands. Old logs may contain them, so no other command may get them."""
-TAGS_ASSIGNED = 72
+TAGS_ASSIGNED = 73
 """The number of tags that were ever assigned. It never decreases."""
 
 

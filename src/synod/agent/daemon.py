@@ -22,6 +22,7 @@ from synod.agent.local.control_socket import Client, ControlServer
 from synod.agent.local.disks import DiskService
 from synod.agent.local.installer import Installer
 from synod.agent.local.jobs import JobRunner
+from synod.agent.local.manager_monitor import ManagerMonitor
 from synod.agent.local.port import Port
 from synod.agent.local.reserves import Reserves
 from synod.agent.local.startup import Startup
@@ -163,6 +164,8 @@ class Daemon:
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._bus.run(), name="bus")
             tasks.create_task(self._unit_monitor.manager.run(), name="manager")
+            monitor = ManagerMonitor(self._bus, self._unit_monitor.manager, self.feed)
+            tasks.create_task(monitor.run(), name="manager-monitor")
             tasks.create_task(self._ping_service_manager(), name="watchdog")
             tasks.create_task(self._clean_up_after_leave(), name="leaving")
             tasks.create_task(self._reexecute_after_migration(), name="log")

@@ -20,7 +20,11 @@ NO_MEMBER: Final = (
 _PAUSED: Final = "paused: no automatic starts, stops, moves or recovery; end the pause with: synodctl resume"
 _NO_WATCHDOG: Final = "this node's watchdog does not run; see: systemctl status synod-watchdog.service"
 _CRITICAL_ALARMS: Final = ("fencing-failed", "conflict", "stop-failed", "rogue")
-_NODE_STATES: Final = {"unknown": "unreachable", "unmanaged": "unmanaged: its agent was stopped"}
+_NODE_STATES: Final = {
+    "unknown": "unreachable",
+    "unmanaged": "unmanaged: its agent was stopped",
+    "unresponsive": "unresponsive: its PID 1 does not answer",
+}
 
 
 @dataclass(frozen=True, slots=True)

@@ -47,7 +47,7 @@ class NodeInfo(Tier):
     joined_as: str
     assigned_role: str
     state: str
-    """A value of NodeState; or drained, suspect, off or unknown."""
+    """A value of NodeState; or drained, suspect, unresponsive, off or unknown."""
     drained: bool
     proved_off: bool | None
     """None if the answering node cannot know."""

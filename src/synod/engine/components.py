@@ -42,6 +42,7 @@ from synod.engine.fencing.manual import ManualFencing
 from synod.engine.fencing.pause import PauseControl
 from synod.engine.fencing.stop_failure import StopFailures
 from synod.engine.fencing.two_node import TieBreak
+from synod.engine.fencing.unresponsive import UnresponsiveManager
 from synod.engine.fencing.watchdog import WatchdogControl
 from synod.engine.inhibitors import DelayExpiry
 from synod.engine.jobs.move import MoveReplies
@@ -209,6 +210,13 @@ class Components:
             stop_problem=self.stop_failures.problem,
             is_freeing_mount=lambda: self.stop_failures.is_freeing_mount,
         )
+        self.unresponsive: Final = UnresponsiveManager(
+            view,
+            self.proposals,
+            self.departure,
+            log.hand_over,
+            lambda: self.stop_failures.have_others_quorum,
+        )
 
         # Tickets and locks
         self.tenures: Final = Tenures(view, self.proposals)
@@ -272,6 +280,7 @@ class Components:
             (self.stop_requests, self.stop_requests.tick),
             (self.remote_jobs, self.remote_jobs.tick),
             (self.departure, self.departure.tick),
+            (self.unresponsive, self.unresponsive.tick),
             (self.reporter, self.reporter.tick),
             (self.stop_failures, self.stop_failures.tick),
             (self.stop_failures.proofs, self.stop_failures.proofs.tick),

@@ -318,6 +318,8 @@ class Node:
                 components.watchdog.checked(event)
             case events.HardwareWatchdogRead():
                 components.reporter.set_hardware_watchdog(event.timeout_usec)
+            case events.ManagerChecked():
+                components.unresponsive.checked(event)
             case events.JobsListed():
                 components.departure.set_other_jobs(has_others=event.has_others)
             case events.Forged(text=text):
@@ -420,6 +422,7 @@ class Node:
         components.stop_requests.reconcile()
         components.stop_failures.proofs.reconcile()
 
+        components.unresponsive.reconcile()
         components.deadman.reconcile()
         # After the deadman: the agent may stop only when no unit has the deadline of a ticket.
         components.agent_stop.reconcile()

@@ -219,6 +219,18 @@ class SetNode:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class ReportManager:
+    """Records whether a node's agent reaches its PID 1; see the fields of the same names in ``NodeRow``."""
+
+    TAG = 76
+    LEVEL = 2
+
+    node: NodeName
+    is_unresponsive: bool
+    lacks_bus: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class DrainNode:
     """Drains or undrains a node at an administrator's request."""
 
@@ -919,6 +931,7 @@ Command = (
     | ReportNames
     | Join
     | SetNode
+    | ReportManager
     | DrainNode
     | SetRole
     | SetAddress

@@ -452,6 +452,10 @@ class NodeRow:
     """Whether the node is fenced by a device or an administrator, so that all its processes have ended."""
     hardware_watchdog_usec: int = 0
     """The timeout of the hardware watchdog for which a takeover waits, or 0 (docs/safety.md, 3.12)."""
+    is_unresponsive: bool = field(default=False, metadata={SINCE: 2})
+    """Whether PID 1 of this boot has not answered the agent for long (docs/safety.md, 3.17)."""
+    lacks_bus: bool = field(default=False, metadata={SINCE: 2})
+    """Whether the agent bypasses the message bus, which does not answer."""
     cluster_attributes: dict[str, str] = field(default_factory=dict)
     """Derived by sites/attributes.py, and not part of snapshots. Do not modify the dictionary."""
 
@@ -515,6 +519,8 @@ class NodeRow:
 
     def apply_set_node(self, command: SetNode) -> None:
         """Record the incarnation, the watchdog setting, the lease and the level that the node reports."""
+        if not self.is_same_boot(command.boot):
+            self.is_unresponsive = self.lacks_bus = False
         if command.boot != self.boot:
             self.boot, self.has_watchdog, self.lease_usec = command.boot, True, LEASE_USEC
             self.hardware = command.origin.hardware
@@ -557,9 +563,18 @@ class NodeRow:
     @property
     def may_be_granted(self) -> bool:
         """Whether new grants may go to this node."""
-        return (
-            self.state is NodeState.ONLINE and not self.is_drained and self.role is not RequestedRole.WITNESS
-        )
+        is_available = self.state is NodeState.ONLINE and not (self.is_drained or self.is_unresponsive)
+        return is_available and self.role is not RequestedRole.WITNESS
+
+    @property
+    def is_hung(self) -> bool:
+        """Whether the node is unresponsive and has not booted again, so that a connection is of no use."""
+        return self.is_unresponsive and self.newcomer is None
+
+    @property
+    def is_silent(self) -> bool:
+        """Whether the states of the node's units are unknown, because its agent or its PID 1 is missing."""
+        return self.state in (NodeState.LOST, NodeState.UNMANAGED) or self.is_unresponsive
 
     @property
     def ends_with_lease(self) -> bool:

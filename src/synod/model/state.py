@@ -57,6 +57,7 @@ from synod.model.commands import (
     Release,
     RemoveNode,
     ReportDevices,
+    ReportManager,
     ReportSpecs,
     ResetFailed,
     RestoreDesired,
@@ -219,6 +220,7 @@ class ClusterState:
         match command:
             case (
                 SetNode()
+                | ReportManager()
                 | DrainNode()
                 | SetAttribute()
                 | RemoveNode()
@@ -303,6 +305,10 @@ class ClusterState:
                 return self._remove(command, index)
             case ReportDevices(node=node):
                 self.nodes[node].apply_devices(command)
+                return Change(nodes=(node,))
+            case ReportManager(node=node):
+                row = self.nodes[node]
+                row.is_unresponsive, row.lacks_bus = command.is_unresponsive, command.lacks_bus
                 return Change(nodes=(node,))
             case SetAddress(node=node):
                 return _node_change(node, self.nodes[node].set_address(command.address, command.serial))

@@ -114,8 +114,31 @@ def test_a_frozen_message_bus_costs_nobody_his_units(frozen: Cluster) -> None:
     with frozen.units(late):
         assert frozen.systemctl("node3", "start", "late.service") == 0
         assert frozen.active("late.service") == ["node2"]
-    assert "message bus" not in frozen.ok("node2", "synodctl", "status")
+    frozen.wait(lambda: "message bus" not in frozen.ok("node2", "synodctl", "status"), "the bus is used")
     assert (web, db) == (frozen.invocation("node2", "web.service"), frozen.invocation("node1", "db.service"))
+
+
+@BOTH_RELEASES
+def test_behind_a_frozen_message_bus_a_crash_is_recovered(frozen: Cluster) -> None:
+    db = frozen.invocation("node1", "db.service")
+    web = frozen.invocation("node2", "web.service")
+    frozen.ok("node2", "kill", "-KILL", frozen.property("node2", "web.service", "MainPID"))
+    frozen.wait(
+        lambda: frozen.invocation("node2", "web.service") not in ("", web), "web is back", timeout=60
+    )
+    frozen.wait(
+        lambda: "message bus of 'node2'" in frozen.run("node1", "synodctl", "is-healthy").stdout, "told"
+    )
+    with frozen.units(
+        {"late.service": "[X-Synod]\nNodes=node2\n[Service]\nExecStart=/bin/sleep infinity\n"}
+    ):
+        assert frozen.systemctl("node3", "start", "late.service") == 0
+        assert frozen.active("late.service") == ["node2"]
+    web = frozen.invocation("node2", "web.service")
+    frozen.ok("node2", "kill", "-CONT", frozen.bus("node2"))
+    frozen.wait(lambda: "message bus" not in frozen.ok("node1", "synodctl", "status"), "the bus is used")
+    assert (web, db) == (frozen.invocation("node2", "web.service"), frozen.invocation("node1", "db.service"))
+    frozen.ok("node1", "synodctl", "reset-failed")
 
 
 @BOTH_RELEASES

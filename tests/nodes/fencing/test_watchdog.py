@@ -98,6 +98,29 @@ def test_the_node_is_reset_without_the_agent_pid_1_or_room_in_run(booted: Cluste
     drop(booted, "db")
 
 
+def test_a_node_whose_pid_1_hangs_loses_its_units(booted: Cluster) -> None:
+    start(booted, "db")
+    since = time.time()
+    os.kill(booted.lab.pid(HOME), signal.SIGSTOP)
+
+    def is_reported() -> bool:
+        return f"{HOME} is unresponsive" in booted.run("node1", "synodctl", "is-healthy").stdout
+
+    booted.wait(is_reported, "another node reports it", timeout=60, poll=2)
+    booted.wait(lambda: not booted.lab.is_on(HOME), "it is reset", timeout=60, poll=1)
+    await_takeover(booted, "db", since)
+    drop(booted, "db")
+
+
+@pytest.mark.parametrize("verb", ["poweroff", "reboot"])
+def test_a_shutdown_after_a_stop_of_the_agent_moves_the_units(booted: Cluster, verb: str) -> None:
+    start(booted, "db")
+    since = time.time()
+    booted.run(HOME, "sh", "-c", f"systemctl stop synod.service && systemctl {verb}")
+    await_takeover(booted, "db", since)
+    drop(booted, "db")
+
+
 def test_the_deadline_outlasts_the_process(booted: Cluster) -> None:
     start(booted, "db")
     since = time.time()

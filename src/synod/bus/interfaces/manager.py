@@ -35,7 +35,7 @@ from synod.client.connection import ROOT
 from synod.host.systemd.shim import Variant
 from synod.loop.tasks import spawn
 
-_PRESENT: Final = ("online", "drained", "suspect", "leaving")
+_PRESENT: Final = ("online", "drained", "suspect", "unresponsive", "leaving")
 """The states of the nodes in the property Members."""
 _WITHOUT_AGENT: Final[Properties] = {"State": "no-agent", "Quorate": False, "Leader": "", "Members": []}
 _WITHOUT_CLUSTER: Final[Properties] = {

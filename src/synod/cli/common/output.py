@@ -29,6 +29,7 @@ _COLOURS: Final = {
             "suspect",
             "leaving",
             "unmanaged",
+            "unresponsive",
             "drained",
             "activating",
             "deactivating",

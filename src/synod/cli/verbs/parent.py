@@ -20,7 +20,7 @@ POLL_SEC: Final = 0.25
 """The interval between two queries, each of which lists all nodes."""
 WAIT_USEC: Final = Usec(30 * USEC_PER_SEC)
 """Long enough for a child to try a second parent."""
-_AWAITED_STATES: Final = ("online", "drained", "suspect", "unknown")
+_AWAITED_STATES: Final = ("online", "drained", "suspect", "unresponsive", "unknown")
 _KEPT: Final = "the preference remains set"
 
 

@@ -315,6 +315,10 @@ class Departure:
             view.set_ends_with_lease()
         return view.ends_with_lease
 
+    def end_with_lease(self) -> None:
+        """Let the watchdog end a shutdown that PID 1 does not continue."""
+        self._view.set_ends_with_lease()
+
     def _declare_lost(self) -> None:
         """Announce the watchdog once it is armed, and let the lease run out (docs/safety.md, 4.2)."""
         view = self._view

@@ -65,6 +65,7 @@ def required(command: Command, sender: NodeName) -> Right:  # noqa: C901 (a tabl
         case (
             commands.SetNode()
             | commands.SetAddress()
+            | commands.ReportManager()
             | commands.SetDesired()
             | commands.ReportSpecs()
             | ReportFiles()

@@ -94,7 +94,7 @@ class NodeView:
         self.may_announce_watchdog = True
         self.is_watchdog_running: bool | None = None
         self.is_self_fencing = self.is_shutting_down = self.is_leaving = self.is_quorum_ending = False
-        self.ends_with_lease = False
+        self.ends_with_lease = self.is_yielding = False
         self.connected: Mapping[NodeName, None] = {}
         self.detours: Mapping[NodeName, Mapping[NodeName, None]] = {}
         self.parent: NodeName | None = None
@@ -194,6 +194,12 @@ class NodeView:
     def share_stop_failed(self, units: Mapping[UnitName, None]) -> None:
         """Publish the units that recently kept running after a stop job; their next stop is delayed."""
         self.stop_failed = units
+
+    # Owned by fencing/unresponsive.py
+
+    def set_yielding(self, *, is_yielding: bool) -> None:
+        """Record whether this node must stay lost, because its PID 1 does not answer."""
+        self.is_yielding = is_yielding
 
     # Owned by fencing/forced_stop.py
 

@@ -102,6 +102,8 @@ def _node_delay(state: ClusterState, node: NodeName, action: str) -> str:
             return "whose agent was stopped; other nodes do not take over its units"
         case NodeState.LEAVING:
             return "which is shutting down or leaving the cluster"
+        case NodeState.ONLINE if row.is_unresponsive:
+            return "whose PID 1 does not answer"
         case _:
             return ""
 

@@ -10,6 +10,7 @@ Start reading at lease.py, and then watchdog.py. The rules are in docs/safety.md
 - failure_detector, fence: declare a node lost, and prove that it runs nothing.
 - two_node: which of two voters continues when they lose their connection.
 - manual: ``synodctl fence``, for which the leader tries each device once.
+- unresponsive: a node whose PID 1 does not answer declares itself lost.
 - stop_proof: a unit counts as running until its resource is known to be free.
 - stop_failure: units that fail to stop.
 - busy_mounts: has the processes ended that keep a mount from stopping.

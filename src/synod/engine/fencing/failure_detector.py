@@ -440,10 +440,11 @@ class FailureDetector:
 
     def _prove(self, name: NodeName, row: NodeRow) -> None:
         end = self._lease.proved_at(row)
+        has_yielded = row.is_hung and row.state is NodeState.LOST  # see unresponsive.py
         if row.ends_with_lease and row.state is NodeState.LOST and end is not None and end <= self._view.now:
             reason = "its lease has expired, so it has stopped its exclusive units or was reset"
             if row.newcomer is not None:
                 reason = "it has booted again, and the lease of its previous boot has expired"
             self._fencing.proved(name, row, Proof.LEASE, reason)
-        elif row.has_copy or (name != self._view.me and not self._view.is_in_contact(name)):
+        elif row.has_copy or has_yielded or (name != self._view.me and not self._view.is_in_contact(name)):
             self._fencing.fence(name, row)

@@ -269,7 +269,7 @@ class Fencing:
     def receive_request(self, peer: NodeName, order: FenceOrder) -> None:
         """Run this node's fence device, unless the target is a new incarnation, or was lost and is back."""
         row = self._view.state.nodes.get(order.target)
-        is_back = self._view.is_in_contact(order.target) and not (row is not None and row.has_copy)
+        is_back = self._view.is_in_contact(order.target) and not (row and (row.has_copy or row.is_hung))
         if row is None or row.boot != order.boot or (is_back and not order.is_manual):
             self._send_result(peer, order, is_confirmed=False, text="the node has returned")
             return

@@ -178,7 +178,7 @@ class StopFailures:
         if view.is_shutting_down or row.spec is None:
             return
         wants_fencing = row.spec.is_exclusive and row.spec.fences_when_stuck and not row.is_left_alone
-        self._require_fencing(unit, is_required=wants_fencing and self._have_others_quorum)
+        self._require_fencing(unit, is_required=wants_fencing and self.have_others_quorum)
         if unit in self._fence_for:
             consequence = "this node will be reset (OnStopFailure=fence)"
         elif wants_fencing:
@@ -193,7 +193,7 @@ class StopFailures:
             alarm(view, self._proposals, MessageId.STOP_FAILED, text, unit, kind=AlarmKind.STOP_FAILED)
 
     @property
-    def _have_others_quorum(self) -> bool:
+    def have_others_quorum(self) -> bool:
         """Whether the log has a quorum without this node. Of two voters, the other needs a fence device."""
         view, voters = self._view, self._voters()
         others = [name for name in voters if name != view.me and view.is_in_contact(name)]

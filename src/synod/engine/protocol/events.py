@@ -267,6 +267,17 @@ class WatchdogChecked:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class ManagerChecked:
+    """Whether PID 1 has answered the agent since the previous check."""
+
+    is_answering: bool
+    has_bus: bool = True
+    """False while the agent bypasses the message bus."""
+    is_reloading: bool = False
+    """Whether PID 1's last message has announced a reload or a re-execution."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class HardwareWatchdogRead:
     """The timeout of the hardware watchdog, or 0 if none is in use; sent at startup and after a change."""
 
@@ -376,6 +387,7 @@ Event = (
     | JobDropped
     | WatchdogChecked
     | HardwareWatchdogRead
+    | ManagerChecked
     | JobsListed
     | StopPropagated
     | LockOpened

@@ -97,6 +97,8 @@ def _node_state(node: Node, row: NodeRow) -> str:
     may_be_outdated = row.state in (NodeState.ONLINE, NodeState.LOST, NodeState.FENCED)
     if may_be_outdated and not is_connected and not node.log_core.quorate:
         return "unknown"
+    if row.state is NodeState.ONLINE and row.is_unresponsive:
+        return "unresponsive"
     if row.state is NodeState.ONLINE and row.is_drained:
         return "drained"
     if row.state is NodeState.ONLINE and (not is_connected or node.suspicions.accusers(row.name)):
@@ -254,7 +256,7 @@ def status(node: Node, *troubles: str, units: list[UnitInfo] | None = None) -> C
     troubles += tuple(LinkStatus(node.view, node.suspicions).warnings)
     troubles += (*_unproved_stops(node), *tier_warnings(node), *_retained_locks(node))
     if node.log_core.quorate:
-        troubles += (*site_warnings(node.state), *copy_warnings(node.state))
+        troubles += (*site_warnings(node.state), *copy_warnings(node.state), *_bus_warnings(node))
         troubles += tuple(disk_rules.watch_warnings(node.state.rows, node.state.nodes))
     return {
         "cluster": node.state.cluster,
@@ -336,6 +338,15 @@ def _retained_locks(node: Node) -> list[str]:
                 f"ended; if the node is powered off, run: synodctl confirm-off {name} --yes"
             )
     return texts
+
+
+def _bus_warnings(node: Node) -> list[str]:
+    return [
+        f"the message bus of '{name}' does not answer, so its agent uses PID 1's private socket; "
+        "check there: systemctl status dbus.service"
+        for name, row in sorted(node.state.nodes.items())
+        if row.lacks_bus and row.state is NodeState.ONLINE
+    ]
 
 
 def _newcomers(node: Node) -> list[str]:

@@ -32,7 +32,7 @@ def describe_unit(node: Node, row: Row) -> UnitInfo:
         summary = conflict or _with_failures(_summary(row, result, states), row, states)
         dangers = disk_rules.dangers(node.state.rows, row, node.state.nodes)
         notes = [text for text in dict.fromkeys((*dangers, *defects)) if text not in summary]
-        reason = "; ".join([summary, *_limits(node, row), *notes])
+        reason = "; ".join([summary, *_limits(node, row), *notes, *_confirmations(node, row)])
         is_critical = conflict or is_stuck or dangers
         health = Health.CRITICAL if is_critical else _availability(node, row, result, states)
         health = max(health, Health.WARNING if defects or _failed_nodes(row, states) else Health.OK)
@@ -55,7 +55,7 @@ def _states(node: Node, row: Row) -> States:
     states = {name: state for name, state in row.observed.items() if state != "inactive"}
     states |= dict.fromkeys(node.readiness.holders(row.unit), "active")
     for name in [*states, *(grant.node for grant in row.grants.values())]:
-        if node.state.nodes[name].state in (NodeState.LOST, NodeState.UNMANAGED):
+        if node.state.nodes[name].is_silent:
             states[name] = UNKNOWN
     return states
 
@@ -122,6 +122,16 @@ def _limits(node: Node, row: Row) -> list[str]:
     if row.is_frozen and row.grants:
         found.append(f"it cannot start again without {lack(row, node.state.tickets)}")
     return found
+
+
+def _confirmations(node: Node, row: Row) -> list[str]:
+    """Name the way out for each grant on an unmanaged node, which may have lost its power unnoticed."""
+    holders = (node.state.nodes[grant.node] for grant in row.grants.values())
+    return [
+        f"if {one.name} is powered off, run: synodctl confirm-off {one.name} --yes"
+        for one in holders
+        if one.state is NodeState.UNMANAGED and not node.view.is_reachable(one.name)
+    ]
 
 
 def _defects(node: Node, row: Row, states: States) -> list[str]:

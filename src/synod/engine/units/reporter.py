@@ -147,10 +147,10 @@ class Reporter:
             self._per_node.claims_reported()
 
     def _register(self, *, has_watchdog: bool | None = None) -> None:
-        if self._is_registering:
-            return
-        self._is_registering = True
         view = self._view
+        if self._is_registering or (view.is_yielding and view.state.nodes[view.me].state is NodeState.LOST):
+            return  # a yielding node registers when PID 1 answers again (fencing/unresponsive.py)
+        self._is_registering = True
         view.set_announcing_watchdog(is_announcing=bool(has_watchdog))
 
         def settled(change: Change | None) -> None:

@@ -14,7 +14,7 @@ Source: D-Bus Specification, "Message Protocol"; dbus-daemon(1), "limit".
 import asyncio
 import logging
 from collections.abc import AsyncIterator, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass
 from typing import Any, Final, NoReturn, Protocol
 
@@ -27,7 +27,14 @@ from synod.base.errors import (
     TimedOutError,
 )
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec, format_span
-from synod.host.systemd.shim import AuthError, Connection, InvalidAddressError, Message, MessageType
+from synod.host.systemd.shim import (
+    AuthError,
+    Connection,
+    InvalidAddressError,
+    Message,
+    MessageType,
+    PeerConnection,
+)
 from synod.loop.tasks import reported
 
 CALLS_IN_FLIGHT_MAX: Final = 32
@@ -113,6 +120,14 @@ class Reply:
     unix_fds: Sequence[int]
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Peer:
+    """A service that also listens on a socket of its own, and sends all its signals to the clients there."""
+
+    name: str
+    path: str
+
+
 @dataclass(slots=True)
 class _Call:
     connection: Connection
@@ -156,6 +171,11 @@ class Bus:
         self._slots = asyncio.Semaphore(CALLS_IN_FLIGHT_MAX)
         self._sending = asyncio.Lock()
         self._queued = 0
+        self._route: asyncio.Timeout | None = None
+        self.peer: Peer | None = None
+        """The service to which connect_to() has turned all calls; None while they go through the bus."""
+        self.replies = 0
+        """The number of replies so far, including errors and late replies, but not those of the bus."""
 
     @property
     def is_connected(self) -> bool:
@@ -173,6 +193,18 @@ class Bus:
 
     async def run(self) -> NoReturn:
         """Stay connected until cancelled, reconnecting with exponential backoff."""
+        while True:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(None) as self._route:
+                    await self._stay_connected()
+
+    def connect_to(self, peer: Peer | None) -> None:
+        """End the connection, and continue directly with ``peer``, or with the bus if that is None."""
+        self.peer = peer
+        if self._route is not None and not self._route.expired():
+            self._route.reschedule(0)
+
+    async def _stay_connected(self) -> NoReturn:
         pause = RETRY_USEC_MIN
         while True:
             try:
@@ -194,6 +226,7 @@ class Bus:
         other = Bus(
             address=self._address, timeout_usec=self._timeout_usec, needs_unix_fds=self._needs_unix_fds
         )
+        other.peer = self.peer
         async with AsyncExitStack() as stack:
             try:
                 await stack.enter_async_context(other._open())
@@ -204,21 +237,28 @@ class Bus:
     async def _live(self) -> None:
         """Connect, resynchronize the listeners, and return or raise when the connection ends."""
         async with self._open() as ended:
-            try:
-                await self._call_daemon("RequestName", OWN_NAME, 0)
-            except CallError as error:
-                _logger.warning("Cannot refuse bus messages of other users, ignoring: %s", error)
-            for rule in self._matches:
-                await self._call_daemon("AddMatch", rule)
+            if self.peer is None:
+                await self._register()
             for listener in self._listeners:
                 await listener.resync()
             self._connected.set()
             await asyncio.wait((ended,))
 
+    async def _register(self) -> None:
+        try:
+            await self._call_daemon("RequestName", OWN_NAME, 0)
+        except CallError as error:
+            _logger.warning("Cannot refuse bus messages of other users, ignoring: %s", error)
+        for rule in self._matches:
+            await self._call_daemon("AddMatch", rule)
+
     @asynccontextmanager
     async def _open(self) -> AsyncIterator[asyncio.Future[None]]:
         """Open a connection, and yield a future that completes when the connection ends."""
-        connection = Connection(self._address, needs_unix_fds=self._needs_unix_fds)
+        if self.peer is None:
+            connection = Connection(self._address, needs_unix_fds=self._needs_unix_fds)
+        else:
+            connection = PeerConnection(f"unix:path={self.peer.path}", needs_unix_fds=False)
         try:
             async with asyncio.timeout(CONNECT_TIMEOUT_USEC / USEC_PER_SEC):
                 await connection.connect()
@@ -249,7 +289,7 @@ class Bus:
     def _received(self, message: Message) -> None:
         if message.message_type is MessageType.SIGNAL:
             signal = Signal(
-                sender=message.sender or "",
+                sender=self.peer.name if self.peer else message.sender or "",
                 path=message.path or "",
                 interface=message.interface or "",
                 member=message.member or "",
@@ -261,11 +301,14 @@ class Bus:
         elif message.message_type is not MessageType.METHOD_CALL and message.reply_serial in self._pending:
             future = self._pending.pop(message.reply_serial)
             self._slots.release()
+            self.replies += message.sender != DAEMON_NAME
             if not future.done():
                 future.set_result(message)
 
     async def name_owner(self, name: str) -> str | None:
         """Return the unique name that owns a well-known name, or None if the name has no owner."""
+        if self.peer is not None:
+            return name if name == self.peer.name else None
         try:
             return str((await self._call_daemon("GetNameOwner", name)).body[0])
         except CallError as error:

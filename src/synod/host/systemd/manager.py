@@ -68,6 +68,8 @@ class Manager:
         self._needs_resync = False
         self._is_boot_over = False
         self._is_stopping = False
+        self._reload_began_at: int | None = None
+        """``Bus.replies`` when PID 1 last announced a reload or a re-execution."""
         bus.add_listener(self, MATCHES)
 
     async def run(self) -> None:
@@ -139,6 +141,8 @@ class Manager:
 
     async def ref_unit(self, unit: UnitName) -> None:
         """Load a unit, and keep it loaded until unref_unit() or the end of this connection."""
+        if self._bus.peer is not None:
+            raise CallError("PID 1 keeps references only for clients of the bus", "")
         await self._call("RefUnit", "s", unit)
 
     async def unref_unit(self, unit: UnitName) -> None:
@@ -193,6 +197,8 @@ class Manager:
         except CallError:
             if await self._property(path, UNIT, "LoadState") != "loaded":
                 return ()  # the unit does not exist, is masked, or has a bad setting
+            if self._bus.peer is not None:
+                return await self.loaded_files(unit)
             raise
         try:
             return await self.loaded_files(unit)
@@ -244,6 +250,11 @@ class Manager:
         """Reload all unit files and run the generators; blocks PID 1 meanwhile."""
         await self._call("Reload", "", timeout_usec=RELOAD_TIMEOUT_USEC)
 
+    @property
+    def is_reloading(self) -> bool:
+        """Whether PID 1 has announced a reload or a re-execution, and has not answered a call since."""
+        return self._reload_began_at == self._bus.replies
+
     async def soft_reboots(self) -> int:
         """Return how often user space was restarted since the kernel booted; 0 before systemd 256."""
         try:
@@ -278,6 +289,10 @@ class Manager:
         and the last cgroup, in which processes may be left.
         """
         self._watches.add(unit)
+
+    def poll(self) -> None:
+        """Read every watched unit again, and report those that have changed."""
+        self._watches.poll()
 
     def unwatch(self, unit: UnitName) -> None:
         """Undo watch()."""
@@ -471,6 +486,7 @@ class Manager:
             if is_canceled or (not self._is_boot_over and job.unit.endswith(".target")):
                 self._recheck.set()  # the default target can have any name, and few targets finish before it
         elif member == "Reloading":
+            self._reload_began_at = self._bus.replies if body[0] else None
             self._observer.on_reloading(bool(body[0]))
         elif member == "StartupFinished" or (member == "JobNew" and body[2] == SHUTDOWN_TARGET):
             self._recheck.set()

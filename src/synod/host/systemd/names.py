@@ -15,6 +15,10 @@ UNIT: Final = NAME + ".Unit"
 SERVICE: Final = NAME + ".Service"
 JOB: Final = NAME + ".Job"
 
+SYSTEM_BUS_SOCKET: Final = "/run/dbus/system_bus_socket"
+PRIVATE_SOCKET: Final = "/run/systemd/private"
+"""PID 1 serves the same objects there. systemd(1) reserves it for its own tools, so it is a last resort."""
+
 MATCHES: Final = (
     f"type='signal',sender='{DAEMON_NAME}',interface='{DAEMON_NAME}',member='NameOwnerChanged',arg0='{NAME}'",
     # One rule instead of one per unit: dbus-daemon allows 512. This interface is two thirds of the signals.

@@ -46,6 +46,7 @@ __all__ = [
     "Message",
     "MessageFlag",
     "MessageType",
+    "PeerConnection",
     "Variant",
     "plain",
 ]
@@ -220,9 +221,12 @@ class Connection(MessageBus):
     def _read(self, frames: _Frames) -> None:
         try:
             for message in frames.read():
-                self._process_message(message)
+                self._receive(message)
         except Exception as error:  # noqa: BLE001 (a decoder's error ends the connection, not the agent)
             self._finalize(error)
+
+    def _receive(self, message: Message) -> None:
+        self._process_message(message)
 
     async def _auth_readline(self) -> str:
         line = b""
@@ -250,6 +254,32 @@ class Connection(MessageBus):
             with contextlib.suppress(OSError):
                 self._stream.close()
             self._sock.close()
+
+
+class PeerConnection(Connection):
+    """A connection to a server that is no message bus."""
+
+    _is_named = False
+
+    async def _authenticate(self) -> None:
+        # With BEGIN, as sd-bus sends it. The first message then cannot arrive in the same read as that line.
+        uid = str(os.getuid()).encode().hex()
+        await self._loop.sock_sendall(self._sock, f"\0AUTH EXTERNAL {uid}\r\nBEGIN\r\n".encode())
+        line = b""
+        while not line.endswith(b"\r\n"):  # byte by byte, because a signal may follow
+            byte = await self._loop.sock_recv(self._sock, 1)
+            if not byte or len(line) > _AUTH_LINE_BYTES_MAX:
+                raise ConnectionResetError("the peer closed the connection during authentication")
+            line += byte
+        if not line.startswith(b"OK"):
+            raise AuthError("the peer refused the authentication")
+        self._loop.call_soon(self._replace_reader)
+
+    def _receive(self, message: Message) -> None:
+        if message.message_type is MessageType.ERROR and not self._is_named:
+            # The libraries insist on a unique name, and only a bus knows their call of Hello.
+            self._is_named, message.message_type, message.body = True, MessageType.METHOD_RETURN, [":0.0"]
+        self._process_message(message)
 
 
 def _observe(future: asyncio.Future[None]) -> None:

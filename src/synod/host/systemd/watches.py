@@ -145,6 +145,11 @@ class Watches:
             watch.is_told = watch.has_job = False
             self._enqueue(watch)
 
+    def poll(self) -> None:
+        """Read every unit again, because signals may be held back. Only changes are reported."""
+        for watch in self._watches.values():
+            self._enqueue(watch)
+
     def _stir(self, watch: _Watch) -> None:
         if not watch.is_starting:
             self._enqueue(watch)

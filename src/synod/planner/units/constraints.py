@@ -121,6 +121,8 @@ def awaited(state: ClusterState, row: Row) -> NodeName | None:
 def _unfit(node: NodeRow) -> str:
     if node.state is not NodeState.ONLINE:
         return f"the node is {node.state_text}"
+    if node.is_unresponsive:
+        return "the node's PID 1 does not answer"
     return "the node is drained" if node.is_drained else ""
 
 

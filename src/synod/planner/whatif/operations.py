@@ -10,9 +10,10 @@ from enum import StrEnum
 
 from synod.base.errors import NoSuchObjectError, RefusedError
 from synod.base.ids import NodeName, UnitName
-from synod.model.commands import Command, Desired, DrainNode, NodeState, SetDesired
+from synod.model.commands import Command, Desired, DrainNode, Fenced, NodeState, NoOp, Proof, SetDesired
 from synod.model.placement import Share
 from synod.model.rows import NodeRow, Row, barred
+from synod.model.snapshot import decode_state, encode_state
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.model.transaction import stopping_cause
@@ -72,6 +73,17 @@ def predict(state: ClusterState, command: Command) -> list[Outcome]:
     command should start, stop or move it, but will not. Raises RefusedError if the log would refuse it.
     """
     return list(_Prediction(state, command).outcomes())
+
+
+def taken_over(state: ClusterState, node: NodeName) -> list[UnitName]:
+    """List the units of a node that other nodes would start if it were fenced. ``state`` is not modified."""
+    held = {unit for unit, row in state.rows.items() if row.grant_on(node) is not None}
+    if not held:
+        return []
+    trial = decode_state(encode_state(state), known=state.specs)
+    say(trial, Fenced(node=node, boot=state.nodes[node].boot, proof=Proof.DEVICE, by=node))
+    outcomes = _Prediction(trial, NoOp()).outcomes() if not state.successor else ()
+    return [one.unit for one in outcomes if one.unit in held and len(one.after) > len(one.before)]
 
 
 class _Prediction:

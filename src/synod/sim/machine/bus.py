@@ -343,7 +343,7 @@ class Bus:
         """Make a call without a reply, in order with the jobs. It is lost during a daemon-reexec."""
         self._called_until = max(self._called_until, self._clock.now + self._rng.below(USEC_PER_MSEC))
         delay = self._called_until - self._clock.now
-        self._later(delay, lambda: action() if self._is_delivered else None)
+        self._later(delay, lambda: self._host.services.when_awake(action) if self._is_delivered else None)
 
     @property
     def _is_out(self) -> bool:

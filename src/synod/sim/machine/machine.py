@@ -50,6 +50,8 @@ BOOT_TIMEOUT_USEC: Final = 5 * USEC_PER_SEC
 """How long a waiter tries to reach the agent while the machine boots (docs/safety.md, 4.3)."""
 LOOK_USEC: Final = 1 * USEC_PER_SEC
 """How long a waiter tries during a shutdown before it starts the agent (docs/safety.md, 4.18)."""
+MANAGER_CHECK_USEC: Final = 7 * USEC_PER_SEC
+"""The interval at which the agent checks a PID 1 that does not answer."""
 
 MakeNode = Callable[..., Node]
 
@@ -291,7 +293,7 @@ class Machine:
             if is_due and self.agent is None:
                 self.start_agent()
 
-        self.clock.after(delay, start)
+        self.clock.after(delay, lambda: self.services.when_awake(start))
 
     def start_agent(self) -> None:
         """Start the agent from the durable log and the files in /run/synod."""
@@ -427,6 +429,26 @@ class Machine:
                 self.bus_error = None
 
         self.clock.after(span, back)
+
+    def hang_manager(self, span: int, *, is_reloading: bool = False) -> None:
+        """Let PID 1 stand still for ``span`` microseconds. It executes the agent's calls afterwards."""
+        services, until = self.services, self.clock.now + span
+        if services.is_hung or self.bus_error is not None:
+            return
+        services.hang()
+        self.bus_error = BusError.NO_REPLY
+
+        def check() -> None:
+            if services is not self.services or not self.is_on:
+                return
+            if until <= self.clock.now:
+                self.bus_error = None
+                services.resume()
+            else:
+                self.clock.after(min(MANAGER_CHECK_USEC, until - self.clock.now), check)
+            self._feed(events.ManagerChecked(is_answering=not services.is_hung, is_reloading=is_reloading))
+
+        self.clock.after(min(self.rng.below(MANAGER_CHECK_USEC), span), check)
 
     def free_mount(self, mount: UnitName, done: Callable[[], None]) -> None:
         """Run synod-mount-users@, which outlives the agent that has started it."""
@@ -606,4 +628,5 @@ class Machine:
         if waiter.is_alive and self.is_on:
             if text:
                 self.journal.append((self.clock.now, text, waiter.unit, None))
-            self.services.exited(waiter, status)
+            services = self.services
+            services.when_awake(lambda: services.exited(waiter, status))

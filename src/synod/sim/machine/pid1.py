@@ -40,6 +40,8 @@ class ServiceManager:
         """Units whose stop job comes from the loss of a device, each with the mount of that device."""
         self._is_settling = self._is_dead = False
         self._powered_down: Callable[[], None] | None = None
+        self._backlog: list[Callable[[], None]] | None = None
+        """What PID 1 does when it continues; None unless it hangs."""
 
     # Queries
 
@@ -164,6 +166,29 @@ class ServiceManager:
                 unit.waiter.is_alive = False
             self._populate(name, is_populated=False)
 
+    @property
+    def is_hung(self) -> bool:
+        """Whether PID 1 stands still."""
+        return self._backlog is not None
+
+    def hang(self) -> None:
+        """Stand still: run no job and no timer. Processes keep running, and may still crash."""
+        self._backlog = self._backlog or []
+
+    def resume(self) -> None:
+        """Continue after hang()."""
+        backlog, self._backlog = self._backlog or [], None
+        for action in backlog:
+            self.when_awake(action)
+        self._settle()
+
+    def when_awake(self, action: Callable[[], None]) -> None:
+        """Run an action of PID 1 now, or when it continues."""
+        if self._backlog is None:
+            action()
+        else:
+            self._backlog.append(action)
+
     def crash(self, unit: UnitName) -> None:
         """Let a service's main process die, if it runs."""
         known = self._unit(unit)
@@ -259,7 +284,7 @@ class ServiceManager:
 
     def _settle(self) -> None:
         """Run jobs until no job is runnable."""
-        if self._is_settling or self._is_dead:
+        if self._is_settling or self._is_dead or self.is_hung:
             return
         self._is_settling = True
         while not self._is_dead:
@@ -451,7 +476,7 @@ class ServiceManager:
             self._move(waiter.unit, "failed", "failed")
             self._settle()
 
-        self._clock.after(waiter.deadline - self._clock.now, look)
+        self._clock.after(waiter.deadline - self._clock.now, lambda: self.when_awake(look))
 
     def _kill(self, unit: Unit) -> None:
         waiter, unit.waiter = unit.waiter, None
@@ -468,7 +493,7 @@ class ServiceManager:
                 action()
                 self._settle()
 
-        self._clock.after(delay, due)
+        self._clock.after(delay, lambda: self.when_awake(due))
 
     # States
 
