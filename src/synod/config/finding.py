@@ -108,10 +108,6 @@ CODES: Final[dict[str, tuple[Severity, str]]] = {
         Severity.INFO,
         "An exclusive service without TimeoutStopSec=: if its stop hangs, other nodes wait for 90 seconds.",
     ),
-    "endless-restart": (
-        Severity.WARNING,
-        "Restart= of an exclusive service never reaches the start limit, so no other node is tried.",
-    ),
     "fstab-auto": (
         Severity.WARNING,
         "An exclusive unit from /etc/fstab lacks noauto, so mount -a or swapon -a bypasses its gate.",

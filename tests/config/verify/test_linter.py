@@ -193,12 +193,6 @@ SOUND = {
         "c.service": "[X-Synod]\n[Service]\nType=oneshot\nExecStart=/bin/x\n",
         "d.service": annotated("Requires=c.service\nAfter=c.service"),
     },
-    "endless-restart": {
-        "a.service": annotated(unit="StartLimitIntervalSec=1min", service="Restart=always\nRestartSec=5"),
-        "b.service": annotated(service="Restart=on-failure"),
-        "c.service": annotated(service="Restart=on-abnormal\nRestartSec=5"),
-        "d.service": annotated("Instances=all", service="Restart=always\nRestartSec=5"),
-    },
     "endless-stop": {"a.service": annotated(service="TimeoutSec=infinity\nTimeoutStopSec=1min 30s")},
     "no-stop-timeout": {
         "a.service": "[X-Synod]\n[Service]\nType=oneshot\nExecStart=/bin/x\n",

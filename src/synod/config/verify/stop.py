@@ -1,14 +1,13 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Checks that an exclusive unit stops completely and in bounded time, and that it can fail.
+"""Checks that an exclusive unit stops completely and in bounded time.
 
-Another node takes over only when the unit has stopped here, or has failed with no restart pending. Source:
-systemd.kill(5), systemd.service(5), systemd.unit(5).
+Another node takes over only when the unit has stopped here. Source: systemd.kill(5), systemd.service(5).
 """
 
 from collections.abc import Iterator
 from typing import Final
 
-from synod.base.usec import USEC_PER_SEC, Usec, format_span, parse_span
+from synod.base.usec import USEC_PER_SEC, Usec, parse_span
 from synod.config.annotation import Annotation
 from synod.config.finding import Finding
 from synod.config.load import LoadedUnit
@@ -19,18 +18,12 @@ SHIPPED_TEMPLATES: Final = ("synod-address@.service", "synod-ocf@.service", "syn
 """The annotated units that Synod ships."""
 
 _STOP_KEYS: Final = ("TimeoutStopSec", "TimeoutSec")
-_RESTARTING: Final = ("always", "on-failure")
-"""The values of Restart= that restart a service after an error exit, and not only after a crash."""
-_INTERVAL_KEYS: Final = ("StartLimitIntervalSec", "StartLimitInterval")
 _STOP_DEFAULT: Final = Usec(90 * USEC_PER_SEC)
-_RESTART_DEFAULT: Final = Usec(USEC_PER_SEC // 10)
-_INTERVAL_DEFAULT: Final = Usec(10 * USEC_PER_SEC)
-_BURST_DEFAULT: Final = 5
-"""Defaults of systemd-system.conf(5)."""
+"""DefaultTimeoutStopSec= of systemd-system.conf(5)."""
 
 
 def endings(unit: LoadedUnit, annotation: Annotation) -> Iterator[Finding]:
-    """Check the kill, stop timeout and restart settings of an exclusive unit."""
+    """Check the kill and stop timeout settings of an exclusive unit."""
     section, left = split_name(unit.name).suffix.title(), "processes may outlive a stop of the unit"
     if unit.value(section, "KillMode") in ("process", "none"):
         yield at_assignment(unit, "kill-mode", section, "KillMode", left, hint="set it to mixed")
@@ -40,7 +33,6 @@ def endings(unit: LoadedUnit, annotation: Annotation) -> Iterator[Finding]:
         yield at_assignment(unit, "send-sigkill", section, "SendSIGKILL", message, hint=hint)
     if section == "Service" and unit.fragment is not None:
         yield from _stop_timeout(unit, annotation)
-        yield from _restarts(unit)
 
 
 def _stop_timeout(unit: LoadedUnit, annotation: Annotation) -> Iterator[Finding]:
@@ -73,33 +65,14 @@ def slow_stop(unit: LoadedUnit, stop_usec: Usec) -> Iterator[Finding]:
         yield at_assignment(unit, "slow-stop", "Service", found[1].key, message, hint=hint)
 
 
-def _restarts(unit: LoadedUnit) -> Iterator[Finding]:
-    """Report restarts that never reach the start limit, so that the unit never enters "failed"."""
-    if unit.value("Service", "Restart") not in _RESTARTING:
-        return
-    delay = _span(unit.value("Service", "RestartSec"), _RESTART_DEFAULT, zero=Usec(0))
-    interval = unit.last("Unit", *_INTERVAL_KEYS) or unit.last("Service", "StartLimitInterval")
-    within = _span(interval[1].value if interval else "", _INTERVAL_DEFAULT, zero=Usec(0))
-    burst = unit.value("Unit", "StartLimitBurst") or unit.value("Service", "StartLimitBurst")
-    count = int(burst) if burst.isascii() and burst.isdecimal() else _BURST_DEFAULT
-    if delay is None or within is None or (count and delay * count < within):
-        return
-    limit = f"the start limit ({count} in {format_span(within)})" if count and within else "a start limit"
-    message = f"restarting every {format_span(delay)} never reaches {limit}, so no other node is ever tried"
-    longer = Usec(max(2 * delay * (count or _BURST_DEFAULT), _INTERVAL_DEFAULT))
-    hint = f"add StartLimitIntervalSec={format_span(longer)}"
-    yield at_assignment(unit, "endless-restart", "Service", "Restart", message, hint=hint)
-
-
-def _span(text: str, default: Usec, *, zero: Usec | None = None) -> Usec | None:
+def _span(text: str, default: Usec) -> Usec | None:
     """Parse a time span as systemd does, which uses the default if the text is invalid.
 
-    Returns None for infinity. A span of 0 is returned as ``zero``, because it means infinity in some
-    settings.
+    Returns None for infinity, and for 0, which also turns a timeout off.
     """
     if text.strip() == "infinity":
         return None
     try:
-        return parse_span(text) or zero
+        return parse_span(text) or None
     except ValueError:
         return default
