@@ -41,7 +41,7 @@ def test_a_failing_unit_moves_the_units_that_it_may_influence(has_influence: boo
     world["b"].services.crash(u("monitor"))
     world.run(20 * SEC)
     assert where(world, "db") == ("c" if has_influence else "b")
-    assert where(world, "monitor") == ("c" if has_influence else "")
+    assert where(world, "monitor") == ("c" if has_influence else "b")
 
 
 @pytest.mark.parametrize("has_influence", [True, False])

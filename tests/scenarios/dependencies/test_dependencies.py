@@ -159,7 +159,8 @@ def test_nobody_waits_for_a_unit_that_has_failed_on_all_nodes() -> None:
 
 
 def test_a_unit_stopped_with_a_per_node_unit_returns_with_it() -> None:
-    world = both(cluster(on("db", "a", instances=None), on("web", "b", stop_propagated_from="db")))
+    db = on("db", "a", instances=None, failure_limit=0)
+    world = both(cluster(db, on("web", "b", stop_propagated_from="db")))
     world.run(SEC)
     world["a"].services.crash(u("db"))
     becomes(world, lambda: where(world, "web") == "", "PID 1 stops the dependents of a unit that fails")
@@ -294,7 +295,7 @@ def test_a_cycle_through_a_unit_that_stays_up_ends() -> None:
     behave(world, "db", failures=1000)
     systemctl(world, "c", "start", "db")
     world.run(10 * SEC)
-    assert (world["a"].services.runs(u("db")), where(world, "web")) == (6, "b")
+    assert (world["a"].services.runs(u("db")), where(world, "web")) == (6 + 3, "b")  # three are retries
 
 
 # Upholds= and StopWhenUnneeded=
@@ -313,12 +314,12 @@ def test_an_upheld_unit_returns() -> None:
     assert places(world) == ("", "")
 
 
-def test_a_failing_upheld_unit_is_retried_up_to_its_limit() -> None:
+def test_a_failing_upheld_unit_is_retried_with_pauses() -> None:
     world = cluster(on("db", "a"), on("web", "b", upholds="db"))
     behave(world, "db", failures=1000)
     assert systemctl(world, "c", "start", "web").status == 0
     world.run(10 * SEC)
-    assert (places(world), world["a"].services.runs(u("db"))) == (("", "b"), 3)
+    assert (places(world), world["a"].services.runs(u("db"))) == (("", "b"), 3 + 3)  # after 1, 2 and 4 s
 
 
 def test_an_unneeded_unit_stops() -> None:

@@ -278,7 +278,7 @@ def test_a_start_redirected_just_before_its_grant_does_not_count_as_completed(la
 def test_a_start_that_has_waited_for_its_gate_and_comes_to_nothing_is_not_made_again() -> None:
     world = cluster(on("db", "a"), on("other", "a"))
     systemctl(world, "a", "start", "other")
-    behave(world, "db", is_skipped=True)
+    behave(world, "db", is_skipped=True, is_brief=True)
     systemctl(world, "a", "start", "db")
     world.run(SEC)
     assert row(world, "db").is_done

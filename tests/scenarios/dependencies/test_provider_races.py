@@ -121,7 +121,7 @@ def test_an_end_that_was_missed_cancels_no_start_at_its_gate() -> None:
 def test_a_start_waits_for_an_instance_that_ends_meanwhile_only_if_that_returns(restart_usec: int) -> None:
     """The gate had found the provider up, so the log has no start request for it."""
     web = on("web", "c", requires="db", after="db", instances=None)
-    world = cluster(on("db", "b", instances=None), web)
+    world = cluster(on("db", "b", instances=None, failure_limit=0), web)
     behave(world, "db", restart_usec=restart_usec)
     behave(world, "web", stop_usec=SEC)
     for node, name in ("b", "db"), ("c", "web"):

@@ -184,11 +184,10 @@ def test_a_start_is_refused_when_that_of_every_choice_is(verb: str) -> None:
 
 
 def test_a_choice_that_runs_will_do_though_it_could_not_be_started() -> None:
-    specs = on("disk", "a"), on("two", "a", requisite="disk"), on("web", "b", requires_any="two")
-    world = cluster(*specs)
+    disk = on("disk", "a", failure_limit=0)
+    world = cluster(disk, on("two", "a", requisite="disk"), on("web", "b", requires_any="two"))
     world.run(2 * SEC)
     send(world, "start", "disk", "two")
-    behave(world, "disk", failures=9)
     world["a"].services.crash(u("disk"))
     becomes(world, lambda: not row(world, "disk").is_wanted, "disk is given up")
     assert (systemctl(world, "b", "start", "web").status, where(world, "two")) == (0, "a")

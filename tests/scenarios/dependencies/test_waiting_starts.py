@@ -56,8 +56,8 @@ def test_one_of_several_is_enough() -> None:
 
 def test_without_any_of_several_a_start_fails() -> None:
     world = cluster(on("db", "a"), on("dc", "b"), on("web", "c", requires_any="db dc"))
-    behave(world, "db", failures=1)
-    behave(world, "dc", failures=1)
+    behave(world, "db", failures=99)
+    behave(world, "dc", failures=99)
     assert systemctl(world, "a", "start", "web").status == 1
     assert "web.service requires one of db.service, dc.service" in gate_text(world["a"], "web")[-1]
 
@@ -109,7 +109,7 @@ def test_starts_that_must_not_coincide() -> None:
     names = ["db", "web", "app"]
     specs = [
         on("db", "a"),
-        on("web", "b", serialize="db app"),
+        on("web", "b", serialize="db app", failure_limit=0),
         on("app", "c", serialize="db"),
         on("all", "a", wants="db web app"),
     ]
