@@ -67,6 +67,14 @@ def test_its_units_are_taken_over(home: str, nodes: str, device: str) -> None:
     assert problems(world, "a") == ""
 
 
+@pytest.mark.parametrize("instances", [1, None])
+def test_a_unit_moves_with_the_unit_that_it_needs_on_its_node(instances: int | None) -> None:
+    base = spec("base", instances=instances, prefer="b:100")
+    world = running("b", base, requires="base", after="base", colocate_with="base")
+    world["b"].hang_manager(FOR_EVER)
+    becomes(world, lambda: where(world, "db") in ("a", "c"), "db has moved", TAKEOVER_USEC)
+
+
 def test_a_child_yields_too() -> None:
     world = running("g", nodes="abcdefg")
     world["g"].hang_manager(FOR_EVER)
@@ -109,12 +117,13 @@ def test_a_reload_may_wait_for_its_generators_but_not_for_ever() -> None:
 
 def test_a_node_that_recovers_before_it_is_fenced_goes_on() -> None:
     world = running("b", device="fails")
-    world["b"].hang_manager(60 * SEC)
-    world.run(55 * SEC)
-    assert "synodctl confirm-off b" in problems(world, "a")
-    world.run(20 * SEC)
-    assert is_untouched(world, "b")
-    assert problems(world, "a") == ""
+    for _ in range(2):
+        world["b"].hang_manager(60 * SEC)
+        world.run(55 * SEC)
+        assert "synodctl confirm-off b" in problems(world, "a")
+        world.run(20 * SEC)
+        assert is_untouched(world, "b")
+        assert problems(world, "a") == ""
 
 
 def arrange(case: str) -> CheckedWorld:

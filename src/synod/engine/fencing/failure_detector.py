@@ -275,6 +275,8 @@ class FailureDetector:
 
     def applied(self, command: SetNode) -> None:
         """Write a committed loss to this node's journal, except during the replay of the log."""
+        if command.state is NodeState.ONLINE and self._view.state.nodes[command.node].is_hung:
+            self._fencing.forget(command.node)  # it has recovered, and never lost its stream
         if command.state is NodeState.LOST and self._view.is_registered:
             text = f"The leader has declared '{command.node}' lost."
             self._view.outbox.report(MessageId.NODE_LOSS_COMMITTED, PRIORITY_INFO, text)
