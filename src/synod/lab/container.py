@@ -5,7 +5,6 @@ The overlay is mounted in a mount namespace that ends with the node, so nothing 
 """
 
 import os
-import re
 import socket
 import struct
 from collections.abc import Sequence
@@ -14,7 +13,7 @@ from typing import ClassVar
 
 from synod.lab import cgroup, rootfs
 from synod.lab.channel import ENVIRONMENT
-from synod.lab.machine import JOIN, SETUP_SEC, WRITE, Machine
+from synod.lab.machine import JOIN, SETUP_SEC, WRITE, Machine, is_container_init
 from synod.lab.process import require_programs
 from synod.lab.state import namespace_file
 
@@ -82,13 +81,7 @@ class Container(Machine):
 
     def is_leader(self, pid: int) -> bool:
         """Return whether the process has the PID 1 in the container."""
-        try:
-            status = Path(f"/proc/{pid}/status").read_text(encoding="utf-8", errors="replace")
-            program = Path(f"/proc/{pid}/exe").readlink().name
-        except OSError:
-            return False
-        # Until it executes the node's init, the process is systemd-nspawn and sees the host's files.
-        return bool(re.search(r"^NSpid:\t\d+\t1$", status, re.MULTILINE)) and program != "systemd-nspawn"
+        return is_container_init(pid)
 
     def enter_command(self, leader: int, argv: Sequence[str]) -> tuple[str, ...]:
         """Return a command of nsenter(1)."""

@@ -5,6 +5,7 @@ container.py and kernel.py are the two kinds, and kinds.py selects one. runner.p
 """
 
 import os
+import re
 import socket
 import subprocess
 import sys
@@ -35,6 +36,22 @@ def group(lab: str, node: str) -> str:
 def disk(state: LabState, node: str) -> Path:
     """Return the directory with the node's writable overlay layer and its console log."""
     return Path(state.directory, state.name, node)
+
+
+def is_container_init(pid: int) -> bool:
+    """Return whether a process of the host has the PID 1 in a container."""
+    try:
+        status = Path(f"/proc/{pid}/status").read_text(encoding="utf-8", errors="replace")
+        program = Path(f"/proc/{pid}/exe").readlink().name
+    except OSError:
+        return False
+    # Until it executes the node's init, the process is systemd-nspawn and sees the host's files.
+    return bool(re.search(r"^NSpid:\t\d+\t1$", status, re.MULTILINE)) and program != "systemd-nspawn"
+
+
+def leader(lab: str, node: str) -> int | None:
+    """Return the host PID of a container's init, or None. Scripts written for 0.1.0 call this function."""
+    return next(filter(is_container_init, cgroup.members(f"{group(lab, node)}/machine")), None)
 
 
 class Machine(ABC):
