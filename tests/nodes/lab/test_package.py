@@ -18,6 +18,7 @@ from tests.paths import ROOT
 pytestmark = [pytest.mark.system, pytest.mark.skipif(os.geteuid() != 0, reason="needs root")]
 
 PLACES = (
+    "/etc/needrestart/conf.d/synod.conf",
     "/usr/bin/synodctl",
     "/usr/lib/synod/synodd",
     "/usr/lib/synod/synod-ask",
