@@ -87,9 +87,14 @@ def as_data(problems: list[Problem]) -> HealthSummary:
     return {"health": worst(problems).word, "problems": listed}
 
 
+def no_quorum(status: MemberStatus) -> str:
+    """Describe the missing quorum, with its cause."""
+    return f"no quorum: {status['log_obstacle']}" if "log_obstacle" in status else NO_QUORUM
+
+
 def _of_cluster(status: MemberStatus) -> Iterator[Problem]:
     if not status["quorate"]:
-        yield Problem(Health.CRITICAL, NO_QUORUM)
+        yield Problem(Health.CRITICAL, no_quorum(status))
     if status["paused"]:
         yield Problem(Health.WARNING, _PAUSED)
     if status["watchdog"] == "missing":
@@ -102,7 +107,8 @@ def _of_cluster(status: MemberStatus) -> Iterator[Problem]:
         verb = "are" if len(names) > 1 else "is"
         yield Problem(Health.WARNING, f"{', '.join(names)} {verb} {_NODE_STATES.get(state, state)}")
     for text in status["warnings"]:
-        yield Problem(Health.WARNING, text)
+        if status["quorate"] or text != status.get("log_obstacle"):
+            yield Problem(Health.WARNING, text)
 
 
 def _of_units(status: MemberStatus) -> Iterator[Problem]:

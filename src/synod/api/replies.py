@@ -375,6 +375,8 @@ class ClusterStatus(TypedDict):
     warnings: list[str]
     feature_level: int
     applied_index: int
+    log_obstacle: NotRequired[str]
+    """What keeps the log from taking writes, other than absent voters. It is also among the warnings."""
 
 
 class MemberStatus(ClusterStatus):

@@ -182,6 +182,17 @@ class Node:
         return "armed" if self._components.watchdog.may_fire or self.view.ticket_deadlines else "disarmed"
 
     @property
+    def log_obstacle(self) -> str:
+        """What keeps the log from taking this node's writes, other than absent voters; empty if unknown."""
+        return self.trouble or self.log_core.obstacle
+
+    @property
+    def quorum_problem(self) -> str:
+        """Why this node has no quorum, as the answer to a request; empty if it has one."""
+        cause = self.log_obstacle or "this node cannot reach a majority of the voters"
+        return "" if self.log_core.quorate else f"no quorum: {cause}"
+
+    @property
     def suspicions(self) -> Suspicions:
         """The results of gossip about the peers."""
         return self._components.suspicions
@@ -335,7 +346,7 @@ class Node:
             case events.ShutdownBegun():
                 components.departure.shutdown_begun()
             case events.RequestReceived(client=client, request=request):
-                route_request(self.view, components, client, request, is_quorate=self.log_core.quorate)
+                route_request(self.view, components, client, request, quorum_problem=self.quorum_problem)
             case events.ClientGone(client=client):
                 components.moves.gone(client)
                 if not components.start_requests.gone(client):
@@ -492,6 +503,8 @@ class Node:
                 components.lease.registered(name)
         if self.view.me in change.nodes or state.level > level:  # a report may have waited for the level
             self.view.outbox.enqueue(self.view.specs)
+        if state.level > level:
+            self._log.level_changed()
         self._carry_out(command, change, entry)
         self.log_core.avoids_leading = self.view.is_witness
         components.leader_tasks.note(change)
@@ -537,6 +550,7 @@ class Node:
         view.set_state(read_snapshot(snapshot, view.state))
         view.outbox.enqueue(view.state.rows)
         view.set_has_log()
+        self._log.level_changed()
         if not (view.is_shutting_down or view.is_leaving):
             components.reporter.register_again()
         self.log_core.avoids_leading = view.is_witness

@@ -57,10 +57,10 @@ from synod.model.commands import (
 
 
 def route_request(  # noqa: C901 (a table, one case per kind)
-    view: NodeView, components: Components, client: int, request: Request, *, is_quorate: bool
+    view: NodeView, components: Components, client: int, request: Request, *, quorum_problem: str
 ) -> None:
     """Handle one request. The client gets exactly one Reply, in this step or in a later step."""
-    administration, state = components.administration, view.state
+    administration, state, is_quorate = components.administration, view.state, not quorum_problem
     match request:
         # These requests are handled with or without a quorum.
         case GateRequest() | AwaitRequest():
@@ -87,7 +87,7 @@ def route_request(  # noqa: C901 (a table, one case per kind)
 
         # All others need a quorum. A refusal is definite, while a proposal would have an unknown outcome.
         case _ if not is_quorate:
-            text = "no quorum: this node cannot reach a majority of the voters; nothing was changed"
+            text = f"{quorum_problem}; nothing was changed"
             view.outbox.put(Reply(client=client, status=ExitStatus.NOT_QUORATE, text=text))
 
         # Units

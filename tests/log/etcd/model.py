@@ -18,6 +18,8 @@ Said = tuple[Outcome, Json]
 
 SEC = 1_000_000
 LEASE_SEC_MIN = 2
+NO_SPACE = "etcdserver: mvcc: database space exceeded"
+NO_USER = "etcdserver: user name is empty"
 
 
 class RefusedError(Exception):
@@ -53,6 +55,10 @@ class Etcd:
         self.revision = 1
         self.compacted = 0
         self.now = 0
+        self.is_full = False
+        """Whether the alarm NOSPACE is active."""
+        self.wants_user = False
+        """Whether authentication is enabled."""
         self.events: list[tuple[int, list[Json]]] = []
         """All that was ever done, by revision."""
         self._names: dict[bytes, list[Version]] = {}
@@ -68,6 +74,11 @@ class Etcd:
             "lease/grant": self._grant,
             "lease/keepalive": self._keep_alive,
         }
+        operations = (*body.get("success", ()), *body.get("failure", ()))
+        if self.is_full and (path == "lease/grant" or any("request_put" in one for one in operations)):
+            return Outcome.UNKNOWN, {"message": NO_SPACE, "code": 8}
+        if self.wants_user and path == "kv/txn":
+            return Outcome.REFUSED, {"message": NO_USER, "code": 3}
         try:
             answer = calls[path](body)
         except RefusedError as error:

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The model of etcd gives the same replies as a real etcd."""
 
+from pathlib import Path
 from typing import Any
 
 from synod.log.etcd import requests
@@ -24,7 +25,7 @@ from synod.log.etcd.requests import (
 )
 from synod.log.protocol.events import Outcome
 from tests.log.etcd.model import Etcd
-from tests.log.etcd.servers import Servers
+from tests.log.etcd.servers import Servers, running
 
 LEASE = object()
 """Stands for the id of the last lease."""
@@ -55,6 +56,14 @@ SCRIPT: list[tuple[str, Any]] = [
     (TXN, (LEASE, "e")),
     (TXN, txn(put("f", lease=7))),
     (TXN, txn(put_again("e", b"5"), read("e"))),
+    (TXN, txn(nested(txn(put("g", b"1"), when=(is_created_at("h", 0),), otherwise=(put("g"),))), put("h"))),
+]
+WHEN_FULL: list[tuple[str, Any]] = [
+    (TXN, txn(put("a"))),
+    (TXN, txn(put("a"), when=(is_created_at("a", 1),), otherwise=(read("a"),))),
+    (TXN, txn(delete("a"), read("a", "z"))),
+    (GRANT, grant(1)),
+    (KEEP_ALIVE, keep_alive(7)),
 ]
 
 
@@ -95,6 +104,18 @@ def test_they_agree_word_by_word(etcd: Servers) -> None:
     ]
     assert told
     assert plain(told) == plain(etcd.watch(everything, len(told)))
+
+
+def test_they_agree_on_what_a_full_etcd_still_does(tmp_path: Path) -> None:
+    model, first = Etcd(), txn(put("a"), put("b"))
+    with running(tmp_path, 1) as etcd:
+        model.ask(TXN, first)
+        etcd.ask(TXN, first)
+        model.is_full = True
+        etcd.ask("maintenance/alarm", {"action": "ACTIVATE", "alarm": "NOSPACE", "memberID": "1"})
+        for path, question in WHEN_FULL:
+            real, (_, said) = etcd.ask(path, question), model.ask(path, question)
+            assert (plain(said), said.get("code")) == (plain(real), real.get("code")), question
 
 
 def test_every_question_is_in_the_script() -> None:

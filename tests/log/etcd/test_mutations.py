@@ -15,6 +15,7 @@ from synod.log.etcd.election import Election
 from synod.log.etcd.keys import Anchor, Proposal
 from synod.log.etcd.read_index import ReadIndex
 from synod.log.etcd.reader import Reader
+from synod.log.etcd.requests import read
 from synod.log.etcd.responses import Response
 from synod.log.etcd.state import RequestFailure
 from synod.log.etcd.writer import Writer
@@ -50,6 +51,11 @@ def gap_in_the_watch_is_overlooked(patch: pytest.MonkeyPatch) -> None:
 @caught_by("quiet")
 def leader_confirms_on_and_on_without_a_word(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Election, "mark", ())
+
+
+@caught_by("quiet")
+def leader_keeps_its_promise_in_a_full_etcd(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(Election, "mark_when_full", (read("nothing"),))
 
 
 @caught_by("quiet")

@@ -8,7 +8,9 @@ from hashlib import sha256
 
 from synod.base.ids import Index, NodeName
 from synod.base.usec import Usec
+from synod.log.etcd.election import PROMISE_LEVEL
 from synod.log.etcd.machine import EtcdLog
+from synod.log.etcd.responses import EXHAUSTED
 from synod.log.protocol.effects import Ask, Committed, Effect, Install, Persist, ProposalRejected
 from synod.log.protocol.entries import ReqId
 from synod.log.protocol.events import (
@@ -20,6 +22,7 @@ from synod.log.protocol.events import (
     PersistFailed,
     Propose,
     ReadIndexRequest,
+    SetLevel,
     SetParent,
     SnapshotPersisted,
     Tick,
@@ -88,6 +91,7 @@ class FuzzRun:
         self.omission = self.rng.choice([0.0, 0.0, 0.05, 0.3])
         """How often a watch breaks its promise and leaves something out."""
         self.is_etcd_up = True
+        self.alarm_at = 0
         self.requests: dict[NodeName, tuple[int, int, Json]] = {}
         self.queues: dict[tuple[NodeName, int, int], list[Json]] = {}
         self._heap: list[tuple[int, int, Callable[[], None]]] = []
@@ -128,6 +132,7 @@ class FuzzRun:
             tail_bytes=0,
         )
         self.checker.forget(host.name)
+        self.step(host, SetLevel(level=PROMISE_LEVEL))
         self.step(host, Tick())
 
     def crash(self, host: Host) -> None:
@@ -221,6 +226,10 @@ class FuzzRun:
                 return
             self.etcd.pass_time(self.now)
             said = self.etcd.ask(effect.path, dict(effect.body))
+            if self.etcd.is_full and self.now < self.alarm_at and said[1].get("code") == EXHAUSTED:
+                self.etcd.is_full = False  # until its alarm is active, etcd stores what it refuses
+                self.etcd.ask(effect.path, dict(effect.body))
+                self.etcd.is_full = True
             self.tell_all()
             if self.rng.random() >= self.loss:
                 self.after(self.rng.randrange(self.delay), lambda: answer(*said))
@@ -347,12 +356,17 @@ class FuzzRun:
     def break_disk(self, host: Host) -> None:
         host.disk.is_broken = True
 
+    def fill_etcd(self, _: Host) -> None:
+        if not self.etcd.is_full:
+            self.etcd.is_full, self.alarm_at = True, self.now + self.rng.randrange(500 * MSEC)
+
     def cut(self, host: Host) -> None:
         host.is_cut = True
 
     def heal(self, _: Host) -> None:
         for host in self.hosts.values():
             host.is_cut = False
+        self.etcd.is_full = False
         if not self.is_etcd_up:
             self.is_etcd_up = True
             self.etcd.extend_leases()
@@ -411,6 +425,7 @@ _TROUBLES: dict[float, Callable[[FuzzRun, Host], object]] = {  # by weight, all 
     4: FuzzRun.cut,
     3.9: FuzzRun.pause,
     3.8: FuzzRun.transfer,
+    2.5: FuzzRun.fill_etcd,
     2: FuzzRun.stop_etcd,
     1.9: FuzzRun.forget_watch,
     1: FuzzRun.break_disk,

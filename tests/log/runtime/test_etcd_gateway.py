@@ -99,7 +99,7 @@ async def test_a_question_that_finds_its_old_connection_closed_is_asked_again() 
 
 @pytest.mark.parametrize("is_gone", [False, True])
 async def test_a_refusal_of_the_second_copy_says_nothing_of_the_first(*, is_gone: bool) -> None:
-    answers = iter([http({}), b"", http({"error": "full", "message": "full", "code": 8}, 429)])
+    answers = iter([http({}), b"", http({"error": "no", "message": "no", "code": 7}, 403)])
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         while await reader.readuntil(b"{}") and (answer := next(answers)):
@@ -263,8 +263,8 @@ async def test_who_was_silent_once_is_asked_again_if_the_others_are_of_no_use() 
     ("code", "expected"),
     [
         (3, Outcome.REFUSED),
-        (8, Outcome.REFUSED),
         (11, Outcome.REFUSED),
+        (8, Outcome.UNKNOWN),
         (4, Outcome.UNKNOWN),
         (13, Outcome.UNKNOWN),
         (14, Outcome.UNKNOWN),

@@ -33,7 +33,7 @@ class Dispatcher:
         self._agent = agent
         self._long_waits = LongWaits(
             lambda: agent.journal,
-            lambda: agent.member is not None and not agent.member.node.log_core.quorate,
+            lambda: agent.member.node.quorum_problem if agent.member is not None else "",
         )
         self.waiters: Final = Waiters(agent, self._long_waits)
         self._membership = MembershipService()

@@ -15,7 +15,6 @@ from synod.loop.tasks import reported
 
 INTERVAL_SEC: Final = 4.0
 """Longer than an election, and shorter than the time after which synodctl repeats the last status."""
-NO_QUORUM: Final = "no quorum: this node cannot reach a majority of the voters"
 
 
 class _Reason(NamedTuple):
@@ -26,9 +25,9 @@ class _Reason(NamedTuple):
 class LongWaits:
     """Checks each waiting client every INTERVAL_SEC, and reports the reason when it has changed."""
 
-    def __init__(self, journal: Callable[[], Journal], lacks_quorum: Callable[[], bool]) -> None:
+    def __init__(self, journal: Callable[[], Journal], quorum_problem: Callable[[], str]) -> None:
         self._journal = journal
-        self._lacks_quorum = lacks_quorum
+        self._quorum_problem = quorum_problem
 
     def watch(self, client: Client, unit: str = "") -> None:
         """Watch a client until its reply. ``unit`` is a waiter's unit."""
@@ -40,10 +39,10 @@ class LongWaits:
 
     def _check(self, client: Client, unit: str, last: _Reason) -> None:
         with reported():
-            lacks_quorum = self._lacks_quorum()
-            reason = _Reason(NO_QUORUM if lacks_quorum else client.last_status, lacks_quorum)
+            problem = self._quorum_problem()
+            reason = _Reason(problem or client.last_status, lacks_quorum=bool(problem))
             if client.is_waiting and reason != last:
-                if lacks_quorum != last.lacks_quorum:  # the client has received every other status
+                if reason.lacks_quorum != last.lacks_quorum:  # the client has received every other status
                     client.send_status(reason.text)
                 if unit and reason.text:
                     self._journal().send(f"Still waiting: {reason.text}", unit=unit)

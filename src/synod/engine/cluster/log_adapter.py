@@ -13,7 +13,7 @@ from collections.abc import Callable
 from typing import Final, Protocol
 
 from synod.base.ids import Index, NodeName
-from synod.base.messages import PRIORITY_NOTICE, PRIORITY_WARNING, MessageId
+from synod.base.messages import PRIORITY_ERROR, PRIORITY_NOTICE, PRIORITY_WARNING, MessageId
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.context.view import NodeView
 from synod.engine.protocol.effects import Send
@@ -97,6 +97,11 @@ class LogAdapter:
     def change_members(self, operation: Operation, node: NodeName) -> None:
         """Add, promote, demote or remove one member of the log."""
         self.post(events.ChangeMembership(operation=operation, node=node))
+
+    def level_changed(self) -> None:
+        """Tell an external log the feature level of the cluster."""
+        if self._log_core.is_external:
+            self.post(events.SetLevel(level=self._view.state.level))
 
     def peer_off(self, peer: NodeName) -> None:
         """Report to the log that a peer is proved to be off."""
@@ -215,6 +220,12 @@ class LogAdapter:
             case effects.QuorumLost():
                 text = "This node has lost the quorum: it cannot reach a majority of the voters."
                 self._view.outbox.report(MessageId.QUORUM_LOST, PRIORITY_WARNING, text)
+            case effects.WritesStalled():
+                text = "This node has lost the quorum: the log takes no write. See: synodctl status"
+                self._view.outbox.report(MessageId.QUORUM_LOST, PRIORITY_ERROR, text)
+            case effects.ServiceRefused(reason=reason):
+                text = f"A request to the log was refused: {reason}"
+                self._view.outbox.report(MessageId.ETCD_REFUSED, PRIORITY_ERROR, text)
             case effects.QuorumRegained():
                 text = "This node has a quorum: it can reach a majority of the voters."
                 self._view.outbox.report(MessageId.QUORUM_REGAINED, PRIORITY_NOTICE, text)

@@ -258,7 +258,7 @@ def status(node: Node, *troubles: str, units: list[UnitInfo] | None = None) -> C
     if node.log_core.quorate:
         troubles += (*site_warnings(node.state), *copy_warnings(node.state), *_bus_warnings(node))
         troubles += tuple(disk_rules.watch_warnings(node.state.rows, node.state.nodes))
-    return {
+    reply: ClusterStatus = {
         "cluster": node.state.cluster,
         "cluster_id": node.state.cluster_id,
         "node": node.view.me,
@@ -281,6 +281,9 @@ def status(node: Node, *troubles: str, units: list[UnitInfo] | None = None) -> C
         "feature_level": node.state.level,
         "applied_index": node.state.applied,
     }
+    if node.log_obstacle:
+        reply["log_obstacle"] = node.log_obstacle
+    return reply
 
 
 def _alarms(node: Node, unit: UnitName | None = None) -> list[AlarmInfo]:
@@ -365,8 +368,8 @@ def _newcomers(node: Node) -> list[str]:
 def _warnings(node: Node) -> list[str]:
     """Return the problems of the cluster's current state, even if they have had no effect yet."""
     nodes = node.state.nodes
-    if node.trouble:
-        return [node.trouble]
+    if node.log_obstacle:
+        return [node.log_obstacle]
     if not node.log_core.quorate and (tie := _tie(node)):
         return [tie]
     if not node.log_core.quorate and node.view.is_quorum_ending:

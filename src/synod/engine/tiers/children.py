@@ -30,8 +30,8 @@ from synod.engine.protocol.messages import (
 )
 from synod.engine.tiers.choice import CHILDREN
 from synod.engine.tiers.routes import Routes
-from synod.log.protocol.interface import LogCore
 from synod.log.protocol.quorum import majority
+from synod.log.relay.machine import RelayedLog
 
 STATUS_USEC: Final = Usec(5 * USEC_PER_SEC)
 """The interval of a parent's status, which shows an idle child that the parent's engine still works."""
@@ -55,7 +55,7 @@ class Children:
     def __init__(
         self,
         view: NodeView,
-        log: LogCore,
+        log: RelayedLog,
         readiness: Readiness,
         routes: Routes,
         has_failed: Callable[[], bool],
@@ -262,11 +262,12 @@ class Children:
     @property
     def _health(self) -> ParentHealth:
         view, voters = self._view, self._log.voters
-        if self._has_failed() or (self._log.is_external and not self._log.quorate):
+        is_quorate = self._log.backend.quorate  # leases are renewed even while the log takes no write
+        if self._has_failed() or (self._log.is_external and not is_quorate):
             return ParentHealth.CUT_OFF
         if view.is_shutting_down or view.is_leaving:
             return ParentHealth.LEAVING
-        if self._log.quorate and view.is_current and (view.is_leading or self._log.leader in view.connected):
+        if is_quorate and view.is_current and (view.is_leading or self._log.leader in view.connected):
             return ParentHealth.SERVING
         reached = sum(name == view.me or name in view.connected for name in voters)
         return ParentHealth.CUT_OFF if voters and reached < majority(len(voters)) else ParentHealth.NO_LEADER

@@ -22,6 +22,7 @@ class Client:
         self._state = state
         self.election: Final = Election(state)
         reader = Reader(state, self.election, cache, may_be_empty=may_be_empty)
+        self.reader: Final = reader
         self.reads: Final = ReadIndex(state, reader, self.election)
         self.writer: Final = Writer(state, reader, self.election)
         self.compaction: Final = Compaction(state, reader, self.election)

@@ -13,8 +13,13 @@ counts the nodes' leases from then (engine/fencing/lease.py). There are two boun
   all those writes before its own key. So the bound is the arrival of the last write plus MARK_USEC.
 - etcd answered every poll that found the old key before it created the new key. So the successor's own
   election is also a bound.
+
+A full etcd refuses those writes, but still deletes keys and renews leases. The leader then deletes the key
+``promise`` in place of each write, and goes on confirming requests, so that units keep running. Each write
+of the leader key restores ``promise``. A successor that did not find it uses only the second bound.
 """
 
+from dataclasses import replace
 from typing import Final
 
 from synod.base.codec import MalformedError
@@ -31,6 +36,7 @@ from synod.log.etcd.requests import (
     is_created_at,
     is_written_at,
     keep_alive,
+    nested,
     put,
     put_again,
     txn,
@@ -41,6 +47,8 @@ from synod.log.etcd.timing import DRIFT_PERCENT, LEASE_SEC, MARK_USEC, RETRY_USE
 from synod.log.protocol.effects import TransferRejected
 
 _LIFE_LIMIT: Final = 1 << 62
+PROMISE_LEVEL: Final = 2
+"""The feature level from which every successor looks for the key ``promise``."""
 
 
 class Election:
@@ -119,6 +127,8 @@ class Election:
             return state.fail(f"'{key.key}' in etcd cannot be decoded: {error}")
         grace = MARK_USEC * (100 + DRIFT_PERCENT) // 100
         self.confirmed_at = min(state.now, Usec(self._heard_at + grace))
+        if self._me is not None and holder == _without_promise(self._me):
+            self._me, self.confirmed_at = holder, state.now
         self._holder, self.created, self.taken_at = holder, key.created, state.now
         self.is_leading = holder == self._me
         is_stale = holder.node == state.name and not self.is_leading
@@ -162,7 +172,12 @@ class Election:
             keys, me = self._state.keys, self._state.name.encode()
             is_silent = is_written_at(keys.leader, self._modified)
             request = txn(put(keys.successor, me), delete(keys.leader), when=(is_silent,))
-            self._state.ask(TXN, request, lambda _: None)
+            self._state.ask(TXN, request, self._back_off)
+
+    def _back_off(self, response: Response | RequestFailure) -> None:
+        """Wait longer after a refusal, which also lets the leader write first when etcd works again."""
+        if isinstance(response, RequestFailure) and response.is_refusal and self._act_at is not None:
+            self._act_at = max(self._act_at, Usec(self._state.now + self._state.timing.election_min))
 
     def _campaign(self, response: Response | RequestFailure) -> None:
         """Create the leader key unless it exists. The winner is known only when the key is read back."""
@@ -173,18 +188,22 @@ class Election:
             return None
         self._lease, self._written_at = response.lease, state.now
         self._me = Holder(node=state.name, life=state.entropy.below(_LIFE_LIMIT))
-        leader = state.keys.leader
-        request = txn(
-            put(leader, encode_value(self._me), lease=self._lease),
-            put(state.keys.marks),
-            when=(is_created_at(leader, 0),),
+        keys = state.keys
+        # The value tells this node whether the promise existed, even if the response is lost.
+        claim = txn(
+            put(keys.leader, encode_value(_without_promise(self._me)), lease=self._lease),
+            when=(is_created_at(keys.promise, 0),),
+            otherwise=(put(keys.leader, encode_value(self._me), lease=self._lease),),
         )
+        is_vacant = is_created_at(keys.leader, 0)
+        request = txn(nested(claim), put(keys.marks), put(keys.promise), when=(is_vacant,))
         return state.ask(TXN, request, self._try_again)
 
     def _try_again(self, response: Response | RequestFailure) -> None:
         """Retry soon after a failure, unless there is a leader by now, which the retry would depose."""
         if isinstance(response, RequestFailure) and self.leader is None:
             self._act_at = Usec(self._state.now + RETRY_USEC)
+            self._back_off(response)
 
     def _leave(self, then: Then, *final_writes: Json) -> None:
         leader = self._state.keys.leader
@@ -218,9 +237,21 @@ class Election:
         state = self._state
         if not self.is_leading or self._me is None or state.now - self._written_at < MARK_USEC:
             return ()
-        return put_again(state.keys.leader, encode_value(self._me)), put(state.keys.marks)
+        keys = state.keys
+        return put_again(keys.leader, encode_value(self._me)), put(keys.marks), put(keys.promise)
+
+    @property
+    def mark_when_full(self) -> tuple[Json, ...]:
+        """What takes the place of ``mark`` in a full etcd; empty if none is due, or nothing may."""
+        state = self._state
+        return (delete(state.keys.promise),) if self.mark and state.level >= PROMISE_LEVEL else ()
 
     def marked(self, began_at: Usec) -> None:
         """Record that the leader key was rewritten, and renew its etcd lease."""
         self._written_at = max(self._written_at, began_at)
         self._state.ask(KEEP_ALIVE, keep_alive(self._lease), lambda _: None)
+
+
+def _without_promise(me: Holder) -> Holder:
+    """Return the value that a candidacy writes if it does not find the key ``promise``."""
+    return replace(me, life=me.life + 1)

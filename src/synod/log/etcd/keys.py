@@ -6,6 +6,7 @@
     PREFIX/leader                          the leader, under an etcd lease
     PREFIX/marks                           its version counts the writes of ``leader``
     PREFIX/newest                          its version counts the batches
+    PREFIX/promise                         exists unless a leader may have confirmed requests without writes
     PREFIX/snapshot                        the anchor, which refers to the current snapshot
     PREFIX/snapshots/REVISION/PART         the parts of a snapshot
 
@@ -98,6 +99,7 @@ class Keys:
         self.leader: Final = f"{prefix}/leader"
         self.marks: Final = f"{prefix}/marks"
         self.newest: Final = f"{prefix}/newest"
+        self.promise: Final = f"{prefix}/promise"
         self.anchor: Final = f"{prefix}/snapshot"
         self.snapshots: Final = f"{prefix}/snapshots/"
 

@@ -56,6 +56,7 @@ from synod.log.protocol.events import (
     PersistFailed,
     Propose,
     ReadIndexRequest,
+    SetLevel,
     SetParent,
     SetTier,
     Several,
@@ -157,6 +158,18 @@ class EtcdLog:
         """Whether etcd has responded within ``election_max``, which it does only with a majority."""
         return self._client is not None and self._client.reads.is_quorate and not self._state.damage
 
+    @property
+    def awaited_write(self) -> int | None:
+        """The number of the next write of the leader key, which is always due; None on an attached child."""
+        return self._client.reader.marks + 1 if self._client is not None else None
+
+    @property
+    def trouble(self) -> str:
+        """The latest kind of refusal by etcd, or why etcd does not answer; empty if it works."""
+        if refusals := self._state.refusals:
+            return f"{refusals[-1]}; see LOG IN ETCD in synod.conf(5)"
+        return "" if self.quorate or self._client is None else self._state.failure
+
     def match_index(self, peer: NodeName) -> Index | None:
         """Return the last index: any peer can read it from etcd, and must do so before it leads."""
         return self._cache.index
@@ -195,7 +208,7 @@ class EtcdLog:
         effects, state.effects = tuple(state.effects), []
         return effects
 
-    def _digest(self, event: Event) -> None:
+    def _digest(self, event: Event) -> None:  # noqa: C901 (a table, one case per kind)
         match event:
             case SetParent(parent=parent):
                 self._set_parent(parent)
@@ -203,6 +216,8 @@ class EtcdLog:
                 self._state.tier = event
                 if self._client is None and not event.is_child:
                     self._connect_at = self._state.now
+            case SetLevel(level=level):
+                self._state.level = level
             case Learn() if self._client is None:
                 self._term = max(self._term, event.term)
                 self._state.effects += self._cache.learn(event)

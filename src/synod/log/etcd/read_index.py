@@ -14,7 +14,7 @@ from synod.base.usec import Usec
 from synod.log.etcd.election import Election
 from synod.log.etcd.keys import after
 from synod.log.etcd.reader import Reader
-from synod.log.etcd.requests import TXN, is_created_at, read, txn
+from synod.log.etcd.requests import TXN, Json, is_created_at, read, txn
 from synod.log.etcd.responses import Pair, Response
 from synod.log.etcd.state import RequestFailure, State
 from synod.log.etcd.timing import POLL_TIMEOUT_USEC, POLL_USEC
@@ -105,10 +105,11 @@ class ReadIndex:
 
     # Polls
 
-    def _poll(self) -> None:
+    def _poll(self, instead_of_mark: tuple[Json, ...] = ()) -> None:
         state, election = self._state, self._election
         tokens, self._waiting = self._waiting, []
-        began_at, mark, created = state.now, election.mark, election.created if election.is_leading else None
+        began_at, created = state.now, election.created if election.is_leading else None
+        mark = instead_of_mark or election.mark
         self._is_looking = True
         self._silent_since = self._silent_since if self._silent_since is not None else began_at
         self._look_at = Usec(began_at + POLL_USEC)
@@ -121,6 +122,10 @@ class ReadIndex:
         def answered(response: Response | RequestFailure) -> None:
             self._is_looking = False
             if isinstance(response, RequestFailure):
+                if response.is_full and not instead_of_mark and election.mark_when_full:
+                    self._waiting[:0] = tokens
+                    self._poll(election.mark_when_full)
+                    return
                 for token in tokens:
                     self._fail(token)
                 return

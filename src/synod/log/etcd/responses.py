@@ -12,6 +12,11 @@ from typing import Final, cast
 
 from synod.base.codec import MalformedError
 
+EXHAUSTED: Final = 8
+"""The gRPC status code with which a full etcd answers writes."""
+REFUSALS: Final = (3, 6, 7, EXHAUSTED, 9, 12, 16)
+"""The gRPC status codes of etcd's refusals, except those that report an old revision or an expired lease."""
+
 PAIRS_MAX: Final = 1 << 16
 _COUNT_MAX: Final = 1 << 63
 _DELETE: Final = "DELETE"

@@ -47,6 +47,9 @@ POLL_TIMEOUT_USEC: Final = Usec(500 * USEC_PER_MSEC)
 TIMEOUT_USEC: Final = Usec(5 * USEC_PER_SEC)
 """The timeout of all other requests. It allows for an election in etcd and a slow disk."""
 
+COMPLAINT_USEC: Final = Usec(5 * USEC_PER_SEC)
+"""How long a refusal by etcd is shown. Refused requests are repeated sooner, so a lasting cause stays."""
+
 HISTORY_USEC: Final = Usec(300 * USEC_PER_SEC)
 """How much of etcd's history is kept, as in Kubernetes. By default, etcd never compacts its history."""
 

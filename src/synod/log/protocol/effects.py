@@ -156,6 +156,18 @@ class QuorumRegained:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class WritesStalled:
+    """The log has a quorum but takes no write, which counts as a lost quorum; see log/relay/stall.py."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ServiceRefused:
+    """The external service has begun to refuse requests for this reason. Repetitions are not reported."""
+
+    reason: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ReadReady:
     """A read barrier has passed.
 
@@ -239,4 +251,6 @@ Effect = (
     | TransferRejected
     | StorageFailed
     | ChildStalled
+    | WritesStalled
+    | ServiceRefused
 )

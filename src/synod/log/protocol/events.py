@@ -98,7 +98,7 @@ class Answered:
     call: int
     status: Outcome
     body: Mapping[str, object] = field(repr=False)
-    """The response, not yet validated. If there was no response, ``message`` has the reason."""
+    """The response, not yet validated. A failure has its reason in ``message``, and may have a ``code``."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -160,6 +160,13 @@ class SetTier:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class SetLevel:
+    """All members support this feature level (docs/safety.md, 7.5). Raft ignores this."""
+
+    level: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Learn:
     """Store and deliver a part of the log that a parent has committed.
 
@@ -209,4 +216,5 @@ Event = (
     | SetParent
     | Learn
     | SetTier
+    | SetLevel
 )

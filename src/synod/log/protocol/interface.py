@@ -96,6 +96,14 @@ class LogCore(Protocol):
 class Backend(LogCore, Protocol):
     """A log that stores its entries, so that log/relay can pass them on. It also handles the event Learn."""
 
+    @property
+    def awaited_write(self) -> int | None:
+        """A number that identifies the write that is due next; None if no write is due."""
+
+    @property
+    def trouble(self) -> str:
+        """A recent error of the external service, in its own words; empty if there is none."""
+
     def committed_after(self, index: Index) -> tuple[Entry, ...] | Snapshot:
         """Return a batch of the committed entries after ``index``, which must be below ``commit_index``.
 

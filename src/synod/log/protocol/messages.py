@@ -206,6 +206,8 @@ class LogStatus:
 
     leader: NodeName | None
     is_quorate: bool
+    obstacle: str = ""
+    """What keeps the log from taking writes, if the parent knows."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

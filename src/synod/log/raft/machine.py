@@ -221,6 +221,16 @@ class Raft:
         """
         return self._outward.is_quorate
 
+    @property
+    def awaited_write(self) -> int | None:
+        """The index of the first entry that is not committed; None if this node has no such entry."""
+        return self.commit_index + 1 if self.last_index > self.commit_index else None
+
+    @property
+    def trouble(self) -> str:
+        """Always empty, because there is no external service."""
+        return ""
+
     def match_index(self, peer: NodeName) -> Index | None:
         """Return the match index of ``peer``, or None if this node does not replicate to it."""
         if self._leading is None:

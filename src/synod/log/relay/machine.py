@@ -5,7 +5,7 @@ Invariants:
 
 1. A child stores only entries that its parent has committed, without a gap and in order.
 2. A child counts towards no commit and no election, so it cannot delay either.
-3. A node with neither a parent nor children behaves exactly as its backend.
+3. A node with neither a parent nor children behaves exactly as its backend, unless writes stall (stall.py).
 """
 
 from collections.abc import Callable
@@ -13,13 +13,14 @@ from typing import Final
 
 from synod.base.ids import Index, NodeName, Term
 from synod.base.usec import Usec, sooner
-from synod.log.protocol.effects import Effect, QuorumLost, QuorumRegained, Role, RoleChanged
+from synod.log.protocol.effects import Effect, QuorumLost, QuorumRegained, Role, RoleChanged, WritesStalled
 from synod.log.protocol.events import Event, PeerLost, Propose, ReadIndexRequest, Receive, SetParent
 from synod.log.protocol.interface import Backend
 from synod.log.protocol.messages import Follow, LogStatus, is_sensible
 from synod.log.protocol.timing import Timing
 from synod.log.relay.child import Child
 from synod.log.relay.parent import Parent
+from synod.log.relay.stall import WriteStall
 
 
 class RelayedLog:
@@ -30,7 +31,8 @@ class RelayedLog:
         self.backend: Final = backend
         self._is_connected = is_connected
         self._child: Final = Child(backend, nonce)
-        self._parent: Final = Parent(backend, lambda: self.reaches_leader)
+        self._stall: Final = WriteStall(backend)
+        self._parent: Final = Parent(backend, self._stall, lambda: self.reaches_leader)
         self._was_child = False
 
     @property
@@ -62,9 +64,15 @@ class RelayedLog:
 
     @property
     def quorate(self) -> bool:
-        """Whether there is a quorum, on a child according to its parent."""
+        """Whether there is a quorum that takes writes, on a child according to its parent."""
         status = self._status
-        return self.backend.quorate if status is None else status.is_quorate
+        return self.backend.quorate and not self._stall.is_stalled if status is None else status.is_quorate
+
+    @property
+    def obstacle(self) -> str:
+        """What keeps the log from taking writes, on a child according to its parent; empty if unknown."""
+        status = self._status
+        return self._stall.obstacle if status is None else status.obstacle
 
     @property
     def deadline(self) -> Usec | None:
@@ -77,17 +85,27 @@ class RelayedLog:
         self._was_child = self._was_child or isinstance(event, SetParent)
         has_new_child = isinstance(event, Receive) and isinstance(event.message, Follow)
         if not self._was_child and not has_new_child and self._parent.is_unused:
-            return self.backend.step(event, now)
+            own = self.backend.step(event, now)
+            return (*own, *self._stall_effects) if self._stall.update(now) else own
         was_relayed, was_quorate, before = self._status is not None, self.quorate, (self.role, self.leader)
         effects = self._relay(event, now)
         if effects is None:
             effects = list(self.backend.step(event, now))
         effects = self._child.settle(effects, now)
+        if self._stall.update(now) and self._status is None:
+            effects += self._stall_effects
         if not self._parent.is_unused:
             effects = self._parent.settle(effects, now)
         if was_relayed or self._status is not None:
             effects = self._report_status(effects, before, now, was_quorate=was_quorate)
         return tuple(effects)
+
+    @property
+    def _stall_effects(self) -> list[Effect]:
+        """The report that a stall has begun or ended. The backend reports the loss of its own quorum."""
+        if self._stall.is_stalled:
+            return [WritesStalled()]
+        return [QuorumRegained()] if self.backend.quorate else []
 
     def _relay(self, event: Event, now: Usec) -> list[Effect] | None:
         """Handle an event of the relay and return the effects; None if the backend must get the event."""

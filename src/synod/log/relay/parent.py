@@ -32,6 +32,7 @@ from synod.log.protocol.messages import (
 )
 from synod.log.protocol.snapshot import Snapshot, encode_snapshot
 from synod.log.protocol.timing import BATCH_BYTES_MAX, BATCH_ENTRIES_MAX, CHUNK_BYTES, CHUNKS_MAX
+from synod.log.relay.stall import WriteStall
 
 STALL_USEC: Final = Usec(10 * USEC_PER_SEC)
 """How long a child may acknowledge nothing; long enough to write and decode a large snapshot."""
@@ -56,8 +57,9 @@ class _Progress:
 class Parent:
     """The children that follow this node's log."""
 
-    def __init__(self, backend: Backend, reaches_leader: Callable[[], bool]) -> None:
+    def __init__(self, backend: Backend, stall: WriteStall, reaches_leader: Callable[[], bool]) -> None:
         self._backend = backend
+        self._stall = stall
         self._reaches_leader = reaches_leader
         self.children: Final[dict[NodeName, _Progress]] = {}
         self._status: LogStatus | None = None
@@ -127,7 +129,8 @@ class Parent:
 
     @property
     def _present_status(self) -> LogStatus:
-        return LogStatus(leader=self._backend.leader, is_quorate=self._backend.quorate)
+        is_quorate = self._backend.quorate and not self._stall.is_stalled
+        return LogStatus(leader=self._backend.leader, is_quorate=is_quorate, obstacle=self._stall.obstacle)
 
     # Entries and snapshots
 

@@ -29,6 +29,7 @@ from http import HTTPStatus
 from typing import Any, Final, NamedTuple, TypeVar
 
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
+from synod.log.etcd.responses import EXHAUSTED
 from synod.log.protocol.effects import Ask
 from synod.log.protocol.events import Answered, Outcome
 from synod.log.runtime.http import HttpConnection, Response
@@ -63,8 +64,11 @@ WATCH: Final = "watch"
 IDLE_MAX: Final = 4
 """The most idle connections that are kept. More requests are rarely pending at the same time."""
 
-_DEFINITE: Final = frozenset((3, 5, 6, 7, 8, 9, 11, 12, 16))
-"""The gRPC status codes which mean that etcd did nothing: the request is invalid, or etcd is full."""
+_DEFINITE: Final = (3, 5, 6, 7, 9, 11, 12, 16)
+"""The gRPC status codes which mean that etcd did nothing, because the request is invalid or not allowed.
+
+EXHAUSTED is not among them: etcd stores some of the writes that it answers with "database space exceeded".
+"""
 
 _TERM: Final = re.compile("[0-9]{1,20}")
 _ResultT = TypeVar("_ResultT")
@@ -157,7 +161,7 @@ class Gateway:
             self._avoid(endpoint, reason)
             return self._say(effect, Outcome.UNKNOWN if sent else Outcome.REFUSED, {"message": reason})
         status, body = _judge(response)
-        if status is Outcome.UNKNOWN:  # this member may be partitioned from the others
+        if status is Outcome.UNKNOWN and body.get("code") != EXHAUSTED:  # this member may be partitioned
             self._avoid(endpoint, str(body["message"]), is_silent=False)
         elif status is Outcome.REFUSED and sent > 1:  # an earlier copy may have been executed
             status = Outcome.UNKNOWN
@@ -342,4 +346,4 @@ def _judge(response: Response) -> tuple[Outcome, Mapping[str, object]]:
     details = error if isinstance(error, dict) else body
     code = details.get("code", details.get("grpc_code"))
     message = details.get("message", f"HTTP status {response.status}")
-    return (Outcome.REFUSED if code in _DEFINITE else Outcome.UNKNOWN), {"message": message}
+    return (Outcome.REFUSED if code in _DEFINITE else Outcome.UNKNOWN), {"message": message, "code": code}

@@ -52,8 +52,8 @@ def status(session: Session, unit: str | None, is_watching: bool) -> int:
     if unit is not None:
         return _show_unit(session, unit)
     answer = _show_cluster(session)
-    if not problems.require_member(answer.data)["quorate"]:
-        raise NotQuorateError(problems.NO_QUORUM)
+    if not (member := problems.require_member(answer.data))["quorate"]:
+        raise NotQuorateError(problems.no_quorum(member))
     if answer.status:
         raise AgentError(answer.text or "the agent reports a problem", answer.status)
     return ExitStatus.SUCCESS
