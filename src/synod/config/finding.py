@@ -50,6 +50,8 @@ CODES: Final[dict[str, tuple[Severity, str]]] = {
         "An annotation in a file that systemd does not read because of its name.",
     ),
     "unknown-key": (Severity.WARNING, "A key that [X-Synod] does not have; it is ignored."),
+    "unknown-node": (Severity.WARNING, "A node name that belongs to no member of the cluster."),
+    "missing-program": (Severity.WARNING, "The program of HealthCheck= cannot be executed on this node."),
     "unsupported-key": (
         Severity.ERROR,
         "A dependency of systemd's [Unit] section that is not supported across nodes.",

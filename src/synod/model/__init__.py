@@ -13,6 +13,7 @@ The log and the state; start reading here:
 Units:
 
 - spec, placement, spec_index: a unit's parsed annotation, its placement settings, and their indexes.
+- node_names: the names in an annotation that belong to no member.
 - adoption: which annotation applies, and what becomes of pre-existing instances.
 - transaction: the desired states that follow from the dependencies.
 - grants: grants, the targets of moves, and start locks.

@@ -22,6 +22,8 @@ UNITS = "etc/systemd/system"
 NODES = {
     "a-virtual-machine.service": {"virtualization": "kvm"},
     "a-slow-stop.service": {"stop_usec": 4 * 10**6},
+    "nodes-that-are-no-members.service": {"members": ("node1", "node2", "storage")},
+    "a-check-without-its-program.service": {"programs": Path("/")},
 }
 
 AT_A_LINE = re.compile(r"#: (\S+) ?(.*)")

@@ -234,3 +234,17 @@ def test_an_event_has_a_time_and_stays_until_it_is_acknowledged() -> None:
     assert ([one["time"] for one in report(world)["alarms"]], health(world)) == ([raised], Health.WARNING)
     assert synodctl(world, "a", Acknowledge()).status == 0
     assert (report(world)["alarms"], health(world)) == ([], Health.OK)
+
+
+def test_a_node_name_that_is_no_member_is_a_warning_until_it_joins() -> None:
+    world = CheckedWorld(0, ("node1", "node2", "node3", "node4"), (on("db", "node1", "node2", "node4"),))
+    world.form(("node2", "node3"))
+    world.run(3 * SEC)
+
+    def warned(name: str) -> list[str]:
+        problems = list_problems({**status.status(node_of(world, name)), "watchdog": "armed"})
+        return [one.health.word for one in problems if "node4, which is not a member (did you" in one.text]
+
+    assert [warned(name) for name in ("node1", "node3")] == [["warning"]] * 2
+    world.join("node4", "node1")
+    becomes(world, lambda: not warned("node3"), "the warning has ended")

@@ -8,10 +8,9 @@ An error keeps an annotated unit from starting, so the agent must know the error
 They are therefore limited to what the files of the annotated units show; see errors().
 """
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Final
 
 from synod.base.ids import UnitName, is_unit_name
 from synod.base.usec import Usec
@@ -35,6 +34,7 @@ from synod.config.verify.files import (
     type_wide,
 )
 from synod.config.verify.local import local_dependencies, loose_services
+from synod.config.verify.names import missing_program, strange_nodes
 from synod.config.verify.nfs import lost_locks
 from synod.config.verify.ocf import resource, unsupported_agent
 from synod.config.verify.placement import placement
@@ -43,12 +43,9 @@ from synod.config.verify.settings import pausable, provider, settings
 from synod.config.verify.stop import SHIPPED_TEMPLATES, slow_stop
 from synod.config.verify.tickets import missing_tickets
 from synod.config.verify.triggers import not_enabled, triggers
-from synod.config.verify.view import View, at_annotation
+from synod.config.verify.view import SAMPLE_INSTANCE, View, at_annotation
 from synod.early.paths import DROPIN
 from synod.early.unit_names import split_name
-
-SAMPLE_INSTANCE: Final = "instance"
-"""The instance name with which a template is checked if none of its instances is named anywhere."""
 
 
 def verify(
@@ -59,6 +56,8 @@ def verify(
     needs_watchdog: bool = True,
     stop_usec: Usec | None = None,
     extra_check: Callable[[LoadedUnit], Iterator[Finding]] | None = None,
+    members: Collection[str] = (),
+    programs: Path | None = None,
 ) -> list[Finding]:
     """Check all units below a root, or only the given files in the context of those units.
 
@@ -67,6 +66,7 @@ def verify(
     ``needs_watchdog`` is false if a fence device replaces this node's watchdog, or may do so.
     ``stop_usec`` is the time that this node's lease leaves for a stop, or None if it needs no watchdog.
     ``extra_check`` is called for each unit; it is for a check that runs programs.
+    ``members`` are the cluster's nodes, if known. ``programs`` is the root of this node's programs, if any.
     The findings are sorted by file and line.
     """
     host, run = load_host(root), generator_run(root)
@@ -83,6 +83,9 @@ def verify(
     for name in subjects:
         findings += _confined(_check(view, units[name]), name)
         findings += _confined(extra_check(units[name]), name) if extra_check else ()
+        findings += _confined(strange_nodes(units[name], members), name) if members else ()
+        if programs is not None and (files is not None or view.may_run_here(name)):
+            findings += _confined(missing_program(units[name], host, programs), name)
     findings += _confined(circles(view, subjects))
     if stop_usec is not None:
         findings += (one for name in subjects for one in _confined(slow_stop(units[name], stop_usec)))

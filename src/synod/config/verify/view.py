@@ -4,6 +4,7 @@
 import difflib
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
+from typing import Final
 
 from synod.base.ids import NodeName, UnitName
 from synod.config.annotation import Annotation, Mention
@@ -13,6 +14,9 @@ from synod.config.load import LoadedUnit
 from synod.config.specifiers import Host
 from synod.model.attributes import INFINITY, NAME, Condition, Operator, Preference
 from synod.model.spec import UnitSpec
+
+SAMPLE_INSTANCE: Final = "instance"
+"""The instance name with which a template is checked if none of its instances is named anywhere."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -43,6 +47,12 @@ class View:
         """Return a unit's spec; None if the unit is not annotated here or its annotation has an error."""
         annotation = self.annotation(name)
         return annotation.spec if annotation is not None else None
+
+    def may_run_here(self, name: str) -> bool:
+        """Return whether the node names in a unit's annotation allow this node."""
+        spec = self.spec(name)
+        nodes = eligible(spec) if spec is not None else None
+        return nodes is None or self.node in nodes
 
     def reach(self, name: str, keys: Collection[str]) -> dict[str, None]:
         """Return the unit and all units that it reaches through these keys, transitively."""

@@ -11,6 +11,7 @@ from synod.engine.node import Node
 from synod.model import adoption, disk_rules
 from synod.model.commands import AlarmKind, Desired, NodeState
 from synod.model.failures import has_failures, is_failed, is_job
+from synod.model.node_names import unknown_nodes
 from synod.model.rows import Row, barred, file_errors
 from synod.model.tickets import lack
 from synod.model.unit_state import AUTO_RESTART
@@ -146,6 +147,9 @@ def _defects(node: Node, row: Row, states: States) -> list[str]:
         have = "have" if len(others) > 1 else "has"
         drift = f"{', '.join(others)} {have} a different annotation and cannot start the unit"
         found.append(f"{drift}; to use that annotation: synodctl adopt {row.unit} --from {others[0]}")
+    if row.spec is not None and not node.view.shared_tickets_of(row.unit):  # else other sites have nodes too
+        unknown = unknown_nodes(row.spec, node.state.nodes).items()
+        found += [f"its annotation names {name}, which is not a member ({hint})" for name, hint in unknown]
     return found + _ticket_defects(node, row) + disk_rules.defects(node.state.rows, row, node.state.nodes)
 
 

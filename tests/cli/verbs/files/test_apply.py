@@ -29,6 +29,8 @@ SERVICE = "[Service]\nExecStart=/bin/true\n"
         ("b.service", f"{SERVICE}[X-Synod]\nInstances=many\n", 6, "b.service:4: "),
         ("b.service", f"{SERVICE}KillMode=process\n[X-Synod]\n", 6, "[kill-mode]"),
         ("b.service", "[Service]\nExecStrat=/bin/true\n", 6, "b.service:2: Unknown key"),
+        ("b.service", f"{SERVICE}[X-Synod]\nNode=a\n", 6, "b.service:4: b.service: error: 'Node=' is not a"),
+        ("a.service.d/b.conf", "[X-Synod]\nRequire=b.service\n", 6, "did you mean Requires=?"),
         ("b.service", "", 6, "would mask the unit"),
         ("b.timer", "[Timer\n", 6, "b.timer:1: "),
         ("notes.txt", SERVICE, 2, "is not the name of a unit file"),
@@ -43,6 +45,20 @@ def test_one_bad_file_keeps_all_from_the_agent(
     (line,) = ran.err.splitlines()
     assert reason in line
     assert (ran.status, agent.heard) == (status, [])
+
+
+def test_names_that_do_not_exist_are_reported_and_installed(
+    agent: ScriptedAgent, synodctl: Synodctl, root: Path
+) -> None:
+    (root / "usr/bin").mkdir(parents=True)
+    (root / "usr/bin/curl").touch()
+    replace(Paths(root=root), {"a.service.d/later.conf": b"[X-Synod]\nKeyOfLaterVersion=1\n"})
+    keys = "Nodes=node1 nod2\nHealthCheck=crul -f\nFailureRetry=yes\nX-Own=1\n"
+    agent.answers(about_to_move(), final())
+    ran = synodctl("apply", write(root, "a.service", f"{SERVICE}[X-Synod]\n{keys}"))
+    assert (ran.status, keys in (root / "etc/systemd/system/a.service").read_text()) == (0, True)
+    assert ":4: a.service: warning: Nodes= names nod2, which is not a member; did you mean node2" in ran.err
+    assert "cannot execute crul: no such file; did you mean curl?" in ran.err
 
 
 @pytest.mark.parametrize("verb", ["edit", "revert"])

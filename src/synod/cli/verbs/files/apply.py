@@ -73,6 +73,7 @@ def apply_everywhere(
     with checks.unit_files(files) as units:
         warnings = [*checks.lint(units), *checks.load(units)]
         found = propose(session, contents, units)
+        warnings += checks.unknown_nodes(units, found.state.nodes)
     require_administrator(found)
     require_gates_kept(found)
     changed = _to_distribute(found)
@@ -204,6 +205,7 @@ def _apply_here(
     with checks.unit_files(files) as units:
         warnings = checks.lint(units)
         found = propose(session, contents, units)
+        warnings += checks.unknown_nodes(units, found.state.nodes)
     new = [str(unit_files.path_of(paths, name)) for name in unit_files.differing(paths, contents)]
     if new:
         require_gates_kept(found)

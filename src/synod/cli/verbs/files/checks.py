@@ -9,8 +9,9 @@ import os
 import re
 import shlex
 import subprocess
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
@@ -19,7 +20,8 @@ from synod.base.errors import ConfigError, RefusedError, SynodError, UsageError
 from synod.config.edits import subject
 from synod.config.finding import Severity
 from synod.config.secrets import SAFE_WAY, is_out_of_reach, password_line, private_part
-from synod.config.verify.linter import SAMPLE_INSTANCE, verify
+from synod.config.verify.linter import verify
+from synod.config.verify.view import SAMPLE_INSTANCE
 from synod.early import unit_syntax
 from synod.early.unit_names import is_prefix_name
 from synod.early.unit_search import SEARCH_PATH
@@ -113,18 +115,31 @@ def _source_of(service: Path) -> str:
 
 
 def lint(files: Sequence[Path], paths: Paths | None = None) -> list[str]:
-    """Return the warnings of ``synodctl verify`` for unit files. Raises ConfigError with the first error."""
+    """Return the warnings of ``synodctl verify`` for unit files. Raises ConfigError with the first error.
+
+    An unknown key in one of these files is an error too. In an installed file it remains a warning: the
+    unit may be running, and the key may be one of a later version.
+    """
     for path in files:
         if not path.stat().st_size and path.suffix != ".conf":
             raise ConfigError(f"{path}: an empty file would mask the unit; nothing was installed")
         for problem in unit_syntax.parse(path.read_bytes(), str(path)).problems:
             raise ConfigError(f"{path}:{problem.line}: {problem.message}; nothing was installed")
     here = Paths.from_environment()  # ``paths`` may have only a copy of the unit directories
-    findings = verify((paths or here).root, files, extra_check=MetadataCheck(here))
+    findings = verify((paths or here).root, files, extra_check=MetadataCheck(here), programs=here.root)
+    given = {str(path.absolute()) for path in files}
     for found in findings:
+        if found.code == "unknown-key" and found.file in given:
+            raise ConfigError(f"{replace(found, severity=Severity.ERROR)}; nothing was installed")
         if found.severity is Severity.ERROR:
             raise ConfigError(f"{found}; nothing was installed")
     return [str(found) for found in findings if found.severity is Severity.WARNING]
+
+
+def unknown_nodes(files: Sequence[Path], members: Collection[str]) -> list[str]:
+    """Return the warnings about nodes that are no members. lint() needs no agent, so it omits them."""
+    findings = verify(Paths.from_environment().root, files, members=members)
+    return [str(found) for found in findings if found.code == "unknown-node"]
 
 
 def load(files: Sequence[Path], paths: Paths | None = None) -> list[str]:

@@ -9,9 +9,13 @@ from pathlib import Path
 
 import click
 
+from synod.api import methods
+from synod.api.parameters import NoParams
+from synod.base.errors import SynodError
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
 from synod.base.usec import Usec
+from synod.cli.common.client import query
 from synod.cli.common.options import Session, json_option, no_pager_option, pass_session, quiet_option
 from synod.config.finding import Finding, Severity
 from synod.config.schema import ETCD
@@ -56,6 +60,8 @@ def verify(session: Session, files: tuple[Path, ...]) -> int:
             needs_watchdog=needs_watchdog,
             stop_usec=stop_usec,
             extra_check=MetadataCheck(paths),
+            members=_members(paths),
+            programs=root,
         )
     if files:
         registry = _judged(read_devices(path for path in files if path.suffix in SUFFIXES), node)
@@ -66,6 +72,16 @@ def verify(session: Session, files: tuple[Path, ...]) -> int:
         for line in map(_line, findings) if files else _summary(findings):
             session.output.line(line)
     return ExitStatus.FAILURE if has_errors(findings) else ExitStatus.SUCCESS
+
+
+def _members(paths: Paths) -> list[str]:
+    """Return the names of the cluster's nodes; none unless this node's agent answers."""
+    if not paths.member.exists():
+        return []
+    try:
+        return [row["name"] for row in query(methods.LIST_NODES, NoParams())]
+    except SynodError:
+        return []
 
 
 def _judged(config: FenceConfig, node: NodeName) -> FenceRegistry:

@@ -21,8 +21,9 @@ from synod.config.finding import Severity
 from synod.config.load import LoadedUnit
 from synod.config.schema import ETCD, Settings
 from synod.config.settings import FILE_NAME, load_host, load_settings
-from synod.config.verify.linter import SAMPLE_INSTANCE, load_all, verify
+from synod.config.verify.linter import load_all, verify
 from synod.config.verify.stop import SHIPPED_TEMPLATES
+from synod.config.verify.view import SAMPLE_INSTANCE
 from synod.early.unit_names import UNIT_TYPES, split_name
 from synod.early.unit_syntax import FILE_BYTES_MAX
 from synod.fence.config import SUFFIX, FenceDevice, parse_device

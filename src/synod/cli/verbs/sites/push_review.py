@@ -16,7 +16,7 @@ from synod.cli.verbs.files.plan import Proposal
 from synod.cli.verbs.sites.push_message import Push, version
 from synod.cli.verbs.sites.push_tree import Tree, differences, is_private, modified, settings, staged
 from synod.config.load import LoadedUnit
-from synod.config.verify.linter import SAMPLE_INSTANCE
+from synod.config.verify.view import SAMPLE_INSTANCE
 from synod.host.paths import Paths
 from synod.host.unit_files import path_of, require_replaceable
 from synod.model.commands import Desired, RestoreDesired

@@ -20,7 +20,7 @@ from synod.config.dropins import scan
 from synod.config.load import LoadedUnit, parse_unit
 from synod.config.secrets import private_part
 from synod.config.settings import load_host
-from synod.config.verify.linter import SAMPLE_INSTANCE
+from synod.config.verify.view import SAMPLE_INSTANCE
 from synod.early import unit_syntax
 from synod.early.gating import is_own_unit
 from synod.host.paths import Paths
