@@ -115,3 +115,51 @@ def test_no_unit_restarts_and_each_later_stop_is_proved(new_lab: Cluster) -> Non
     cluster.run("node1", "synodctl", "reset-failed", "--force", ocf)  # a monitor may have been faster
     cluster.ok("node1", "synodctl", "reset-failed", "--force", role)
     cluster.wait(lambda: all(having(cluster, unit) == ["node2"] for unit in STUCK), "they have moved", 40)
+
+
+SLEEP = "[Service]\nExecStart=/bin/sleep infinity\n"
+ADDRESS, RESOURCE, FRAIL = "synod-address@10.77.0.133-24.service", "synod-ocf@flag.service", "frail.service"
+KINDS = {
+    f"{ADDRESS}.d/test.conf": "[X-Synod]\nPrefer=node2:100\n",
+    f"{RESOURCE}.d/test.conf": f"{PLACE}[X-OCF]\nAgent=ocf:test:Flag\nMonitorIntervalSec=1\n",
+    "each.service": f"[X-Synod]\nInstances=all\nHealthCheck=true\nHealthCheckIntervalSec=1\n{SLEEP}",
+    "retried.service": f"[X-Synod]\nPrefer=node3:100\nFailureExpireSec=20\nFailureRetry=yes\n"
+    f"Requires={ADDRESS} {RESOURCE} each.service\nAfter={ADDRESS} {RESOURCE} each.service\n{SLEEP}",
+    FRAIL: f"[X-Synod]\nPrefer=node1:30 node2:20 node3:10\nFailureLimit=1\n{SLEEP}",
+}
+STEADY = (ADDRESS, RESOURCE, "each.service", "retried.service")
+
+
+def invocations(cluster: Cluster, *units: str) -> dict[tuple[str, str], str]:
+    return {(unit, node): cluster.invocation(node, unit) for unit in units for node in cluster.active(unit)}
+
+
+def test_each_kind_of_unit_outlasts_each_step_and_the_mixed_cluster_fails_over(new_lab: Cluster) -> None:
+    cluster = new_lab
+    cluster.everywhere("install", "-D", "/dev/stdin", "/usr/lib/ocf/resource.d/test/Flag", stdin=AGENT)
+    join_all(cluster, is_fast=False)
+    cluster.write_units(KINDS)
+    cluster.wait_reported((*STEADY, FRAIL))
+    cluster.ok("node3", "synodctl", "start", "--wait", *STEADY, FRAIL)
+    cluster.wait(lambda: cluster.active("each.service") == list(NODES), "each node has an instance")
+    steady, digests = invocations(cluster, *STEADY), [cluster.show(unit)["reports"] for unit in STEADY]
+    assert len(steady) == len(STEADY) + len(NODES) - 1
+
+    for node in NODES:
+        frail = invocations(cluster, FRAIL)
+        assert (list(frail), cluster.status(node)["feature_level"]) == ([(FRAIL, node)], 1)
+        copy_packages(cluster, node, deb())
+        cluster.ok(node, *DPKG_INSTALL, timeout=180)
+        cluster.settle()
+        assert invocations(cluster, *STEADY, FRAIL) == steady | frail, node
+        # The next node still has the old version. After the last kill, the unit has failed on every node.
+        cluster.ok(node, "systemctl", "kill", "--signal=KILL", FRAIL)
+        cluster.wait(lambda old=frail: invocations(cluster, FRAIL) not in ({}, old), "it is recovered", 90)
+        cluster.wait_observed(FRAIL)
+
+    cluster.wait(lambda: cluster.status()["feature_level"] == SUPPORTED_LEVEL, "the feature level has risen")
+    cluster.everywhere("systemctl", "daemon-reload")
+    cluster.ok("node3", "synodctl", "reset-failed", FRAIL)
+    cluster.wait(lambda: cluster.run("node3", "synodctl", "is-healthy").returncode == 0, "all is well", 40)
+    assert [cluster.show(unit)["reports"] for unit in STEADY] == digests
+    assert invocations(cluster, *STEADY) == steady
