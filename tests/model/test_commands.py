@@ -79,6 +79,7 @@ from synod.model.encoding import COMMANDS, PARTS, decode_command, encode_command
 from synod.model.files.aliases import Alias, ReportNames
 from synod.model.files.pushes import PushedTicket, RecordPush, Subscribe
 from synod.model.files.store import FileChange, ReportFiles, SetFiles
+from synod.model.job_notes import JobNote, NoteJobs
 from synod.model.locks import ChangeLocks, LockRequest
 from synod.model.ocf import MarkCopies, ReportCopy, ReportInstance, SetOcfAttribute
 from synod.model.spec import UnitSpec
@@ -169,6 +170,8 @@ GOLDEN: list[tuple[Command, str]] = [
     (ReportDevices(node=A, targets=(), auxiliary=(B,), timeout_usec=7), "9510a1619091a16207"),
     (ReportDisks(node=A, disks=(Disk(unit=DB, path="p", size_bytes=7, name="n", identity="i", user="u"),)),
      "93ccaba1619199aa64622e73657276696365a17007a16ea169a175a0c2c2"),
+    (NoteJobs(node=A, unit=DB, note=JobNote(timeout_usec=7, is_working=True, refusal="r")),
+     "94ccb7a161aa64622e736572766963659307c3a172"),
     (SetAttribute(node=A, name="n", value="v", boot="b1", is_by_program=True), "9614a161a16ea176a26231c3"),
     (ForgetFailures(unit=DB, node=A, count=3), "9415aa64622e73657276696365a16103"),
     (CountFailures(unit=DB, node=A, count=3, reason="r"), "95ccb4aa64622e73657276696365a16103a172"),
@@ -192,8 +195,9 @@ GOLDEN: list[tuple[Command, str]] = [
     (sites.SetSite(name="s", registry=b"r", at_usec=1), "9474a173c4017201"),
     (sites.AskRegistry(operation=b"o"), "9275c4016f"),
     (sites.ClaimMember(owner=1), "927601"),
-    (sites.SaveMember(owner=1, sequence=2, writes=(b"w",), unconfirmed=("t",), boots=((A, "b"),)),
-     "9d77010291c40177c2c40090909000c291a1749192a161a162"),
+    (sites.SaveMember(owner=1, sequence=2, writes=(b"w",), unconfirmed=("t",), boots=((A, "b"),),
+                      outages=(sites.TicketOutage(ticket="t", unit="u", text="x"),)),
+     "9e77010291c40177c2c40090909000c291a1749192a161a1629193a174a175a178"),
     (inhibitors.AddInhibitor(node=A, boot="b", id="i", uid=1, who="w", why="y", delay_usec=2),
      "9850a161a162a16901a177a17902"),
     (inhibitors.RemoveInhibitor(node=A, id="i"), "9351a161a169"),
@@ -356,7 +360,7 @@ OLDER: list[tuple[Command, str]] = [
 
 RETIRED_TAGS: tuple[int, ...] = ()
 """The tags of removed commands. Old logs may contain them, so no other command may get them."""
-TAGS_ASSIGNED = 73
+TAGS_ASSIGNED = 74
 """The number of tags that were ever assigned. It never decreases."""
 
 

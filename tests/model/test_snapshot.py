@@ -14,6 +14,7 @@ from synod.model import commands
 from synod.model.attributes import Condition, Operator, Preference
 from synod.model.commands import Command, Desired, NodeState, Proof, RequestedRole, StopReason, TicketVerb
 from synod.model.disks import Disk, ReportDisks
+from synod.model.job_notes import JobNote, NoteJobs
 from synod.model.placement import Share
 from synod.model.rows import Row
 from synod.model.snapshot import SnapshotEncoder, decode_state, encode_state
@@ -195,6 +196,7 @@ anything = st.one_of(
     ),
     st.builds(commands.Alarm, node=nodes, unit=units, text=st.just("something"), kind=...),
     builds(commands.ResetFailed, units=st.just(()) | st.tuples(units)),
+    builds(NoteJobs, node=nodes, unit=units, note=st.builds(JobNote, refusal=st.sampled_from(["", "no"]))),
     builds(
         ReportDisks,
         node=nodes,

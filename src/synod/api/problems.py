@@ -59,7 +59,7 @@ def list_problems(status: Status) -> list[Problem]:
     if status["member"] is not True:
         return [Problem(Health.CRITICAL, _trouble(status))]
     alarms = map(alarm_problem, reversed(status["alarms"]))
-    found = [*_of_cluster(status), *_of_units(status), *alarms]
+    found = [*_of_cluster(status), *_of_units(status), *_of_sites(status), *alarms]
     return sorted(found, key=lambda problem: -problem.health)
 
 
@@ -119,6 +119,13 @@ def _of_units(status: MemberStatus) -> Iterator[Problem]:
             for alarm in alarms:  # each alarm is printed on its own line
                 text = text.replace(f": {alarm}", ": see the alarm")
             yield Problem(health, text if unit in text else f"{unit}: {text}")
+
+
+def _of_sites(status: MemberStatus) -> Iterator[Problem]:
+    """Yield the outages that no unit of this cluster shows, as at an arbitrator."""
+    for text in (text for site in status["sites"] if "outages" in site for text in site["outages"]):
+        if not any(text in row["reason"] for row in status["units"]):
+            yield Problem(Health.CRITICAL, condensed(text))
 
 
 def health_of(unit: UnitInfo) -> Health:

@@ -272,6 +272,8 @@ class SiteInfo(TypedDict):
     """None for another site while this cluster has no quorum."""
     tickets: list[str]
     """Those that the site holds."""
+    outages: NotRequired[list[str]]
+    """A sentence for each unit of those tickets that is not known to be up; absent if there is none."""
 
 
 class LocalTicket(TypedDict):

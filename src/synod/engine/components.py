@@ -55,6 +55,7 @@ from synod.engine.sites.agent_stop import AgentStop
 from synod.engine.sites.clients import SiteClients
 from synod.engine.sites.confirmation import Confirmation
 from synod.engine.sites.deadman import Deadman
+from synod.engine.sites.outages import SiteOutages
 from synod.engine.sites.owner import SiteOwner
 from synod.engine.sites.tenures import Tenures
 from synod.engine.sites.ticket_leases import TicketLeases
@@ -64,8 +65,10 @@ from synod.engine.units.exclusive import ExclusiveController
 from synod.engine.units.fail_counts import FailCounts
 from synod.engine.units.gates import Gates, StartLocks
 from synod.engine.units.health import HealthFailures
+from synod.engine.units.job_notes import JobNotes
 from synod.engine.units.late import LateInstances
 from synod.engine.units.on_exit import ExitReporter
+from synod.engine.units.outages import Outages
 from synod.engine.units.per_node import PerNodeController
 from synod.engine.units.reporter import Reporter
 from synod.engine.units.rogue import RogueInstances
@@ -144,6 +147,8 @@ class Components:
         self.health: Final = HealthFailures(
             view, self.exclusive, self.per_node, self.exit_reporter, self.proposals
         )
+        self.job_notes: Final = JobNotes(view, self.proposals)
+        self.outages: Final = Outages(view, self.readiness, self.start_check)
         self.rechecks: Final = Rechecks(view, self.start_check)
 
         # Jobs
@@ -224,7 +229,8 @@ class Components:
         self.deadman: Final = Deadman(view, self.ticket_leases, self.watchdog.forced_stops, saved)
         self.agent_stop: Final = AgentStop(view, self.proposals, self.departure)
         confirmation = Confirmation(view, self.readiness, lambda: log_core.voters)
-        self.site: Final = SiteOwner(view, self.proposals, self.tenures, confirmation)
+        site_outages = SiteOutages(view, self.outages, self.start_check)
+        self.site: Final = SiteOwner(view, self.proposals, self.tenures, confirmation, site_outages)
         self.locks: Final = Locks(
             view,
             self.proposals,
@@ -282,6 +288,7 @@ class Components:
             (self.departure, self.departure.tick),
             (self.unresponsive, self.unresponsive.tick),
             (self.reporter, self.reporter.tick),
+            (self.job_notes, self.job_notes.tick),
             (self.stop_failures, self.stop_failures.tick),
             (self.stop_failures.proofs, self.stop_failures.proofs.tick),
             (self.disks, self.disks.tick),

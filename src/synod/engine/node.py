@@ -49,6 +49,7 @@ from synod.engine.protocol.messages import LeaseReply
 from synod.engine.request_router import route_request
 from synod.engine.unit_router import UnitRouter
 from synod.engine.units.exclusive_state import RunState
+from synod.engine.units.outages import Outages
 from synod.engine.units.reset import reset_local_units
 from synod.log.protocol import events as log_events
 from synod.log.protocol.effects import Committed, Install
@@ -160,6 +161,11 @@ class Node:
     def start_check(self) -> StartCheck:
         """The component that decides whether a unit may start, has to wait, or cannot start."""
         return self._components.start_check
+
+    @property
+    def outages(self) -> Outages:
+        """The component that decides whether a unit is down past its time to start."""
+        return self._components.outages
 
     def run_state(self, unit: UnitName) -> RunState | None:
         """Return the state of an exclusive unit on this node; None unless this node holds its grant."""
@@ -325,6 +331,8 @@ class Node:
                 components.reporter.set_devices(event)
             case events.DisksSeen():
                 components.disks.handle(event, is_quorate=self.log_core.quorate)
+            case events.TimeoutRead():
+                components.job_notes.timeout_read(event)
             case events.WatchdogChecked():
                 components.watchdog.checked(event)
             case events.HardwareWatchdogRead():
@@ -411,6 +419,7 @@ class Node:
                 components.drift.reconcile(unit)
                 components.stop_failures.reconcile(unit)
                 components.reporter.recheck(unit)
+                components.job_notes.reconcile(unit)
                 # Only after the controller has had its turn is it known that a unit stays down.
                 if components.per_node.is_handled(unit):
                     components.reporter.stays_down(unit)
@@ -418,6 +427,7 @@ class Node:
             for unit in around:
                 components.exclusive.stop_for_lease(unit)
         components.controllers.stop_lapsed(around)
+        components.outages.note(around)
 
     def _reconcile_node(self) -> None:
         """Reconcile everything but units. The log is idle, and no unit is queued.
@@ -514,12 +524,14 @@ class Node:
             components.peers.replayed()
         elif change.nodes:
             components.peers.reconcile(change.nodes)
+            components.outages.nodes_changed(change.nodes)
 
     def _carry_out(self, command: Command, change: Change, entry: Committed) -> None:
         """Perform the local action of a command that does more than change the replicated state."""
         if isinstance(command, ResetFailed):
             reset_local_units(self.view, change.units)
             self._components.per_node.recovery.reset(command.units or None)
+            self._components.job_notes.reset(command.units)
         elif isinstance(command, AskRegistry) and not change.refusal:
             self._components.site.asked(command)
         elif isinstance(command, SaveMember) and not change.refusal:

@@ -39,7 +39,9 @@ class UnitRouter:
                     components.start_requests.stale_awaits.start_ended(unit.unit)
                 # If the read was refused too, the refusal says nothing about the unit, and the job is lost.
                 is_lost = result == "error" and unit.is_unclear
-                self._view.jobs.job_done(replace(event, result="unknown") if is_lost else event)
+                done = replace(event, result="unknown") if is_lost else event
+                components.job_notes.job_done(self._view.jobs.verb(job), done)
+                self._view.jobs.job_done(done)
             case events.SpecsLoaded(specs=specs, units=units, errors=errors, started=started):
                 components.late.loaded(started)
                 now = {spec.unit: spec for spec in specs}

@@ -20,6 +20,7 @@ from synod.model.files.aliases import ReportNames
 from synod.model.files.pushes import PushCommand
 from synod.model.files.store import ReportFiles, SetFiles
 from synod.model.inhibitors import InhibitorCommand
+from synod.model.job_notes import NoteJobs
 from synod.model.ocf import OcfCommand
 from synod.model.spec import UnitSpec
 
@@ -877,6 +878,15 @@ class Answer:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class TicketOutage:
+    """A unit of a shared ticket that is not known to be up. An empty ``unit`` stands for all its units."""
+
+    ticket: str
+    unit: str
+    text: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class SaveMember:
     """Stores the output of the site's member, if this is the next command of the current owner."""
 
@@ -903,6 +913,8 @@ class SaveMember:
     """The manual tickets that another site may have taken by force while this site was down."""
     boots: tuple[tuple[NodeName, str], ...] = field(default=(), metadata={SINCE: 2})
     """The last boot of each node that an owner has seen, by which the next check notices an outage."""
+    outages: tuple[TicketOutage, ...] = field(default=(), metadata={SINCE: 2})
+    """Replaces ``SiteTable.outages``, whatever ``is_informed`` is."""
 
 
 SiteCommand: TypeAlias = SetSite | AskRegistry | ClaimMember | SaveMember
@@ -951,6 +963,7 @@ Command = (
     | Fenced
     | ReportDevices
     | ReportDisks
+    | NoteJobs
     | SetAttribute
     | ForgetFailures
     | CountFailures

@@ -35,6 +35,7 @@ from synod.model.commands import (
     StopReason,
 )
 from synod.model.disks import Disk
+from synod.model.job_notes import JobNote
 from synod.model.spec import Reaction, UnitSpec
 from synod.model.unit_state import AUTO_RESTART, DOWN_STATES, UP_STATES
 
@@ -178,6 +179,8 @@ class Row:
     """For a mount: what each node has last reported about its device."""
     known_disks: tuple[tuple[int, str], ...] = field(default=(), metadata={SINCE: 2})
     """The size in bytes and the identity that the device had while it was mounted, the latest last."""
+    job_notes: dict[NodeName, JobNote] = field(default_factory=dict, metadata={SINCE: 2})
+    """The nodes where a job of the unit is slow or was refused. Only notes of online nodes are current."""
 
     def copy(self) -> "Row":
         """Return a copy that shares no mutable part with this row."""
@@ -197,6 +200,7 @@ class Row:
             errors=dict(self.errors),
             missed_by=dict(self.missed_by),
             disks=dict(self.disks),
+            job_notes=dict(self.job_notes),
         )
 
     @property
@@ -370,6 +374,13 @@ class Row:
         self.stopping.pop(node, None)
         self.missed_by.pop(node, None)
         self.disks.pop(node, None)
+        self.job_notes.pop(node, None)
+
+    def note_jobs(self, node: NodeName, note: JobNote) -> None:
+        """Replace a node's note. A note with the default values removes it."""
+        self.job_notes.pop(node, None)
+        if note != JobNote():
+            self.job_notes[node] = note
 
     def grant_on(self, node: NodeName) -> Grant | None:
         """Return the grant that a node holds, if any."""

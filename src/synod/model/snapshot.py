@@ -45,6 +45,7 @@ from synod.model.commands import (
 from synod.model.disks import Disk
 from synod.model.files.aliases import Alias, ReportNames
 from synod.model.files.store import FileStore, NodeFiles, ReportFiles
+from synod.model.job_notes import JobNote
 from synod.model.placement import Affinity, Share, Spread, Use
 from synod.model.rows import FailCount, Failure, Grant, NodeRow, Row
 from synod.model.sites.attributes import spread_attributes
@@ -96,6 +97,7 @@ _FIELDS: Final[dict[type, tuple[str, ...]]] = {
         ReportNames,
         Alias,
         Grant,
+        JobNote,
         NodeRow,
         Preference,
         Row,
@@ -319,4 +321,5 @@ def _row_in(values: Any, specs: list[tuple[str, UnitSpec]], node_set: Callable[[
         for node, oneshot_result in named.get("oneshot_results", {}).items()
     }
     named["disks"] = {node: _make(Disk, disk) for node, disk in named.get("disks", {}).items()}
+    named["job_notes"] = {node: _make(JobNote, note) for node, note in named.get("job_notes", {}).items()}
     return Row(**named)

@@ -98,6 +98,7 @@ from synod.model.grants import (
     void,
 )
 from synod.model.inhibitors import InhibitorCommand
+from synod.model.job_notes import REFUSAL_LENGTH_MAX, NoteJobs
 from synod.model.node_events import NodeEvent
 from synod.model.ocf import OcfCommand, SetOcfAttribute
 from synod.model.ocf_rules import ResourceRules
@@ -226,6 +227,7 @@ class ClusterState:
                 | RemoveNode()
                 | ReportDevices()
                 | ReportDisks()
+                | NoteJobs()
                 | ReportSpecs()
                 | Observe()
                 | SetAddress()
@@ -239,6 +241,10 @@ class ClusterState:
                 return f"the sites now share the ticket '{command.ticket}'; repeat the command"
             case Alarm() if max(map(len, (command.node, command.unit, command.text))) > ALARM_LENGTH_MAX:
                 return "the alarm is too long"
+            case NoteJobs() if (
+                command.unit not in self.rows or len(command.note.refusal) > REFUSAL_LENGTH_MAX
+            ):
+                return "the note is too long, or about an unknown unit"
             case ReportSpecs() if any(one.spec and one.spec.unit != one.unit for one in command.reports):
                 return "a report contains the annotation of another unit"
             case ReportSpecs() if not all(one.spec or is_unit_name(one.unit) for one in command.reports):
@@ -272,6 +278,9 @@ class ClusterState:
                 return self._annotations.apply(command, index)
             case ReportDisks():
                 return disk_rules.record(self.rows, command)
+            case NoteJobs():
+                self.rows[command.unit].note_jobs(command.node, command.note)
+                return Change(units=(command.unit,))
             case MoveUnit():
                 return self._move(command, index)
             case ResetFailed():

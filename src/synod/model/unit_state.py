@@ -51,6 +51,8 @@ class LocalUnit:
     """Type of the queued or running job, such as start, stop, restart; empty when there is none."""
     result: str = "success"
     """The Result property of the last run, such as exit-code or timeout. It shows why a unit failed."""
+    status_text: str = ""
+    """For a failed unit of Synod's own templates: its StatusText, such as a resource agent's exit reason."""
     is_populated: bool = False
     """Whether the unit's cgroup still holds a process, or a part of the unit is not down and empty.
 
@@ -107,6 +109,11 @@ class LocalUnit:
         # auto-restart, and since systemd 254 auto-restart-queued
         is_restarting = self.sub.startswith(AUTO_RESTART)
         return self.active == "failed" or (is_restarting and self.result != "success")
+
+    @property
+    def failure_text(self) -> str:
+        """Why the last run has failed, as a clause."""
+        return f"result '{self.result}'" + (f": {self.status_text}" if self.status_text else "")
 
     @property
     def is_still(self) -> bool:

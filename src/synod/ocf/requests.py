@@ -12,9 +12,8 @@ from typing import Final
 
 from synod.config.ocf import resource_of
 from synod.host.paths import Paths
-from synod.ocf.actions import log
 from synod.ocf.protocol import GENERIC_ERROR, SUCCESS
-from synod.ocf.runner import PACKET_BYTES, short_address
+from synod.ocf.runner import PACKET_BYTES, short_address, show
 
 POLL_SEC: Final = 0.2
 
@@ -65,5 +64,5 @@ def _ask(action: str, unit: str, paths: Paths) -> str:
 def _status(reply: str) -> int:
     if reply == "ok":
         return SUCCESS
-    log(reply)
+    show(reply, is_problem=True)
     return GENERIC_ERROR

@@ -77,7 +77,7 @@ def test_a_copy_past_the_gate_is_stopped_or_only_told(seat: Cluster) -> None:
         try:
             seat.run("node2", "systemctl", "daemon-reload")
             seat.run("node2", "systemctl", "start", "--job-mode=ignore-dependencies", "seat.service")
-            alarm = "'seat.service' runs on node2 without a grant; it is granted to node1"
+            alarm = "'seat.service' ran on node2 without a grant; it was granted to node1"
             seat.wait(lambda: alarm in alarms(seat), "the rogue instance is reported")
             seat.wait(lambda: seat.active("seat.service") == ["node1"], "it is stopped", timeout=SAFE_SEC)
         finally:

@@ -14,7 +14,7 @@ from synod.base.ids import NodeName, UnitName
 from synod.engine.protocol.events import Forged
 from synod.engine.protocol.requests import Acknowledge, Drain, PauseAll, ResetFailures, StartUnits
 from synod.engine.status import cluster as status
-from synod.model.spec import UnitSpec
+from synod.model.spec import Reaction, UnitSpec
 from tests.scenarios.helpers import (
     SEC,
     becomes,
@@ -33,6 +33,7 @@ from tests.scenarios.helpers import (
 B = NodeName("b")
 DB = spec("db", prefer="b:10 c:5", failure_limit=1)
 ONLY_B = on("db", "b", failure_limit=1)
+UNRECOVERED = replace(ONLY_B, when_failed=Reaction.IGNORE)
 TIMER = UnitSpec(unit=UnitName("db.timer"))
 
 
@@ -73,7 +74,7 @@ def reset(world: CheckedWorld) -> None:
 @pytest.mark.parametrize(
     ("instances", "word", "text"),
     [
-        (1, "warning", "was last seen on b;"),
+        (1, "critical", "was last seen on b;"),
         (2, "ok", "runs on"),
     ],
 )
@@ -130,7 +131,7 @@ def test_a_recovered_failure_is_a_warning_until_it_is_reset() -> None:
 
 
 def test_a_reset_recovers_a_failed_unit_and_the_units_bound_to_it() -> None:
-    world = running(ONLY_B, on("web", "c", binds_to="db", after="db"))
+    world = running(UNRECOVERED, on("web", "c", binds_to="db", after="db"))
     systemctl(world, "a", "start", "web")
     world["b"].services.crash(u("db"))
     world.run(3 * SEC)
@@ -159,7 +160,7 @@ def test_a_reset_does_not_repeat_a_failed_oneshot() -> None:
 
 
 def test_a_reset_during_a_pause_starts_the_unit_after_the_pause() -> None:
-    world = crashed(ONLY_B)
+    world = crashed(UNRECOVERED)
     synodctl(world, "a", PauseAll(is_paused=True))
     reset(world)
     assert where(world, "db") == ""
@@ -168,14 +169,14 @@ def test_a_reset_during_a_pause_starts_the_unit_after_the_pause() -> None:
 
 
 def test_a_reset_does_not_hide_a_missing_instance() -> None:
-    world = crashed(spec("db", instances=None))
+    world = crashed(spec("db", instances=None, when_failed=Reaction.IGNORE))
     reset(world)
     assert db(world)["reason"] == "db.service runs on a, c; it is inactive on b"
     assert health(world) is Health.WARNING
 
 
 def test_a_new_agent_does_not_repeat_an_old_reset() -> None:
-    world = crashed(ONLY_B)
+    world = crashed(UNRECOVERED)
     reset(world)
     world["b"].services.crash(u("db"))
     world.run(SEC)

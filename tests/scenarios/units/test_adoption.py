@@ -159,8 +159,8 @@ def test_a_forged_grant_is_alarmed_and_its_copy_stopped() -> None:
     becomes(world, lambda: where(world, "db") == home, "the rogue copy is stopped")
     (alarm,) = alarms(world, "db")
     assert alarm == (
-        f"'db.service' runs on {other} without a grant; it is granted to {home}. "
-        "Stopping the rogue instance."
+        f"'db.service' ran on {other} without a grant; it was granted to {home}. "
+        "A stop of that instance was requested."
     )
     assert said(world[other], MessageId.ROGUE_COPY, "db") == [alarm]
     assert row(world, "db").desired is Desired.STARTED
@@ -171,7 +171,8 @@ def test_a_rogue_copy_that_nobody_else_holds() -> None:
     forge(world, "b", "db")
     becomes(world, lambda: where(world, "db") == "", "the rogue copy is stopped")
     assert alarms(world, "db") == [
-        "'db.service' runs on b without a grant; no node has a grant for it. Stopping the rogue instance."
+        "'db.service' ran on b without a grant; no node had a grant for it. "
+        "A stop of that instance was requested."
     ]
 
 

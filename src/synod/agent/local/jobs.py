@@ -17,13 +17,20 @@ from synod.base.errors import IndefiniteError, SynodError
 from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.config.ocf import is_resource, is_role
-from synod.engine.protocol.effects import RefreshUnit, RunJob
-from synod.engine.protocol.events import Event, JobDone, StopPropagated, UnitObserved, UnitRefreshed
+from synod.engine.protocol.effects import ReadTimeout, RefreshUnit, RunJob
+from synod.engine.protocol.events import (
+    Event,
+    JobDone,
+    StopPropagated,
+    TimeoutRead,
+    UnitObserved,
+    UnitRefreshed,
+)
 from synod.host import in_use
-from synod.host.systemd.bindings import Binding, find_ended_binding
+from synod.host.systemd.bindings import Binding, find_ended_binding, find_failed_requirement
 from synod.host.systemd.bus import NotDeliveredError, proves_absence
 from synod.host.systemd.cgroup import is_populated
-from synod.host.systemd.durations import durations
+from synod.host.systemd.durations import durations, timeout
 from synod.host.systemd.jobs import JobMissedError
 from synod.host.systemd.manager import Manager
 from synod.host.systemd.unitstate import UnitState, brief_state, may_kill
@@ -44,6 +51,16 @@ PREPARED_SEC: Final = 60.0
 """How long a unit that waits for its providers is kept loaded."""
 PREPARED_MAX: Final = 100
 """The maximum number of units kept loaded. Each needs one of PID 1's 512 match rules at dbus-daemon."""
+STATUS_LENGTH_MAX: Final = 500
+"""In characters: enough for the name of a resource agent, its exit status and its exit reason."""
+_REFUSALS: Final = {
+    "assert": "an assertion in its unit file has failed",
+    "unsupported": "the machine does not support this type of unit",
+    "once": "the unit can be started only once",
+    "frozen": "the unit is frozen",
+    "concurrency": "its slice has reached its limit of active units",
+}
+"""The results of jobs that PID 1 has not run. Source: org.freedesktop.systemd1(5), JobRemoved."""
 _URGENT: Final = ("synod-mirror@", "synod-bound@", "synod-hold@")
 _LEAVES_NOTHING: Final = "synod-mount-users@"
 """This oneshot is inactive after a successful job. A read would load it again, while a move waits."""
@@ -67,6 +84,8 @@ def local_unit(state: UnitState) -> LocalUnit:
         sub=state.sub_state,
         job=state.job_type or ("unknown" if state.job_id else ""),
         result=state.result,
+        # The last status of another program is usually from before its failure, and may hold a secret.
+        status_text=state.status_text[:STATUS_LENGTH_MAX] if state.unit.startswith("synod-") else "",
         is_populated=populated,
         was_skipped=is_down and not state.condition_result,
         has_worked=state.has_worked,
@@ -101,6 +120,17 @@ class JobRunner:
     def refresh(self, effect: RefreshUnit) -> None:
         """Start a fresh read of a unit. UnitRefreshed follows, however long PID 1 is unreachable."""
         spawn(self._look(effect))
+
+    def read_timeout(self, effect: ReadTimeout) -> None:
+        """Execute ReadTimeout in the background."""
+        spawn(self._read_timeout(effect.unit, is_stop=effect.is_stop))
+
+    async def _read_timeout(self, unit: UnitName, *, is_stop: bool) -> None:
+        with contextlib.suppress(SynodError):  # the engine asks again
+            found = await self._manager.properties(unit)
+            is_working = not is_stop and found.get("Type") == "oneshot" and not found["RemainAfterExit"]
+            usec = timeout(found, is_stop=is_stop) or 0
+            self._feed(TimeoutRead(unit=unit, is_stop=is_stop, usec=usec, is_working=is_working))
 
     def kill(self, unit: UnitName) -> None:
         """Execute KillUnit in the background, unless PID 1 has yet to answer the last for this unit."""
@@ -189,6 +219,9 @@ class JobRunner:
             "restart": self._manager.restart_unit,
             "reload": self._manager.reload_unit,
         }
+        for unit in effect.resets:
+            with contextlib.suppress(SynodError):  # the start may succeed all the same
+                await self._manager.reset_failed_unit(unit)
         try:
             if effect.verb == "stop":
                 job = await self._manager.stop_with_dependents(effect.unit, enqueued)
@@ -200,7 +233,10 @@ class JobRunner:
             return "unknown", str(error)
         except SynodError as error:
             return "error", str(error)
-        return job.result, ""
+        if job.result == "dependency":
+            with contextlib.suppress(SynodError):
+                return job.result, await find_failed_requirement(self._manager, effect.unit)
+        return job.result, _REFUSALS.get(job.result, "")
 
     async def read(self, unit: UnitName) -> LocalUnit:
         """Read a unit and its parts. It is inactive if PID 1 does not know it, unclear if a query fails."""

@@ -93,6 +93,8 @@ class Executor:
                 self._gossip.publish(name, value)
             case effects.RunJob():
                 self._jobs.run(effect)
+            case effects.ReadTimeout():
+                self._jobs.read_timeout(effect)
             case effects.KillUnit(unit=unit):
                 self._jobs.kill(unit)
             case effects.SendToSite(site=site, data=data):

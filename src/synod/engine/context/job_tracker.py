@@ -19,7 +19,7 @@ from synod.base.usec import Usec
 from synod.engine.context.outbox import Outbox
 from synod.engine.protocol.effects import MarkStop, RefreshUnit, RunJob, UnmarkStop
 from synod.engine.protocol.events import JobDone
-from synod.model.unit_state import LocalUnit
+from synod.model.unit_state import LocalUnit, subject_of
 
 OnDone = Callable[[JobDone], None]
 """Receives the result of a job, after the tracker has forgotten the job."""
@@ -48,6 +48,7 @@ class JobTracker:
         """Stop jobs of annotated units."""
         self._propagated: dict[UnitName, int] = {}
         """Units to which PID 1 has propagated one of ``_stops``, each with that job."""
+        self._verbs: dict[int, str] = {}
         self._callbacks: dict[int, OnDone] = {}
         self._stop_marks: dict[UnitName, Usec] = dict.fromkeys(stops, Usec(0))
         """When the stop of each marked unit was requested."""
@@ -74,8 +75,23 @@ class JobTracker:
             self._automatic[job] = unit
         if on_done is not None:
             self._callbacks[job] = on_done
-        self._outbox.put(RunJob(job=job, verb=verb, unit=unit))
+        self._verbs[job] = verb
+        resets = self._failed_units(unit) if verb == "start" else ()
+        self._outbox.put(RunJob(job=job, verb=verb, unit=unit, resets=resets))
         return job
+
+    def _failed_units(self, unit: UnitName) -> tuple[UnitName, ...]:
+        """List the failed ones among a unit and its parts, unless their state shows an unproved stop.
+
+        The cluster paces its own starts. PID 1 does not tell whether a start limit has been reached.
+        """
+        seen = self._observed(unit)
+        is_proved = seen.is_still and not seen.unproved and subject_of(unit) == unit
+        return tuple(one.unit for one in (seen, *seen.parts) if is_proved and one.active == "failed")
+
+    def verb(self, job: int) -> str:
+        """Return the type of an unfinished job."""
+        return self._verbs.get(job, "")
 
     def stop(self, unit: UnitName, on_done: OnDone | None = None) -> int:
         """Write the stop mark of an annotated unit, request its stop job, and return the job's number."""
@@ -87,6 +103,7 @@ class JobTracker:
     def job_done(self, done: JobDone) -> None:
         """Forget a finished job, and pass its result to the component that requested it."""
         job = done.job
+        self._verbs.pop(job, None)
         self._starts.pop(job, None)
         self._automatic.pop(job, None)
         unit = self._stops.pop(job, None)

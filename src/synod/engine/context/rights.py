@@ -27,6 +27,7 @@ from synod.model.files.aliases import ReportNames
 from synod.model.files.pushes import RecordPush, Subscribe
 from synod.model.files.store import ReportFiles, SetFiles
 from synod.model.inhibitors import ExpireDelay, InhibitorCommand
+from synod.model.job_notes import NoteJobs
 from synod.model.ocf import OcfCommand
 
 
@@ -71,6 +72,7 @@ def required(command: Command, sender: NodeName) -> Right:  # noqa: C901 (a tabl
             | ReportFiles()
             | ReportNames()
             | ReportDisks()
+            | NoteJobs()
             | commands.Observe()
             | commands.ClearAlarm()
             | commands.RecordRequest()

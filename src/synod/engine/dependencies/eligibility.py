@@ -28,6 +28,7 @@ class Eligibility:
     def __init__(self, view: NodeView) -> None:
         self._view: Final = view
         self._cached_at = 0
+        self._placer: tuple[int, Placer] | None = None
         self._cached_refusals: dict[UnitName, dict[NodeName, str]] = {}
 
     def refusals(self, unit: UnitName) -> dict[NodeName, str]:
@@ -38,7 +39,7 @@ class Eligibility:
         state, spec = self._view.state, self._view.spec(unit)
         if spec is not None and spec.needs_room:
             return self._cluster_refusals(unit)
-        placed = self._placed(self._relevant(unit))
+        placed = self.placed_around(unit)
         return {
             name: refusal(state, self._view.row(unit), node, placed)
             for name, node in sorted(state.nodes.items())
@@ -55,6 +56,15 @@ class Eligibility:
             self._cached_refusals[unit] = placer.refusals(self._view.row(unit))
         return self._cached_refusals[unit]
 
+    def lack_of_room(self, row: Row, node: NodeName) -> str:
+        """Return the Uses= or Spread= term that keeps another instance off a node, or ""."""
+        state = self._view.state
+        if row.spec is None or not row.spec.needs_room:
+            return ""
+        if self._placer is None or self._placer[0] != state.applied:
+            self._placer = state.applied, Placer(state, self._placed(list(state.rows.items())))
+        return self._placer[1].shortage(row, node)
+
     def awaits_group(self, row: Row) -> bool:
         """Whether a failed unit waits for the units in its ColocateWith= to move to another node."""
         state = self._view.state
@@ -69,7 +79,7 @@ class Eligibility:
         state, spec = self._view.state, row.spec
         if spec is None or not spec.colocate_with or not spec.needs_score:
             return False
-        placed = self._placed(self._relevant(row.unit))
+        placed = self.placed_around(row.unit)
         return any(
             barred(spec, node)
             and not barred(replace(spec, where=()), node)
@@ -103,12 +113,12 @@ class Eligibility:
     def _placed(self, rows: list[tuple[UnitName, Row]]) -> dict[UnitName, tuple[NodeName, ...]]:
         return {name: tuple(grant.node for grant in row.grants.values()) for name, row in rows}
 
-    def _relevant(self, unit: UnitName) -> list[tuple[UnitName, Row]]:
-        """List the rows that affect a unit's placement: its own, and colocated or separated units."""
+    def placed_around(self, unit: UnitName) -> dict[UnitName, tuple[NodeName, ...]]:
+        """Return the nodes of the units that affect a unit's placement: itself, colocated and separated."""
         rows = self._view.state.rows
         spec = self._view.row(unit).spec
         if spec is None:
-            return []
+            return {}
         separated = self._view.state.edges.separated_from.get(unit, {})
         named = dict.fromkeys((unit, *spec.colocate_with, *spec.separate_from, *separated))
-        return [(name, rows[name]) for name in named if name in rows]
+        return self._placed([(name, rows[name]) for name in named if name in rows])

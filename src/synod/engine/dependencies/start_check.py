@@ -442,7 +442,7 @@ class StartCheck:
                 Outlook.UNSATISFIABLE, f"{unit} was stopped with {cause}, and starts again when {cause} does"
             )
         if self._view.row(unit).is_due and (sites := self._view.wait_for_sites(unit)):
-            return CheckResult(Outlook.WAITING, f"{unit} waits for {sites}")
+            return CheckResult(Outlook.WAITING, f"{unit} waits for {sites}", has_no_node=True)
         conflicting = conflicting_unit(self._view, self._readiness, unit)
         if conflicting is not None:
             return CheckResult(
@@ -559,7 +559,8 @@ class StartCheck:
         refusals, home = self.eligibility.refusals(unit), awaited(self._view.state, row)
         if home is not None:
             hint = f"to start it elsewhere, run: systemctl start {unit}"
-            return CheckResult(Outlook.WAITING, f"{unit} waits for {home}, which was shut down; {hint}")
+            text = f"{unit} waits for {home}, which was shut down; {hint}"
+            return CheckResult(Outlook.WAITING, text, has_no_node=True)
         if all(refusals.values()) and not self.eligibility.awaits_group(row):
             return self._without_node(row, refusals)
         progress = self.eligibility.inhibition(unit) or "is being placed"

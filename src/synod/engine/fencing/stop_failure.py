@@ -69,6 +69,10 @@ class StopFailures:
         has_failed = result in ("failed", "timeout") and self._view.jobs.is_stop(job)
         if has_failed and seen.is_up:
             self.survived_stop(seen.unit)
+        elif result == "error" and self._view.jobs.is_stop(job) and not (seen.is_down or seen.is_unclear):
+            # PID 1 has not tried the stop, so it is repeated after the pause, and is no reason for a reset.
+            self._stop_failed[seen.unit] = None
+            self._check_at[seen.unit] = Usec(self._view.now + TIMEOUT_USEC)
 
     def other_stop_ended(self, unit: UnitName) -> None:
         """Check a unit that is up after a stop job of somebody else. PID 1 tries only once in a shutdown."""

@@ -93,6 +93,16 @@ class RunJob:
     job: int
     verb: str
     unit: UnitName
+    resets: tuple[UnitName, ...] = ()
+    """The units whose failed state is reset first, so that their start limits do not refuse the job."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ReadTimeout:
+    """Read the time that PID 1 allows a unit's start or stop. TimeoutRead follows if PID 1 answers."""
+
+    unit: UnitName
+    is_stop: bool
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -388,4 +398,5 @@ Effect = (
     | UpdateLock
     | KillLockHolders
     | SendToSite
+    | ReadTimeout
 )

@@ -166,12 +166,29 @@ class JobDone:
     - ``error``: no job was created, and ``text`` has the reason.
     - ``missed``: the job existed, but its end was not observed.
     - ``unknown``: PID 1 may never have received the request.
+
+    ``text`` also explains a job that PID 1 has not run, as after the failure of a local dependency.
     """
 
     job: int
     result: str
     unit: LocalUnit
     text: str = ""
+
+    @property
+    def refusal(self) -> str:
+        """Why PID 1 has not run the job, as a clause; empty if it has, or if that is unknown."""
+        return "" if self.result in ("missed", "unknown") else self.text.removesuffix(".")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TimeoutRead:
+    """The answer to ReadTimeout. ``usec`` is 0 without a limit. See ``JobNote`` for ``is_working``."""
+
+    unit: UnitName
+    is_stop: bool
+    usec: int
+    is_working: bool
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -395,6 +412,7 @@ Event = (
     | SiteReceived
     | SiteLinkLost
     | DisksSeen
+    | TimeoutRead
 )
 
 

@@ -7,6 +7,7 @@ On the cluster's leader; start reading at owner.py:
 - links: heartbeats and relays between sites.
 - holding: renews, releases and acquires tickets.
 - confirmation: whether the site has been down, so that its manual tickets wait for the other sites.
+- outages: the units of shared tickets that are not known to be up, for the health of every site.
 - decisions: what becomes of an administrator's request.
 - tenures: tells the users of a ticket how much of its tenure remains.
 

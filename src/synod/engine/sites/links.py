@@ -19,6 +19,7 @@ from synod.engine.context.view import NodeView
 from synod.engine.protocol.effects import SendToSite
 from synod.log.protocol.codec import MESSAGE_BYTES_MAX, decode_message, encode_message
 from synod.log.protocol.messages import Message
+from synod.model.commands import TicketOutage
 from synod.model.sites.registry import site_of
 
 HEARTBEAT_USEC: Final = 500 * USEC_PER_MSEC
@@ -51,6 +52,9 @@ class SiteReport:
     """The local tickets of that cluster that are granted, or whose units may run."""
     has_forced: bool = False
     """Whether it has a forced tenure that the registry lacks."""
+    overdue: tuple[TicketOutage, ...] = ()
+    unrequested: tuple[str, ...] = ()
+    """Of the units of its tickets: those that are down past their time to start, and those never started."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

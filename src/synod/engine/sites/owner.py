@@ -5,7 +5,7 @@ A new leader first commits that it *owns* the member. From then on, the log refu
 earlier owner (model/sites/table.py). After a command with an unknown outcome, an owner begins again.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum, auto
 from functools import partial
 from typing import Final
@@ -22,6 +22,7 @@ from synod.engine.sites.decisions import Decisions
 from synod.engine.sites.holding import Holding, site_report
 from synod.engine.sites.links import Links
 from synod.engine.sites.member import Member
+from synod.engine.sites.outages import SiteOutages
 from synod.engine.sites.storage import encode_writes
 from synod.engine.sites.tenures import Tenures
 from synod.log.protocol import events
@@ -75,12 +76,18 @@ class SiteOwner:
     """Claims the member, passes events to it, and has at most one command pending."""
 
     def __init__(
-        self, view: NodeView, proposals: Proposals, tenures: Tenures, confirmation: Confirmation
+        self,
+        view: NodeView,
+        proposals: Proposals,
+        tenures: Tenures,
+        confirmation: Confirmation,
+        outages: SiteOutages,
     ) -> None:
         self._view = view
         self._proposals = proposals
         self._tenures = tenures
         self._confirmation = confirmation
+        self._outages = outages
         self._state = OwnerState.IDLE
         self._run: _Run | None = None
         self._proposal: int | None = None
@@ -154,7 +161,9 @@ class SiteOwner:
 
     def _work(self, run: _Run) -> None:
         run.member.reconcile()
-        run.links.announce(site_report(self._view.state, run.member.registry))
+        outages, report = self._outages, site_report(self._view.state, run.member.registry)
+        outages.reconcile(run.links)
+        run.links.announce(replace(report, overdue=outages.overdue, unrequested=outages.unrequested))
         while self._requests:
             run.decisions.begin(*self._requests.pop(0))
         run.decisions.reconcile()
@@ -173,7 +182,8 @@ class SiteOwner:
         )
         has_changed = registry.revision != table.registry.revision
         check = self._confirmation.check(links, registry, [one.ticket for one in forced])
-        if not (writes or answers or has_changed or check or reachable != table.reachable):
+        has_news = (reachable, self._outages.found) != (table.reachable, table.outages)
+        if not (writes or answers or has_changed or check or has_news):
             return
         encoded, is_compacted = encode_writes(table.writes, writes)
         command = SaveMember(
@@ -188,6 +198,7 @@ class SiteOwner:
             is_informed=check is not None,
             unconfirmed=check.unconfirmed if check else (),
             boots=check.boots if check else (),
+            outages=self._outages.found,
             at_usec=self._proposals.boot_time_usec + self._view.now,
         )
         before = {ticket.name: table.tenure(ticket.name) for ticket in registry.tickets}

@@ -11,7 +11,7 @@ from synod.model.tickets import Ticket
 def list_sites(state: ClusterState, *, is_quorate: bool = True) -> list[SiteInfo]:
     """Describe every site, sorted by name. The list is empty if the cluster is no site."""
     table = state.sites
-    return [
+    sites: list[SiteInfo] = [
         {
             "site": site.name,
             "role": "arbitrator" if site.is_arbitrator else "site",
@@ -22,6 +22,10 @@ def list_sites(state: ClusterState, *, is_quorate: bool = True) -> list[SiteInfo
         }
         for site in table.registry.sites
     ]
+    for site in sites if is_quorate else ():
+        if outages := [one.text for one in table.outages if one.ticket in site["tickets"]]:
+            site["outages"] = outages
+    return sites
 
 
 def site_warnings(state: ClusterState) -> list[str]:

@@ -3,6 +3,7 @@
 
 - cluster: the status, and the lists of nodes and units. Start reading here.
 - units: the state of each instance of a unit, its reason, and the unit's health.
+- failover: why a running unit could not fail over.
 - copies: the warnings about stale data and replicated devices.
 - quorum: the votes, and the losses that the quorum survives.
 - tiers: parents and children.

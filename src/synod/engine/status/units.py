@@ -8,13 +8,13 @@ from synod.base.health import Health
 from synod.base.ids import NodeName
 from synod.engine.dependencies.start_check import CheckResult, Outlook
 from synod.engine.node import Node
+from synod.engine.status.failover import failover_obstacle
 from synod.model import adoption, disk_rules
 from synod.model.commands import AlarmKind, Desired, NodeState
-from synod.model.failures import has_failures, is_failed, is_job
+from synod.model.failures import has_failures, is_failed
 from synod.model.node_names import unknown_nodes
 from synod.model.rows import Row, barred, file_errors
 from synod.model.tickets import lack
-from synod.model.unit_state import AUTO_RESTART
 
 States = dict[NodeName, str]
 
@@ -31,12 +31,17 @@ def describe_unit(node: Node, row: Row) -> UnitInfo:
         states, result = _states(node, row), node.start_check.evaluate(row.unit)
         defects = _defects(node, row, states)
         summary = conflict or _with_failures(_summary(row, result, states), row, states)
-        dangers = disk_rules.dangers(node.state.rows, row, node.state.nodes)
-        notes = [text for text in dict.fromkeys((*dangers, *defects)) if text not in summary]
+        refusals = _refusals(node, row, summary)
+        dangers = [*disk_rules.dangers(node.state.rows, row, node.state.nodes), *_site_outages(node, row)]
+        notes = [text for text in dict.fromkeys((*dangers, *refusals, *defects)) if text not in summary]
         reason = "; ".join([summary, *_limits(node, row), *notes, *_confirmations(node, row)])
-        is_critical = conflict or is_stuck or dangers
-        health = Health.CRITICAL if is_critical else _availability(node, row, result, states)
-        health = max(health, Health.WARNING if defects or _failed_nodes(row, states) else Health.OK)
+        is_down = node.outages.is_overdue(row, result) or (
+            is_failed(row) and "active" not in states.values()
+        )
+        has_failed = refusals or is_failed(row) or _failed_nodes(row, states)
+        is_degraded = has_failed or defects or _last_seen_on(result, states)
+        health: Health | None = Health.WARNING if is_degraded else Health.OK
+        health = Health.CRITICAL if is_down or conflict or is_stuck or dangers else health
     else:
         states, reason, health = _local_states(node, row), _reason_without_quorum(node, row), None
     return {
@@ -112,7 +117,35 @@ def _with_failures(summary: str, row: Row, states: States) -> str:
     where = "there before" if states == dict.fromkeys(failed, "active") else f"on {', '.join(failed)}"
     # systemd shows no failure after a failed health check, so the cause is known only here.
     causes = ", ".join(sorted({fail_count.reason for fail_count in row.fail_counts.values()}))
-    return f"{summary}; it has failed {where}{f': {causes}' if causes else ''}"
+    repeated = [
+        f"{one.count} times on {name}"
+        for name, one in sorted(row.fail_counts.items())
+        if one.count > 1 and not one.is_first_start
+    ]
+    if repeated and len(repeated) == len(failed) and summary.startswith(f"{row.unit} "):
+        return (
+            f"{row.unit} has crashed {', '.join(repeated)}: {causes}; {summary.replace(row.unit, 'it', 1)}"
+        )
+    is_new = any(one.reason not in summary for one in row.fail_counts.values())
+    return f"{summary}; it has failed {where}{f': {causes}' if is_new else ''}"
+
+
+def _refusals(node: Node, row: Row, summary: str) -> list[str]:
+    """List the jobs that systemd has refused, except for a start whose failure the summary explains."""
+    recorded = {name: one.reason for name, one in row.fail_counts.items()}
+    recorded |= {row.failure.node: row.failure.reason} if row.failure is not None else {}
+    return [
+        note.refusal
+        for name, note in sorted(row.job_notes.items())
+        if note.refusal and node.state.nodes[name].state is NodeState.ONLINE
+        if not (name in recorded and recorded[name] in summary and note.refusal.endswith(recorded[name]))
+    ]
+
+
+def _site_outages(node: Node, row: Row) -> list[str]:
+    """List what is known against a unit's running at the site that holds its ticket."""
+    names = (row.unit, "") if row.desired is Desired.STARTED else (row.unit,)
+    return [one.text for one in node.state.sites.outages if one.ticket in row.lacks and one.unit in names]
 
 
 def _limits(node: Node, row: Row) -> list[str]:
@@ -140,6 +173,8 @@ def _defects(node: Node, row: Row, states: States) -> list[str]:
     found = []
     if "active" in states.values() and (missing := _missing_instances(node, row)):
         found.append(missing)
+    if "active" in states.values() and (obstacle := failover_obstacle(node, row)):
+        found.append(obstacle)
     if row.is_wanted and row.offered_by:  # otherwise the summary has the error
         errors = file_errors(row, node.state.nodes)
         found += [f"it cannot start on {name}: {error}" for name, error in errors.items()]
@@ -192,36 +227,3 @@ def _missing_instances(node: Node, row: Row) -> str:
         and not barred(spec, nodes[name])
     ]
     return f"it is inactive on {', '.join(down)}" if down else ""
-
-
-def _is_kept_down_by_request(node: Node, row: Row) -> bool:
-    """Whether the unit, or a unit that it needs or follows, was stopped or lacks a ticket."""
-    queue = [row.unit]
-    for name in queue:
-        other = node.view.row(name)
-        if other.desired is Desired.STOPPED or other.lacks or node.view.stopped_with(name) is not None:
-            return True
-        if other.spec is not None:
-            queue += [one for one in (*other.spec.needed, *other.spec.colocate_with) if one not in queue]
-    return False
-
-
-def _availability(node: Node, row: Row, result: CheckResult, states: States) -> Health:
-    """Rate whether a unit runs if it should. A start or a move in progress is no problem."""
-    if result.outlook is Outlook.UP:
-        return Health.WARNING if is_failed(row) or _last_seen_on(result, states) else Health.OK
-    if is_failed(row):
-        return Health.CRITICAL
-    if row.desired is not Desired.STARTED or row.is_done or row.lacks:
-        return Health.OK
-    if row.failure is not None:  # an exit without an error is normal for a job, but not for a daemon
-        return Health.OK if is_job(node.state.rows, row) else Health.WARNING
-    if _is_kept_down_by_request(node, row):
-        return Health.OK  # the other unit is reported if it has failed
-    has_no_node = result.has_no_node or row.awaited is not None
-    has_no_node = has_no_node or (row.is_per_node and not node.start_check.may_come_up(row.unit))
-    is_blocked = result.outlook is Outlook.UNSATISFIABLE or result.stalled or has_no_node
-    is_blocked = is_blocked or bool(node.view.wait_for_sites(row.unit))
-    is_interrupted = any(state in (UNKNOWN, AUTO_RESTART) for state in states.values())
-    is_inhibited = node.state.applications.inhibitors.delay_of(row.unit) is not None
-    return Health.CRITICAL if is_blocked or is_interrupted or is_inhibited else Health.OK

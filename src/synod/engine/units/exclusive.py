@@ -486,7 +486,7 @@ class ExclusiveController:
             attempt.forget_skips()
             self._view.outbox.enqueue([unit])
         elif attempt.has_failed(seen):
-            reason = attempt.failure or f"result '{seen.result}'"
+            reason = attempt.failure or seen.failure_text
             run.exited(self._release_command(unit, run, StopReason.FAILED, reason))
         else:
             run.exited(self._clean_end(unit, run, seen))
@@ -573,7 +573,8 @@ class ExclusiveController:
             return  # the unit is reconciled again when PID 1 has replied
         run.release()
         self._barriers.forget_stopped_by(unit)
-        text = f"Releasing the grant of '{unit}' ({release.ending}): {release.reason}."
+        reason = "systemd has refused its start" if release.reason == run.attempt.refusal else release.reason
+        text = f"Releasing the grant of '{unit}' ({release.ending}): {reason}."
         self._view.outbox.report(MessageId.UNIT_STOPPED, PRIORITY_NOTICE, text, unit)
 
         def settled(change: object) -> None:

@@ -160,6 +160,8 @@ class Attempt:
     """An earlier agent opened the gate, and this agent has observed no start."""
     failure: str = ""
     """Why the agent's last job failed, or why it stopped the unit as failed; otherwise empty."""
+    refusal: str = ""
+    """Why PID 1 has refused the last job that failed. The journal has that already (job_notes.py)."""
     is_failed_oneshot: bool = False
     """``LocalUnit.is_failed_oneshot`` while the stop was not proved."""
     failed_check: str = ""
@@ -213,7 +215,7 @@ class Attempt:
             # A reset-failed may erase the failure in PID 1 before the stop is proved, even unseen.
             self.is_failed_oneshot = seen.is_failed_oneshot
             if seen.active == "failed":
-                self.failure = self.failure or f"result '{seen.result}'"
+                self.failure = self.failure or seen.failure_text
             elif seen.remains:
                 self.failure = self.failure or seen.remains
 
@@ -246,10 +248,10 @@ class Attempt:
         """Record the result of the agent's start or stop job."""
         self.is_unsure = done.result == "unknown"
         self.was_canceled = done.result == "canceled" and seen.is_gone
-        if done.result in _FAILED_RESULTS and seen.is_gone:
-            self.failure = done.text or f"its start job ended with result '{done.result}'"
-            if seen.active == "failed":
-                self.failure = f"result '{seen.result}'"
+        if (done.refusal or done.result in _FAILED_RESULTS) and seen.is_gone:
+            of_job = f"its start job ended with result '{done.result}'"
+            self.failure = done.refusal or (seen.failure_text if seen.active == "failed" else of_job)
+            self.refusal = done.refusal
 
     def note_evaluated(self) -> None:
         """Record that the controller has decided why the unit is down."""

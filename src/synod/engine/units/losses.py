@@ -47,7 +47,7 @@ def end_reason(seen: LocalUnit) -> str:
     if seen.was_skipped:
         return SKIPPED
     if seen.has_failed:
-        return f"result '{seen.result}'"
+        return seen.failure_text
     return f"it {_UNMOUNTED}" if is_mount(seen.unit) else EXITED
 
 
@@ -63,7 +63,7 @@ def unrequested_end(view: NodeView, unit: UnitName, run: ExclusiveRun) -> str:
     was_skipped = seen.was_skipped and attempt.was_gate_closed  # the second half of a restart
     if not was_up or was_skipped or not view.observed(hold_of(unit)).is_up:
         return ""
-    return f"result '{seen.result}'" if seen.has_failed else f"it {_UNMOUNTED}"
+    return seen.failure_text if seen.has_failed else f"it {_UNMOUNTED}"
 
 
 def binding_loss(ended: UnitName, node: str) -> str:

@@ -398,9 +398,9 @@ class PerNodeController:
         cause = self._causes.of(unit, Phase.QUEUED) if done.result == "canceled" else None
         if cause is StopCause.DEPENDENCY or self._must_repeat(unit, done.result):
             self.reopen_request(unit)
-        elif done.result in ("error", "dependency") and self.recovery.covers(unit):
+        elif (done.refusal or done.result in ("error", "dependency")) and self.recovery.covers(unit):
             # The unit has not run, so neither its state nor its hold shows this failure.
-            self.lose(unit, done.text or f"its start job ended with result '{done.result}'")
+            self.lose(unit, done.refusal or f"its start job ended with result '{done.result}'")
 
     def _stop_done(self, done: JobDone) -> None:
         unit = done.unit.unit
@@ -410,7 +410,7 @@ class PerNodeController:
 
     def _must_repeat(self, unit: UnitName, result: str) -> bool:
         """Whether a job with this result may have had no effect, so that the request is still open."""
-        has_failed = result in ("failed", "timeout") and self._view.observed(unit).is_up
+        has_failed = result in ("failed", "timeout", "error") and self._view.observed(unit).is_up
         # If a start job replaced the stop job, it would normally be a later request. But the unit must stop
         # anyway while it lacks its ticket.
         lacks_ticket = result == "canceled" and any(self._view.row(unit).lacks.values())

@@ -84,14 +84,15 @@ class RogueInstances:
             self._view.jobs.stop(unit)
 
     def _alarm(self, unit: UnitName, row: Row, seen: LocalUnit) -> None:
-        holders = ", ".join(sorted(grant.node for grant in row.grants.values()))
-        held = f"it is granted to {holders}" if holders else "no node has a grant for it"
         is_stopped = row.spec is None or row.spec.stops_rogue_copies
+        runs, be, have = ("ran", "was", "had") if is_stopped else ("runs", "is", "has")
+        holders = ", ".join(sorted(grant.node for grant in row.grants.values()))
+        held = f"it {be} granted to {holders}" if holders else f"no node {have} a grant for it"
         hint = f"It keeps running because of RogueCopy=alarm; stop it there with: systemctl stop {unit}"
-        action = "Stopping the rogue instance." if is_stopped else hint
+        action = "A stop of that instance was requested." if is_stopped else hint
         if unit not in self._view.specs:
             held += f", and {self._view.me} was absent when it was annotated; install its annotation there"
-        text = f"'{unit}' runs on {self._view.me} without a grant; {held}. {action}"
+        text = f"'{unit}' {runs} on {self._view.me} without a grant; {held}. {action}"
         # An instance that is stopped at once may have damaged data, so its alarm must outlast it.
         kind = AlarmKind.EVENT if is_stopped else AlarmKind.ROGUE
         alarm(self._view, self._proposals, MessageId.ROGUE_COPY, text, unit, kind=kind)

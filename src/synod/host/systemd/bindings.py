@@ -13,7 +13,8 @@ from synod.host.systemd.manager import Manager
 from synod.host.systemd.unitstate import ListedUnit
 from synod.model.unit_state import AUTO_RESTART, hold_of, subject_of
 
-_STOP_SOURCES: Final = ("BindsTo", "Requires", "Requisite", "PartOf", "StopPropagatedFrom")
+_REQUIREMENTS: Final = ("BindsTo", "Requires", "Requisite")
+_STOP_SOURCES: Final = (*_REQUIREMENTS, "PartOf", "StopPropagatedFrom")
 """The properties that list the units whose stop jobs are propagated to a unit."""
 
 
@@ -48,6 +49,20 @@ async def find_ended_binding(manager: Manager, unit: UnitName) -> Binding | None
                 if is_out_of_order or await _has_failed(manager, row.unit):
                     return Binding(row.unit, name)
     return None
+
+
+async def find_failed_requirement(manager: Manager, unit: UnitName) -> str:
+    """Return a clause that names the local unit for which a start has ended with the result ``dependency``.
+
+    The result is "" if only Synod's own units are down. Raises the errors of Bus.call().
+    """
+    properties = await manager.properties(unit)
+    names = {one for key in _REQUIREMENTS for one in properties[key] if subject_of(one) == one}
+    rows = await manager.list_by_names(sorted(names)) if names else []
+    down = [row for row in rows if _has_ended(row)]
+    # A oneshot that has succeeded is inactive too, so the failed units come first.
+    found = [row for row in down if row.active_state == "failed"] or down
+    return " and ".join(f"its local dependency {row.unit} is {row.active_state}" for row in found)
 
 
 def _has_ended(row: ListedUnit) -> bool:

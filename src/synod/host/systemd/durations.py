@@ -26,8 +26,8 @@ def durations(properties: Mapping[str, Any]) -> Times:
     start = _between(properties, "InactiveExit", "ActiveEnter") if is_telling else None
     stop = _between(properties, "ActiveExit", "InactiveEnter") if is_telling else None
     return Times(
-        stop=stop or _at_most(properties, "TimeoutStopUSec", 1 + _count(properties, _STOPPING)),
-        start=start or _at_most(properties, "TimeoutStartUSec", max(1, _count(properties, _STARTING))),
+        stop=stop or _at_most(timeout(properties, is_stop=True)),
+        start=start or _at_most(timeout(properties, is_stop=False)),
     )
 
 
@@ -37,14 +37,21 @@ def _between(properties: Mapping[str, Any], begin: str, end: str) -> Span | None
     return Span(usec=Usec(last - first), is_measured=True) if 0 < first <= last else None
 
 
-def _at_most(properties: Mapping[str, Any], name: str, times: int) -> Span | None:
-    """Return ``times`` the timeout, or None if it is infinite.
+def _at_most(limit: Usec | None) -> Span | None:
+    return None if limit is None else Span(usec=limit, is_measured=not limit)
+
+
+def timeout(properties: Mapping[str, Any], *, is_stop: bool) -> Usec | None:
+    """Return the sum of the timeouts of a unit's start or stop, or None if it is infinite.
 
     Mounts, sockets and swaps have a single timeout for start and stop. A unit type without a timeout takes
     no time.
     """
-    limit = properties.get(name, properties.get("TimeoutUSec", 0))
-    return Span(usec=Usec(limit * times), is_measured=not limit) if limit != _INFINITY else None
+    times = 1 + _count(properties, _STOPPING) if is_stop else max(1, _count(properties, _STARTING))
+    limit = properties.get(
+        "TimeoutStopUSec" if is_stop else "TimeoutStartUSec", properties.get("TimeoutUSec", 0)
+    )
+    return Usec(limit * times) if limit * times < _INFINITY else None
 
 
 def _count(properties: Mapping[str, Any], names: tuple[str, ...]) -> int:

@@ -93,6 +93,8 @@ class UnitState:
     state_change_usec: Usec
     """When the state last changed, on CLOCK_REALTIME, for display only; 0 for never."""
 
+    status_text: str = ""
+    """The last STATUS= of a failed service; see sd_notify(3)."""
     is_stop_incomplete: bool = False
     """Whether the unit has failed, and a stop command that must succeed has not; see may_kill()."""
     has_failed_teardown: bool = False
@@ -181,6 +183,7 @@ def unit_state(properties: Mapping[str, Any], *, job_type: str = "") -> UnitStat
         main_status=get("ExecMainStatus", 0),
         restarts=get("NRestarts", 0),
         state_change_usec=Usec(get("StateChangeTimestamp", 0)),
+        status_text=get("StatusText", "") if is_failed else "",
         is_stop_incomplete=is_failed
         and not (_has_stopped(properties) and _have_succeeded(get("ExecStopPost", ()))),
         has_failed_teardown=is_failed and get("Type", "") == "oneshot" and _has_failed_teardown(get),

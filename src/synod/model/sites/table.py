@@ -19,6 +19,7 @@ from synod.model.commands import (
     SaveMember,
     SetSite,
     SiteCommand,
+    TicketOutage,
     UseTicket,
 )
 from synod.model.rows import NodeRow, Row
@@ -30,6 +31,8 @@ from synod.model.tickets import Ticket, Tickets, apply_shared_ticket, in_local_u
 NO_SITE: Final = "this cluster is not a site; run 'synodctl site init' or 'synodctl site join' first"
 CONFIRMATION_LEVEL: Final = 2
 """The feature level from which the log records unconfirmed tickets."""
+OUTAGES_LEVEL: Final = 2
+"""The feature level from which the log records the outages at other sites."""
 _OTHER_OWNER: Final = "another leader speaks for this site"
 
 Rows = Mapping[UnitName, Row]
@@ -59,6 +62,8 @@ class SiteTable:
     unconfirmed: tuple[str, ...] = ()
     boots: tuple[tuple[NodeName, str], ...] = ()
     """This and ``unconfirmed`` are from the entry ``informed``."""
+    outages: tuple[TicketOutage, ...] = ()
+    """The outages that this cluster cannot see in its own units (engine/sites/outages.py)."""
 
     @property
     def member(self) -> NodeName:
@@ -158,7 +163,7 @@ class SiteTable:
     def leave(self) -> None:
         """Forget the registry and the member. The caller then calls mirror()."""
         self.name, self.registry, self.forced, self.reachable, self.writes = "", Registry(), {}, (), ()
-        self.unconfirmed, self.boots = (), ()
+        self.unconfirmed, self.boots, self.outages = (), (), ()
         self.owner += 1
 
     def _save(self, command: SaveMember) -> str:
@@ -166,7 +171,7 @@ class SiteTable:
             return _OTHER_OWNER
         member, forced = self.member, self.forced | _decode_forced(command.forced)
         self.registry = decode_registry(command.registry) if command.registry else self.registry
-        self.sequence, self.reachable = command.sequence, command.reachable
+        self.sequence, self.reachable, self.outages = command.sequence, command.reachable, command.outages
         self.writes = command.writes if command.is_compacted else self.writes + command.writes
         self.forced = {
             one.name: forced[one.name]
@@ -212,14 +217,15 @@ class SiteTable:
         forced = [encode_operation(ForceTenure(ticket=key, tenure=one)) for key, one in self.forced.items()]
         counters = self.last_tenure, self.informed, self.owner, self.sequence
         values = self.name, registry, forced, self.reachable, counters, self.writes
-        since_level_2 = self.last_use, self.unconfirmed, self.boots
+        outages = [(one.ticket, one.unit, one.text) for one in self.outages]
+        since_level_2 = self.last_use, self.unconfirmed, self.boots, outages
         return (*values, *since_level_2) if any(since_level_2) else values
 
 
 def decode_site_table(values: Any) -> SiteTable:
     """Decode the result of ``SiteTable.encode()``. Raises ValueError or TypeError."""
     name, registry, forced, reachable, (last_tenure, informed, owner, sequence), writes, *rest = values
-    last_use, unconfirmed, boots = rest or (0, (), ())
+    last_use, unconfirmed, boots, outages = rest or (0, (), (), ())
     return SiteTable(
         name=name,
         registry=decode_registry(registry) if name else Registry(),
@@ -233,6 +239,7 @@ def decode_site_table(values: Any) -> SiteTable:
         last_use=last_use,
         unconfirmed=unconfirmed,
         boots=boots,
+        outages=tuple(TicketOutage(ticket=ticket, unit=unit, text=text) for ticket, unit, text in outages),
     )
 
 

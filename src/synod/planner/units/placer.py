@@ -147,6 +147,11 @@ class Placer:
         """List the Uses= and Spread= terms that another instance would violate on a node."""
         return lacks(self._draft, row, node)
 
+    def shortage(self, row: Row, node: NodeName) -> str:
+        """Return why another instance would not fit on a node, even if other units made room; else ""."""
+        found = shortages(self._state, self._draft, row, node, self.sized, self.placed)
+        return next((one.text for one in found if one.yielding is None), "")
+
     def excess(self, rows: list[Row], node: NodeName) -> list[UnitName]:
         """List the units that would not fit on a node if these units came there, one after the other."""
         found = []

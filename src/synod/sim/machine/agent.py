@@ -392,6 +392,8 @@ class Agent:
                 self._gossip(gossip.SetAttribute(name=name, value=value or None))
             case effects.RunJob():
                 self.bus.run(effect)
+            case effects.ReadTimeout():
+                self.bus.read_timeout(effect)
             case effects.KillUnit(unit=unit):
                 self.bus.kill(unit)
             case effects.SendToSite():

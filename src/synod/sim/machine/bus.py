@@ -331,6 +331,15 @@ class Bus:
         self._called_until = max(self._called_until, self._clock.now + self._rng.below(USEC_PER_MSEC))
         self._later(self._called_until - self._clock.now, lambda: self._call(effect))
 
+    def read_timeout(self, effect: effects.ReadTimeout) -> None:
+        """Report the timeout of a unit. The simulated PID 1 does not enforce it."""
+        found = self._host.services.behaviour(effect.unit)
+        is_working = found.is_brief and not effect.is_stop
+        event = events.TimeoutRead(
+            unit=effect.unit, is_stop=effect.is_stop, usec=found.timeout_usec, is_working=is_working
+        )
+        self._later(0, lambda: None if self._is_out else self.hear(event))
+
     def kill(self, unit: UnitName) -> None:
         """Request the kill of a unit."""
         self._request(lambda: self._host.services.kill(unit))
@@ -369,6 +378,8 @@ class Bus:
             self._host.services.repeat_stop(effect.unit)
             self._ended(effect, "done")
         else:
+            for unit in effect.resets:
+                self._host.services.reset_failed(unit)
             stopped = self._host.services.stopped_with(effect.unit) if effect.verb == "stop" else ()
             self._host.services.run(effect.verb, effect.unit, lambda result: self._ended(effect, result))
             if error is None and (units := tuple(unit for unit in stopped if subject_of(unit) == unit)):
@@ -388,7 +399,8 @@ class Bus:
         known = self._note(unclear(effect.unit) if self._is_out else self._show(effect.unit))
         if self._host.bus_error is not None:
             self._retry(effect.unit)
-        text = f"Unit {effect.unit} not found." if result == "error" else ""
+        refusal = f"Unit {effect.unit} not found." if known.load == "not-found" else "Operation refused."
+        text = refusal if result == "error" else ""
         self.hear(events.JobDone(job=effect.job, result=result, unit=known, text=text))
 
     # daemon-reexec

@@ -2,8 +2,8 @@
 """A model of a node's PID 1, with units that take time, fail, crash, restart and stop in order.
 
 It models units, jobs, conditions, waiters and control groups, and knows nothing of the cluster. It omits
-start limits, job modes other than replace, and job timeouts except as an injected fault. All units behave
-like a target, a oneshot service or a notify service.
+the interval of start limits, job modes other than replace, and job timeouts except as an injected fault. All
+units behave like a target, a oneshot service or a notify service.
 """
 
 from collections.abc import Callable
@@ -107,7 +107,8 @@ class ServiceManager:
     def run(self, verb: str, unit: UnitName, listener: Listener) -> None:
         """Enqueue a job in mode replace. The result is ``error`` for an unknown unit or in a shutdown."""
         is_startable = self._files.get(unit) is not None and self._powered_down is None
-        if not is_startable and (verb != "stop" or not self._is_loaded(unit)):
+        is_refused = unit in self._behaviours and self._behaviours[unit].refused_job == verb
+        if is_refused or (not is_startable and (verb != "stop" or not self._is_loaded(unit))):
             listener("error")
         elif verb == "reload":
             listener(self._unit(unit).reload(self._around, self._clock.now))
@@ -223,6 +224,7 @@ class ServiceManager:
     def reset_failed(self, unit: UnitName) -> None:
         """Make a failed unit inactive, as ``systemctl reset-failed`` does."""
         known = self._unit(unit)
+        known.runs_at_reset = known.runs
         if known.active == "failed":
             known.result = "success"
             self._move(unit, "inactive", "dead")
@@ -365,6 +367,10 @@ class ServiceManager:
         ordered = (other for other in unit.file.binds_to if other in unit.file.after)
         if any(self._unit(other).active != "active" for other in ordered):
             return "dependency"
+        if 0 < unit.behaviour.start_limit <= unit.runs - unit.runs_at_reset:
+            unit.result = "start-limit-hit"
+            self._move(name, "failed", "failed")
+            return "failed"
         unit.life, unit.result = unit.life + 1, "success"
         if unit.file.asks_at_start:
             self._move(name, "activating", "start")

@@ -63,6 +63,7 @@ class Unit:
     is_populated: bool = False
     runs: int = 0
     """How often its process was started."""
+    runs_at_reset: int = 0
     started_at: int = 0
     """When it was last started, on the machine's clock."""
     reloads: int = 0

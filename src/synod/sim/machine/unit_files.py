@@ -61,6 +61,12 @@ class Behaviour:
 
     start_usec: int = 20 * USEC_PER_MSEC
     stop_usec: int = 20 * USEC_PER_MSEC
+    timeout_usec: int = 0
+    """The TimeoutSec= that PID 1 shows; 0 for infinity."""
+    refused_job: str = ""
+    """The type of job that PID 1 refuses to enqueue."""
+    start_limit: int = 0
+    """StartLimitBurst= with an infinite interval; 0 for no limit."""
     linger_usec: int = 0
     """How long a process stays in the cgroup after the unit went inactive."""
     stuck: int = 0

@@ -46,6 +46,9 @@ CASES = [
      {0: {}, 3: {"UnitCritical": 1}, 8: {}, 9: {"UnitDegraded": 1}, 10: {}}),
     ({'synod_alarms{kind="rogue"}': "1 stale", 'synod_alarms{kind="event"}': "_ 2 stale"},
      {0: {"CriticalAlarm": 1}, 1: {"Alarm": 1}, 2: {}}),
+    ({"synod_health{}": "0 2x5", "synod_quorate{}": "1x6",
+      'synod_unit_health{unit="db.service"}': "0x3 2 2 2"},
+     {1: {}, 2: {"Critical": 1}, 6: {"UnitCritical": 1}}),
     ({"synod_paused{}": "1x60 0"}, {59: {}, 60: {"Paused": 1}, 61: {}}),
     ({'synod_site_reachable{site="south"}': "1 0 0 0 1"}, {2: {}, 3: {"SiteUnreachable": 1}, 4: {}}),
 ]  # fmt: skip

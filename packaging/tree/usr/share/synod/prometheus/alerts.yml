@@ -98,6 +98,17 @@ groups:
           summary: "Link {{ $labels.link }} of {{ $labels.node }} has a fault."
           description: "See: synodctl status"
 
+      # The other critical alerts name their objects. This one covers every remaining cause.
+      - alert: SynodCritical
+        expr: >-
+          max by (job, cluster) (synod_health and on (job, instance) synod_quorate == 1) == 2
+          unless on (job, cluster) ALERTS{alertname=~"SynodUnitCritical|SynodCriticalAlarm"}
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The health of the cluster is critical."
+          description: "See: synodctl is-healthy"
+
       - alert: SynodUnitCritical
         expr: max by (job, cluster, unit) (synod_unit_health) == 2
         for: 1m

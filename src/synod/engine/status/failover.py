@@ -1,0 +1,118 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Explains why a running unit that is meant to fail over could not, if its node were lost now.
+
+``synodctl bounds`` answers that from the annotations alone. This module uses the present state, and the
+planner's rules for a node. It checks the capacity for each unit of a group, not for their sum.
+"""
+
+from dataclasses import replace
+
+from synod.base.ids import NodeName, UnitName
+from synod.engine.node import Node
+from synod.model.commands import Desired, NodeState
+from synod.model.rows import Row, barred
+from synod.model.spec import UnitSpec
+from synod.model.state import ClusterState
+from synod.planner.units.constraints import refusal, stands_in_the_way
+
+_NODES_SHOWN = 3
+"""The number of nodes whose reasons are quoted. ``synodctl why`` has all."""
+
+
+def failover_obstacle(node: Node, row: Row) -> str:
+    """Return a clause about a node whose loss would leave the unit down; "" if there is none."""
+    if row.spec is None or row.is_per_node or row.is_left_alone or not row.is_due:
+        return ""
+    homes = [name for name in row.staying_on if node.state.nodes[name].state is NodeState.ONLINE]
+    for home in homes if homes and _is_meant_to_move(node.state, row, row.spec) else ():
+        if text := _lack_of_proof(node.state, home) or _obstacle(node, row, home, {row.unit}):
+            return f"it could not fail over from {home}: {text}"
+    return ""
+
+
+def _group(state: ClusterState, row: Row) -> list[Row]:
+    """List a unit and the units that it is colocated with, transitively."""
+    found, names = [row], {row.unit}
+    for member in found:
+        for name in member.spec.colocate_with if member.spec is not None else ():
+            if name not in names and name in state.rows:
+                names.add(name)
+                found.append(state.rows[name])
+    return found
+
+
+def _is_meant_to_move(state: ClusterState, row: Row, spec: UnitSpec) -> bool:
+    """Whether the annotations of a group leave it more nodes than the unit has instances.
+
+    The Where= of a role follows the state of its copies, so it is no choice of the administrator. A name in
+    Nodes= counts even if it is no member, unless it may belong to another site.
+    """
+    specs = [member.spec for member in _group(state, row) if member.spec is not None]
+    specs = [replace(one, where=()) if one.needs_score else one for one in specs]
+    count, workers = 0 if spec.tickets else sum(name not in state.nodes for name in spec.nodes), 0
+    for other in state.nodes.values():
+        workers += other.is_worker
+        count += other.is_worker and not any(barred(one, other) for one in specs)
+        if workers > 1 and count > (spec.instances or 0):
+            return True
+    return False
+
+
+def _lack_of_proof(state: ClusterState, home: NodeName) -> str:
+    others = (one for one in state.nodes.values() if one.name != home and one.state is NodeState.ONLINE)
+    if state.nodes[home].has_watchdog or any(home in one.fences + one.auxiliary_fences for one in others):
+        return ""
+    return f"{home} has no watchdog, and no online node has a fence device for it"
+
+
+def _obstacle(node: Node, row: Row, home: NodeName, visited: set[UnitName]) -> str:
+    """Return why a unit could not start again without the node ``home``, or ""."""
+    if row.is_left_alone:
+        return "the cluster does not manage it"
+    group = _group(node.state, row)
+    visited.update(member.unit for member in group)
+    refusals: list[str] = []
+    for name, other in node.state.nodes.items():
+        if other.is_worker and name != home:
+            if not (text := _refusal(node, group, name)):
+                break
+            refusals.append(f"{name}: {text}")
+    else:
+        more = "; ..." if len(refusals) > _NODES_SHOWN else ""
+        return f"no other node may run it ({'; '.join(refusals[:_NODES_SHOWN])}{more})"
+    for spec in (member.spec for member in group if member.spec is not None):
+        for names in [*((name,) for name in spec.needed), *filter(None, [spec.requires_any])]:
+            texts = [_lack_of_provider(node, name, home, visited) for name in names]
+            if all(texts):
+                return f"it requires {names[0]}: {texts[0]}"
+    return ""
+
+
+def _refusal(node: Node, group: list[Row], name: NodeName) -> str:
+    """Return why the first unit of a group could not go to a node, with the exclusive units among them."""
+    state, eligibility = node.state, node.start_check.eligibility
+    moving = [one for one in group[1:] if not (one.is_per_node or one.is_done or one.grant_on(name))]
+    for member in (group[0], *moving):
+        placed = eligibility.placed_around(member.unit)
+        placed |= {one.unit: (name,) for one in moving if one is not member}
+        text = refusal(state, member, state.nodes[name], placed) or eligibility.lack_of_room(member, name)
+        if text:
+            return text if member is group[0] else f"{member.unit} could not follow: {text}"
+    return ""
+
+
+def _lack_of_provider(node: Node, unit: UnitName, home: NodeName, visited: set[UnitName]) -> str:
+    """Return why a provider would not be up after the loss of ``home``, or "". A takeover starts it."""
+    row, holders = node.view.row(unit), node.readiness.holders(unit)
+    if any(name != home for name in holders) or row.is_done:
+        return ""
+    if not holders and (row.desired is not None or row.spec is None):
+        return stands_in_the_way(node.state, unit)
+    if unit in visited or row.spec is None:
+        return ""
+    if not row.is_per_node:
+        return _obstacle(node, row, home, visited)
+    others = [name for name in row.offered_by if name != home]
+    is_left_down = row.desired is Desired.STARTED and all(map(row.has_ended_on, others))
+    may_start = node.start_check.eligibility.may_run_on(others, row.spec) and not is_left_down
+    return "" if may_start else "it runs on no other node"

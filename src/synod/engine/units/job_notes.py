@@ -1,0 +1,121 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Keeps this node's notes in the log (model/job_notes.py): the jobs that are slow, and those refused.
+
+A refusal is written to the journal once, however often the job is repeated. It ends when such a job
+succeeds, when the job is no longer needed, or with ``synodctl reset-failed``.
+"""
+
+from collections.abc import Iterable
+from dataclasses import replace
+from typing import Final
+
+from synod.base.ids import UnitName
+from synod.base.messages import PRIORITY_WARNING, MessageId
+from synod.base.usec import USEC_PER_SEC, Usec
+from synod.engine.context.proposals import Proposals
+from synod.engine.context.view import NodeView
+from synod.engine.protocol.effects import ReadTimeout
+from synod.engine.protocol.events import JobDone, TimeoutRead
+from synod.model.commands import Change
+from synod.model.job_notes import REFUSAL_LENGTH_MAX, JobNote, NoteJobs
+from synod.model.unit_state import AUTO_RESTART, MOVING_STATES, UP_STATES, subject_of
+
+SLOW_USEC: Final = Usec(5 * USEC_PER_SEC)
+"""A start or stop that ends sooner costs no query and no entry. It is well below any time to start."""
+
+_BLANK: Final = JobNote()
+
+
+class JobNotes:
+    """Compares the notes in the log with the local jobs, and proposes the differences."""
+
+    def __init__(self, view: NodeView, proposals: Proposals) -> None:
+        self._view = view
+        self._proposals = proposals
+        self._moving: dict[UnitName, str] = {}
+        """The units that are activating or deactivating, each with that state."""
+        self._read_at: dict[UnitName, Usec] = {}
+        """When their timeouts are due to be read, the earliest first."""
+        self._timeouts: dict[UnitName, JobNote] = {}
+        self._refusals: dict[UnitName, dict[tuple[str, UnitName], str]] = {}
+        """For each annotated unit: the texts, by the type of the job and by the unit or its helper."""
+        self._proposed: dict[UnitName, None] = {}
+
+    @property
+    def deadline(self) -> Usec | None:
+        """When the next timeout must be read."""
+        return next(iter(self._read_at.values()), None)
+
+    def tick(self) -> None:
+        """Ask for the timeouts of the slow jobs. The request is repeated until it is answered."""
+        for unit in [unit for unit, at in self._read_at.items() if at <= self._view.now]:
+            del self._read_at[unit]
+            self._read_at[unit] = Usec(self._view.now + SLOW_USEC)
+            self._view.outbox.put(ReadTimeout(unit=unit, is_stop=self._moving[unit] == "deactivating"))
+
+    def timeout_read(self, event: TimeoutRead) -> None:
+        """Record a timeout, unless the unit has changed its state since the request."""
+        if self._moving.get(event.unit) == ("deactivating" if event.is_stop else "activating"):
+            self._read_at.pop(event.unit, None)
+            self._timeouts[event.unit] = JobNote(timeout_usec=event.usec, is_working=event.is_working)
+            self._view.outbox.enqueue([event.unit])
+
+    def job_done(self, verb: str, done: JobDone) -> None:
+        """Record or forget a refusal. In a shutdown PID 1 refuses most jobs, and that is no fault."""
+        view, name, unit = self._view, done.unit.unit, subject_of(done.unit.unit)
+        if done.result == "done":
+            self._refusals.get(unit, {}).pop((verb, name), None)
+        cause = done.refusal or ("its job has failed" if (verb, done.result) == ("reload", "failed") else "")
+        if not cause or view.is_shutting_down or unit not in view.specs or not self._is_needed(verb, name):
+            return
+        known = self._refusals.setdefault(unit, {})
+        text = f"systemd on {view.me} could not {verb} {name}: {cause}"
+        if known.get((verb, name)) != text:
+            known[verb, name] = text
+            view.outbox.report(MessageId.JOB_REFUSED, PRIORITY_WARNING, f"{text}.", unit)
+
+    def reset(self, units: Iterable[UnitName]) -> None:
+        """Forget the refusals of these units, or of all if none is given."""
+        for unit in list(units) or list(self._refusals):
+            self._refusals.pop(unit, None)
+            self._view.outbox.enqueue([unit])
+
+    def _is_needed(self, verb: str, name: UnitName) -> bool:
+        seen, row = self._view.observed(name), self._view.row(subject_of(name))
+        if verb != "start":
+            return not seen.is_down
+        runs_elsewhere = name == row.unit and not row.is_per_node and row.is_seen_up
+        return row.is_wanted and seen.active not in UP_STATES and not runs_elsewhere
+
+    def reconcile(self, unit: UnitName) -> None:
+        """Follow a change of a unit, here or in the log."""
+        view, seen = self._view, self._view.observed(unit)
+        if seen.is_unclear or unit not in view.specs or not view.are_units_read:
+            return
+        is_moving = seen.active in MOVING_STATES and not seen.sub.startswith(AUTO_RESTART)
+        if self._moving.get(unit) != (seen.active if is_moving else None):
+            for table in (self._moving, self._read_at, self._timeouts):
+                table.pop(unit, None)
+            if is_moving:
+                self._moving[unit], self._read_at[unit] = seen.active, Usec(view.now + SLOW_USEC)
+        logged = view.row(unit).job_notes.get(view.me, _BLANK)
+        # Until the read, the timeout in the log may be an earlier agent's note about the same job.
+        note = self._timeouts.get(unit, logged if is_moving else _BLANK)
+        if needed := {
+            job: text for job, text in self._refusals.pop(unit, {}).items() if self._is_needed(*job)
+        }:
+            self._refusals[unit] = needed
+        if needed or note.refusal:
+            note = replace(note, refusal="; ".join(needed.values())[:REFUSAL_LENGTH_MAX])
+        if note != logged and unit not in self._proposed and view.me in view.row(unit).reports:
+            self._propose(NoteJobs(node=view.me, unit=unit, note=note))
+
+    def _propose(self, command: NoteJobs) -> None:
+        def settled(change: Change | None) -> None:
+            del self._proposed[command.unit]
+            if change is None or not change.refusal:
+                self._view.outbox.enqueue([command.unit])
+
+        if not self._view.level_obstacle(command):
+            self._proposed[command.unit] = None
+            self._proposals.put(command, settled)

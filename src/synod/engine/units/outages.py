@@ -1,0 +1,223 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Decides whether a unit should be up and is not, past its time to start (synodctl(1), is-healthy).
+
+The rule judges the result. It lists the reasons for which a unit may be down, and none of the faults that
+can keep it down. Each node measures the time by its own clock, so the rule needs no leader and no write.
+
+An *outage* lasts while a unit's desired state is started and no agent reports it as up. Its time to start is
+START_USEC, or the timeout that PID 1 applies to its slow job if that is longer. Until its own start begins,
+the unit also has the time of the units that it waits for, and its time begins again after each of them.
+"""
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field
+from typing import Final
+
+from synod.base.ids import NodeName, UnitName
+from synod.base.usec import USEC_PER_SEC
+from synod.engine.context.view import NodeView
+from synod.engine.dependencies.readiness import Readiness
+from synod.engine.dependencies.start_check import CheckResult, Outlook, StartCheck
+from synod.model.commands import Desired, NodeState
+from synod.model.failures import is_failed, is_job
+from synod.model.job_notes import JobNote, NoteJobs
+from synod.model.rows import Row
+from synod.model.unit_state import AUTO_RESTART
+
+START_USEC: Final = 60 * USEC_PER_SEC
+"""The shortest time to start. It is several times the duration of an election and a placement."""
+AGENT_RESTART_USEC: Final = 20 * USEC_PER_SEC
+"""The time in which an agent restarts and hears from its peers, also on a heavily loaded machine.
+
+A unit has this time if its node's agent or PID 1 is silent, or if it was down before this agent started.
+"""
+
+
+@dataclass(slots=True)
+class _Outage:
+    since: int
+    """When its time to start began, in microseconds on this node's clock."""
+    is_excused: bool = False
+    """Whether the unit was not meant to be up when it last changed. Its time begins when that ends."""
+    is_stopping: bool = False
+    has_begun: bool = False
+    """Whether the unit's own start has begun. Its time is then never renewed, so retries cannot hide it."""
+    is_fault: bool = False
+    """Whether the unit has been without a node or on a lost node, so that it has no time to start."""
+    steps: set[tuple[UnitName, str]] = field(default_factory=set)
+    """The starts and stops that have renewed its time. Each counts once, because a unit may flap."""
+
+
+class Outages:
+    """Records when the outage of each unit began."""
+
+    def __init__(self, view: NodeView, readiness: Readiness, start_check: StartCheck) -> None:
+        self._view = view
+        self._readiness = readiness
+        self._start_check = start_check
+        self._outages: dict[UnitName, _Outage] = {}
+        self._is_new_boot = view.is_booting
+        self._first_since: int | None = None
+        """``since`` of the outages that began before this agent could see them."""
+        self._has_looked = False
+
+    @property
+    def units(self) -> list[UnitName]:
+        """The units for which is_overdue() may be true."""
+        return list(self._outages)
+
+    def nodes_changed(self, names: Iterable[NodeName]) -> None:
+        """Follow a change of nodes, which decides whether the reports of their agents count."""
+        rows, nodes = self._view.state.rows, self._view.state.nodes
+        gone = [name for name in names if name in nodes and not self._online([name])]
+        affected = [unit for name in gone for unit, row in rows.items() if name in row.observed]
+        self.note([*self._outages, *affected] if self._has_looked else ())
+
+    def note(self, units: Iterable[UnitName]) -> None:
+        """Follow a change of these units. A replay of the log says nothing about the present."""
+        view = self._view
+        if self._first_since is None:
+            self._first_since = view.now - (0 if self._is_new_boot else START_USEC - AGENT_RESTART_USEC)
+        if not view.is_registered:
+            return
+        since: int = view.now
+        if not self._has_looked:
+            self._has_looked, units = True, view.state.rows
+            since = since if self._is_new_boot else self._first_since
+        for row in map(view.row, units):
+            if not self._is_down(row):
+                if self._outages.pop(row.unit, None) is not None:
+                    self._renew(self._dependents(row.unit), (row.unit, "up"))
+            elif (outage := self._outages.get(row.unit)) is not None:
+                self._follow(row, outage)
+            else:
+                outage = self._outages[row.unit] = _Outage(since)
+                self._follow(row, outage)
+                outage.since = since
+
+    def _follow(self, row: Row, outage: _Outage) -> None:
+        view, states = self._view, row.observed.groups
+        if self._is_excused(row):
+            self._outages[row.unit] = _Outage(view.now, is_excused=True)
+            return
+        if outage.is_excused:
+            outage.since, outage.is_excused = view.now, False
+        if outage.is_stopping != ("deactivating" in states):
+            outage.is_stopping = not outage.is_stopping
+            step = row.unit, "stopping" if outage.is_stopping else "stopped"
+            self._renew([row.unit, *self._providers(row.unit)], step)
+        if "activating" in states or AUTO_RESTART in states:
+            self._renew([row.unit], (row.unit, "starting"))
+            outage.has_begun = True
+        is_lost = any(view.state.nodes[one.node].state is NodeState.LOST for one in row.grants.values())
+        if row.fail_counts and not row.grants and not outage.is_fault:
+            outage.is_fault = _is_blocked(self._start_check.evaluate(row.unit))
+        outage.is_fault = outage.is_fault or is_lost
+
+    def _renew(self, units: Iterable[UnitName], step: tuple[UnitName, str]) -> None:
+        for outage in map(self._outages.get, units):
+            if outage is not None and not outage.has_begun and step not in outage.steps:
+                outage.steps.add(step)
+                outage.since = self._view.now
+
+    def _providers(self, unit: UnitName) -> list[UnitName]:
+        spec, after = self._view.spec(unit), self._view.state.edges.after.get(unit, ())
+        named = (*spec.needed, *spec.requires_any, *spec.after_any, *spec.colocate_with) if spec else ()
+        return [*named, *after, *self._view.state.edges.serialized.get(unit, ())]
+
+    def _dependents(self, unit: UnitName) -> list[UnitName]:
+        edges = self._view.state.edges
+        indexes = edges.needed_by, edges.after_any, edges.followed_by, edges.before, edges.serialized
+        return [name for index in indexes for name in index.get(unit, ())]
+
+    def _is_down(self, row: Row) -> bool:
+        """Whether a unit's desired state is started, and no running agent reports it as up."""
+        if row.desired is not Desired.STARTED or self._readiness.exported(row.unit):
+            return False
+        nodes = self._view.state.nodes
+        return all(nodes[name].is_silent for name in self._readiness.holders(row.unit))
+
+    def _is_excused(self, row: Row) -> bool:
+        """Whether a unit has done its work, or stays down for a request or for a ticket."""
+        if row.is_done or row.lacks or (row.failure is not None and is_job(self._view.state.rows, row)):
+            return not is_failed(row)
+        return self._is_kept_down(row, {row.unit})
+
+    def _is_kept_down(self, row: Row, visited: set[UnitName]) -> bool:
+        """Whether a declared dependency keeps a unit down with a unit that is not meant to run."""
+
+        def is_off(name: UnitName, *, may_have_ended: bool = False) -> bool:
+            other = self._view.row(name)
+            if may_have_ended and (other.desired is None or other.is_done):
+                return True
+            if other.desired is Desired.STOPPED or (other.lacks and not self._readiness.is_up(name)):
+                return not is_failed(other)
+            if name in visited or self._readiness.is_up(name):
+                return False
+            visited.add(name)
+            if is_kept_down := self._is_kept_down(other, visited):
+                visited.remove(name)  # only a negative result is worth remembering
+            return is_kept_down
+
+        spec, cause = row.spec, self._view.stopped_with(row.unit)
+        if cause is not None and is_off(cause, may_have_ended=True):
+            return True
+        if spec is None:
+            return False
+        has_no_choice = bool(spec.requires_any) and all(map(is_off, spec.requires_any))
+        return has_no_choice or any(map(is_off, (*spec.needed, *spec.colocate_with)))
+
+    def is_overdue(self, row: Row, result: CheckResult) -> bool:
+        """Whether a unit should be up, and is not, past its time to start. ``result`` is its outlook."""
+        if not self._is_down(row) or self._is_excused(row) or self._is_working(row):
+            return False
+        outage = self._outage(row.unit)
+        if outage.is_fault or _is_blocked(result):
+            return True
+        if result.outlook is Outlook.UP:  # by the last report of a node that is silent
+            return self._view.now >= outage.since + AGENT_RESTART_USEC
+        return not any(map(self._has_time, self._awaited(row.unit)))
+
+    def _outage(self, unit: UnitName) -> _Outage:
+        return self._outages.get(unit) or _Outage(self._first_since or 0)
+
+    def _awaited(self, unit: UnitName) -> Iterator[UnitName]:
+        """Yield a unit, and transitively the units whose start or stop its own start may be waiting for."""
+        queue, visited = [unit], {unit}
+        for name in queue:
+            yield name
+            outage = self._outage(name)
+            if outage.has_begun:
+                continue
+            starting = [one for one in self._providers(name) if (one, "up") not in outage.steps]
+            stopping = [one for one in self._dependents(name) if self._outage(one).is_stopping]
+            for one in (*starting, *stopping):
+                if one in self._outages and one not in visited:
+                    visited.add(one)
+                    queue.append(one)
+
+    def _has_time(self, unit: UnitName) -> bool:
+        outage, timeouts = (
+            self._outage(unit),
+            (one.timeout_usec for one in self._notes(self._view.row(unit))),
+        )
+        return not outage.is_fault and self._view.now < outage.since + max([START_USEC, *timeouts])
+
+    def _is_working(self, row: Row) -> bool:
+        """Whether the unit is a job that runs. Before an upgrade has ended, any start might be a job."""
+        if self._view.state.level < NoteJobs.LEVEL:
+            return "activating" in map(row.observed.get, self._online(row.hosts()))
+        return any(one.is_working for one in self._notes(row))
+
+    def _notes(self, row: Row) -> list[JobNote]:
+        return [row.job_notes[name] for name in self._online(row.job_notes)]
+
+    def _online(self, names: Iterable[NodeName]) -> list[NodeName]:
+        nodes = self._view.state.nodes
+        live = (name for name in names if nodes[name].state in (NodeState.ONLINE, NodeState.LEAVING))
+        return [name for name in live if not nodes[name].is_silent]
+
+
+def _is_blocked(result: CheckResult) -> bool:
+    """Whether no start of a unit is in progress or about to begin."""
+    return result.outlook is Outlook.UNSATISFIABLE or result.has_no_node or bool(result.stalled)

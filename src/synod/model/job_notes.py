@@ -1,0 +1,37 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""What a node tells the others about PID 1's jobs for a unit, so that all nodes report the same health.
+
+No decision about a unit depends on these notes.
+"""
+
+from dataclasses import dataclass
+from typing import Final
+
+from synod.base.ids import NodeName, UnitName
+
+REFUSAL_LENGTH_MAX: Final = 500
+"""In characters. The journal of the node has the full text."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class JobNote:
+    """The jobs of a unit on one node. A note with the default values says nothing."""
+
+    timeout_usec: int = 0
+    """The time that PID 1 allows the slow start or stop in progress; 0 if it sets no limit."""
+    is_working: bool = False
+    """Whether that start is the whole run of a oneshot without RemainAfterExit=."""
+    refusal: str = ""
+    """A clause about a job that PID 1 has refused or failed, and that is still needed."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NoteJobs:
+    """Replaces the note of a node about a unit."""
+
+    TAG = 183
+    LEVEL = 2
+
+    node: NodeName
+    unit: UnitName
+    note: JobNote
