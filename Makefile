@@ -42,7 +42,7 @@ help: ## list the targets
 	group 'Common targets' $(COMMON); \
 	group '\nMore demonstrations' 'demo-.*'; \
 	group '\nTests outside check-full' 'check-.*' conformance; \
-	group '\nFuzz runs' 'soak-.*' fuzz; \
+	group '\nFuzz runs' 'soak-.*' mutants fuzz; \
 	group '\nFault runs' 'faults-.*'; \
 	group '\nBenchmarks' 'bench-.*'; \
 	group '\nOther targets' '.*'
@@ -122,6 +122,12 @@ soak-scenarios: setup ## run the engine's scenarios with SALTS=20 different timi
 	@seq $(FROM) $$(($(FROM) + $(SALTS) - 1)) | xargs -P $$(nproc) -I SALT sh -c \
 		'SYNOD_SALT=SALT $(PYTEST) --tb=short tests/scenarios >$(BUILD)/salt-SALT.log 2>&1; status=$$?; \
 		sed -n "/^FAILED\|^ERROR/s/^/salt SALT: /p; \$$s/^/salt SALT: /p" $(BUILD)/salt-SALT.log; [ $$status = 0 ]'
+
+# make mutants MUTANTS=3.7,starts_nothing FROM=200 tries only the mutants of these rules or names, with other seeds.
+MUTANTS :=
+.PHONY: mutants
+mutants: setup ## break one rule at a time, and count the defects that 200 seeds find (20 minutes)
+	@PYTHONPATH=src:tools $(VENV)/bin/python -B -m mutants --only "$(MUTANTS)" --from $(FROM)
 
 # make fuzz SECONDS=60 TARGETS=state,apply fuzzes only these two of the targets in tools/fuzz/targets.py.
 # INPUT=build/fuzz/state.crash-... repeats a saved input.

@@ -6,10 +6,10 @@ from dataclasses import replace
 
 import pytest
 
+from mutants import safety
 from simtest.core.violation import ViolationError
 from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
-from synod.engine.context.view import NodeView
 from synod.engine.locks import BURST_ENTRIES, ENTRY_USEC
 from synod.engine.protocol.requests import ConfirmOff, Leave, PauseAll
 from synod.engine.status.cluster import status
@@ -17,9 +17,7 @@ from synod.model.commands import RequestedRole
 from synod.model.generation import begin_generation
 from synod.model.local_locks import LockState
 from synod.model.locks import NODE_CLAIMS_MAX, LockRequest, LockTable
-from synod.model.node_events import NodeEvent
 from synod.model.snapshot import decode_state, encode_state
-from synod.model.state import ClusterState
 from synod.sim.machine.locks import LockClient, LockClients
 from tests.scenarios.helpers import (
     MSEC,
@@ -264,32 +262,13 @@ def test_locks_at_full_speed_are_limited_and_do_not_delay_a_failover() -> None:
     assert 200 < many - few <= 2 * (busy_usec // (3 * ENTRY_USEC) + BURST_ENTRIES + 1)
 
 
-def take_loss_for_proof(patch: pytest.MonkeyPatch) -> None:
-    changed = LockTable.node_changed
-    patch.setattr(
-        LockTable,
-        "node_changed",
-        lambda self, node, event, *rest: changed(
-            self, node, NodeEvent.FENCED if event is NodeEvent.LOST else event, *rest
-        ),
-    )
-
-
-def grant_to_all(patch: pytest.MonkeyPatch) -> None:
-    def grant(self: LockTable, name: str, _: object, index: int) -> None:
-        for claim in [claim for claim in self.queues[name].values() if not claim.token]:
-            self._put(replace(claim, token=index))
-
-    patch.setattr(LockTable, "_grant", grant)
-
-
 @pytest.mark.parametrize(
     ("mutate", "violation"),
     [
-        (take_loss_for_proof, "lock claim"),
-        (grant_to_all, "lock exclusion"),
-        (lambda patch: patch.setattr(ClusterState, "awaits_proof", lambda *_: False), "lock claim"),
-        (lambda patch: patch.setattr(NodeView, "may_run_exclusive", False), "lock watchdog"),
+        (safety.ends_the_locks_of_a_lost_node, "lock claim"),
+        (safety.grants_a_lock_to_all, "lock exclusion"),
+        (safety.takes_a_new_boot_for_a_proof, "lock claim"),
+        (safety.overlooks_holders_of_locks, "lock watchdog"),
     ],
 )
 def test_the_checker_catches_a_mutation(

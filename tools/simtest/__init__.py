@@ -6,7 +6,8 @@
 - fuzz: draws units, faults and operations from a seed, and plays them.
 - faults: the faults and operations.
 - convergence: what must hold once the faults have ended.
-- maintenance: faults of the network under ``synodctl pause``, which must disturb no unit.
+- outages: faults that hit the node of a running unit, and outlast its lease.
+- maintenance: orderly departures, and faults of the network under a pause, which must cause no outage.
 - core/: schedules of faults and their shrinking, histories and their linearizability, the command line.
 - log/: fuzz runs of the log alone.
 - sites/: fuzz runs of several clusters that share tickets.

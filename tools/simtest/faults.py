@@ -48,10 +48,16 @@ class Fault:
     unit: UnitName
     other: NodeName
     amount: int
+    is_aimed: bool = False
+    """Whether ``node`` and ``unit`` give way to an instance that is active at that moment, if any is."""
 
 
 def do(world: CheckedWorld, fault: Fault) -> None:
     """Inject one fault; skip it if it does not apply at this moment."""
+    for unit in (fault.unit, *world.specs) if fault.is_aimed else ():
+        if holders := world.active(unit):
+            fault = replace(fault, node=NodeName(holders[0]), unit=unit)
+            break
     machine = world.machines[fault.node]
     _INJECTORS[fault.name](world, machine, fault)
 
@@ -147,6 +153,12 @@ def _freeze(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
         victim.hang_kernel(span)
     else:
         victim.freeze_agent(span)
+
+
+def _hang(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    """Hang a kernel until its hardware watchdog resets it, or almost that long."""
+    if machine.hardware_watchdog_usec:
+        machine.hang_kernel(machine.hardware_watchdog_usec * (1500 + fault.amount) // 1000)
 
 
 def _crash_loop(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
@@ -427,6 +439,7 @@ _INJECTORS: Final[dict[str, _Injector]] = {
     "bus": _fail_bus,
     "disk": _break_disk,
     "freeze": _freeze,
+    "hang": _hang,
     "crashloop": _crash_loop,
     "holder": _power_cut_of_holder,
     "leader": _power_cut_of_leader,

@@ -17,7 +17,8 @@ from simtest.core.linearizability import UndecidedError
 from simtest.core.schedules import choose, name_fuzz_run
 from simtest.core.violation import StuckError, ViolationError
 from simtest.faults import TICKET, Fault, do
-from simtest.maintenance import maintain_network
+from simtest.maintenance import depart_in_turn, draw_departures, maintain_network
+from simtest.outages import with_outages
 from simtest.world import CheckedWorld
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
@@ -59,6 +60,8 @@ def with_rare_keys(rng: Rng, specs: list[UnitSpec], names: tuple[NodeName, ...])
 
 def _with_choices(rng: Rng, specs: list[UnitSpec], names: tuple[NodeName, ...]) -> list[UnitSpec]:
     """Add the keys that systemd lacks: Serialize=, alternative providers, and provider instances."""
+    if rng.fork("several").chance(0.5):
+        specs = [replace(specs[0], instances=rng.fork("instances").pick((2, None))), *specs[1:]]
     found: list[UnitSpec] = []
     for place, spec in enumerate(specs):
         earlier = [one.unit for one in specs[:place]]
@@ -182,6 +185,8 @@ class FuzzRun:
     """Each node's ``memory`` attribute; empty if no unit uses memory."""
     maintenance: Sequence[Fault] = ()
     """The faults of the network that the converged cluster has to outlast under a pause."""
+    departures: Sequence[Fault] = ()
+    """The shutdowns and stops of agents that the converged cluster has to outlast."""
 
     def introduce(self) -> Iterator[str]:
         """Yield the annotation of each unit, and its behaviour on each node."""
@@ -427,9 +432,9 @@ def draw_leases(rng: Rng, world: CheckedWorld) -> None:
 
 def draw_hardware_watchdogs(rng: Rng, world: CheckedWorld) -> None:
     """In some clusters, give most machines a hardware watchdog. Their kernels may then hang."""
-    if rng.chance(0.1):
+    if rng.chance(RARELY):
         for machine in world.machines.values():
-            machine.set_hardware_watchdog(rng.pick((0, 1, 4, 4)) * USEC_PER_SEC)
+            machine.set_hardware_watchdog(rng.pick((0, 1, 4, 10, 10)) * USEC_PER_SEC)
 
 
 def draw_overlap(rng: Rng, world: CheckedWorld) -> list[Fault]:
@@ -540,7 +545,9 @@ def make_fuzz_run(seed: int, kept: Sequence[int] | None = None, *, make_node: Ma
     if any(machine.devices for machine in world.machines.values()):
         faults = with_fencing(rng.fork("fencing"), faults)
     faults = with_bus_errors(rng.fork("bus errors"), with_locks(rng.fork("locks"), faults))
-    return FuzzRun(world, faults, rest_usec, kept, memory, maintenance)
+    departures = draw_departures(rng.fork("departures"), world)
+    faults = with_outages(rng.fork("outages"), world, faults)
+    return FuzzRun(world, faults, rest_usec, kept, memory, maintenance, departures)
 
 
 def play(fuzz_run: FuzzRun) -> CheckedWorld:
@@ -560,6 +567,9 @@ def play(fuzz_run: FuzzRun) -> CheckedWorld:
             converge(world, rest_usec=LONG_REST_USEC)
             maintain_network(world, fuzz_run.maintenance)
             repair_all(world)
+        if fuzz_run.departures:
+            converge(world, rest_usec=LONG_REST_USEC)
+            depart_in_turn(world, fuzz_run.departures)
         converge(world, rest_usec=fuzz_run.rest_usec)
         agree(world)
         world.locks.check_history()

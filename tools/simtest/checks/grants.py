@@ -12,7 +12,7 @@ newer request.
 from simtest.checks.base import Checker, LogChecker, Machines
 from simtest.core.violation import ViolationError
 from synod.base.ids import NodeName, UnitName
-from synod.engine.protocol.effects import Effect
+from synod.engine.protocol.effects import Effect, WriteLease
 from synod.log.protocol.entries import ReqId
 from synod.model.commands import Command, Desired, Fenced, MoveUnit, Plan, Proof, SetDesired, SetNode
 from synod.model.encoding import decode_command
@@ -70,12 +70,16 @@ class GrantChecker(Checker):
         self._applied = 0
         self._late: dict[tuple[NodeName, UnitName], None] = {}
         """The instances that began without a gate when the log had an annotation. They may become rogue."""
+        self._unfinished: dict[NodeName, tuple[int, UnitName]] = {}
+        """The boot, and a unit whose stop command has failed since the lease file was removed (3.7)."""
         self.state = ClusterState()
         """The state that results from the entries committed so far."""
         self.desired_states = DesiredStateChecker()
 
     def stepped(self, machine: Machine, effects: tuple[Effect, ...]) -> None:
         """Apply and check the entries that were committed in this step."""
+        if machine.name in self._unfinished and any(isinstance(one, WriteLease) for one in effects):
+            del self._unfinished[machine.name]
         for entry in self._log.committed[self._applied :]:
             self._applied += 1
             if entry.req is None or entry.req in self._known:
@@ -106,6 +110,13 @@ class GrantChecker(Checker):
             if self._is_exclusive(machine, unit):
                 self._check_watchdog(machine, f"{unit} starts")
 
+    def moved(self, machine: Machine, unit: UnitName, old: str, new: str) -> None:
+        """Record a stop for the lease whose required stop command has failed."""
+        if (old, new) == ("deactivating", "failed") and machine.services.behaviour(unit).has_stop_command:
+            is_for_lease = machine.watchdog.is_armed and LEASE not in machine.run
+            if is_for_lease and self._is_exclusive(machine, unit):
+                self._unfinished[machine.name] = machine.boots, unit
+
     def opened(self, machine: Machine, unit: UnitName) -> None:
         """Check the watchdog when the gate of an exclusive unit opens."""
         if self._is_exclusive(machine, unit):
@@ -115,6 +126,9 @@ class GrantChecker(Checker):
         """Check that the watchdog was not disarmed while it is needed."""
         if self._needs_watchdog(machine):
             self._check_watchdog(machine, "it is disarmed")
+        boots, unit = self._unfinished.get(machine.name, (0, ""))
+        if boots == machine.boots:
+            self._check_watchdog(machine, f"a stop command of {unit} has failed")
 
     # Instances and grants
 

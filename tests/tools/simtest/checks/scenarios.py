@@ -7,12 +7,12 @@ import pytest
 
 from simtest.faults import Fault
 from simtest.fuzz import make_fuzz_run, play
-from simtest.maintenance import maintain_network
+from simtest.maintenance import depart_in_turn, maintain_network
 from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.engine.protocol.events import DevicesLoaded
 from synod.engine.protocol.requests import ConfirmOff, Drain, StartUnits, StopUnits
-from synod.model.commands import Desired
+from synod.model.commands import Desired, RequestedRole
 from synod.model.placement import Share
 from tests.scenarios.helpers import MSEC, SEC, behave, cluster, on, row, spec, systemctl, u, where
 
@@ -276,3 +276,31 @@ def holder_is_cut_off_in_a_pause() -> None:
     world.run(3 * SEC)
     systemctl(world, "a", "start", "db")
     maintain_network(world, [Fault(10 * SEC, "cutoff", world["a"].name, u("db"), world["b"].name, amount=1)])
+
+
+def stop_command_fails_on_a_node_that_is_cut_off() -> None:
+    world = cluster(on("db", "b"))
+    behave(world, "db", has_stop_command=True, is_unclean=True)
+    world.run(3 * SEC)
+    systemctl(world, "a", "start", "db")
+    world.network.isolate(lambda name: name == "b", tuple(world.machines))
+    world.run(10 * SEC)
+
+
+def all_but_the_holder_shut_down() -> None:
+    world = cluster(on("db", "b"))
+    world.run(3 * SEC)
+    depart_in_turn(world, [Fault(SEC, "reboot", name, u("db"), name, 999) for name in world.machines])
+
+
+def parent_and_child_are_cut_off() -> None:
+    world = CheckedWorld(0, "abcdef", [on("db", "f")])
+    world.roles = dict.fromkeys(map(NodeName, "def"), RequestedRole.SATELLITE)
+    world.form()
+    world.run(3 * SEC)
+    systemctl(world, "a", "start", "db")
+    agent = world["f"].agent
+    assert agent is not None
+    side = "f", agent.node.view.parent
+    world.network.isolate(lambda name: name in side, tuple(world.machines))
+    world.run(4 * SEC)

@@ -5,14 +5,14 @@ from collections.abc import Callable
 
 import pytest
 
-from simtest.convergence import divergence
-from simtest.core.violation import StuckError, ViolationError
-from synod.base.usec import Usec
-from synod.engine.protocol.requests import StartUnits, StopUnits
-from synod.model.commands import Desired
-from synod.model.state import ClusterState
-from tests.scenarios.helpers import MSEC, SEC, Order, behave, cluster, on, systemctl, u, where
-from tests.tools.simtest.checks.mutations import (
+from mutants.liveness import (
+    gives_turns_back_unused,
+    keeps_the_watchdog_in_a_pause,
+    keeps_the_watchdog_when_the_quorum_ends,
+    starts_no_provider,
+    starts_nothing,
+)
+from mutants.safety import (
     acts_on_the_replay,
     answers_barriers_at_once,
     answers_leases_unconfirmed,
@@ -23,21 +23,19 @@ from tests.tools.simtest.checks.mutations import (
     counts_a_silent_node_as_stopped,
     counts_leases_from_the_answer,
     counts_the_deadline_from_now,
+    disarms_after_a_failed_stop_command,
     ends_leases_early,
     exports_before_the_unit_is_up,
     forgets_that_a_grant_exists,
     forgets_the_revision_of_a_request,
-    gives_turns_back_unused,
     judges_before_it_knows,
     keeps_grants_over_a_reboot,
-    keeps_the_watchdog_in_a_pause,
     never_stops_bound_units,
     opens_gates_before_providers_are_up,
     releases_before_the_cgroup_is_empty,
-    request_for_one_alone,
+    renews_for_children_without_a_leader,
     serves_barriers_without_waiting,
     starts_beside_what_conflicts,
-    starts_nothing,
     syncs_nothing,
     takes_any_instance_for_enough,
     takes_every_stop_for_a_request,
@@ -47,9 +45,16 @@ from tests.tools.simtest.checks.mutations import (
     waits_for_no_later_stop,
     waits_for_no_turn,
 )
+from simtest.convergence import divergence
+from simtest.core.violation import StuckError, ViolationError
+from synod.base.usec import Usec
+from synod.engine.protocol.requests import StartUnits, StopUnits
+from synod.model.commands import Desired
+from tests.scenarios.helpers import MSEC, SEC, Order, behave, cluster, on, systemctl, u, where
 from tests.tools.simtest.checks.scenarios import (
     Patch,
     a_holder_whose_agent_is_frozen,
+    all_but_the_holder_shut_down,
     boot_after_a_stop,
     confirmed_power_loss_of_an_unmanaged_provider,
     crash_of_a_provider,
@@ -60,6 +65,7 @@ from tests.tools.simtest.checks.scenarios import (
     holder_is_cut_off_while_it_stops_slowly,
     leader_stands_still,
     one_after_the_other,
+    parent_and_child_are_cut_off,
     power_loss_of_a_provider,
     reboots_of_a_node_that_lost_its_unit,
     request_in_a_minority,
@@ -69,6 +75,7 @@ from tests.tools.simtest.checks.scenarios import (
     start_that_needs_two_instances,
     start_while_an_earlier_one_starts,
     start_without_a_provider_that_it_requires,
+    stop_command_fails_on_a_node_that_is_cut_off,
     stop_of_what_moves_by_starting_first,
     stop_while_a_later_one_restarts,
     stop_while_the_agent_starts,
@@ -120,6 +127,9 @@ pytestmark = [pytest.mark.slow, pytest.mark.sweep(keep=0), pytest.mark.usefixtur
         (boots_over_what_was_said, boot_after_a_stop, "desired state: a boot"),
         (takes_every_stop_for_a_request, stop_with_processes_left, "desired state: unrequested stop"),
         (keeps_the_watchdog_in_a_pause, holder_is_cut_off_in_a_pause, "pause: "),
+        (keeps_the_watchdog_when_the_quorum_ends, all_but_the_holder_shut_down, "departure: "),
+        (disarms_after_a_failed_stop_command, stop_command_fails_on_a_node_that_is_cut_off, "I2 watchdog"),
+        (renews_for_children_without_a_leader, parent_and_child_are_cut_off, "lease: no leader"),
         (syncs_nothing, start_and_stop, "I7 minority"),
         (commits_alone, request_in_a_minority, "I7 minority"),
         (takes_suspicion_for_a_proof, a_holder_whose_agent_is_frozen, "I[12] "),
@@ -144,7 +154,7 @@ def test_an_engine_that_judges_before_it_knows_loses_a_stop(monkeypatch: Patch) 
 def test_an_engine_that_acts_on_the_replay_is_caught(monkeypatch: Patch) -> None:
     acts_on_the_replay(monkeypatch)
     with pytest.raises(AssertionError, match=r"^I\d|runs on .* granted to"):
-        fuzz_runs(*range(190, 225))()
+        fuzz_runs(*range(200))()
 
 
 def test_a_stop_cannot_wait_for_the_news_of_an_instance_that_has_just_lost_its_power() -> None:
@@ -219,7 +229,7 @@ def test_only_a_provider_that_came_after_the_request_need_not_start(
     db, web = on("db", "a"), on("web", "b", requires="db", after="db")
     world = cluster(web) if is_late else cluster(db, web)
     world.run(3 * SEC)
-    monkeypatch.setattr(ClusterState, "_set_desired", request_for_one_alone)
+    starts_no_provider(monkeypatch)
     world.synodctl("c", StartUnits(unit=u("web"), is_waiting=False))
     world.run(5 * SEC)
     for machine in world.machines.values():

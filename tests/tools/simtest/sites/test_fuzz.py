@@ -6,26 +6,16 @@ from dataclasses import replace
 
 import pytest
 
+from mutants import liveness, safety
+from mutants.mutant import Mutate, Patch
 from simtest.sites.faults import SiteFault, Target
 from simtest.sites.fuzz import make_fuzz_run, play
-from synod.engine.protocol.effects import SetTicketWatchdog
-from synod.engine.sites import confirmation, deadman, holding
 from tests.scenarios.helpers import SEC, u
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("no_traces")]
 
 SEEDS = int(os.environ.get("SYNOD_SITE_SEEDS", "12"))
 FIRST = int(os.environ.get("SYNOD_FIRST_SEED", "0"))
-
-MUTATIONS = {
-    "no deadman": ("isolate site", "S1", deadman.Deadman, "_update_deadline", lambda *_, **__: None),
-    "no watchdog": ("freeze site", "S1", deadman, "SetTicketWatchdog", lambda until: DISARM),
-    "early takeover": ("isolate site", "S1", holding, "takeover_usec", lambda *_: SEC),
-    "no wait": ("force takeover", "S[12]", confirmation.Confirmation, "_was_down", lambda *_: False),
-    "no release": ("move ticket", "S4", holding, "is_unused", lambda *_: False),
-}
-"""The fault at the holder, the invariant that is violated, and the arguments of setattr()."""
-DISARM = SetTicketWatchdog(until=None)
 
 
 @pytest.mark.sweep(keep=1)
@@ -35,10 +25,18 @@ def test_no_schedule_breaks_an_invariant_and_the_units_run_again(seed: int) -> N
 
 
 @pytest.mark.sweep(keep=1, over_all=True)
-@pytest.mark.parametrize("mutation", MUTATIONS)
-def test_a_mutation_is_caught(mutation: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    name, invariant, *patch = MUTATIONS[mutation]
-    monkeypatch.setattr(*patch)
+@pytest.mark.parametrize(
+    ("mutate", "name", "invariant"),
+    [
+        (safety.keeps_no_ticket_deadline, "isolate site", "S1"),
+        (safety.arms_no_ticket_watchdog, "freeze site", "S1"),
+        (safety.takes_a_ticket_before_its_expiry, "isolate site", "S1"),
+        (safety.trusts_manual_tickets_after_an_outage, "force takeover", "S[12]"),
+        (liveness.never_releases_a_ticket, "move ticket", "S4"),
+    ],
+)
+def test_a_mutation_is_caught(mutate: Mutate, name: str, invariant: str, monkeypatch: Patch) -> None:
+    mutate(monkeypatch)
     # The node's own lease does not cover a per-node unit, so only the ticket ends it.
     fuzz_run = next(
         run
@@ -47,6 +45,9 @@ def test_a_mutation_is_caught(mutation: str, monkeypatch: pytest.MonkeyPatch) ->
         and not any(one.is_exclusive for one in run.world["north"].specs.values())
         and run.tickets["gold"].is_manual == (name == "force takeover")
     )
+    for machine in fuzz_run.world["north"].machines.values():
+        for behaviour in machine.behaviours.values():
+            behaviour.stop_usec = 2 * SEC  # most of the time between the stop age and the expiry
     fault = SiteFault(SEC, name, Target.HOLDER, "gold", u("db"), 999)
     with pytest.raises(AssertionError, match=invariant):
         play(replace(fuzz_run, faults=[fault, replace(fault, after_usec=20 * SEC, name="repair")]))
