@@ -277,6 +277,11 @@ def test_placement_that_cannot_be(tmp_path, keys, code, message):
     assert [(finding.code, finding.message) for finding in verify(tmp_path)] == [(code, message)]
 
 
+def test_the_keys_of_the_recovery_apply_to_a_per_node_unit(tmp_path):
+    put(tmp_path, **{"a.service": annotated("Instances=all\nFailureLimit=1\nFailureExpireSec=5")})
+    assert not verify(tmp_path)
+
+
 @pytest.mark.parametrize("key", ["OnFailure", "OnSuccess"])
 def test_the_end_of_an_instance_may_start_a_unit(tmp_path, key):
     put(tmp_path, **{"a.service": annotated(f"Instances=all\n{key}=b.service"), "b.service": annotated()})

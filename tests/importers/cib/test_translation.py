@@ -215,6 +215,15 @@ def test_what_is_done_about_failures(
     assert lost == [f"own: operation {loss}" for loss in losses]
 
 
+def test_a_clone_that_stops_at_a_failure_keeps_its_other_instances(cib: Path) -> None:
+    """With a number of instances, OnUnitFailure=stop would stop all of them."""
+    more = """<clone id="all"><primitive id="own" class="systemd" type="own"><operations>
+<op id="op" name="monitor" interval="10s" on-fail="stop"/></operations></primitive></clone></resources>"""
+    cib.write_text(CIB.replace("</resources>", more))
+    text = json.loads(call(cib, "--json=short"))["files"]["etc/systemd/system/own.service.d/50-cib.conf"]
+    assert {"Instances=all", "OnUnitFailure=stop"} <= set(text.splitlines())
+
+
 def test_what_is_done_about_failures_by_default(cib: Path) -> None:
     defaults = """<op_defaults><meta_attributes id="d"><nvpair id="d1" name="on-fail" value="stop"/>
 </meta_attributes></op_defaults></configuration>"""

@@ -13,7 +13,6 @@ from synod.base.ids import UnitName
 from synod.config.annotation import Annotation, Mention
 from synod.config.finding import Finding
 from synod.config.load import LoadedUnit
-from synod.config.ocf import is_resource
 from synod.config.verify.tickets import ticket_rules
 from synod.config.verify.view import View, at_mention, demands, eligible, rules_out_a_value
 from synod.early.gating import PULLING
@@ -29,8 +28,6 @@ _EXCLUSIVE_KEYS: Final = (
     "Priority",
     "ColocateWith",
     "SeparateFrom",
-    "FailureLimit",
-    "FailureExpireSec",
     "StopWhenUnneeded",
     "Serialize",
     "Uses",
@@ -240,9 +237,7 @@ def _idle_keys(view: View, spec: UnitSpec, annotation: Annotation) -> Iterator[t
         if not has_check and any(annotation.of(key)) and not _has_mount_as_part(view, spec.unit):
             yield key, "without HealthCheck="
     if not spec.is_exclusive:
-        is_checked = has_check or is_resource(spec.unit)
-        used = ("FailureLimit", "FailureExpireSec", "OnUnitFailure") if is_checked else ()
-        yield from ((key, "with Instances=all") for key in _EXCLUSIVE_KEYS if key not in used)
+        yield from ((key, "with Instances=all") for key in _EXCLUSIVE_KEYS)
     elif not spec.is_managed:
         ours = ("OnUnitFailure", "OnStopFailure", "OnNodeShutdown")
         yield from ((key, "with Manage=no") for key in ours)

@@ -42,7 +42,7 @@ _KEPT: Final = (
     "stop-all-resources",
 )
 """Cluster options that are translated to keys in files, or to a command."""
-_NEED_GRANTS: Final = ("ColocateWith", "SeparateFrom", "Serialize", "Uses", "Manage", "OnUnitFailure")
+_NEED_GRANTS: Final = ("ColocateWith", "SeparateFrom", "Serialize", "Uses", "Manage")
 """Restrictions that have no effect on a per-node unit."""
 _OF_EXCLUSIVE_UNITS: Final = (
     "Prefer",
