@@ -23,7 +23,7 @@ _CRITICAL_ALARMS: Final = ("fencing-failed", "conflict", "stop-failed", "rogue")
 _NODE_STATES: Final = {
     "unknown": "unreachable",
     "unmanaged": "unmanaged: its agent was stopped",
-    "unresponsive": "unresponsive: its PID 1 does not answer",
+    "unresponsive": "unresponsive: PID 1 does not answer",
 }
 
 

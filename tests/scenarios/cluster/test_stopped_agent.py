@@ -1,16 +1,21 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """A machine goes off while its agent is stopped (docs/safety.md, 3.16 and 4.18)."""
 
+from typing import Any
+
 import pytest
 
 from simtest.world import CheckedWorld
-from synod.engine.protocol.requests import PauseAll
+from synod.api.problems import list_problems
+from synod.engine.protocol.requests import ConfirmOff, PauseAll
+from synod.engine.status.cluster import status
 from tests.scenarios.helpers import (
     MSEC,
     SEC,
     Order,
     becomes,
     cluster,
+    node_of,
     spec,
     synodctl,
     systemctl,
@@ -113,4 +118,19 @@ def test_a_paused_cluster_waits_for_its_end() -> None:
     world.run(30 * SEC)
     assert (where(world, "db"), where(world, "web")) == ("", "a")
     assert synodctl(world, "a", PauseAll(is_paused=False)).status == 0
+    becomes(world, lambda: has_moved(world), "db has moved")
+
+
+@pytest.mark.parametrize("device", ["", "fails"])
+def test_without_a_proof_the_health_names_the_way_out(device: str) -> None:
+    world = db_on_b(device)
+    stop_agent(world)
+    world["b"].power_cut()
+    world.run(25 * SEC)
+    for name in "ac":
+        reply: Any = status(node_of(world, name)) | {"watchdog": "armed"}
+        worst = list_problems(reply)[0].line
+        assert worst.startswith("Critical: db.service")
+        assert worst.endswith("if b is powered off, run: synodctl confirm-off b --yes")
+    assert synodctl(world, "a", ConfirmOff(node=world["b"].name)).status == 0
     becomes(world, lambda: has_moved(world), "db has moved")

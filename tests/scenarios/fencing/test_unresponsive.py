@@ -171,7 +171,10 @@ def test_it_is_left_running_if_that_is_better(case: str) -> None:
     world[home].hang_manager(FOR_EVER)
     world.run(TAKEOVER_USEC)
     assert is_untouched(world, home)
-    assert "unresponsive" in problems(world, "a")
+    for name in world.machines:
+        if world[name].agent is not None:
+            assert "unresponsive" in problems(world, name)
+            assert "Critical: db.service" in problems(world, name)
 
 
 def test_the_end_of_a_pause_lets_it_yield() -> None:

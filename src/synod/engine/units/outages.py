@@ -132,9 +132,10 @@ class Outages:
 
     def _is_down(self, row: Row) -> bool:
         """Whether a unit's desired state is started, and no running agent reports it as up."""
-        if row.desired is not Desired.STARTED or self._readiness.exported(row.unit):
+        me, nodes = self._view.me, self._view.state.nodes
+        is_up_here = self._readiness.exported(row.unit) and not (me in nodes and nodes[me].is_unresponsive)
+        if row.desired is not Desired.STARTED or is_up_here:
             return False
-        nodes = self._view.state.nodes
         return all(nodes[name].is_silent for name in self._readiness.holders(row.unit))
 
     def _is_excused(self, row: Row) -> bool:
