@@ -102,7 +102,7 @@ FROM := 0
 
 soak: setup ## fuzz runs with 100,000 seeds in the simulator (two hours); stops at the first violated invariant
 	@PYTHONPATH=src:tools $(VENV)/bin/python -B -m soak.soak --from $(FROM) --seeds $(SEEDS) --compiled $(BUILD)/soak \
-		$(if $(findstring k,$(firstword -$(MAKEFLAGS))),--keep-going)
+		$(if $(CALM),--calm) $(if $(findstring k,$(firstword -$(MAKEFLAGS))),--keep-going)
 
 # make soak-sites SITE_SEEDS=50 FROM=1000 plays the seeds 1000 to 1049.
 SITE_SEEDS := 500

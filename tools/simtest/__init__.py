@@ -4,7 +4,9 @@
 - world: a simulated cluster with all checkers, and the commands that tests run on it. Start reading here.
 - checks/: the invariants, which are checked after every step.
 - fuzz: draws units, faults and operations from a seed, and plays them.
-- faults: the faults and operations.
+- calm: the same with running services, one or two ordinary events at a time, and no operator.
+- faults: the faults and operations. obstacles: those that keep a single service from running.
+- history: what the administrator has asked for. judge/: whether the wanted units run, seen from outside.
 - convergence: what must hold once the faults have ended.
 - outages: faults that hit the node of a running unit, and outlast its lease.
 - maintenance: orderly departures, and faults of the network under a pause, which must cause no outage.

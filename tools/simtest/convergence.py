@@ -1,35 +1,45 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The end of a fuzz run: repair everything, and require that the cluster converges and becomes idle."""
+"""The end of a fuzz run: repair everything, and require that the cluster converges and becomes idle.
 
+The judge (judge/) decides which units have to run. divergence() adds that the cluster's own records agree
+with the machines. It reads the engines, but only to object: nothing that they say excuses a unit.
+"""
+
+from collections.abc import Callable, Container
 from typing import Final
 
-from simtest.checks.base import has_share, is_active
+from simtest.checks.base import is_active
+from simtest.core.tally import Tally
 from simtest.core.violation import StuckError, ViolationError
+from simtest.judge.demands import Judge, decided
+from simtest.judge.scene import Scene
+from simtest.obstacles import remove_obstacles
 from simtest.world import CheckedWorld
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
-from synod.engine.dependencies.start_check import Outlook
 from synod.engine.node import Node
-from synod.engine.protocol.requests import ConfirmOff, Drain, PauseAll
+from synod.engine.protocol.requests import ConfirmOff, Drain, PauseAll, StartUnits, StopUnits
 from synod.model import adoption
 from synod.model.commands import Desired
 from synod.model.grants import has_start_lock
-from synod.model.placement import Share
 from synod.model.rows import Row
 from synod.model.snapshot import encode_state
-from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
-from synod.model.transaction import Transaction, pulled_in, stopping_cause
 from synod.model.unit_state import UP_STATES
 from synod.sim.machine.machine import Machine
 
 CONVERGENCE_USEC: Final = 600 * USEC_PER_SEC
 """Long enough for consecutive timeouts: five units, each waiting for a provider that never comes up."""
 POLL_USEC: Final = 500 * USEC_PER_MSEC
+SETTLE_USEC: Final = 2 * USEC_PER_SEC
+"""Within this time an event has had its first effects on the machines."""
+WATCH_USEC: Final = 5 * USEC_PER_SEC
+"""The interval at which the judge looks at a cluster that has satisfied it. A look is expensive."""
 
 
 def repair_all(world: CheckedWorld) -> None:
     """Repair everything that is broken."""
+    remove_obstacles(world)
     world.network.heal_all()
     world.network.reset_chance = 0.0
     world.network.datagrams.loss_chance = 0.01
@@ -39,8 +49,6 @@ def repair_all(world: CheckedWorld) -> None:
         if machine.disk.is_broken:
             machine.disk.is_broken = False
             machine.kill_agent()
-        for behaviour in machine.behaviours.values():
-            behaviour.failures = 0
         if machine.specs != world.specs:
             machine.reload(world.specs)
         machine.is_crash_looping = False
@@ -49,8 +57,8 @@ def repair_all(world: CheckedWorld) -> None:
         machine.devices.update(dict.fromkeys(machine.devices, "works"))
 
 
-def bring_up_nodes(world: CheckedWorld) -> None:
-    """Act as an operator after an outage: switch everything on, and let every node run units."""
+def switch_on(world: CheckedWorld) -> None:
+    """Switch on the machines and the agents that are off, and free the resources that a stop has left."""
     for machine in world.machines.values():
         if not machine.is_on:
             machine.power_on()
@@ -58,6 +66,11 @@ def bring_up_nodes(world: CheckedWorld) -> None:
             machine.is_agent_wanted = True
             machine.start_agent_later(0)
         _confirm_stops(machine)
+
+
+def bring_up_nodes(world: CheckedWorld) -> None:
+    """Act as an operator after an outage: switch everything on, and let every node run units."""
+    switch_on(world)
     leader = world.leader()
     if leader is not None and leader.agent is not None:
         state = leader.agent.node.state
@@ -97,20 +110,86 @@ def resolve_conflicts(world: CheckedWorld, state: ClusterState, row: Row) -> Non
                 world.systemctl(name, "stop", row.unit)
 
 
-def converge(world: CheckedWorld, *, rest_usec: int) -> None:
-    """Require that every unit reaches its desired state and keeps it for ``rest_usec``, else StuckError.
+def converge(
+    world: CheckedWorld,
+    *,
+    rest_usec: int,
+    attend: Callable[[CheckedWorld], None] = bring_up_nodes,
+    is_counted: bool = True,
+) -> dict[UnitName, bool]:
+    """Require that the cluster is idle and satisfies the judge for ``rest_usec``; return its decided().
 
-    An operation still in flight may disturb the cluster once more, such as a fence device's late success.
+    An operation still in flight may disturb the cluster once more, such as a fence device's late success. So
+    ``attend`` is called again and again. Raises ViolationError if a time limit of the judge passes, and
+    StuckError if the cluster never comes to rest.
     """
+    judge = Judge(world, is_attended=attend is bring_up_nodes)
     until, since = world.clock.now + CONVERGENCE_USEC, world.clock.now
-    while since + rest_usec > world.clock.now:
-        bring_up_nodes(world)
+    while True:
+        attend(world)
         world.run(POLL_USEC)
-        reasons = divergence(world)
+        scene = judge.scene()
+        reasons = [*judge.complaints(scene), *scene.unstopped.values()] or divergence(world)
         if reasons:
             since = world.clock.now
+        elif since + rest_usec <= world.clock.now:
+            break
         if since >= until:
             raise StuckError(f"seed {world.seed}: no convergence: {'; '.join(reasons)}")
+    verdicts = decided(scene)
+    world.history.rest()
+    if is_counted:
+        _count(world, judge.scene(), verdicts)
+    return verdicts
+
+
+def outlast(world: CheckedWorld, usec: int) -> None:
+    """Leave the obstacles in place until the judge is satisfied, and for ``usec`` more."""
+    judge, until = Judge(world), world.clock.now + CONVERGENCE_USEC
+    world.run(SETTLE_USEC)
+    while reasons := judge.complaints(scene := judge.scene()):
+        if world.clock.now >= until:
+            raise StuckError(f"seed {world.seed}: no verdict: {'; '.join(reasons)}")
+        world.run(POLL_USEC)
+    _count(world, scene, decided(scene))
+    for _ in range(usec // WATCH_USEC):
+        world.run(WATCH_USEC)
+        judge.complaints(judge.scene())
+
+
+def _wanted(world: CheckedWorld, scene: Scene) -> list[UnitName]:
+    """List the units that count in the share. The log decides nothing here: it can only lower the share."""
+    rows = world.grants.state.rows
+    logged = [unit for unit, row in rows.items() if row.desired is Desired.STARTED and not row.is_done]
+    return [unit for unit in scene.specs if unit in logged or scene.is_wanted(unit)]
+
+
+def _count(world: CheckedWorld, scene: Scene, verdicts: dict[UnitName, bool]) -> None:
+    must_run = sum(verdicts.values())
+    wanted = {*verdicts, *_wanted(world, scene)}
+    world.tally = world.tally.plus(Tally(len(wanted), must_run, len(verdicts) - must_run))
+
+
+def probe(world: CheckedWorld, known: Container[UnitName]) -> None:
+    """Judge the wanted units that are not in ``known``, mostly after commands without an answer.
+
+    A unit that runs in an idle cluster is wanted, whatever became of those commands, and so must come back
+    from a crash. If it is down or need not be recovered, the administrator stops it and starts it again.
+    """
+    idle = Judge(world, is_attended=True).scene()
+    units = [unit for unit in _wanted(world, idle) if unit not in known]
+    first = next(iter(world.machines))
+    crashed = [unit for unit in units if idle.running[unit] and idle.is_wanted(unit) and idle.recovers(unit)]
+    for unit in (unit for unit in units if unit not in crashed):
+        if idle.running[unit]:
+            world.synodctl(first, StopUnits(unit=unit, is_waiting=False))
+            world.run(SETTLE_USEC)
+        world.synodctl(first, StartUnits(unit=unit, is_waiting=False))
+    for unit in crashed:
+        world[idle.running[unit][0]].services.crash(unit)
+    if units:
+        verdicts = converge(world, rest_usec=SETTLE_USEC, is_counted=False)
+        world.tally = world.tally.plus(Tally(probed=sum(unit in verdicts for unit in units)))
 
 
 def agree(world: CheckedWorld) -> None:
@@ -127,7 +206,7 @@ def agree(world: CheckedWorld) -> None:
 
 
 def divergence(world: CheckedWorld) -> list[str]:
-    """List how the undisturbed cluster differs from its desired state; empty if it has converged."""
+    """List what is not idle, and where the log differs from the machines; empty if there is nothing."""
     leader = world.leader()
     if leader is None or leader.agent is None:
         return ["there is no leader"]
@@ -189,12 +268,6 @@ def _divergence_of(world: CheckedWorld, node: Node, unit: UnitName) -> str:
             return f"{unit} still has a revoked grant"
         if row.desired is not Desired.STARTED and granted:
             return f"{unit} should not run but is granted to {granted}"
-    if row.is_wanted:
-        result = node.start_check.evaluate(unit)
-        if result.outlook is Outlook.WAITING and not _hangs(world, node, unit):
-            return f"{unit} is waiting: {result.text}"
-        if row.spec.is_exclusive and result.outlook is Outlook.UP and not running:
-            return f"{unit} is reported as up but is not running"
     return ""
 
 
@@ -207,71 +280,3 @@ def _log_mismatch(world: CheckedWorld, row: Row) -> str:
         if (row.observed.get(name) in UP_STATES) != is_active(world[name], row.unit):
             return f"the log wrongly lists {row.unit} as {row.observed.get(name)} on {name}"
     return ""
-
-
-def _hangs(world: CheckedWorld, node: Node, unit: UnitName, seen: tuple[UnitName, ...] = ()) -> bool:
-    """Whether a unit may wait indefinitely, because only an administrator can end its wait.
-
-    The main cases are a per-node provider that has failed or was stopped on the relevant nodes, and a unit
-    that was stopped together with another unit.
-    """
-    row = node.state.rows.get(unit)
-    if row is None or row.spec is None or unit in seen:
-        return False
-    if stopping_cause(node.state.rows, unit) is not None:
-        return True
-    if any(_is_short(world, node, row.spec, share) for share in row.spec.shares):
-        return True
-    if not row.spec.is_exclusive:
-        return not any(is_active(machine, unit) for machine in world.machines.values())
-    if any(_came_late(world, node, row, name) for name in row.spec.needed):
-        return True
-    choice = row.spec.requires_any
-    if choice and all(_is_out(world, node, row, name, (*seen, unit)) for name in choice):
-        return True
-    names = (*row.spec.needed, *row.spec.colocate_with)
-    # A unit does not follow a provider that is stopped in the cluster and was started on one node only. A
-    # unit that is left alone does not move when an administrator stops the provider on its node.
-    is_stuck = row.is_left_alone or all(node.start_check.eligibility.refusals(unit).values())
-    stopped = [name for name in names if node.view.row(name).desired is Desired.STOPPED]
-    if any(_is_alone(world, node, unit, name) for name in (names if is_stuck else stopped)):
-        return True
-    return any(_hangs(world, node, name, (*seen, unit)) for name in names)
-
-
-def _is_out(world: CheckedWorld, node: Node, user: Row, unit: UnitName, seen: tuple[UnitName, ...]) -> bool:
-    """Whether an alternative provider cannot come up, or could not be started together with ``user``."""
-    if node.start_check.evaluate(unit).outlook is Outlook.UNSATISFIABLE or _hangs(world, node, unit, seen):
-        return True
-    if node.view.row(unit).is_wanted:
-        return False
-    state = world.log.replay()  # a copy, on which the start is tried
-    trial = Transaction(state.rows, state.edges, state.applied)
-    together = [row.unit for row in state.rows.values() if row.is_wanted and row.revision == user.revision]
-    origins = [name for name in together if user.unit in pulled_in(state.rows, name)]
-    is_left_out = any(trial.leaves_out(name, unit) for name in origins)
-    return is_left_out or _came_late(world, node, user, unit) or bool(trial.start(unit))
-
-
-def _is_short(world: CheckedWorld, node: Node, spec: UnitSpec, share: Share) -> bool:
-    """Whether a unit lacks the provider instances that it requires, and the cluster can place no more."""
-    row = node.view.row(share.unit)
-    if row.spec is None or has_share(world.machines, spec, share.unit):
-        return False
-    is_full = row.spec.instances is None or len(row.grants) >= (row.kept or row.spec.instances)
-    refusals = node.start_check.eligibility.refusals(share.unit)
-    return is_full or not row.is_wanted or all(text or row.grant_on(name) for name, text in refusals.items())
-
-
-def _came_late(world: CheckedWorld, node: Node, row: Row, provider: UnitName) -> bool:
-    """Whether a provider was annotated only after the unit's start request, so that it was not started."""
-    if not row.is_wanted or node.view.row(provider).desired is not None:
-        return False
-    then = world.log.replay(row.revision).rows.get(provider)
-    return then is None or then.spec is None
-
-
-def _is_alone(world: CheckedWorld, node: Node, unit: UnitName, provider: UnitName) -> bool:
-    """Whether a unit needs the provider's instance on its own node, and that instance is down."""
-    places = node.readiness.colocated_nodes(provider, node.state.rows[unit].spec)
-    return bool(places) and not any(is_active(world[place], provider) for place in places)

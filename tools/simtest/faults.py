@@ -5,6 +5,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Final
 
+from simtest import obstacles
 from simtest.checks.base import is_active
 from simtest.world import CheckedWorld
 from synod.base.ids import NodeName, UnitName
@@ -67,6 +68,10 @@ _Injector = Callable[[CheckedWorld, Machine, Fault], None]
 
 def _systemctl(verb: str) -> _Injector:
     return lambda world, machine, fault: (world.systemctl(machine.name, verb, fault.unit), None)[1]
+
+
+def _obstacle(inject: Callable[[CheckedWorld, Machine, UnitName, int], None]) -> _Injector:
+    return lambda world, machine, fault: inject(world, machine, fault.unit, fault.amount)
 
 
 def _crash(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
@@ -252,6 +257,7 @@ def _cancel(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
 def _time_out(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
     if (busy := _with_job(world, fault)) is not None:
         world.grants.desired_states.cut_short[fault.unit] = None
+        world.history.doubt(fault.unit)
         busy.services.time_out(fault.unit)
 
 
@@ -299,12 +305,14 @@ def _drift(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
     changed = (
         spec if fault.amount % 3 == 0 else replace(spec, priority=fault.amount % 5, instances=instances)
     )
+    world.history.doubt(fault.unit)
     machine.reload({**machine.specs, fault.unit: changed})
 
 
 def _forget(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
     """Remove an annotation on a single node, or restore it."""
     specs = dict(machine.specs)
+    world.history.doubt(fault.unit)
     if specs.pop(fault.unit, None) is None:
         specs[fault.unit] = world.specs[fault.unit]
     elif machine.services.job_of(fault.unit) and (machine.agent is None or machine.agent.is_frozen):
@@ -414,6 +422,14 @@ _INJECTORS: Final[dict[str, _Injector]] = {
     "stop": _systemctl("stop"),
     "restart": _systemctl("restart"),
     "crash": _crash,
+    "exit": _obstacle(obstacles.exit_cleanly),
+    "no start": _obstacle(obstacles.prevent_starts),
+    "skip": _obstacle(obstacles.skip_starts),
+    "refuse": _obstacle(obstacles.refuse_jobs),
+    "no stop": _obstacle(obstacles.prevent_stops),
+    "sick": _obstacle(obstacles.fail_checks),
+    "local stop": _obstacle(obstacles.stop_local_dependency),
+    "stop here": _obstacle(obstacles.stop_on_its_node),
     "kill": _kill,
     "cut": _cut,
     "isolate": _isolate,

@@ -9,10 +9,11 @@ finished draw from generators of their own, so they do not change the other runs
 """
 
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
-from simtest.convergence import agree, converge, repair_all
+from simtest.convergence import agree, converge, probe, repair_all
 from simtest.core.linearizability import UndecidedError
 from simtest.core.schedules import choose, name_fuzz_run
 from simtest.core.violation import StuckError, ViolationError
@@ -202,7 +203,7 @@ class FuzzRun:
         answered = sum(call.status == 0 for call in world.calls)
         return (
             f"{world.clock.now / USEC_PER_SEC:.3f} s, {len(world.log.committed)} entries, "
-            f"{answered} of {len(world.calls)} commands succeeded"
+            f"{answered} of {len(world.calls)} commands succeeded, {world.tally}"
         )
 
 
@@ -550,10 +551,23 @@ def make_fuzz_run(seed: int, kept: Sequence[int] | None = None, *, make_node: Ma
     return FuzzRun(world, faults, rest_usec, kept, memory, maintenance, departures)
 
 
+@contextmanager
+def noting_replay(module: str, fuzz_run: FuzzRun) -> Iterator[None]:
+    """Add to a violation the command that replays the run."""
+    world = fuzz_run.world
+    try:
+        yield
+    except (ViolationError, StuckError, AssertionError, UndecidedError) as error:
+        when = world.clock.now / USEC_PER_SEC
+        again = name_fuzz_run(module, world.seed, fuzz_run.kept)
+        error.add_note(f"at {when:.6f} s; play it again: {again}")
+        raise
+
+
 def play(fuzz_run: FuzzRun) -> CheckedWorld:
     """Run a schedule to its end. A violation raises AssertionError, with a note on how to replay it."""
     world = fuzz_run.world
-    try:
+    with noting_replay("simtest", fuzz_run):
         world.form()
         for name, amount in fuzz_run.memory.items():
             world.wait(world.synodctl(name, AttributeRequest(node=name, name="memory", value=str(amount))))
@@ -564,18 +578,13 @@ def play(fuzz_run: FuzzRun) -> CheckedWorld:
             do(world, fault)
         repair_all(world)
         if fuzz_run.maintenance:
-            converge(world, rest_usec=LONG_REST_USEC)
+            converge(world, rest_usec=LONG_REST_USEC, is_counted=False)
             maintain_network(world, fuzz_run.maintenance)
             repair_all(world)
         if fuzz_run.departures:
-            converge(world, rest_usec=LONG_REST_USEC)
+            converge(world, rest_usec=LONG_REST_USEC, is_counted=False)
             depart_in_turn(world, fuzz_run.departures)
-        converge(world, rest_usec=fuzz_run.rest_usec)
+        probe(world, converge(world, rest_usec=fuzz_run.rest_usec))
         agree(world)
         world.locks.check_history()
-    except (ViolationError, StuckError, AssertionError, UndecidedError) as error:
-        when = world.clock.now / USEC_PER_SEC
-        again = name_fuzz_run("simtest", world.seed, fuzz_run.kept)
-        error.add_note(f"at {when:.6f} s; play it again: {again}")
-        raise
     return world

@@ -3,7 +3,7 @@
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, cast
 
 from simtest.checks.base import Checker, CopiesChecker, LogChecker, OrderChecker
 from simtest.checks.binds_to import BindsToChecker
@@ -16,18 +16,24 @@ from simtest.checks.ordering import SequenceChecker
 from simtest.checks.originals import OriginalsChecker, Unchecked
 from simtest.checks.rate import RateChecker
 from simtest.checks.serialize import SerializeChecker
+from simtest.core.tally import Tally
 from simtest.core.violation import StuckError, ViolationError
+from simtest.history import Answered, History
+from synod.api.problems import Problem, list_problems
+from synod.api.replies import MemberStatus
 from synod.base.errors import ReplicaError
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_SEC
 from synod.engine.node import Node
 from synod.engine.protocol import effects, events
 from synod.engine.protocol.requests import Admit, InitRequest, KeepToken, Request, StopUnits
+from synod.engine.status.cluster import status as describe_cluster
 from synod.model.commands import RequestedRole
 from synod.model.levels import SUPPORTED_LEVEL
 from synod.model.spec import UnitSpec
 from synod.sim.clock import Clock
 from synod.sim.machine.machine import Machine, MakeNode
+from synod.sim.machine.pid1 import ServiceManager
 from synod.sim.world import World
 
 PORT: Final = 7000
@@ -43,6 +49,7 @@ class Call:
     status: int | None = None
     answer: str = ""
     ended: int = 0
+    answered: Answered | None = None
 
     @property
     def is_done(self) -> bool:
@@ -81,7 +88,12 @@ class CheckedWorld(World):
         self.locks = LockChecker(self.grants, self.clock)
         self.floods = RateChecker(self.clock)
         self.maintenance = MaintenanceChecker()
+        self.history = History(self.machines, self.clock, self.network)
+        self.tally = Tally()
+        self.sick: dict[tuple[NodeName, UnitName], tuple[ServiceManager, int]] = {}
+        """The instances that are active and do not work, each with its boot and the number of its start."""
         self.observers = (
+            self.history,
             self.log,
             CopiesChecker(self.machines),
             OrderChecker(self.machines, self.clock),
@@ -197,6 +209,20 @@ class CheckedWorld(World):
         agent = self.machines[name].agent
         return agent is not None and agent.node.view.is_current
 
+    def is_sick(self, name: NodeName, unit: UnitName) -> bool:
+        """Whether a unit is active on a node, and fails its health check."""
+        machine = self.machines[name]
+        services = machine.services
+        is_same = self.sick.get((name, unit)) == (services, services.runs(unit))
+        return is_same and machine.is_on and services.is_active(unit)
+
+    def problems(self, name: str) -> list[Problem]:
+        """Return the problems that ``synodctl is-healthy`` prints on a node whose agent runs."""
+        agent = self[name].agent
+        assert agent is not None
+        reply = {**describe_cluster(agent.node), "watchdog": agent.node.watchdog_state}
+        return list_problems(cast("MemberStatus", reply))
+
     def clone(self, name: str) -> Machine:
         """Cut a running machine off, boot a copy of its disk in its place, and return the original.
 
@@ -226,6 +252,7 @@ class CheckedWorld(World):
         if machine.is_reexecuting:
             self._answer(call, 1, "the service manager does not answer")
         elif machine.is_on:
+            call.answered = self.history.systemctl(machine, verb, UnitName(unit))
             machine.services.run(verb, UnitName(unit), done)
         else:
             self._answer(call, 255, "no power")
@@ -240,6 +267,7 @@ class CheckedWorld(World):
         if agent is None:
             self._answer(call, 7, "the agent does not answer")
         else:
+            call.answered = self.history.synodctl(request)
             agent.ask(request, lambda status, text: self._answer(call, status, text))
         return call
 
@@ -257,6 +285,8 @@ class CheckedWorld(World):
     def _answer(self, call: Call, status: int, text: str) -> None:
         if not call.is_done:
             call.status, call.answer, call.ended = status, text, self.clock.now
+            if call.answered is not None:
+                call.answered(status, text)
             # int(): the copy that mypyc compiles turns an ExitStatus into an int here, and must agree.
             self._trace.add(self.clock.now, call.node, call.begun, int(status), text)
             self._say("{} $ {}: {} {}", call.node, call.text, status, text)

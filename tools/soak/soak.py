@@ -4,7 +4,8 @@
 ``make soak`` exits with 0 if all invariants held, and with 1 at the first seed that violated an invariant.
 It then prints the invariant, and the command that replays the few faults that cause the violation. ``make -k
 soak`` runs all seeds and lists every failure. A seed whose history cannot be decided is listed and does not
-end the run; the exit status is then 3.
+end the run; the exit status is then 3. The line before the last gives the share of the wanted units that the
+judge has decided. ``make soak CALM=1`` plays calm runs instead.
 
 For many seeds it uses a compiled copy of the package (compiled.py). This process stays interpreted. It first
 checks that some seeds have the same traces in both, and it repeats each seed that fails in the copy.
@@ -20,14 +21,17 @@ import time
 import traceback
 from collections.abc import Iterable, Iterator
 from concurrent.futures import Executor, ProcessPoolExecutor, as_completed
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 from typing import Final, TextIO
 
+from simtest.calm import make_calm_run, play_calm
 from simtest.core.cli import describe
 from simtest.core.linearizability import UndecidedError
 from simtest.core.schedules import endure
 from simtest.core.shrinking import TRIES_MAX
+from simtest.core.tally import Tally
 from simtest.fuzz import make_fuzz_run, play
 from simtest.log import fuzz as log
 from soak.compiled import PACKAGES, compile_modules
@@ -55,15 +59,23 @@ class Played:
     """What is to be said of each seed of which nobody can tell."""
     trace: str = ""
     """A digest of all that happened."""
+    tally: Tally = field(default_factory=Tally)
 
 
-def play_chunk(seeds: range, tries: int = TRIES_MAX) -> Played:
+def play_chunk(seeds: range, tries: int = TRIES_MAX, *, is_calm: bool = False) -> Played:
     """Play some seeds, in order, to the first that fails; that one is cut down in some ``tries``."""
     steps, undecided, trace = 0, list[str](), hashlib.sha256()
+    tally = Tally()
     for place, seed in enumerate(seeds):
         try:
-            machines = endure(make_fuzz_run, play, seed, tries)
-            for world in machines, endure(log.make_fuzz_run, log.play, seed, tries):
+            if is_calm:
+                machines = endure(make_calm_run, play_calm, seed, tries)
+            else:
+                machines = endure(make_fuzz_run, play, seed, tries)
+            tally = tally.plus(machines.tally)
+            for world in (
+                (machines,) if is_calm else (machines, endure(log.make_fuzz_run, log.play, seed, tries))
+            ):
                 steps += world.steps
                 trace.update(world.trace.encode())
         except AssertionError as error:
@@ -72,7 +84,7 @@ def play_chunk(seeds: range, tries: int = TRIES_MAX) -> Played:
             undecided.append(f"seed {seed} is undecided: {describe(error)}")
         except Exception:  # noqa: BLE001 (whatever a defect raises, the seed has to be told)
             return Played(place + 1, steps, seed, traceback.format_exc(), tuple(undecided))
-    return Played(len(seeds), steps, undecided=tuple(undecided), trace=trace.hexdigest())
+    return Played(len(seeds), steps, undecided=tuple(undecided), trace=trace.hexdigest(), tally=tally)
 
 
 def collect_rarely() -> None:
@@ -97,12 +109,14 @@ class Progress:
         self.seeds = 0
         self.steps = 0
         self.undecided = 0
+        self.tally = Tally()
 
     def add(self, played: Played) -> None:
         """Count a chunk, and tell when it is time."""
         self.seeds += played.seeds
         self.steps += played.steps
         self.undecided += len(played.undecided)
+        self.tally = self.tally.plus(played.tally)
         if self._out.isatty():
             self._out.write(f"\r\033[K{self}")
             self._out.flush()
@@ -133,6 +147,7 @@ def follow(results: Iterable[Played], progress: Progress, out: TextIO, *, keeps_
             if not keeps_going:
                 return 1
             failed.append(played.failed)
+    out.write(f"\n{progress.tally}")
     if failed:
         out.write(f"\n{len(failed)} of {progress.seeds} seeds failed: {str(sorted(failed))[1:-1]}\n")
         return 1
@@ -144,37 +159,47 @@ def follow(results: Iterable[Played], progress: Progress, out: TextIO, *, keeps_
     return 0
 
 
-def judge(played: Played) -> Played:
+def judge(played: Played, *, is_calm: bool = False) -> Played:
     """Play a seed that failed in the compiled copy again, here: Python's word counts."""
     if played.failed is None:
         return played
-    again = play_chunk(range(played.failed, played.failed + 1), tries=0)
+    again = play_chunk(range(played.failed, played.failed + 1), tries=0, is_calm=is_calm)
     if again.why.partition(":")[0] == played.why.partition(":")[0]:
         return played  # the same invariant, and the copy has already found the faults that cause it
     only = f"{played.why}\nIt fails only when compiled, which is a matter of tools/soak/compiled.py."
     return replace(played, why=again.why or only)
 
 
-def is_same(executor: Executor, seeds: range) -> bool:
+def is_same(executor: Executor, seeds: range, *, is_calm: bool = False) -> bool:
     """Whether some seeds are the same to the step in this process and in another one."""
-    other, one = executor.submit(play_chunk, seeds), play_chunk(seeds)
+    chunk = partial(play_chunk, is_calm=is_calm)
+    other, one = executor.submit(chunk, seeds), chunk(seeds)
     return replace(other.result(), why="") == replace(one, why="")
 
 
 def soak(
-    first: int, count: int, jobs: int, out: TextIO, *, is_compiled: bool = False, keeps_going: bool = False
+    first: int,
+    count: int,
+    jobs: int,
+    out: TextIO,
+    *,
+    is_compiled: bool = False,
+    keeps_going: bool = False,
+    is_calm: bool = False,
 ) -> int:
     """Play the seeds; return the exit status."""
     sample = range(first, first + min(count, CHUNK))
     with ProcessPoolExecutor(jobs, multiprocessing.get_context("spawn"), collect_rarely) as executor:
         try:
-            if is_compiled and not is_same(executor, sample):
+            if is_compiled and not is_same(executor, sample, is_calm=is_calm):
                 out.write(f"seeds {first} to {sample[-1]} differ when compiled: see soak/compiled.py\n")
                 return 1
             size = 1 if keeps_going else CHUNK  # a chunk ends with its first failure
-            running = [executor.submit(play_chunk, seeds) for seeds in chunks(first, count, size)]
+            running = [
+                executor.submit(play_chunk, seeds, is_calm=is_calm) for seeds in chunks(first, count, size)
+            ]
             results = (future.result() for future in as_completed(running))
-            judged = map(judge, results) if is_compiled else results
+            judged = map(partial(judge, is_calm=is_calm), results) if is_compiled else results
             return follow(judged, Progress(count, out), out, keeps_going=keeps_going)
         finally:
             executor.shutdown(cancel_futures=True)
@@ -202,6 +227,7 @@ def main(arguments: list[str]) -> int:
     parser.add_argument("--jobs", type=int, default=processors, metavar="COUNT", help="processes")
     parser.add_argument("--compiled", type=Path, metavar="FOLDER", help="where to compile for many seeds")
     parser.add_argument("--keep-going", action="store_true", help="go on after a seed that failed")
+    parser.add_argument("--calm", action="store_true", help="play calm runs instead (simtest/calm.py)")
     options = parser.parse_args(arguments)
     if options.seeds < 1 or options.jobs < 1 or options.first < 0:
         parser.error("a seed is not negative; seeds and jobs are at least 1")
@@ -214,6 +240,7 @@ def main(arguments: list[str]) -> int:
         sys.stdout,
         is_compiled=is_compiled,
         keeps_going=options.keep_going,
+        is_calm=options.calm,
     )
 
 

@@ -9,7 +9,6 @@ from mutants.liveness import (
     gives_turns_back_unused,
     keeps_the_watchdog_in_a_pause,
     keeps_the_watchdog_when_the_quorum_ends,
-    starts_no_provider,
     starts_nothing,
 )
 from mutants.safety import (
@@ -45,10 +44,9 @@ from mutants.safety import (
     waits_for_no_later_stop,
     waits_for_no_turn,
 )
-from simtest.convergence import divergence
 from simtest.core.violation import StuckError, ViolationError
 from synod.base.usec import Usec
-from synod.engine.protocol.requests import StartUnits, StopUnits
+from synod.engine.protocol.requests import StopUnits
 from synod.model.commands import Desired
 from tests.scenarios.helpers import MSEC, SEC, Order, behave, cluster, on, systemctl, u, where
 from tests.tools.simtest.checks.scenarios import (
@@ -220,20 +218,3 @@ def test_an_engine_that_does_nothing_is_caught(monkeypatch: Patch) -> None:
     world = web_on_b_and_db_on_a()
     with pytest.raises(StuckError):
         world.wait(world.systemctl("c", "start", u("web")), Usec(60 * SEC))
-
-
-@pytest.mark.parametrize("is_late", [True, False])
-def test_only_a_provider_that_came_after_the_request_need_not_start(
-    monkeypatch: Patch, is_late: bool
-) -> None:
-    db, web = on("db", "a"), on("web", "b", requires="db", after="db")
-    world = cluster(web) if is_late else cluster(db, web)
-    world.run(3 * SEC)
-    starts_no_provider(monkeypatch)
-    world.synodctl("c", StartUnits(unit=u("web"), is_waiting=False))
-    world.run(5 * SEC)
-    for machine in world.machines.values():
-        machine.reload({db.unit: db, web.unit: web})
-    world.run(5 * SEC)
-    assert where(world, "db") + where(world, "web") == ""
-    assert bool(divergence(world)) != is_late

@@ -1,0 +1,79 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The defects that the judge reports, and the outages that it accepts."""
+
+import pytest
+
+from mutants.liveness import starts_no_provider
+from simtest.convergence import converge
+from simtest.core.tally import Tally
+from simtest.core.violation import ViolationError
+from simtest.world import CheckedWorld
+from synod.api.problems import Problem
+from synod.base.health import Health
+from synod.engine.protocol.requests import StartUnits, StopUnits
+from synod.model.transaction import Transaction
+from synod.planner.units import constraints
+from tests.scenarios.helpers import DB, SEC, WEB, cluster, synodctl, where
+
+pytestmark = pytest.mark.usefixtures("no_traces")
+
+Patch = pytest.MonkeyPatch
+START_WEB = StartUnits(unit=WEB.unit, is_waiting=False)
+STOP_DB = StopUnits(unit=DB.unit, is_waiting=False)
+
+
+def started() -> CheckedWorld:
+    world = cluster(DB, WEB)
+    assert synodctl(world, "a", START_WEB).status == 0
+    world.run(3 * SEC)
+    return world
+
+
+def test_a_unit_and_its_provider_have_to_run() -> None:
+    world = started()
+    converge(world, rest_usec=SEC)
+    assert world.tally == Tally(wanted=2, must_run=2)
+
+
+def test_a_unit_cannot_run_while_its_provider_is_stopped() -> None:
+    world = started()
+    assert synodctl(world, "b", STOP_DB).status == 0
+    converge(world, rest_usec=SEC)
+    assert (where(world, "web"), world.tally) == ("", Tally(wanted=1, cannot_run=1))
+
+
+def test_a_command_without_an_answer_decides_nothing() -> None:
+    world = started()
+    world.network.isolate(lambda name: name == "c", tuple(world.machines))
+    stop = world.synodctl("c", STOP_DB)
+    world["c"].kill_agent()
+    world.network.heal_all()
+    converge(world, rest_usec=SEC)
+    assert (stop.status, world.tally) == (None, Tally(wanted=2, must_run=1))
+
+
+def test_a_planner_that_refuses_every_node_is_caught(monkeypatch: Patch) -> None:
+    monkeypatch.setattr(constraints, "_unfit", lambda _: "planted defect")
+    with pytest.raises(ViolationError, match=r"L1 down: db\.service"):
+        converge(started(), rest_usec=SEC)
+
+
+def test_a_start_that_leaves_out_a_provider_is_caught(monkeypatch: Patch) -> None:
+    starts_no_provider(monkeypatch)
+    with pytest.raises(ViolationError, match=r"L1 down: db\.service"):
+        converge(started(), rest_usec=SEC)
+
+
+def test_a_stop_without_effect_is_caught(monkeypatch: Patch) -> None:
+    world = started()
+    monkeypatch.setattr(Transaction, "request_stop", lambda *_, **__: None)
+    assert synodctl(world, "b", STOP_DB).status == 0
+    with pytest.raises(ViolationError, match=r"L2 stopped: db\.service"):
+        converge(world, rest_usec=SEC)
+
+
+def test_a_false_alarm_on_a_single_node_is_caught(monkeypatch: Patch) -> None:
+    world = started()
+    monkeypatch.setattr(world, "problems", lambda name: [Problem(Health.CRITICAL, "x")] * (name == "c"))
+    with pytest.raises(ViolationError, match=r"L3 health: c .* all wanted units run"):
+        converge(world, rest_usec=SEC)

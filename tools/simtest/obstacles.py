@@ -1,0 +1,127 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The ways in which a service ends or cannot run although its cluster works. faults.py injects them.
+
+Each function takes a unit, the machine that the schedule names, and a number from 0 to 999 that selects
+among the variants. A lasting obstacle stays until remove_obstacles().
+"""
+
+from typing import Final
+
+from simtest.checks.base import is_active
+from simtest.world import CheckedWorld
+from synod.base.ids import UnitName
+from synod.engine.protocol.requests import HealthCheckFailed
+from synod.sim.clock import Rng
+from synod.sim.machine.bus import BusError
+from synod.sim.machine.machine import Machine
+from synod.sim.machine.unit_files import UnitFile
+
+ENGINE: Final = UnitName("engine.service")
+"""A unit without an annotation, such as a container engine, that some units require in [Unit]."""
+_ALWAYS: Final = 1 << 40
+"""More attempts, or microseconds, than any run has."""
+
+
+def with_local_dependency(rng: Rng, world: CheckedWorld) -> None:
+    """In some clusters, let some services require ENGINE on their own node."""
+    units = [unit for unit in world.specs if unit.endswith(".service") and rng.chance(0.6)]
+    for machine in world.machines.values() if rng.chance(0.4) else ():
+        machine.files.plain[ENGINE] = None
+        machine.files.local += [UnitFile(unit=unit, requires=(ENGINE,), after=(ENGINE,)) for unit in units]
+        machine.files.load(machine.specs)
+
+
+def _holder(world: CheckedWorld, machine: Machine, unit: UnitName) -> Machine:
+    """Return a machine that runs a unit, preferably ``machine``. Return that if the unit runs nowhere."""
+    return next((one for one in (machine, *world.machines.values()) if is_active(one, unit)), machine)
+
+
+def _victims(world: CheckedWorld, machine: Machine, unit: UnitName, amount: int) -> list[Machine]:
+    """Choose the machine that runs the unit, all machines but one, or all machines."""
+    everybody = list(world.machines.values())
+    others = [one for one in everybody if one is not machine]
+    return ([_holder(world, machine, unit)], others, everybody)[amount % 3]
+
+
+def exit_cleanly(world: CheckedWorld, machine: Machine, unit: UnitName, amount: int) -> None:
+    """Let an instance exit with 0, as a daemon does after ``kill PID``."""
+    holder = _holder(world, machine, unit)
+    if is_active(holder, unit):
+        holder.services.finish(unit)
+
+
+def prevent_starts(world: CheckedWorld, machine: Machine, unit: UnitName, amount: int) -> None:
+    """Let a unit crash and fail to start on some nodes, as when its storage is away."""
+    for victim in _victims(world, machine, unit, amount):
+        victim.behaviours[unit].failures = _ALWAYS
+        if is_active(victim, unit):
+            victim.services.crash(unit)
+
+
+def skip_starts(world: CheckedWorld, machine: Machine, unit: UnitName, amount: int) -> None:
+    """Make a condition of a service false on some nodes, and let an instance crash."""
+    if not machine.behaviours[unit].is_brief:  # a job that is skipped has done its work
+        for victim in _victims(world, machine, unit, amount):
+            victim.behaviours[unit].is_skipped = True
+            world.history.note_failure(unit, victim.name)
+        if is_active(holder := _holder(world, machine, unit), unit):
+            holder.services.crash(unit)
+
+
+def refuse_jobs(world: CheckedWorld, machine: Machine, unit: UnitName, amount: int) -> None:
+    """Let an instance crash on a node whose PID 1 refuses the calls of the agent."""
+    holder = _holder(world, machine, unit)
+    if is_active(holder, unit):
+        holder.fail_bus(BusError.REFUSED, _ALWAYS)
+        holder.services.crash(unit)
+
+
+def prevent_stops(world: CheckedWorld, machine: Machine, unit: UnitName, amount: int) -> None:
+    """Let an instance survive its stops, or let its stop commands fail."""
+    behaviour = _holder(world, machine, unit).behaviours[unit]
+    if behaviour.needs_teardown:
+        behaviour.is_unclean = True
+    else:
+        behaviour.stuck = _ALWAYS
+
+
+def fail_checks(world: CheckedWorld, machine: Machine, unit: UnitName, amount: int) -> None:
+    """Let an instance with HealthCheck= hang until it is restarted. synod-health@ reports it each time."""
+    holder, spec = _holder(world, machine, unit), world.specs[unit]
+
+    def check() -> None:
+        if world.is_sick(holder.name, unit):
+            world.history.note_failure(unit, holder.name)
+            if holder.agent is not None:
+                holder.agent.ask(HealthCheckFailed(unit=unit, reason="exit status 1"), lambda _, __: None)
+            world.clock.after(spec.health_interval_usec, check)
+
+    if spec.health_check and is_active(holder, unit):
+        world.sick[holder.name, unit] = holder.services, holder.services.runs(unit)
+        check()
+
+
+def stop_local_dependency(world: CheckedWorld, machine: Machine, unit: UnitName, amount: int) -> None:
+    """Run ``systemctl stop`` for ENGINE on the node of a unit. PID 1 stops the units that require it."""
+    if ENGINE in machine.files.plain:
+        world.systemctl(_holder(world, machine, unit).name, "stop", ENGINE)
+
+
+def stop_on_its_node(world: CheckedWorld, machine: Machine, unit: UnitName, amount: int) -> None:
+    """Run ``systemctl stop`` where it has an effect."""
+    world.systemctl(_holder(world, machine, unit).name, "stop", unit)
+
+
+def remove_obstacles(world: CheckedWorld) -> None:
+    """End the lasting obstacles, without telling anybody."""
+    for machine in world.machines.values():
+        if machine.bus_error is BusError.REFUSED:
+            machine.bus_error = None
+        for unit, behaviour in machine.behaviours.items():
+            if behaviour.is_skipped:
+                world.history.note_failure(unit, machine.name)
+            behaviour.failures, behaviour.is_skipped = 0, False
+            if behaviour.stuck > _ALWAYS // 2:
+                behaviour.stuck = 0
+            if behaviour.needs_teardown:
+                behaviour.is_unclean = False
