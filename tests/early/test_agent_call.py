@@ -35,6 +35,7 @@ def reply(status, data=None):
     ("method", "send"),
     [
         (methods.HEALTH_CHECK, lambda _: health.fetch_settings("db.service")),
+        (methods.HEALTH_CHECK, lambda _: health.fetch_settings("db.service", "cannot execute crul")),
         (methods.HEALTH_CHECK_FAILED, lambda _: health.check("db.service", SETTINGS, 0)),
         (methods.HEALTH_CHECK_FAILED, lambda _: fail(parse_instance("2001:db8::1-64"), "no carrier")),
         (

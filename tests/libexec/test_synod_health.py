@@ -23,7 +23,7 @@ def test_a_command_that_hangs_has_failed():
     assert run(["sleep", "600"], 0.05) == ("timeout after 0.05s", "")
 
 
-@pytest.mark.parametrize(("command", "count"), [("false", 2), ("true", 0), ("/nonexistent", 0)])
+@pytest.mark.parametrize(("command", "count"), [("false", 2), ("true", 0)])
 def test_only_consecutive_failures_count(command, count):
     settings = {"argv": [command], "timeout_usec": 60_000_000, "threshold": 3}
     assert check("web.service", settings, 1) == count

@@ -107,7 +107,7 @@ RESET_FAILED: Final = Method(
 )
 """Without units, it resets all."""
 ADOPT: Final = Method("adopt", parameters.AdoptParams, None, record="adopt {unit} {node}")
-HEALTH_CHECK: Final = Method("health-check", parameters.UnitParams, replies.HealthCheck | None)
+HEALTH_CHECK: Final = Method("health-check", parameters.CheckParams, replies.HealthCheck | None)
 HEALTH_CHECK_FAILED: Final = Method("health-check-failed", parameters.FailedCheckParams, None)
 REPORT_DISKS: Final = Method("report-disks", parameters.DisksParams, list[replies.WatchedMount])
 MOUNT_BUSY: Final = Method("mount-busy", parameters.BusyMountParams, None)

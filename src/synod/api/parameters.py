@@ -85,6 +85,12 @@ class AdoptParams(UnitParams):
     node: Node
 
 
+class CheckParams(UnitParams):
+    """Why the unit's health check cannot be executed, if so."""
+
+    error: NotRequired[NonEmpty]
+
+
 class FailedCheckParams(UnitParams):
     """Why a health check has failed. The agent keeps 80 characters."""
 

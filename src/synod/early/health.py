@@ -7,7 +7,8 @@ This program counts consecutive failures, and the agent decides how to react. On
 every failure is reported. So a lost or ignored report does no harm, and the agent need not keep results.
 
 The program asks the agent for the settings before each check, so that a daemon-reload takes effect without a
-restart. It runs no check while the agent does not reply.
+restart. It runs no check while the agent does not reply. The same request says why the command cannot be
+executed, if so. That is no failure of the unit, which a mistyped command would stop on every node in turn.
 """
 
 import contextlib
@@ -19,6 +20,7 @@ import time
 from typing import TYPE_CHECKING, cast
 
 from synod.early.agent_call import call, report_failed_check
+from synod.early.programs import absence
 
 if TYPE_CHECKING:
     from synod.api.replies import HealthCheck
@@ -31,9 +33,11 @@ RETRY_SEC = 2
 OUTPUT_BYTES_MAX = 2048
 
 
-def fetch_settings(unit: str) -> "HealthCheck | None":
-    """Return the unit's check, or None if it has none or the agent does not reply."""
-    has_succeeded, data = call("health-check", {"unit": unit}, AGENT_SEC)
+def fetch_settings(unit: str, error: str = "") -> "HealthCheck | None":
+    """Report why the command cannot run. Return the check, or None without one or without a reply."""
+    has_succeeded, data = call(
+        "health-check", {"unit": unit} | ({"error": error} if error else {}), AGENT_SEC
+    )
     return cast("HealthCheck | None", data) if has_succeeded else None
 
 
@@ -66,13 +70,8 @@ def reap() -> None:
 
 
 def check(unit: str, settings: "HealthCheck", failures: int) -> int:
-    """Run one check, and return the new number of consecutive failures."""
-    try:
-        reason, output = run(settings["argv"], settings["timeout_usec"] / 1e6)
-    except OSError as error:
-        # A mistyped command says nothing about the unit, and would stop it on every node in turn.
-        print(f"<3>{unit} is not checked: cannot execute {settings['argv'][0]}: {error.strerror}")
-        return 0
+    """Run one check, and return the new number of consecutive failures. Raises OSError like run()."""
+    reason, output = run(settings["argv"], settings["timeout_usec"] / 1e6)
     if not reason:
         if failures:
             print(f"<5>The health check of {unit} succeeds again.")
@@ -91,10 +90,22 @@ def main(arguments: list[str]) -> int:
     if len(arguments) != 2:
         print("usage: synod-health UNIT", file=sys.stderr)
         return 2
-    unit, failures = arguments[1], 0
+    unit, failures, logged = arguments[1], 0, ""
     settings = fetch_settings(unit)
+    error = absence(settings["argv"][0]) if settings else ""  # the first check may be minutes away
     while True:
+        if error != logged:
+            print(f"<3>{unit} is not checked: {error}" if error else f"<5>{unit} is checked again.")
+            fetch_settings(unit, logged := error)
         time.sleep(settings["interval_usec"] / 1e6 if settings else RETRY_SEC)
         reap()
-        previous, settings = settings, fetch_settings(unit)
-        failures = check(unit, settings, failures) if settings and settings == previous else 0
+        # An agent of version 0.1 refuses a request with an error.
+        previous, settings = settings, (error and fetch_settings(unit, error)) or fetch_settings(unit)
+        if not settings or settings != previous:
+            failures = 0
+            continue
+        try:
+            failures, error = check(unit, settings, failures), ""
+        except OSError as cause:
+            program = settings["argv"][0]
+            failures, error = 0, absence(program) or f"cannot execute {program}: {cause.strerror}"

@@ -31,6 +31,7 @@ from synod.engine.protocol.requests import (
     MountBusy,
     MoveLog,
     MoveTo,
+    NoteCheckError,
     PassReload,
     PauseAll,
     PowerOffAll,
@@ -71,6 +72,9 @@ def route_request(  # noqa: C901 (a table, one case per kind)
             components.remote_jobs.pass_reload(client, request.unit)
         case HealthCheckFailed():
             components.health.handle(client, request, is_quorate=is_quorate)
+        case NoteCheckError():
+            components.job_notes.note_check_error(request.unit, request.error)
+            view.outbox.put(Reply(client=client, status=ExitStatus.SUCCESS))
         case MountBusy():
             components.stop_failures.busy_mounts.handle(client, request)
         case LeaveForShutdown():

@@ -23,6 +23,8 @@ class JobNote:
     """Whether that start is the whole run of a oneshot without RemainAfterExit=."""
     refusal: str = ""
     """A clause about a job that PID 1 has refused or failed, and that is still needed."""
+    check_error: str = ""
+    """Why the HealthCheck= of the active unit cannot be executed."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

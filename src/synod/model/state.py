@@ -241,8 +241,9 @@ class ClusterState:
                 return f"the sites now share the ticket '{command.ticket}'; repeat the command"
             case Alarm() if max(map(len, (command.node, command.unit, command.text))) > ALARM_LENGTH_MAX:
                 return "the alarm is too long"
-            case NoteJobs() if (
-                command.unit not in self.rows or len(command.note.refusal) > REFUSAL_LENGTH_MAX
+            case NoteJobs(note=note) if (
+                command.unit not in self.rows
+                or max(len(note.refusal), len(note.check_error)) > REFUSAL_LENGTH_MAX
             ):
                 return "the note is too long, or about an unknown unit"
             case ReportSpecs() if any(one.spec and one.spec.unit != one.unit for one in command.reports):

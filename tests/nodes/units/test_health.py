@@ -28,8 +28,16 @@ def test_a_check_that_is_added_to_a_running_unit_moves_it(cluster: Cluster) -> N
     with cluster.units({UNIT: PLAIN}):
         cluster.ok("node3", "systemctl", "start", UNIT)
         first = cluster.invocation("node1", UNIT)
-        cluster.write_units(with_check("/nonexistent"))
-        cluster.wait(lambda: cluster.journal("node1", "-u", CHECK).count("cannot execute") > 2, "errors")
+        cluster.write_units(with_check("/usr/local/bin/selep 0"))
+        error = "cannot execute /usr/local/bin/selep: no such file; did you mean /usr/bin/sleep?"
+        for node in cluster.members:
+            cluster.wait(
+                lambda n=node: error in cluster.run(n, "synodctl", "is-healthy").stdout, "a warning"
+            )
+        cluster.ok("node1", "ln", "-s", "/usr/bin/true", "/usr/local/bin/selep")
+        cluster.wait(lambda: cluster.show(UNIT)["health"] == "ok", "the check runs")
+        cluster.ok("node1", "rm", "/usr/local/bin/selep")
+        cluster.wait(lambda: cluster.show(UNIT)["health"] == "warning", "the program is missed again")
         assert cluster.invocation("node1", UNIT) == first
         cluster.write_units(with_check("sh -c 'echo %N is ill; test %H != node1'"))
         cluster.wait(lambda: cluster.active(UNIT) == cluster.active(CHECK) == ["node2"], "it has moved")

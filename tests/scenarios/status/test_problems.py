@@ -12,7 +12,15 @@ from synod.base.exits import ExitStatus
 from synod.base.health import Health
 from synod.base.ids import NodeName, UnitName
 from synod.engine.protocol.events import Forged
-from synod.engine.protocol.requests import Acknowledge, Drain, PauseAll, ResetFailures, StartUnits
+from synod.engine.protocol.requests import (
+    Acknowledge,
+    Drain,
+    MoveTo,
+    NoteCheckError,
+    PauseAll,
+    ResetFailures,
+    StartUnits,
+)
 from synod.engine.status import cluster as status
 from synod.model.spec import Reaction, UnitSpec
 from tests.scenarios.helpers import (
@@ -249,3 +257,20 @@ def test_a_node_name_that_is_no_member_is_a_warning_until_it_joins() -> None:
     assert [warned(name) for name in ("node1", "node3")] == [["warning"]] * 2
     world.join("node4", "node1")
     becomes(world, lambda: not warned("node3"), "the warning has ended")
+
+
+def test_a_check_that_cannot_be_executed_is_a_warning_on_every_node_until_it_can() -> None:
+    world = running(spec("db", prefer="b:10", health_check="crul"))
+
+    def warned() -> list[bool]:
+        reports = (status.why(node_of(world, name), u("db"))["text"] for name in "abc")
+        return ["not checked on b: cannot execute crul" in text for text in reports]
+
+    for end in (NoteCheckError(unit=u("db"), error=""), MoveTo(unit=u("db"), node=NodeName("c"))):
+        synodctl(world, "b", NoteCheckError(unit=u("db"), error="cannot execute crul"))
+        world.run(SEC)
+        world["b"].kill_agent()
+        world.run(5 * SEC)
+        assert (warned(), health(world)) == ([True] * 3, Health.WARNING)
+        synodctl(world, "b", end)
+        becomes(world, lambda: health(world) is Health.OK and not any(warned()), "the warning has ended")

@@ -9,6 +9,7 @@ from synod.api import methods
 from synod.api.parameters import (
     AdoptParams,
     BusyMountParams,
+    CheckParams,
     DisksParams,
     FailedCheckParams,
     JobParams,
@@ -30,6 +31,7 @@ from synod.base.errors import NoSuchObjectError
 from synod.base.ids import NodeName, UnitName
 from synod.engine.protocol import requests
 from synod.engine.status import cluster as views
+from synod.model.job_notes import REFUSAL_LENGTH_MAX, JobNote
 
 
 async def _introduced(call: Call, params: UnitParams) -> UnitName:
@@ -134,10 +136,13 @@ async def adopt(call: Call, params: AdoptParams) -> Pending[None]:
 
 
 @serves(methods.HEALTH_CHECK)
-async def health_check(call: Call, params: UnitParams) -> HealthCheck | None:
-    """Return the settings of a unit's check, from this node's own annotation."""
-    unit = await _introduced(call, params)
-    return check_settings(call.member.node.view.specs.get(unit))
+async def health_check(call: Call, params: CheckParams) -> HealthCheck | None:
+    """Note whether a unit's check can be executed. Return its settings, from this node's own annotation."""
+    unit, error = await _introduced(call, params), params.get("error", "")[:REFUSAL_LENGTH_MAX]
+    view = call.member.node.view
+    if error != view.row(unit).job_notes.get(view.me, JobNote()).check_error:
+        await call.member.ask(requests.NoteCheckError(unit=unit, error=error))
+    return check_settings(view.specs.get(unit))
 
 
 @serves(methods.HEALTH_CHECK_FAILED)

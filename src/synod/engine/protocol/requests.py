@@ -65,6 +65,14 @@ class HealthCheckFailed:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class NoteCheckError:
+    """From synod-health@: why the unit's check cannot be executed. ``error`` is empty if it can."""
+
+    unit: UnitName
+    error: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class MountBusy:
     """From synod-mount-users@: processes use a mount. The reply SUCCESS tells the caller to kill them."""
 
@@ -384,4 +392,5 @@ Request = (
     | RoleRequest
     | MoveLog
     | SiteRequest
+    | NoteCheckError
 )

@@ -39,6 +39,8 @@ class JobNotes:
         self._timeouts: dict[UnitName, JobNote] = {}
         self._refusals: dict[UnitName, dict[tuple[str, UnitName], str]] = {}
         """For each annotated unit: the texts, by the type of the job and by the unit or its helper."""
+        self._check_errors: dict[UnitName, str] = {}
+        """What synod-health@ has last reported to this agent. For other units, the log's note stays."""
         self._proposed: dict[UnitName, None] = {}
 
     @property
@@ -74,6 +76,11 @@ class JobNotes:
             known[verb, name] = text
             view.outbox.report(MessageId.JOB_REFUSED, PRIORITY_WARNING, f"{text}.", unit)
 
+    def note_check_error(self, unit: UnitName, error: str) -> None:
+        """Record why a unit's health check cannot be executed, or with an empty text that it can."""
+        self._check_errors[unit] = error
+        self._view.outbox.enqueue([unit])
+
     def reset(self, units: Iterable[UnitName]) -> None:
         """Forget the refusals of these units, or of all if none is given."""
         for unit in list(units) or list(self._refusals):
@@ -107,6 +114,14 @@ class JobNotes:
             self._refusals[unit] = needed
         if needed or note.refusal:
             note = replace(note, refusal="; ".join(needed.values())[:REFUSAL_LENGTH_MAX])
+        spec = view.specs[unit]
+        if not (seen.active in UP_STATES and spec.health_check and spec.has_checks_on):
+            self._check_errors.pop(unit, None)
+            check_error = ""
+        else:
+            check_error = self._check_errors.get(unit, logged.check_error)
+        if note.check_error != check_error:
+            note = replace(note, check_error=check_error)
         if note != logged and unit not in self._proposed and view.me in view.row(unit).reports:
             self._propose(NoteJobs(node=view.me, unit=unit, note=note))
 
