@@ -16,7 +16,7 @@ from synod.model.commands import Command, Desired, NodeState, Proof, RequestedRo
 from synod.model.disks import Disk, ReportDisks
 from synod.model.job_notes import JobNote, NoteJobs
 from synod.model.placement import Share
-from synod.model.rows import Row
+from synod.model.rows import NodeRow, Row
 from synod.model.snapshot import SnapshotEncoder, decode_state, encode_state
 from synod.model.spec import Reaction, UnitSpec
 from synod.model.state import ClusterState
@@ -371,6 +371,8 @@ def test_a_field_that_a_later_version_adds_is_malformed(path: tuple[int, ...]) -
         record = record[place]
     if path == (1,):  # a row begins with its specs, and omits the defaults of later feature levels
         record += [0] * (1 + len(fields(Row)) - len(record))
+    if path == (0, 3, 0):  # so does a node, and it never has its last field, which is derived
+        record += [False] * (len(fields(NodeRow)) - 1 - len(record))
     record.append("new")
     with pytest.raises(MalformedError):
         decode_state(b"".join(map(msgpack.packb, values)))
