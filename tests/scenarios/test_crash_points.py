@@ -140,11 +140,11 @@ CASES = {
     ),
     "start that fails": Case(
         partial(with_slow_db, failures=1), lambda w: w.systemctl("c", "start", u("web")),
-        (("", ""),), (2, 0),  # a first start is tried on both nodes that may run db
+        (("b", "c"),), (3, 1),  # a first start is tried on both nodes that may run db, and then again
     ),
     "start that fails with its await": Case(
         partial(with_slow_db, "binds_to", failures=1), lambda w: w.systemctl("c", "start", u("web")),
-        (("", ""),), (2, 0),
+        (("b", "c"),), (3, 1),
     ),
     "start that is cancelled": Case(
         with_slow_db, lambda w: in_a_start(w, "c", "cancel", "web"), (("b", ""),), (1, 0)
