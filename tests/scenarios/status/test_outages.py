@@ -81,6 +81,7 @@ def test_a_start_that_hangs_is_critical_with_its_dependent_also_for_a_new_agent(
     assert healths(world, "db") | healths(world, "web") == {"ok"}
     world.run(15 * SEC)
     assert healths(world, "db") | healths(world, "web") == {"critical"}
+    assert reason(world, "db") == "db.service is starting on b; it is past its time to start"
     world["c"].kill_agent()
     world.run(25 * SEC)
     assert healths(world, "db") == {"critical"}
@@ -124,6 +125,17 @@ def test_a_daemon_that_has_ended_and_is_not_recovered_is_critical() -> None:
     world[where(world, "db")].services.finish(u("db"))
     world.run(SEC)
     assert healths(world, "db") == {"critical"}
+
+
+def test_a_chain_that_was_stopped_long_ago_gets_its_time_to_start_again() -> None:
+    world = formed(DB, WEB, spec("ip", requires="web", after="web"))
+    start(world, "ip")
+    assert systemctl(world, "b", "stop", "db").status == 0
+    world.run(65 * SEC)
+    for name in ("db", "web", "ip"):
+        behave(world, name, start_usec=2 * SEC)
+    start(world, "db", is_waiting=False)
+    assert seen_until(world, lambda: where(world, "ip"), "db", "web", "ip") == {"ok"}
 
 
 def test_a_restart_of_the_holders_agent_is_no_outage_but_its_absence_is() -> None:

@@ -2,7 +2,8 @@
 """Explains why a running unit that is meant to fail over could not, if its node were lost now.
 
 ``synodctl bounds`` answers that from the annotations alone. This module uses the present state, and the
-planner's rules for a node. It checks the capacity for each unit of a group, not for their sum.
+planner's rules for a node. It checks the units that a unit names, and leaves those further away to their own
+warnings, so that a long chain costs linear time. It checks the capacity for each unit, not for their sum.
 """
 
 from dataclasses import replace
@@ -24,9 +25,11 @@ def failover_obstacle(node: Node, row: Row) -> str:
     if row.spec is None or row.is_per_node or row.is_left_alone or not row.is_due:
         return ""
     homes = [name for name in row.staying_on if node.state.nodes[name].state is NodeState.ONLINE]
-    for home in homes if homes and _is_meant_to_move(node.state, row, row.spec) else ():
-        if text := _lack_of_proof(node.state, home) or _obstacle(node, row, home, {row.unit}):
-            return f"it could not fail over from {home}: {text}"
+    for home in homes:
+        text = _lack_of_proof(node.state, home) or _lack_of_node(node, row, home)
+        if text := text or _lack_of_requirement(node, row.spec, home):
+            is_meant = _is_meant_to_move(node.state, row, row.spec)
+            return f"it could not fail over from {home}: {text}" if is_meant else ""
     return ""
 
 
@@ -65,26 +68,25 @@ def _lack_of_proof(state: ClusterState, home: NodeName) -> str:
     return f"{home} has no watchdog, and no online node has a fence device for it"
 
 
-def _obstacle(node: Node, row: Row, home: NodeName, visited: set[UnitName]) -> str:
-    """Return why a unit could not start again without the node ``home``, or ""."""
-    if row.is_left_alone:
+def _lack_of_node(node: Node, row: Row, home: NodeName) -> str:
+    """Return why no node but ``home`` could take an exclusive unit together with its partners, or ""."""
+    if row.spec is None or row.is_left_alone:
         return "the cluster does not manage it"
-    group = _group(node.state, row)
-    visited.update(member.unit for member in group)
-    refusals: list[str] = []
+    group, refusals = [row, *map(node.view.row, row.spec.colocate_with)], list[str]()
     for name, other in node.state.nodes.items():
         if other.is_worker and name != home:
             if not (text := _refusal(node, group, name)):
-                break
+                return ""
             refusals.append(f"{name}: {text}")
-    else:
-        more = "; ..." if len(refusals) > _NODES_SHOWN else ""
-        return f"no other node may run it ({'; '.join(refusals[:_NODES_SHOWN])}{more})"
-    for spec in (member.spec for member in group if member.spec is not None):
-        for names in [*((name,) for name in spec.needed), *filter(None, [spec.requires_any])]:
-            texts = [_lack_of_provider(node, name, home, visited) for name in names]
-            if all(texts):
-                return f"it requires {names[0]}: {texts[0]}"
+    more = "; ..." if len(refusals) > _NODES_SHOWN else ""
+    return f"no other node may run it ({'; '.join(refusals[:_NODES_SHOWN])}{more})"
+
+
+def _lack_of_requirement(node: Node, spec: UnitSpec, home: NodeName) -> str:
+    for names in [*((name,) for name in spec.needed), *filter(None, [spec.requires_any])]:
+        texts = [_lack_of_provider(node, name, home) for name in names]
+        if all(texts):
+            return f"it requires {names[0]}: {texts[0]}"
     return ""
 
 
@@ -94,24 +96,25 @@ def _refusal(node: Node, group: list[Row], name: NodeName) -> str:
     moving = [one for one in group[1:] if not (one.is_per_node or one.is_done or one.grant_on(name))]
     for member in (group[0], *moving):
         placed = eligibility.placed_around(member.unit)
-        placed |= {one.unit: (name,) for one in moving if one is not member}
+        partners = member.spec.colocate_with if member.spec is not None else ()
+        placed |= dict.fromkeys(partners, (name,))
         text = refusal(state, member, state.nodes[name], placed) or eligibility.lack_of_room(member, name)
         if text:
             return text if member is group[0] else f"{member.unit} could not follow: {text}"
     return ""
 
 
-def _lack_of_provider(node: Node, unit: UnitName, home: NodeName, visited: set[UnitName]) -> str:
+def _lack_of_provider(node: Node, unit: UnitName, home: NodeName) -> str:
     """Return why a provider would not be up after the loss of ``home``, or "". A takeover starts it."""
     row, holders = node.view.row(unit), node.readiness.holders(unit)
     if any(name != home for name in holders) or row.is_done:
         return ""
     if not holders and (row.desired is not None or row.spec is None):
         return stands_in_the_way(node.state, unit)
-    if unit in visited or row.spec is None:
+    if row.spec is None:
         return ""
     if not row.is_per_node:
-        return _obstacle(node, row, home, visited)
+        return _lack_of_node(node, row, home)
     others = [name for name in row.offered_by if name != home]
     is_left_down = row.desired is Desired.STARTED and all(map(row.has_ended_on, others))
     may_start = node.start_check.eligibility.may_run_on(others, row.spec) and not is_left_down

@@ -34,10 +34,10 @@ def describe_unit(node: Node, row: Row) -> UnitInfo:
         refusals = _refusals(node, row, summary)
         dangers = [*disk_rules.dangers(node.state.rows, row, node.state.nodes), *_site_outages(node, row)]
         notes = [text for text in dict.fromkeys((*dangers, *refusals, *defects)) if text not in summary]
-        reason = "; ".join([summary, *_limits(node, row), *notes, *_confirmations(node, row)])
-        is_down = node.outages.is_overdue(row, result) or (
-            is_failed(row) and "active" not in states.values()
-        )
+        is_overdue = node.outages.is_overdue(row, result)
+        late = ["it is past its time to start"] if is_overdue and _is_under_way(result, states) else []
+        reason = "; ".join([summary, *late, *_limits(node, row), *notes, *_confirmations(node, row)])
+        is_down = is_overdue or (is_failed(row) and "active" not in states.values())
         has_failed = refusals or is_failed(row) or _failed_nodes(row, states)
         is_degraded = has_failed or defects or _last_seen_on(result, states)
         health: Health | None = Health.WARNING if is_degraded else Health.OK
@@ -90,6 +90,11 @@ def _last_seen_on(result: CheckResult, states: States) -> list[NodeName]:
     if result.outlook is not Outlook.UP or "active" in states.values():
         return []
     return sorted(name for name, state in states.items() if state == UNKNOWN)
+
+
+def _is_under_way(result: CheckResult, states: States) -> bool:
+    """Whether the summary describes a start in progress, and so does not say what is wrong."""
+    return result.outlook is Outlook.WAITING and "activating" in states.values()
 
 
 def _summary(row: Row, result: CheckResult, states: States) -> str:

@@ -91,7 +91,7 @@ class JobNotes:
         seen, row = self._view.observed(name), self._view.row(subject_of(name))
         if verb != "start":
             return not seen.is_down
-        runs_elsewhere = name == row.unit and not row.is_per_node and row.is_seen_up
+        runs_elsewhere = name == row.unit and row.is_seen_up and self._view.me not in row.hosts()
         return row.is_wanted and seen.active not in UP_STATES and not runs_elsewhere
 
     def reconcile(self, unit: UnitName) -> None:

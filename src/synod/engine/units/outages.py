@@ -22,6 +22,7 @@ from synod.model.commands import Desired, NodeState
 from synod.model.failures import is_failed, is_job
 from synod.model.job_notes import JobNote, NoteJobs
 from synod.model.rows import Row
+from synod.model.spec import UnitSpec
 from synod.model.unit_state import AUTO_RESTART
 
 START_USEC: Final = 60 * USEC_PER_SEC
@@ -97,7 +98,7 @@ class Outages:
 
     def _follow(self, row: Row, outage: _Outage) -> None:
         view, states = self._view, row.observed.groups
-        if self._is_excused(row):
+        if self._is_at_rest(row) or view.stopped_with(row.unit) is not None:
             self._outages[row.unit] = _Outage(view.now, is_excused=True)
             return
         if outage.is_excused:
@@ -138,39 +139,41 @@ class Outages:
             return False
         return all(nodes[name].is_silent for name in self._readiness.holders(row.unit))
 
-    def _is_excused(self, row: Row) -> bool:
-        """Whether a unit has done its work, or stays down for a request or for a ticket."""
-        if row.is_done or row.lacks or (row.failure is not None and is_job(self._view.state.rows, row)):
-            return not is_failed(row)
-        return self._is_kept_down(row, {row.unit})
+    def _is_at_rest(self, row: Row) -> bool:
+        """Whether a unit has done its work, or lacks a ticket."""
+        has_ended = row.is_done or (row.failure is not None and is_job(self._view.state.rows, row))
+        return (has_ended or bool(row.lacks)) and not is_failed(row)
 
-    def _is_kept_down(self, row: Row, visited: set[UnitName]) -> bool:
-        """Whether a declared dependency keeps a unit down with a unit that is not meant to run."""
+    def _is_kept_down(self, unit: UnitName, path: tuple[UnitName, ...] = ()) -> bool:
+        """Whether a request or a ticket keeps a unit down, through its declared dependencies.
 
-        def is_off(name: UnitName, *, may_have_ended: bool = False) -> bool:
-            other = self._view.row(name)
-            if may_have_ended and (other.desired is None or other.is_done):
+        ``path`` has the units whose RequiresAny= is being checked. Only that recurses: chains may be long.
+        """
+        view, queue, visited = self._view, [unit], {unit, *path}
+        for row in map(view.row, queue):
+            if row.desired is Desired.STOPPED or row.lacks:
+                if not is_failed(row):
+                    return True
+                continue
+            cause, spec = view.stopped_with(row.unit), row.spec or UnitSpec(unit=row.unit)
+            if cause is not None and (view.row(cause).desired is None or view.row(cause).is_done):
                 return True
-            if other.desired is Desired.STOPPED or (other.lacks and not self._readiness.is_up(name)):
-                return not is_failed(other)
-            if name in visited or self._readiness.is_up(name):
-                return False
-            visited.add(name)
-            if is_kept_down := self._is_kept_down(other, visited):
-                visited.remove(name)  # only a negative result is worth remembering
-            return is_kept_down
-
-        spec, cause = row.spec, self._view.stopped_with(row.unit)
-        if cause is not None and is_off(cause, may_have_ended=True):
-            return True
-        if spec is None:
-            return False
-        has_no_choice = bool(spec.requires_any) and all(map(is_off, spec.requires_any))
-        return has_no_choice or any(map(is_off, (*spec.needed, *spec.colocate_with)))
+            choices, inner = spec.requires_any, (*path, row.unit)
+            are_down = not any(one in inner or self._readiness.is_up(one) for one in choices)
+            if choices and are_down and all(self._is_kept_down(one, inner) for one in choices):
+                return True
+            for one in (*spec.needed, *spec.colocate_with, *filter(None, [cause])):
+                is_off = view.row(one).desired is Desired.STOPPED or not self._readiness.is_up(one)
+                if is_off and one not in visited:
+                    visited.add(one)
+                    queue.append(one)
+        return False
 
     def is_overdue(self, row: Row, result: CheckResult) -> bool:
         """Whether a unit should be up, and is not, past its time to start. ``result`` is its outlook."""
-        if not self._is_down(row) or self._is_excused(row) or self._is_working(row):
+        if not self._is_down(row) or self._is_at_rest(row) or self._is_working(row):
+            return False
+        if self._is_kept_down(row.unit):
             return False
         outage = self._outage(row.unit)
         if outage.is_fault or _is_blocked(result):
