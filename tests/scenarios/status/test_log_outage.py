@@ -91,3 +91,14 @@ def test_disks_that_hang_under_the_embedded_log_are_critical() -> None:
         world[name].disk.delay_usec = usual
     becomes(world, lambda: not any(critical(world, name) for name in "abc"), "all is well", 230 * SEC)
     assert (where(world, "db"), world["b"].services.runs(u("db"))) == ("b", 1)
+
+
+def test_disks_that_refuse_writes_under_the_embedded_log_are_quoted() -> None:
+    world = cluster(on("db", "b"))
+    world.run(3 * SEC)
+    for name in "abc":
+        world[name].disk.is_broken = True
+    world.synodctl("a", DRAIN)
+    world.run(3 * SEC)
+    for name in "abc":
+        assert_reported(world, name, "Input/output error")
