@@ -267,6 +267,9 @@ class Tally:
     restarts: int = 0
     """How often the unit has entered the SubState auto-restart."""
     is_in_auto_restart: bool = False
+    is_failed: bool = False
+    was_left_up: bool = False
+    """Whether the unit was alive after its last job was done. Signals of that run show no new start."""
 
     def waits(self) -> None:
         """Record that a read which is newer than all signals shows the unit down with a start job.
@@ -290,6 +293,9 @@ class Tally:
         is_restarting = self.is_in_auto_restart or sub == "condition"
         if active == "deactivating":
             self.read(active)
+        if self.is_failed and active == "inactive":  # a reset, as before a start by the agent
+            self.has_begun = self.has_risen = self.has_sunk = False
+        self.is_failed = active == "failed"
         is_up = active in ("active", "activating") and not is_restarting
         self.has_begun = (self.has_begun or is_up) and not is_restarting
         self.has_risen = self.has_risen or (is_up and not self.is_alive)
@@ -301,7 +307,9 @@ class Tally:
     def job_removed(self, result: str) -> None:
         """Handle the result of the signal JobRemoved, which does not include the type of the job."""
         is_stop = self.has_sunk and not self.has_risen
-        self.has_run, self.has_worked = self.has_begun, self.has_begun and result == "done" and not is_stop
+        is_old_run = self.was_left_up and not (self.has_risen or self.is_alive)
+        self.has_run, self.was_left_up = self.has_begun, bool(self.is_alive) and result == "done"
+        self.has_worked = self.has_begun and result == "done" and not (is_stop or is_old_run)
         self.has_begun = self.has_risen = self.has_sunk = False
         self.jobs_done += result == "done"
 
