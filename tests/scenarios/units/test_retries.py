@@ -138,6 +138,22 @@ def test_a_false_condition_counts_against_its_node() -> None:
     becomes(world, lambda: where(world, "db") == "c", "db runs on the third node")
 
 
+@pytest.mark.parametrize("end", ["crash", "finish"])
+def test_a_skipped_start_after_an_exit_is_not_taken_for_a_finished_job(end: str) -> None:
+    world = started(spec("db", prefer="a:100 b:50"))
+    behave(world, "db", "a", is_skipped=True)
+    getattr(world["a"].services, end)(u("db"))
+    becomes(world, lambda: where(world, "db") == "b", "db runs on the second node")
+
+
+def test_a_running_unit_moves_for_a_follower_that_may_not_run_on_its_node() -> None:
+    world = cluster(spec("db", prefer="a:100"), spec("web", colocate_with="db", nodes="b"))
+    for name in ("db", "web"):
+        world.synodctl("a", StartUnits(unit=u(name), is_waiting=False))
+        becomes(world, lambda name=name: bool(where(world, name)), f"{name} runs")
+    assert (where(world, "db"), where(world, "web")) == ("b", "b")
+
+
 @KINDS
 @pytest.mark.parametrize("obstacle", ["failures", "is_skipped"])
 def test_a_start_fails_promptly_and_succeeds_later_by_itself(obstacle: str, *, is_per_node: bool) -> None:

@@ -8,7 +8,7 @@ node, the others have to go there too, or the follower cannot run. This module f
 from collections.abc import Iterator
 
 from synod.base.ids import NodeName, UnitName
-from synod.model.rows import Row
+from synod.model.rows import Row, barred
 from synod.model.state import ClusterState
 from synod.planner.units.constraints import obstacles
 from synod.planner.units.placer import Placer
@@ -35,15 +35,26 @@ def _is_settled(row: Row) -> bool:
     return is_single and row.is_wanted and not any(grant.is_revoked for grant in row.grants.values())
 
 
+def cannot_follow(state: ClusterState, row: Row) -> bool:
+    """Whether a unit's annotation excludes the node of a single instance that it is colocated with."""
+    if row.spec is None:
+        return False
+    partners = filter(
+        _is_settled, (state.rows[name] for name in row.spec.colocate_with if name in state.rows)
+    )
+    return any(barred(row.spec, state.nodes[node]) for other in partners for node in other.hosts())
+
+
 def common_node(state: ClusterState, placer: Placer, row: Row, group: list[Row]) -> NodeName | None:
     """Return a node for an unplaced follower and its group, or None if the group should not move.
 
-    It moves only if it is spread over several nodes, or if the follower has failed too often on its node.
-    The node of the latest grant is tried first, so that the group follows a move and does not undo it.
+    It moves only if it is spread over several nodes, or if the follower may not run on its node or has
+    failed too often there. The node of the latest grant is tried first, so that the group follows a move and
+    does not undo it.
     """
     grants = sorted((one for other in group for one in other.grants.values()), key=lambda one: -one.epoch)
     nodes = dict.fromkeys(grant.node for grant in grants)
-    if len(nodes) < 2 and not any(map(row.is_given_up_on, nodes)):
+    if len(nodes) < 2 and not cannot_follow(state, row) and not any(map(row.is_given_up_on, nodes)):
         return None
     nodes |= dict.fromkeys(placer.nodes)
     return next((node for node in nodes if not any(refusals(state, placer, [row, *group], node))), None)

@@ -7,8 +7,8 @@ A running unit stays on its node, even if another node has a better score. The p
 - because a ticket that the unit needs was revoked;
 - to make room for a unit that has no other node;
 - for ColocateWith=. A follower leaves a node with the unit that it names, even if it has no other node. The
-  named unit moves if it would keep a follower on a node where the follower has failed too often, or apart
-  from another unit that the follower names (see groups.py);
+  named unit moves if it would keep a follower on a node where it may not run or has failed too often, or
+  apart from another unit that the follower names (see groups.py);
 - with Failback=yes, to a node with a higher Prefer= score, once after a node has returned, unless a unit
   would stay down as a result (see move_check.py).
 
@@ -49,7 +49,7 @@ from synod.planner.units.constraints import (
     makes_room,
     preference_score,
 )
-from synod.planner.units.groups import common_node, members
+from synod.planner.units.groups import cannot_follow, common_node, members
 from synod.planner.units.move_check import stranded
 from synod.planner.units.placer import Placer, importance, in_turn
 from synod.planner.units.score import Table
@@ -350,7 +350,9 @@ class _Draft:
                 node = self._rearrange(row)
             if node is None:
                 self._call_away(row)
-                if row.spec is not None and len(row.spec.colocate_with) > 1:
+                if (row.spec is not None and len(row.spec.colocate_with) > 1) or cannot_follow(
+                    self._state, row
+                ):
                     self._gather(row)
                 return
 
