@@ -38,6 +38,7 @@ _WEIGHTS: Final = {
     "no start": 8,
     "skip": 5,
     "refuse": 3,
+    "hung manager": 1,
     "no stop": 3,
     "sick": 5,
     "local stop": 4,

@@ -216,8 +216,8 @@ def divergence(world: CheckedWorld) -> list[str]:
         if not world.is_settled(machine.name) or not is_here:
             return [f"{machine.name} is not online and up to date"]
         assert machine.agent is not None
-        if machine.agent.is_frozen:
-            return [f"the agent of {machine.name} is frozen"]
+        if machine.agent.is_frozen or machine.services.is_hung:
+            return [f"the agent or PID 1 of {machine.name} stands still"]
         if machine.agent.node.state.applied != node.state.applied or machine.services.is_busy():
             return [f"{machine.name} is busy"]
         if machine.locks.open or node.state.applications.locks.claims_of(machine.name):

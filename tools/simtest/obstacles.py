@@ -10,16 +10,16 @@ from typing import Final
 from simtest.checks.base import is_active
 from simtest.world import CheckedWorld
 from synod.base.ids import UnitName
+from synod.base.usec import USEC_PER_SEC
 from synod.engine.protocol.requests import HealthCheckFailed
 from synod.sim.clock import Rng
-from synod.sim.machine.bus import BusError
 from synod.sim.machine.machine import Machine
 from synod.sim.machine.unit_files import UnitFile
 
 ENGINE: Final = UnitName("engine.service")
 """A unit without an annotation, such as a container engine, that some units require in [Unit]."""
 _ALWAYS: Final = 1 << 40
-"""More attempts, or microseconds, than any run has."""
+"""More attempts than any run has."""
 
 
 def with_local_dependency(rng: Rng, world: CheckedWorld) -> None:
@@ -59,21 +59,28 @@ def prevent_starts(world: CheckedWorld, machine: Machine, unit: UnitName, amount
 
 
 def skip_starts(world: CheckedWorld, machine: Machine, unit: UnitName, amount: int) -> None:
-    """Make a condition of a service false on some nodes, and let an instance crash."""
+    """Make a condition of a service false on some nodes, and end an instance."""
     if not machine.behaviours[unit].is_brief:  # a job that is skipped has done its work
         for victim in _victims(world, machine, unit, amount):
             victim.behaviours[unit].is_skipped = True
             world.history.note_failure(unit, victim.name)
         if is_active(holder := _holder(world, machine, unit), unit):
-            holder.services.crash(unit)
+            (holder.services.crash if amount % 2 else holder.services.finish)(unit)
 
 
 def refuse_jobs(world: CheckedWorld, machine: Machine, unit: UnitName, amount: int) -> None:
-    """Let an instance crash on a node whose PID 1 refuses the calls of the agent."""
-    holder = _holder(world, machine, unit)
-    if is_active(holder, unit):
-        holder.fail_bus(BusError.REFUSED, _ALWAYS)
+    """Let PID 1 refuse the start jobs of a unit on some nodes, and let an instance crash."""
+    for victim in _victims(world, machine, unit, amount):
+        victim.behaviours[unit].refused_job = "start"
+        world.history.note_failure(unit, victim.name)
+    if is_active(holder := _holder(world, machine, unit), unit):
         holder.services.crash(unit)
+
+
+def hang_manager(world: CheckedWorld, machine: Machine, unit: UnitName, amount: int) -> None:
+    """Let PID 1 stand still on the node of a unit, briefly or for so long that the node is lost."""
+    if is_active(holder := _holder(world, machine, unit), unit):
+        holder.hang_manager((10, 300)[amount % 2] * USEC_PER_SEC)
 
 
 def prevent_stops(world: CheckedWorld, machine: Machine, unit: UnitName, amount: int) -> None:
@@ -115,12 +122,10 @@ def stop_on_its_node(world: CheckedWorld, machine: Machine, unit: UnitName, amou
 def remove_obstacles(world: CheckedWorld) -> None:
     """End the lasting obstacles, without telling anybody."""
     for machine in world.machines.values():
-        if machine.bus_error is BusError.REFUSED:
-            machine.bus_error = None
         for unit, behaviour in machine.behaviours.items():
-            if behaviour.is_skipped:
+            if behaviour.is_skipped or behaviour.refused_job:
                 world.history.note_failure(unit, machine.name)
-            behaviour.failures, behaviour.is_skipped = 0, False
+            behaviour.failures, behaviour.is_skipped, behaviour.refused_job = 0, False, ""
             if behaviour.stuck > _ALWAYS // 2:
                 behaviour.stuck = 0
             if behaviour.needs_teardown:

@@ -313,7 +313,7 @@ class Scene:
     def _is_fit(self, spec: UnitSpec, name: NodeName) -> bool:
         """Whether a unit may run on a node, and has no lasting fault there."""
         behaviour = self._behaviour(name, spec.unit)
-        starts = behaviour.failures <= _ATTEMPTS_MAX and not behaviour.is_skipped and behaviour.has_device
+        starts = behaviour.failures <= _ATTEMPTS_MAX and not (behaviour.is_skipped or behaviour.refused_job)
         return self._allows(spec, name) and (starts or name in self.running[spec.unit])
 
     def _is_open(self, spec: UnitSpec, name: NodeName) -> bool:
