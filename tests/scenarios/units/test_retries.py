@@ -146,6 +146,17 @@ def test_a_skipped_start_after_an_exit_is_not_taken_for_a_finished_job(end: str)
     becomes(world, lambda: where(world, "db") == "b", "db runs on the second node")
 
 
+@KINDS
+@pytest.mark.parametrize("end", ["crash", "finish"])
+def test_a_refused_start_after_an_exit_is_retried(end: str, *, is_per_node: bool) -> None:
+    world = started(spec("db", nodes="a", instances=None if is_per_node else 1))
+    behave(world, "db", refused_job="start")
+    getattr(world["a"].services, end)(u("db"))
+    world.run(10 * SEC)
+    behave(world, "db", refused_job="")
+    becomes(world, lambda: where(world, "db") == "a", "db runs again")
+
+
 def test_a_running_unit_moves_for_a_follower_that_may_not_run_on_its_node() -> None:
     world = cluster(spec("db", prefer="a:100"), spec("web", colocate_with="db", nodes="b"))
     for name in ("db", "web"):

@@ -525,7 +525,8 @@ class ExclusiveController:
         view = self._view
         is_over = run.attempt.is_inherited and seen.active == "inactive" and not seen.was_skipped
         is_over = is_over and view.observed(hold_of(unit)).is_up and not view.row(unit).has_been_up
-        return (seen.has_worked or is_over) and not run.attempt.was_up
+        # After a refused job, PID 1 still shows the outcome of the job before it.
+        return (seen.has_worked or is_over) and not (run.attempt.was_up or run.attempt.refusal)
 
     def _was_skipped(self, unit: UnitName, run: ExclusiveRun, seen: LocalUnit) -> bool:
         """Whether PID 1 may have skipped the start because the gate was closed.
