@@ -83,6 +83,7 @@ from synod.model.job_notes import JobNote, NoteJobs
 from synod.model.locks import ChangeLocks, LockRequest
 from synod.model.ocf import MarkCopies, ReportCopy, ReportInstance, SetOcfAttribute
 from synod.model.spec import UnitSpec
+from synod.model.timers import NextRun, ReportTimer
 
 A, B = NodeName("a"), NodeName("b")
 DB, WEB, X = UnitName("db.service"), UnitName("web.service"), UnitName("x.service")
@@ -187,6 +188,8 @@ GOLDEN: list[tuple[Command, str]] = [
     (ConfirmPause(node=A, index=7), "9337a16107"),
     (SetProperty(name="Strategy", value="minimal"), "931ba85374726174656779a76d696e696d616c"),
     (GiveUpWaiting(unit=DB, node=A), "931caa64622e73657276696365a161"),
+    (ReportTimer(unit=DB, node=A, next_run=NextRun(job=DB, due_usec=7, revision=3), has_missed_run=True),
+     "95ccbfaa64622e73657276696365a16193aa64622e736572766963650703c3"),
     (NoOp(), "911d"),
     (RecordRequest(node=A, user="u", verb="v", subject="s", text="t"), "97cc89a161a175a176a173a174a0"),
     (PowerOff(nodes=(A,)), "922091a161"),

@@ -20,6 +20,7 @@ from synod.model.rows import NodeRow, Row
 from synod.model.snapshot import SnapshotEncoder, decode_state, encode_state
 from synod.model.spec import Reaction, UnitSpec
 from synod.model.state import ClusterState
+from synod.model.timers import NextRun, ReportTimer
 from tests.paths import GOLDEN
 
 NODES = [NodeName(name) for name in ("a", "b", "c")]
@@ -197,6 +198,13 @@ anything = st.one_of(
     st.builds(commands.Alarm, node=nodes, unit=units, text=st.just("something"), kind=...),
     builds(commands.ResetFailed, units=st.just(()) | st.tuples(units)),
     builds(NoteJobs, node=nodes, unit=units, note=st.builds(JobNote, refusal=st.sampled_from(["", "no"]))),
+    builds(
+        ReportTimer,
+        unit=units,
+        node=nodes,
+        next_run=st.builds(NextRun, job=units, due_usec=st.integers(0, 2), revision=st.just(0)),
+        has_missed_run=st.booleans(),
+    ),
     builds(
         ReportDisks,
         node=nodes,

@@ -26,7 +26,7 @@ SEC = USEC_PER_SEC
 
 
 def u(name: str) -> UnitName:
-    return UnitName(name if name.endswith(".mount") else f"{name}.service")
+    return UnitName(name if name.endswith((".mount", ".timer")) else f"{name}.service")
 
 
 def spec(name: str, **keys: object) -> UnitSpec:

@@ -73,6 +73,7 @@ from synod.engine.units.per_node import PerNodeController
 from synod.engine.units.reporter import Reporter
 from synod.engine.units.rogue import RogueInstances
 from synod.engine.units.spec_drift import SpecDrift
+from synod.engine.units.timers import MissedRuns
 from synod.log.protocol.interface import LogCore
 from synod.model.saved_state import SavedState
 
@@ -149,6 +150,7 @@ class Components:
         )
         self.job_notes: Final = JobNotes(view, self.proposals)
         self.outages: Final = Outages(view, self.readiness, self.start_check)
+        self.missed_runs: Final = MissedRuns(view, self.proposals)
         self.rechecks: Final = Rechecks(view, self.start_check)
 
         # Jobs
@@ -293,6 +295,7 @@ class Components:
             (self.stop_failures.proofs, self.stop_failures.proofs.tick),
             (self.disks, self.disks.tick),
             (self.per_node.recovery, self.per_node.recovery.tick),
+            (self.missed_runs, self.missed_runs.tick),
             (self.lease, self.lease.tick),
             (self.pending_starts, self.pending_starts.tick),
             (self.replica, self.replica.tick),

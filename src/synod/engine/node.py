@@ -333,6 +333,8 @@ class Node:
                 components.disks.handle(event, is_quorate=self.log_core.quorate)
             case events.TimeoutRead():
                 components.job_notes.timeout_read(event)
+            case events.TimerRead():
+                components.missed_runs.handle(event)
             case events.WatchdogChecked():
                 components.watchdog.checked(event)
             case events.HardwareWatchdogRead():
@@ -417,6 +419,7 @@ class Node:
                 components.rechecks.reconcile(unit)
             for unit in touched:
                 components.drift.reconcile(unit)
+                components.missed_runs.note(unit)
                 components.stop_failures.reconcile(unit)
                 components.reporter.recheck(unit)
                 components.job_notes.reconcile(unit)

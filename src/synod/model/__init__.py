@@ -18,6 +18,7 @@ Units:
 - transaction: the desired states that follow from the dependencies.
 - grants: grants, the targets of moves, and start locks.
 - unit_recovery, failures: whether and where a failed unit starts again; ``synodctl reset-failed``.
+- timers: the next run of a timer.
 - disks, disk_rules: what the nodes see of the devices of mounts, and where these may start.
 - job_notes: the slow and the refused jobs of a unit on each node.
 - ocf, ocf_rules: the instances of OCF clones, and the rules for their commands.

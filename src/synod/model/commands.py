@@ -23,6 +23,7 @@ from synod.model.inhibitors import InhibitorCommand
 from synod.model.job_notes import NoteJobs
 from synod.model.ocf import OcfCommand
 from synod.model.spec import UnitSpec
+from synod.model.timers import ReportTimer
 
 COMMAND_BYTES_MAX: Final = 1 << 20
 """The maximum size of an encoded command: enough for a few thousand units, but a limit for a faulty peer."""
@@ -979,6 +980,7 @@ Command = (
     | ConfirmPause
     | SetProperty
     | GiveUpWaiting
+    | ReportTimer
     | NoOp
     | RecordRequest
     | PowerOff

@@ -37,6 +37,7 @@ from synod.model.commands import (
 from synod.model.disks import Disk
 from synod.model.job_notes import JobNote
 from synod.model.spec import Reaction, UnitSpec
+from synod.model.timers import NextRun
 from synod.model.unit_state import AUTO_RESTART, DOWN_STATES, UP_STATES
 
 LEASE_USEC: Final = Usec(5 * USEC_PER_SEC)
@@ -181,6 +182,8 @@ class Row:
     """The size in bytes and the identity that the device had while it was mounted, the latest last."""
     job_notes: dict[NodeName, JobNote] = field(default_factory=dict, metadata={SINCE: 2})
     """The nodes where a job of the unit is slow or was refused. Only notes of online nodes are current."""
+    next_run: NextRun | None = field(default=None, metadata={SINCE: 2})
+    """For a timer that is meant to run: what its node has last reported."""
 
     def copy(self) -> "Row":
         """Return a copy that shares no mutable part with this row."""

@@ -54,6 +54,7 @@ from synod.model.spec import AFFINITY_FIELDS, Reaction, UnitSpec
 from synod.model.spec_index import SpecIndex
 from synod.model.state import Change, ClusterState
 from synod.model.tickets import Ticket
+from synod.model.timers import NextRun
 
 FORMAT: Final = 1
 """The version of the format. Raise it for any change that an older program would misread."""
@@ -98,6 +99,7 @@ _FIELDS: Final[dict[type, tuple[str, ...]]] = {
         Alias,
         Grant,
         JobNote,
+        NextRun,
         NodeRow,
         Preference,
         Row,
@@ -322,4 +324,6 @@ def _row_in(values: Any, specs: list[tuple[str, UnitSpec]], node_set: Callable[[
     }
     named["disks"] = {node: _make(Disk, disk) for node, disk in named.get("disks", {}).items()}
     named["job_notes"] = {node: _make(JobNote, note) for node, note in named.get("job_notes", {}).items()}
+    if named.get("next_run") is not None:
+        named["next_run"] = _make(NextRun, named["next_run"])
     return Row(**named)

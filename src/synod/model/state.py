@@ -14,7 +14,7 @@ proportion to the size of the cluster.
 """
 
 from collections.abc import Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import assert_never
 
 from synod.base.codec import SINCE
@@ -107,7 +107,8 @@ from synod.model.sites.attributes import spread_attributes, with_nodes
 from synod.model.sites.table import SiteTable
 from synod.model.spec_index import Edges, SpecIndex
 from synod.model.tickets import Ticket, apply_set_ticket, apply_shared_ticket, holders
-from synod.model.transaction import Transaction, is_needed
+from synod.model.timers import ReportTimer
+from synod.model.transaction import Transaction, is_meant_to_run, is_needed
 from synod.model.unit_recovery import (
     ask_again,
     count_failures,
@@ -192,6 +193,9 @@ class ClusterState:
         is_minor = isinstance(command, SiteCommand | OcfCommand) and not (change.units or change.nodes)
         if not change.refusal and not is_minor and not isinstance(command, _NoInputOfPlans):
             self.revision = index
+        for row in filter(None, map(self.rows.get, change.units)):
+            if row.next_run is not None and not is_meant_to_run(self.rows, row):
+                row.next_run = None  # a timer misses no run while it is meant to be down
         if self.alarms and not change.refusal:
             self.alarms = uncured(self.alarms, self.rows, self.nodes, self.specs)
         if change.nodes and all(level > self.level for level in self._levels()):
@@ -299,6 +303,8 @@ class ClusterState:
                 return _unit_change(command.unit, take_or_end(self.rows, self.edges, command))
             case UnitExited():
                 return self._interrupt(command, index)
+            case ReportTimer():
+                return self._report_timer(command, index)
 
             # Nodes
             case AddToken() | RevokeToken():
@@ -653,6 +659,17 @@ class ClusterState:
         transaction = self._transaction(index)
         transaction.went_down(row, has_failed=command.has_failed)
         return Change(units=tuple(transaction.touched))
+
+    def _report_timer(self, command: ReportTimer, index: int) -> Change:
+        row, job = self.rows.get(command.unit), self.rows.get(command.next_run.job)
+        if row is None or row.grant_on(command.node) is None or not is_meant_to_run(self.rows, row):
+            return Change(refusal=f"'{command.unit}' is not meant to run on '{command.node}'")
+        if job is None or job.revision != command.next_run.revision:
+            return Change(refusal=f"a newer request for '{command.next_run.job}' was committed first")
+        start = SetDesired(unit=job.unit, desired=Desired.STARTED, node=command.node)
+        started = self._set_desired(start, index).units if command.has_missed_run else ()
+        row.next_run = replace(command.next_run, revision=job.revision)
+        return Change(units=tuple(dict.fromkeys((row.unit, *started))))
 
     # Queries
 

@@ -138,6 +138,11 @@ def is_reached_by_stop(rows: Rows, unit: UnitName) -> bool:
     return unit in cut
 
 
+def is_meant_to_run(rows: Rows, row: Row) -> bool:
+    """Whether a unit is started and has its tickets, and no stop of another unit keeps it down."""
+    return row.comes_back and not row.lacks and not is_reached_by_stop(rows, row.unit)
+
+
 def _runs_on(row: Row, spec: UnitSpec) -> bool:
     """Whether a per-node instance is up that no stop has reached. It may have started after the stop."""
     up = (node for node, seen in row.observed.items() if seen in UP_STATES)

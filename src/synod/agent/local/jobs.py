@@ -13,6 +13,7 @@ from typing import Final
 
 from synod.agent.local.clock import from_monotonic
 from synod.agent.local.parts import Parts
+from synod.agent.local.timers import read_timer
 from synod.base.errors import IndefiniteError, SynodError
 from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
@@ -131,6 +132,12 @@ class JobRunner:
             is_working = not is_stop and found.get("Type") == "oneshot" and not found["RemainAfterExit"]
             usec = timeout(found, is_stop=is_stop) or 0
             self._feed(TimeoutRead(unit=unit, is_stop=is_stop, usec=usec, is_working=is_working))
+    def read_timer(self, unit: UnitName) -> None:
+        """Start a read of a timer; TimerRead follows."""
+        spawn(self._read_timer(unit))
+
+    async def _read_timer(self, unit: UnitName) -> None:
+        self._feed(await read_timer(self._manager, unit))
 
     def kill(self, unit: UnitName) -> None:
         """Execute KillUnit in the background, unless PID 1 has yet to answer the last for this unit."""

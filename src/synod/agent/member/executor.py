@@ -107,6 +107,8 @@ class Executor:
                 self._jobs.prepare(unit)
             case effects.RefreshUnit():
                 self._jobs.refresh(effect)
+            case effects.ReadTimer(unit=unit):
+                self._jobs.read_timer(unit)
             case effects.Reply(client=client, status=status, text=text):
                 self._clients.answer(client, status, text)
             case effects.RefuseActivation():

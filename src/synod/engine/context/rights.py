@@ -29,6 +29,7 @@ from synod.model.files.store import ReportFiles, SetFiles
 from synod.model.inhibitors import ExpireDelay, InhibitorCommand
 from synod.model.job_notes import NoteJobs
 from synod.model.ocf import OcfCommand
+from synod.model.timers import ReportTimer
 
 
 class Right(Enum):
@@ -73,6 +74,7 @@ def required(command: Command, sender: NodeName) -> Right:  # noqa: C901 (a tabl
             | ReportNames()
             | ReportDisks()
             | NoteJobs()
+            | ReportTimer()
             | commands.Observe()
             | commands.ClearAlarm()
             | commands.RecordRequest()

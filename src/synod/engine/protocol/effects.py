@@ -144,6 +144,13 @@ class RefreshUnit:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class ReadTimer:
+    """Read when a timer elapses next; TimerRead follows."""
+
+    unit: UnitName
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class WriteGrant:
     """Open the gate of a unit by writing its grant file (docs/safety.md, 2.1)."""
 
@@ -399,4 +406,5 @@ Effect = (
     | KillLockHolders
     | SendToSite
     | ReadTimeout
+    | ReadTimer
 )

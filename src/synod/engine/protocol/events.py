@@ -373,6 +373,22 @@ class SiteLinkLost:
     site: str
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TimerRead:
+    """The result of ReadTimer. The times are in microseconds since 1970."""
+
+    unit: UnitName
+    job: str = ""
+    """The unit that the timer starts; empty if the timer could not be read, or is not active."""
+    now_usec: int = 0
+    due_usec: int = 0
+    """When the timer elapses next; 0 for never."""
+    is_elapsing: bool = False
+    """Whether that time has come, or the timer waits for the end of the start that it has caused."""
+    has_elapsed: bool = False
+    """Whether the timer has elapsed since it was started."""
+
+
 Event = (
     Tick
     | Received
@@ -413,6 +429,7 @@ Event = (
     | SiteLinkLost
     | DisksSeen
     | TimeoutRead
+    | TimerRead
 )
 
 

@@ -105,6 +105,7 @@ class Machine(Protocol):
     switch_off: Callable[[NodeName, str], None]
     """Powers off the target of a working fence device. It boots again unless the action is "off"."""
     has_power: Callable[[NodeName], bool]
+    read_timer: Callable[[UnitName], events.TimerRead]
     fence_usec: int
     incarnation: str
     is_reexecuting: bool
@@ -406,6 +407,8 @@ class Agent:
                 pass  # the simulator does not model the loading of units
             case effects.RefreshUnit():
                 self.bus.refresh(effect)
+            case effects.ReadTimer(unit=unit):
+                self.bus.hear(machine.read_timer(unit))
             case effects.Report():
                 machine.note(effect)
             case effects.PowerOffMachine():

@@ -137,6 +137,10 @@ class Machine:
         self.ask_service: Callable[[Ask | CancelRequests], None] = lambda _: None
         self.send_to_site: Callable[[effects.SendToSite], None] = lambda _: None
         self.log_closed: Callable[[effects.LogClosed], None] = lambda _: None
+        self.read_timer: Callable[[UnitName], events.TimerRead] = lambda unit: events.TimerRead(
+            unit=unit, job=unit.removesuffix("timer") + "service"
+        )
+        """By default a timer never elapses."""
         self.hardware_watchdog_usec = Usec(0)
         """The timeout of the hardware watchdog that PID 1 pings, or 0."""
         self.watchdog = self._new_watchdog()

@@ -1,0 +1,118 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Makes up for the run of an exclusive job that fell due while the cluster could not start it.
+
+The gate of the job may have failed or timed out, or the timer may have been active on no node. One rule
+covers all causes. The timer's node keeps the time of the next run in the log, with the job's revision. If
+that time has passed, the timer waits for a later one, and the revision is still the same, the run was
+missed. A single entry then starts the job and records the new time, so several missed runs are made once.
+"""
+
+from dataclasses import replace
+from typing import Final
+
+from synod.base.ids import UnitName
+from synod.base.messages import PRIORITY_NOTICE, MessageId
+from synod.base.usec import USEC_PER_SEC, Usec
+from synod.engine.context.proposals import Proposals
+from synod.engine.context.view import NodeView
+from synod.engine.protocol.effects import ReadTimer
+from synod.engine.protocol.events import TimerRead
+from synod.model.rows import Row
+from synod.model.state import Change
+from synod.model.timers import NextRun, ReportTimer
+from synod.model.transaction import is_meant_to_run
+
+RECHECK_USEC: Final = Usec(5 * USEC_PER_SEC)
+"""The pause before a timer that is elapsing, or whose read or report has failed, is read again."""
+JITTER_USEC: Final = Usec(USEC_PER_SEC)
+"""Times that differ by less are the same. That of a monotonic timer is converted at each read."""
+
+
+class MissedRuns:
+    """Follows the timers that this node runs under a grant."""
+
+    def __init__(self, view: NodeView, proposals: Proposals) -> None:
+        self._view = view
+        self._proposals = proposals
+        self._timers_of: dict[UnitName, dict[UnitName, None]] = {}
+        """The timers of each job."""
+        self._read_at: dict[UnitName, Usec] = {}
+        self._busy: dict[UnitName, int] = {}
+        """The timers that are being read or reported, each with the last log index before the read."""
+
+    @property
+    def deadline(self) -> Usec | None:
+        """When the next timer is read."""
+        if not self._read_at:
+            return None
+        return min((at for unit, at in self._read_at.items() if unit not in self._busy), default=None)
+
+    def note(self, unit: UnitName) -> None:
+        """Have a timer read, if ``unit`` is that timer or its job. Call this when a unit has changed."""
+        for timer in (unit,) if unit.endswith(".timer") else self._timers_of.get(unit, ()):
+            if self._runs_here(timer):
+                self._read_at[timer] = self._view.now
+
+    def tick(self) -> None:
+        """Read the timers that are due."""
+        for unit, at in list(self._read_at.items()):
+            if at <= self._view.now and unit not in self._busy:
+                del self._read_at[unit]
+                self._busy[unit] = self._view.state.applied
+                self._view.outbox.put(ReadTimer(unit=unit))
+
+    def _runs_here(self, unit: UnitName) -> bool:
+        view, row = self._view, self._view.row(unit)
+        if row.spec is None or row.spec.instances != 1 or view.state.level < ReportTimer.LEVEL:
+            return False
+        is_here = view.is_current and view.me in row.staying_on and view.observed(unit).is_up
+        return is_here and is_meant_to_run(view.state.rows, row)
+
+    def handle(self, read: TimerRead) -> None:
+        """Compare a timer with the log, and report a new time or a missed run."""
+        view, unit = self._view, read.unit
+        applied, job = self._busy.pop(unit), view.row(UnitName(read.job))
+        if not self._runs_here(unit):
+            return
+        if read.job:
+            self._timers_of.setdefault(job.unit, {})[unit] = None
+            if job.spec is None or not job.spec.is_exclusive:
+                return  # it starts without a request to the log
+        known = view.row(unit).next_run
+        known = known if known is not None and known.job == read.job else None
+        is_unrequested = known is not None and known.revision == job.revision
+        if not read.job or job.revision > applied:  # the read may be older than that request
+            self._read_later(unit)
+        elif read.is_elapsing:
+            self._read_later(unit)
+            if known is not None and known.due_usec and is_unrequested and job.is_wanted:
+                self._report(unit, replace(known, due_usec=0))  # the start joins a run that is under way
+        elif known is None or not is_unrequested or abs(known.due_usec - read.due_usec) >= JITTER_USEC:
+            next_run = NextRun(job=job.unit, due_usec=read.due_usec, revision=job.revision)
+            self._report(unit, next_run, has_missed_run=self._has_missed_run(read, known, job))
+
+    def _has_missed_run(self, read: TimerRead, known: NextRun | None, job: Row) -> bool:
+        if job.is_wanted:
+            return False
+        if known is not None:
+            return known.revision == job.revision and 0 < known.due_usec <= read.now_usec
+        # The agent has ended before its first report. A pre-existing timer may have elapsed without a gate.
+        row = self._view.row(read.unit)
+        is_unrequested = all(job.revision < grant.epoch for grant in row.grants.values())
+        return read.has_elapsed and is_unrequested and row.kept is None
+
+    def _read_later(self, unit: UnitName) -> None:
+        self._read_at.setdefault(unit, Usec(self._view.now + RECHECK_USEC))
+
+    def _report(self, unit: UnitName, next_run: NextRun, *, has_missed_run: bool = False) -> None:
+        def settled(change: Change | None) -> None:
+            del self._busy[unit]
+            if change is None or change.refusal:
+                self._read_later(unit)
+            elif has_missed_run:
+                text = f"Starting '{next_run.job}' now: a run of '{unit}' fell due and was not made."
+                self._view.outbox.report(MessageId.RUN_MISSED, PRIORITY_NOTICE, text, next_run.job)
+
+        self._busy[unit] = self._view.state.applied
+        report = ReportTimer(unit=unit, node=self._view.me, next_run=next_run, has_missed_run=has_missed_run)
+        self._proposals.put(report, settled)

@@ -1,0 +1,174 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""A timer's run that falls due while the cluster cannot make it is made later, once."""
+
+from collections.abc import Callable
+from typing import Final
+
+import pytest
+
+from simtest.world import CheckedWorld
+from synod.base.ids import NodeName, UnitName
+from synod.engine.protocol.events import TimerRead
+from synod.engine.protocol.requests import MoveTo, StopUnits
+from synod.sim.machine.machine import Machine
+from tests.scenarios.helpers import MSEC, SEC, Order, behave, cluster, spec, synodctl, systemctl, u, where
+
+DUE: Final = 20 * SEC
+PERIOD: Final = 300 * SEC
+TIMER, JOB = u("job.timer"), u("job")
+
+
+class Calendar:
+    """A machine's job.timer with OnCalendar= at DUE and each PERIOD later, and without Persistent=."""
+
+    def __init__(self, world: CheckedWorld, machine: Machine) -> None:
+        self._clock, self._machine = world.clock, machine
+        self._is_running = False
+        self._elapsed_at = -1
+        machine.read_timer = self._read
+        self._clock.after(DUE - self._clock.now, self._elapse)
+
+    def _elapse(self) -> None:
+        self._clock.after(PERIOD, self._elapse)
+        if self._machine.is_on and self._machine.services.is_active(TIMER):
+            self._is_running, self._elapsed_at = True, self._clock.now
+            self._machine.services.run("start", JOB, self._ended)
+
+    def _ended(self, _result: str) -> None:
+        self._is_running = False
+
+    def _read(self, unit: UnitName) -> TimerRead:
+        now, services = self._clock.now, self._machine.services
+        if not services.is_active(unit):
+            return TimerRead(unit=unit)
+        return TimerRead(
+            unit=unit,
+            job=JOB,
+            now_usec=now,
+            due_usec=0 if self._is_running else now - (now - DUE) % PERIOD + PERIOD,
+            is_elapsing=self._is_running,
+            has_elapsed=self._elapsed_at >= services.started_at(unit),
+        )
+
+
+class Stage:
+    """A cluster whose timer runs on a, and whose job runs on its last node."""
+
+    def __init__(self, nodes: str = "abc", timer_nodes: str = "") -> None:
+        timer = spec("job.timer", prefer="a:10", nodes=timer_nodes)
+        job = spec("job", prefer=f"{nodes[-1]}:10")
+        self.world = cluster(timer, job, nodes=nodes)
+        self.world.run(3 * SEC)
+        behave(self.world, "job", is_brief=True)
+        for machine in self.world.machines.values():
+            Calendar(self.world, machine)
+        self._order = Order(self.world)
+        assert systemctl(self.world, "a", "start", "job.timer").status == 0
+
+    def runs_at(self, usec: int) -> int:
+        """Advance the clock to a time, and return the number of the job's runs on all nodes."""
+        self.world.run(usec - self.world.clock.now)
+        return sum(line.startswith("job activating") for line in self._order.lines)
+
+
+def lose_agents(world: CheckedWorld) -> None:
+    """Leave no agent to answer a gate, as in degraded mode."""
+    for machine in world.machines.values():
+        machine.stop_agent()
+        machine.start_agent_later = lambda _: None  # type: ignore[assignment, method-assign]
+
+
+def restore_agents(world: CheckedWorld) -> None:
+    for machine in world.machines.values():
+        del machine.start_agent_later
+        machine.is_agent_wanted = True
+        machine.start_agent_later(0)
+
+
+def switch(*names: str, is_on: bool) -> Callable[[CheckedWorld], object]:
+    return lambda world: [world[name].power_on() if is_on else world[name].power_cut() for name in names]
+
+
+OUTAGES: dict[str, tuple[Callable[[CheckedWorld], object], Callable[[CheckedWorld], object]]] = {
+    "no agent": (lose_agents, restore_agents),
+    "no quorum": (switch("b", "c", is_on=False), switch("b", "c", is_on=True)),
+}
+
+
+@pytest.mark.parametrize("outage", OUTAGES)
+@pytest.mark.parametrize("timer_nodes", ["a", "a b"], ids=["the timer is pinned", "the timer may move"])
+@pytest.mark.parametrize("length", [10 * SEC, 110 * SEC], ids=["the gate waits", "the gate times out"])
+def test_the_run_of_an_outage_is_made_once(outage: str, timer_nodes: str, length: int) -> None:
+    begin, end = OUTAGES[outage]
+    stage = Stage(timer_nodes=timer_nodes)
+    stage.world.run(SEC)
+    begin(stage.world)
+    assert stage.runs_at(DUE + length) == 0
+    end(stage.world)
+    assert stage.runs_at(DUE + length + 30 * SEC) == 1
+
+
+def test_several_missed_runs_are_made_once_and_the_timer_goes_on() -> None:
+    stage = Stage("a")
+    stage.world.run(SEC)
+    stage.world["a"].power_cut()
+    assert stage.runs_at(DUE + 3 * PERIOD - 30 * SEC) == 0
+    stage.world["a"].power_on()
+    assert stage.runs_at(DUE + 3 * PERIOD - SEC) == 1
+    assert stage.runs_at(DUE + 3 * PERIOD + 10 * SEC) == 2
+
+
+def test_the_agent_ends_before_it_has_reported_the_timer() -> None:
+    stage = Stage("a")
+    assert systemctl(stage.world, "a", "stop", "job.timer").status == 0
+    machine, read = stage.world["a"], stage.world["a"].read_timer
+    machine.read_timer = lambda unit: TimerRead(unit=unit)
+    assert systemctl(stage.world, "a", "start", "job.timer").status == 0
+    lose_agents(stage.world)
+    assert stage.runs_at(DUE + 110 * SEC) == 0
+    machine.read_timer = read
+    restore_agents(stage.world)
+    assert stage.runs_at(DUE + 130 * SEC) == 1
+
+
+BLOWS: dict[str, Callable[[CheckedWorld], object]] = {
+    "none": lambda _: None,
+    "power loss": lambda world: world["a"].power_cut(),
+    "shutdown": lambda world: world["a"].shut_down(is_reboot=False),
+    "killed agent": lambda world: world["a"].kill_agent(),
+    "move": lambda world: world.synodctl("b", MoveTo(unit=TIMER, node=NodeName("b"))),
+}
+
+
+@pytest.mark.parametrize("blow", BLOWS)
+@pytest.mark.parametrize("offset_msec", [-3000, -30, 3, 10, 3000])
+def test_a_blow_to_the_timer_around_the_due_time_leaves_one_run(blow: str, offset_msec: int) -> None:
+    stage = Stage()
+    stage.runs_at(DUE + offset_msec * MSEC)
+    BLOWS[blow](stage.world)
+    assert stage.runs_at(DUE + 20 * SEC) == 1
+
+
+def test_a_run_by_hand_does_not_replace_the_missed_run() -> None:
+    stage = Stage()
+    assert systemctl(stage.world, "b", "start", "job").status == 0
+    assert stage.runs_at(DUE - SEC) == 1
+    stage.world["a"].power_cut()
+    assert stage.runs_at(DUE + 20 * SEC) == 2
+
+
+def test_a_start_that_joins_a_run_under_way_is_not_repeated() -> None:
+    stage = Stage()
+    behave(stage.world, "job", start_usec=20 * SEC)
+    stage.runs_at(DUE - 10 * SEC)
+    stage.world.systemctl("b", "start", JOB)
+    assert stage.runs_at(DUE + 20 * SEC) == 1
+
+
+def test_a_timer_that_an_administrator_has_stopped_misses_nothing() -> None:
+    stage = Stage()
+    stage.world.run(SEC)
+    assert synodctl(stage.world, "b", StopUnits(unit=TIMER, is_waiting=True)).status == 0
+    stage.runs_at(DUE + 10 * SEC)
+    assert systemctl(stage.world, "b", "start", "job.timer").status == 0
+    assert (stage.runs_at(DUE + 20 * SEC), where(stage.world, "job.timer")) == (0, "a")
