@@ -61,6 +61,7 @@ from synod.engine.sites.tenures import Tenures
 from synod.engine.sites.ticket_leases import TicketLeases
 from synod.engine.units.controllers import Controllers
 from synod.engine.units.disks import LocalDisks
+from synod.engine.units.elections import Elections
 from synod.engine.units.exclusive import ExclusiveController
 from synod.engine.units.fail_counts import FailCounts
 from synod.engine.units.gates import Gates, StartLocks
@@ -150,6 +151,7 @@ class Components:
         )
         self.job_notes: Final = JobNotes(view, self.proposals)
         self.outages: Final = Outages(view, self.readiness, self.start_check)
+        self.elections: Final = Elections(view, self.per_node)
         self.missed_runs: Final = MissedRuns(view, self.proposals)
         self.rechecks: Final = Rechecks(view, self.start_check)
 
@@ -308,6 +310,7 @@ class Components:
             (self.deadman, self.deadman.tick),
             (self.agent_stop, self.agent_stop.tick),
             (self.leader_tasks, lambda: self.leader_tasks.tick(log_core.voters, log_core.learners, log.lag)),
+            (self.elections, None),
             (self.locks, None),
             (self.manual_fencing, None),
             (self.site, None),

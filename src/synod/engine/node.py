@@ -445,6 +445,7 @@ class Node:
         components.start_requests.reconcile()
         components.stop_requests.reconcile()
         components.stop_failures.proofs.reconcile()
+        components.elections.reconcile()
 
         components.unresponsive.reconcile()
         components.deadman.reconcile()

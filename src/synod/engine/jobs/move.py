@@ -23,6 +23,7 @@ from synod.model.rows import Row
 from synod.model.spec import DEPENDENCY_TIMEOUT_DEFAULT
 from synod.planner.units.move_check import affected
 from synod.planner.units.plan import plan
+from synod.planner.units.roles import awaited_standby
 
 NAMES_MAX: Final = 5
 """The number of units that one line names. A drain may move hundreds."""
@@ -192,6 +193,10 @@ class MoveReplies:
                     yield CheckResult(Outlook.WAITING, f"{unit} is starting on {node}")
         nodes = (*row.hosts(), *row.found) if unit in wait.moved else ()
         if wait.is_drain and wait.node in nodes:
+            state = self._view.state
+            if standby := awaited_standby(state, row, state.nodes[wait.node]):
+                text = f"{unit} stays on {wait.node} until the standby on {standby} has caught up"
+                yield CheckResult(Outlook.WAITING, text)
             yield CheckResult(Outlook.UNSATISFIABLE, f"{unit} stays on {wait.node}{_cause(row, wait)}")
         elif not wait.is_drain and (others := [node for node in nodes if node != wait.node]):
             text = f"{unit} runs on {others[0]}, not on {wait.node}{_cause(row, wait)}"

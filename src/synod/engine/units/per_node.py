@@ -109,6 +109,8 @@ class PerNodeController:
         """
         self._recovering: dict[UnitName, None] = {}
         """The instances in ``pending`` that are there because they have ended."""
+        self._suspended: dict[UnitName, None] = {}
+        """Instances whose pending start waits for resume()."""
         self._stopped_by_hand: dict[UnitName, None] = {}
         """Instances with an administrator's stop job that began before any stop by the cluster."""
         self._late_starts: dict[UnitName, None] = {}
@@ -151,7 +153,7 @@ class PerNodeController:
         if self._view.is_current and not seen.is_unclear:
             self._update_stopped_by(unit, seen)
             self._recover(unit, handled)
-            may_start = is_open and self._start_check.may_start(unit)
+            may_start = is_open and unit not in self._suspended and self._start_check.may_start(unit)
             if is_stopped and not must_stop and seen.is_up and not self._view.jobs.is_own_stop(unit):
                 self._started_by_hand[unit] = row.revision
             is_intended = is_lacking or (is_stopped and self._started_by_hand.get(unit) != row.revision)
@@ -285,6 +287,17 @@ class PerNodeController:
             if not view.is_exclusive(unit):
                 self.wanted_at_boot(unit)
             view.jobs.stop(unit)
+
+    def suspend(self, unit: UnitName) -> None:
+        """Stop an instance, and start it again after resume()."""
+        self._suspended[unit] = None
+        self.wanted_at_boot(unit)
+        self._view.jobs.stop(unit)
+
+    def resume(self, unit: UnitName) -> None:
+        """End the effect of suspend()."""
+        self._suspended.pop(unit, None)
+        self._view.outbox.enqueue([unit])
 
     def _propagate_stop(self, unit: UnitName, seen: LocalUnit) -> None:
         """Stop an instance when the log begins to record that it stopped with another unit.

@@ -3,7 +3,7 @@
 
 A running unit stays on its node, even if another node has a better score. The planner revokes a grant only:
 
-- for a drain or a move;
+- for a move, or for a drain unless a role waits for its standby (see roles.py);
 - because a ticket that the unit needs was revoked;
 - to make room for a unit that has no other node;
 - for ColocateWith=. A follower leaves a node with the unit that it names, even if it has no other node. The
@@ -52,6 +52,7 @@ from synod.planner.units.constraints import (
 from synod.planner.units.groups import cannot_follow, common_node, members
 from synod.planner.units.move_check import stranded
 from synod.planner.units.placer import Placer, importance, in_turn
+from synod.planner.units.roles import awaited_standby
 from synod.planner.units.score import Table
 
 
@@ -250,7 +251,7 @@ class _Draft:
         node = self._state.nodes.get(grant.node)
         if any(row.lacks.values()):
             return f"it needs {lack(row, self._state.tickets)}"
-        if node is not None and node.is_drained:
+        if node is not None and node.is_drained and awaited_standby(self._state, row, node) is None:
             return "the node is drained"
         return f"moved to {row.pin}" if row.is_due and row.pin not in (None, grant.node) else ""
 
