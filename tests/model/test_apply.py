@@ -11,10 +11,12 @@ from fuzz.values import apply_commands
 from synod.base.ids import UnitName
 from synod.model import commands
 from synod.model.commands import Desired, StopReason
+from synod.model.providers import Occasion
 from synod.model.rows import Failure, Row
 from synod.model.snapshot import decode_state, encode_state
 from synod.model.spec import UnitSpec
-from synod.model.unit_recovery import ask_again
+from synod.model.state import ClusterState
+from synod.model.transaction import Transaction
 from tests.model.test_snapshot import NODES, UNITS, founded
 
 
@@ -49,4 +51,6 @@ def test_a_chain_of_completed_providers_may_be_longer_than_the_stack() -> None:
         )
         for place, name in enumerate(names)
     }
-    assert ask_again(rows, rows[names[0]], 9) == names[1:]
+    state = ClusterState(rows=rows)
+    transaction = Transaction(rows, state.edges, 9)
+    assert state.providers.start(rows[names[0]], Occasion.LOSS, transaction) == names[1:]

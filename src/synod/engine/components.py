@@ -26,6 +26,7 @@ from synod.engine.context.proposals import Proposals
 from synod.engine.context.saved_state import SavedStates
 from synod.engine.context.view import NodeView
 from synod.engine.dependencies.mirrors import Mirrors
+from synod.engine.dependencies.provider_starts import ProviderStarts
 from synod.engine.dependencies.publisher import Publisher
 from synod.engine.dependencies.readiness import Readiness
 from synod.engine.dependencies.recheck import Rechecks
@@ -153,6 +154,9 @@ class Components:
         self.outages: Final = Outages(view, self.readiness, self.start_check)
         self.elections: Final = Elections(view, self.per_node)
         self.missed_runs: Final = MissedRuns(view, self.proposals)
+        self.provider_starts: Final = ProviderStarts(
+            view, self.proposals, lambda: (*self.per_node.pending, *self.barriers.stopped_by)
+        )
         self.rechecks: Final = Rechecks(view, self.start_check)
 
         # Jobs
@@ -311,6 +315,7 @@ class Components:
             (self.agent_stop, self.agent_stop.tick),
             (self.leader_tasks, lambda: self.leader_tasks.tick(log_core.voters, log_core.learners, log.lag)),
             (self.elections, None),
+            (self.provider_starts, None),
             (self.locks, None),
             (self.manual_fencing, None),
             (self.site, None),

@@ -446,6 +446,7 @@ class Node:
         components.stop_requests.reconcile()
         components.stop_failures.proofs.reconcile()
         components.elections.reconcile()
+        components.provider_starts.reconcile()
 
         components.unresponsive.reconcile()
         components.deadman.reconcile()

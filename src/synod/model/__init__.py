@@ -16,6 +16,7 @@ Units:
 - node_names: the names in an annotation that belong to no member.
 - adoption: which annotation applies, and what becomes of pre-existing instances.
 - transaction: the desired states that follow from the dependencies.
+- providers: the providers that a takeover starts.
 - grants: grants, the targets of moves, and start locks.
 - unit_recovery, failures: whether and where a failed unit starts again; ``synodctl reset-failed``.
 - timers: the next run of a timer.

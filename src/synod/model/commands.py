@@ -629,6 +629,20 @@ class Retry:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class StartProviders:
+    """Starts the providers for which a unit waits, and which nobody is starting (providers.py)."""
+
+    TAG = 192
+    LEVEL = 2
+
+    unit: UnitName
+    node: NodeName
+    """The node that has seen the unit wait."""
+    revision: int
+    """The highest revision of those providers. The command is refused if that has changed."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class GiveUpWaiting:
     """Ends a unit's wait for a node that was shut down, because it timed out on the leader's clock."""
 
@@ -981,6 +995,7 @@ Command = (
     | SetProperty
     | GiveUpWaiting
     | ReportTimer
+    | StartProviders
     | NoOp
     | RecordRequest
     | PowerOff

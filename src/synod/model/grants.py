@@ -34,7 +34,7 @@ from synod.model.commands import (
 )
 from synod.model.rows import Grant, NodeRow, Row, barred
 from synod.model.spec_index import Edges, SpecIndex
-from synod.model.transaction import Transaction
+from synod.model.transaction import PROVIDERS_LEVEL, Transaction
 from synod.model.unit_recovery import went_with
 from synod.model.unit_state import DOWN_STATES, UP_STATES
 
@@ -170,6 +170,7 @@ def void(
             row.lose(grant, StopReason.FAILED, "the node went down")
             units.append(unit)
         row.fail_counts.pop(node, None)  # a new incarnation gets a new chance
+        row.note_stop_job(node, is_stopped=False)
         if lost_at is None and node not in row.observed and node not in row.found:
             continue
         is_free = adoption.is_per_node(row, node, specs) or (node in row.found and node not in row.reports)
@@ -229,6 +230,8 @@ def _note(
         if row.is_seen_up and not was_up:
             transaction.serves(row)
         return
+    if transaction.level >= PROVIDERS_LEVEL and (observation.is_stopped or observation.active in UP_STATES):
+        row.note_stop_job(node, is_stopped=observation.is_stopped)
     # An instance that is up but about to be stopped must not release the units that this stop keeps down.
     is_behind = command.applied is not None and command.applied < row.revision
     is_going = observation.is_stopped or (is_behind and row.desired is Desired.STOPPED)

@@ -184,6 +184,13 @@ class Row:
     """The nodes where a job of the unit is slow or was refused. Only notes of online nodes are current."""
     next_run: NextRun | None = field(default=None, metadata={SINCE: 2})
     """For a timer that is meant to run: what its node has last reported."""
+    may_be_pulled_in: bool = field(default=False, metadata={SINCE: 2})
+    """Whether the desired state stopped is no administrator's decision (providers.py).
+
+    While the unit is started: whether that would hold if its start were canceled.
+    """
+    stopped_on: tuple[NodeName, ...] = field(default=(), metadata={SINCE: 2})
+    """For a per-node unit: the nodes on which a stop job has ended the instance since its start request."""
 
     def copy(self) -> "Row":
         """Return a copy that shares no mutable part with this row."""
@@ -384,6 +391,12 @@ class Row:
         self.job_notes.pop(node, None)
         if note != JobNote():
             self.job_notes[node] = note
+        self.note_stop_job(node, is_stopped=False)
+
+    def note_stop_job(self, node: NodeName, *, is_stopped: bool) -> None:
+        """Add a node to ``stopped_on``, or remove it."""
+        if is_stopped != (node in self.stopped_on):
+            self.stopped_on = tuple(sorted({*self.stopped_on} ^ {node}))
 
     def grant_on(self, node: NodeName) -> Grant | None:
         """Return the grant that a node holds, if any."""

@@ -74,6 +74,7 @@ from synod.model.commands import (
     SetTicket,
     SiteCommand,
     StartLock,
+    StartProviders,
     StopReason,
     UnitExited,
     UseTicket,
@@ -102,15 +103,15 @@ from synod.model.job_notes import REFUSAL_LENGTH_MAX, NoteJobs
 from synod.model.node_events import NodeEvent
 from synod.model.ocf import OcfCommand, SetOcfAttribute
 from synod.model.ocf_rules import ResourceRules
+from synod.model.providers import Occasion, Providers
 from synod.model.rows import NodeRow, Row, barred
 from synod.model.sites.attributes import spread_attributes, with_nodes
 from synod.model.sites.table import SiteTable
 from synod.model.spec_index import Edges, SpecIndex
 from synod.model.tickets import Ticket, apply_set_ticket, apply_shared_ticket, holders
 from synod.model.timers import ReportTimer
-from synod.model.transaction import Transaction, is_meant_to_run, is_needed
+from synod.model.transaction import PROVIDERS_LEVEL, Transaction, is_meant_to_run, is_needed
 from synod.model.unit_recovery import (
-    ask_again,
     count_failures,
     forget,
     give_up_waiting,
@@ -122,6 +123,8 @@ from synod.model.unit_recovery import (
 )
 
 _MOVING = "the cluster's log is being migrated; try again in a moment"
+_MayMakeDue = SetTicket | MirrorTicket | Pause | ResetFailed
+"""The commands that let a unit start without a start request."""
 _NoInputOfPlans = (
     Observe
     | Alarm
@@ -185,7 +188,12 @@ class ClusterState:
     def apply(self, command: Command, index: int) -> Change:
         """Apply the entry at ``index``. A refused command changes nothing but ``applied``."""
         refusal = _MOVING if self.successor else self._inconsistency(command)
+        may_release = isinstance(command, _MayMakeDue) and self.level >= PROVIDERS_LEVEL
+        held = [row for row in self.rows.values() if not row.is_due] if may_release else []
         change = Change(refusal=refusal) if refusal else self._dispatch(command, index)
+        for due in (row for row in held if row.is_due and not row.is_seen_alive):
+            started = self._start_providers(due, Occasion.LOSS, index)
+            change = replace(change, units=tuple(dict.fromkeys((*change.units, *started))))
         self.applied = index
         if isinstance(command, SetTicket | MirrorTicket | Join | InitCluster | SiteCommand):
             nodes = spread_attributes(self.sites.name, self.tickets, self.nodes)
@@ -216,6 +224,11 @@ class ClusterState:
             self.applications.resources,
             self.sites.registry.tickets,
         )
+
+    @property
+    def providers(self) -> Providers:
+        """The rule that starts the providers of a takeover. The result is valid until the next entry."""
+        return Providers(self.rows, self.nodes, self.specs, self.edges, self.level)
 
     def _levels(self) -> Iterator[int]:
         return (row.level for row in self.nodes.values() if row.state is not NodeState.LEFT)
@@ -303,6 +316,8 @@ class ClusterState:
                 return _unit_change(command.unit, take_or_end(self.rows, self.edges, command))
             case UnitExited():
                 return self._interrupt(command, index)
+            case StartProviders():
+                return self._end_wait(command, index)
             case ReportTimer():
                 return self._report_timer(command, index)
 
@@ -557,10 +572,13 @@ class ClusterState:
 
     def _void(self, node: NodeName, index: int, *, lost_at: int | None = None) -> list[UnitName]:
         units = void(self.rows, node, self.specs, lost_at=lost_at)
-        return units + [name for unit in units for name in self._ask_again(self.rows[unit], index)]
+        rows = [self.rows[unit] for unit in units]
+        return units + [name for row in rows for name in self._start_providers(row, Occasion.LOSS, index)]
 
-    def _ask_again(self, row: Row, index: int, *, is_moved: bool = False) -> list[UnitName]:
-        again, transaction = ask_again(self.rows, row, index, is_moved=is_moved), self._transaction(index)
+    def _start_providers(self, row: Row, occasion: Occasion, index: int) -> list[UnitName]:
+        """Prepare the next start of a unit, and return the affected units."""
+        transaction = self._transaction(index)
+        again = self.providers.start(row, occasion, transaction)
         transaction.vanished(row)
         transaction.stop_conflicts(again)
         transaction.settle()
@@ -591,6 +609,7 @@ class ClusterState:
         transaction = self._transaction(index)
         if command.desired is Desired.STOPPED:
             transaction.request_stop(command.unit, is_canceled=command.is_canceled)
+            row.may_be_pulled_in |= command.only_if_unneeded and self.level >= PROVIDERS_LEVEL
         elif refusal := transaction.start(command.unit, is_patient=command.only_if_absent):
             return Change(refusal=refusal)
         elif self.level >= REQUEST_LEVEL:
@@ -612,7 +631,7 @@ class ClusterState:
         return Change(units=tuple(transaction.touched))
 
     def _transaction(self, index: int) -> Transaction:
-        return Transaction(self.rows, self.edges, index)
+        return Transaction(self.rows, self.edges, index, self.level)
 
     def _move(self, command: MoveUnit, index: int) -> Change:
         row = self.rows.get(command.unit)
@@ -647,7 +666,7 @@ class ClusterState:
         has_run = command.was_up or (command.ending is not StopReason.STOPPED and not command.was_skipped)
         transaction.ended(row, command.ending, has_run=has_run, is_unclean=command.is_unclean)
         transaction.settle()
-        again = self._ask_again(row, index, is_moved=grant.is_revoked)
+        again = self._start_providers(row, Occasion.MOVE if grant.is_revoked else Occasion.LOSS, index)
         self._annotations.readopt(row, index)  # a departing node's grant may have delayed the adoption
         return Change(units=tuple(dict.fromkeys((command.unit, *followers, *again, *transaction.touched))))
 
@@ -659,6 +678,14 @@ class ClusterState:
         transaction = self._transaction(index)
         transaction.went_down(row, has_failed=command.has_failed)
         return Change(units=tuple(transaction.touched))
+
+    def _end_wait(self, command: StartProviders, index: int) -> Change:
+        row = self.rows.get(command.unit)
+        lacking = self.providers.lacking(row) if row is not None else []
+        if row is None or max((one.revision for one in lacking), default=None) != command.revision:
+            return Change(refusal=f"the providers of '{command.unit}' have changed")
+        started = self._start_providers(row, Occasion.WAIT, index)
+        return Change(units=tuple(dict.fromkeys((row.unit, *started))))
 
     def _report_timer(self, command: ReportTimer, index: int) -> Change:
         row, job = self.rows.get(command.unit), self.rows.get(command.next_run.job)

@@ -22,6 +22,8 @@ from synod.model.unit_state import UP_STATES
 Rows = Mapping[UnitName, Row]
 CIRCLES_MAX: Final = 5
 """How often a unit's exit may lead to its own start. StartLimitBurst= has the same default."""
+PROVIDERS_LEVEL: Final = 2
+"""The feature level from which the log records who has stopped a unit, for providers.py."""
 
 
 def stopping_cause(rows: Rows, unit: UnitName, but: Container[tuple[UnitName, int]] = ()) -> UnitName | None:
@@ -180,7 +182,8 @@ def is_needed(rows: Rows, edges: Edges, unit: UnitName) -> bool:
 class Transaction:
     """The changes of desired state that one entry makes; ``touched`` lists the affected units."""
 
-    def __init__(self, rows: Rows, edges: Edges, index: int) -> None:
+    def __init__(self, rows: Rows, edges: Edges, index: int, level: int = 1) -> None:
+        self.level: Final = level
         self._rows = rows
         self._edges = edges
         self._index = index
@@ -199,18 +202,29 @@ class Transaction:
         boot.
         """
         units, refusal = self._agree(unit, is_patient=is_patient)
+        self.set_started(units)
+        self.stop_conflicts(units)
+        return refusal
+
+    def set_started(self, units: Collection[UnitName]) -> None:
+        """Set the desired state of exactly these units to started."""
         for name in units:
             row = self._rows[name]
+            row.may_be_pulled_in |= self.level >= PROVIDERS_LEVEL and row.desired is not Desired.STOPPED
             row.has_been_up = row.has_been_up and row.is_wanted and bool(row.grants)
             row.desired, row.revision, row.failure = Desired.STARTED, self._index, None
             row.fail_counts, row.kept, row.stopped_with, row.causes = {}, None, {}, self._causes
-            row.awaited = None
+            row.awaited, row.stopped_on = None, ()
             if row.is_per_node:
                 row.forget_ends()
             self.touched[name] = None
         self.release_stopped_with(units)
-        self.stop_conflicts(units)
-        return refusal
+
+    def repeat(self, row: Row) -> None:
+        """Let a job that has ended run again."""
+        row.failure, row.revision = None, self._index
+        if row.oneshot_results or (row.is_per_node and self.level >= PROVIDERS_LEVEL):
+            row.forget_ends()
 
     def release_stopped_with(self, units: Collection[UnitName]) -> None:
         """Release the units that ``units`` keep down, because the next stop may be of another kind."""
@@ -259,6 +273,7 @@ class Transaction:
         row.has_been_up, row.fail_counts, row.kept, row.stopped_with, row.awaited = False, {}, None, {}, None
         self.touched[unit] = None
         if not is_canceled:
+            row.may_be_pulled_in = False
             self.mark_stopped_with(row)
             self._note_stopping(row)
         self._recheck_later(row)
@@ -338,6 +353,7 @@ class Transaction:
             is_idle = row.spec.stops_when_unneeded and not is_needed(self._rows, self._edges, unit)
             if row.is_wanted and is_idle:
                 self.stop(unit)
+                row.may_be_pulled_in = self.level >= PROVIDERS_LEVEL
             elif not row.is_wanted and not row.grants and row.failure is None and self.is_upheld(unit):
                 self.start(unit)
 

@@ -7,7 +7,8 @@ units. Each node applies them to its own per-node instances (engine/units/instan
 
 Invariant 1: a unit is restarted in place only if it has been up since its start request, or if another unit
     upholds it. Before that, each available node gets one attempt, as with Pacemaker's
-    start-failure-is-fatal. A oneshot without RemainAfterExit= gets a single attempt in the whole cluster.
+    start-failure-is-fatal. A oneshot without RemainAfterExit= gets a single attempt in the whole cluster,
+    unless a dependent waits for it (providers.py).
 Invariant 2: after FailureLimit= failures on a node, the unit is not placed there until the fail count
     expires (FailureExpireSec=, on the leader's clock), a start request resets it, or a retry is due.
 Invariant 3: a unit that must stay active, or is upheld, is never abandoned. While it lacks a node, the
@@ -150,39 +151,6 @@ def shorten_pauses(rows: Iterable[Row]) -> list[UnitName]:
     for row in found:
         row.fail_counts = {node: replace(one, retries=0) for node, one in row.fail_counts.items()}
     return [row.unit for row in found]
-
-
-def ask_again(
-    rows: Mapping[UnitName, Row], row: Row, index: int, *, is_moved: bool = False
-) -> list[UnitName]:
-    """Run the completed oneshot providers of a wanted unit again after it lost its grants, and return them.
-
-    On a single node, too, each start of the unit runs them. If the cluster moves the unit, only colocated
-    providers run again: the others would take the capacity that the unit is moving to, and free it again,
-    endlessly. Per-node providers have already run on the new node.
-    """
-    found = dict[UnitName, None]()
-    stack = [(name, is_moved) for name in reversed(_required(row, is_moved=is_moved))]
-    while stack:  # not recursive, because a chain of providers may be longer than Python's stack
-        name, is_for_move = stack.pop()
-        other = rows.get(name)
-        if other is None or name in found:
-            continue
-        if other.is_done and not (is_for_move and other.oneshot_results):
-            other.failure, other.revision = None, index
-            if other.oneshot_results:
-                other.forget_ends()
-            found[name] = None
-            stack += [(provider, False) for provider in reversed(_required(other, is_moved=False))]
-    return list(found)
-
-
-def _required(row: Row, *, is_moved: bool) -> list[UnitName]:
-    """List the Requires= of a wanted unit without grants; after a move, only the colocated ones."""
-    spec = row.spec
-    if spec is None or not row.is_wanted or row.grants:
-        return []
-    return [name for name in spec.requires if not is_moved or name in spec.colocate_with]
 
 
 def forget(row: Row | None, command: ForgetFailures) -> str:

@@ -84,8 +84,8 @@ def test_a_restart_fails_with_it() -> None:
     systemctl(world, "b", "start", "web")
     behave(world, "tables", failures=1)
     assert systemctl(world, "b", "restart", "web").status == 1
-    world.run(5 * SEC)
     assert (runs(world), where(world, "web")) == (2, "")
+    becomes(world, lambda: (runs(world), where(world, "web")) == (3, "b"), "the next attempt succeeds")
 
 
 def test_it_is_not_done_again_for_an_automatic_restart() -> None:
@@ -202,7 +202,7 @@ def test_a_skipped_provider_that_is_still_failed_blocks_no_start() -> None:
 
 def test_a_failed_oneshot_blocks_its_dependents() -> None:
     world = prepared()
-    behave(world, "tables", failures=1)
+    behave(world, "tables", failures=1000)
     assert systemctl(world, "b", "start", "web").status != 0
     world.run(5 * SEC)
     assert where(world, "web") == ""

@@ -80,6 +80,7 @@ def required(command: Command, sender: NodeName) -> Right:  # noqa: C901 (a tabl
             | commands.RecordRequest()
             | commands.Release()
             | commands.StartLock()
+            | commands.StartProviders()
             | commands.ConfirmPause()
             | commands.UnitExited()
             | commands.CountFailures()

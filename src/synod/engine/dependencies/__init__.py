@@ -11,6 +11,7 @@ node, so this package orders starts and stops across nodes. Start reading at rea
 - stop_cause: whether a user, the cluster or a provider has stopped a unit.
 - mirrors, mirror_stops: the local targets that represent providers; the record of their stops.
 - remote_jobs: restarts and reloads units on other nodes.
+- provider_starts: has the providers started for which a unit waits in vain.
 - restart_deps: starts the providers that the dependents of a restarted unit need.
 
 docs/safety.md, section 5, has the rules, and docs/glossary.md the terms.

@@ -40,6 +40,8 @@ class _Wait:
     expected: dict[UnitName, None]
     """The units that must be up in the end, including the dependents that restart on other nodes."""
     success: str
+    since: int
+    """The log index of the request."""
     timeout_usec: Usec
     deadline: Usec
     """``timeout_usec`` after the last progress, which is a status that the client had not seen yet."""
@@ -107,6 +109,7 @@ class MoveReplies:
             moved=dict.fromkeys(units),
             expected=expected,
             success=success,
+            since=view.state.applied,
             timeout_usec=timeout,
             deadline=Usec(view.now + timeout),
         )
@@ -162,6 +165,10 @@ class MoveReplies:
             failures += [result.text] if result is not None else []
         if plan(self._view.state, units) is not None:
             return CheckResult(Outlook.WAITING, "waiting for the leader's plan")
+        providers = self._view.state.providers
+        for row in filter(providers.is_waiting, rows) if failures else ():
+            if names := [one.unit for one in providers.lacking(row) if one.revision <= wait.since]:
+                return CheckResult(Outlook.WAITING, f"{row.unit} waits for a start of {_names(names)}")
         if failures:
             return CheckResult(Outlook.UNSATISFIABLE, _names(failures, "; "))
         return CheckResult(Outlook.UP, wait.success)

@@ -14,6 +14,7 @@ from synod.model.attributes import INFINITY
 from synod.model.commands import Desired, MoveUnit, NodeState
 from synod.model.rows import Row
 from synod.model.state import ClusterState
+from synod.model.transaction import PROVIDERS_LEVEL
 from synod.planner.units.groups import refusals
 from synod.planner.units.move_check import stranded
 from synod.planner.units.placer import Placer
@@ -98,7 +99,7 @@ def _reasons_to_stay(state: ClusterState, coming: list[Row], node: NodeName | No
             yield conflict
         if row.is_frozen and row.grants:
             yield f"'{row.unit}' could not start again after the move: it lacks a ticket"
-        if lack := stranded(state, row.unit):
+        if lack := stranded(state, row.unit, is_requested=True):
             yield (
                 f"'{lack[0]}' could not start again after the move: it needs '{lack[1]}', which is down; "
                 f"start '{lack[1]}' first"
@@ -107,8 +108,11 @@ def _reasons_to_stay(state: ClusterState, coming: list[Row], node: NodeName | No
             continue
         for name in row.spec.colocate_with:
             end = state.rows[name].failure if name in state.rows else None
-            # Only a required oneshot runs again on the new node (model/unit_recovery.py).
-            if end is not None and not (end.is_done and (name in row.spec.requires or end.node == node)):
+            if end is None or (not row.is_left_alone and state.providers.has_failed(row, state.rows[name])):
+                continue
+            # Only a oneshot that the unit pulls in runs again on the new node (model/providers.py).
+            pulled_in = row.spec.pulled_in if state.level >= PROVIDERS_LEVEL else row.spec.requires
+            if not (end.is_done and (name in pulled_in or end.node == node)):
                 yield f"'{row.unit}' could not start again after the move: it follows '{name}', which ended"
 
 
@@ -137,6 +141,11 @@ class _Trial:
             for row in coming
         ]
         rows = state.rows | {row.unit: row for row in self._rows}
+        for row in self._rows:  # the stop will start these per-node providers
+            for provider in state.providers.lacking(replace(row, pin=node)):
+                if provider.is_per_node:
+                    started = rows[provider.unit] = replace(provider, desired=Desired.STARTED)
+                    started.forget_ends()
         self._state = replace(state, rows=rows)
         placed = {name: tuple(grant.node for grant in row.grants.values()) for name, row in rows.items()}
         self.placer = Placer(self._state, placed)

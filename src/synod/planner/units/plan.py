@@ -38,7 +38,7 @@ from synod.model.rows import Grant, Row
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.model.tickets import lack
-from synod.model.transaction import Transaction
+from synod.model.transaction import PROVIDERS_LEVEL, Transaction
 from synod.model.unit_state import UP_STATES
 from synod.planner.units.capacity import sized, waiting
 from synod.planner.units.constraints import (
@@ -412,6 +412,7 @@ class _Draft:
         has_gone = has_left(self._state, row, node, self._placed) or (
             not is_there and spec.is_exclusive and not row.is_done and follower.has_ended_on(node)
         )
+        has_gone = has_gone and (follower.has_ended_on(node) or not self._was_never_started(row, node))
         others = [name for name in self._placed.get(row.unit, ()) if name != node]
         if spec.instances == 1 and own is not None and self._is_leaving(row, own) and row.is_wanted:
             return "leaves the node" if follower.is_wanted else ""
@@ -426,6 +427,11 @@ class _Draft:
         if own is not None and self._is_leaving(row, own):
             return "leaves the node"
         return "has ended there" if has_gone else ""
+
+    def _was_never_started(self, row: Row, node: NodeName) -> bool:
+        """Whether a per-node unit is down on a node without a request, a stop or a failure."""
+        is_unrequested = row.is_per_node and row.desired is None and self._state.level >= PROVIDERS_LEVEL
+        return is_unrequested and node not in row.stopped_on and node not in row.failed_instances
 
     def _gather(self, row: Row) -> None:
         """Bring the units that an unplaced follower names to one node, if the whole group can run there."""

@@ -1,0 +1,99 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Proposes StartProviders for the units that wait for a provider which nobody is starting.
+
+model/providers.py has the rule. The leader watches the units that the log shows as waiting. Each node
+watches its own pending instances of per-node units without a desired state, of which the log knows nothing.
+The pauses are those of any retry, and begin again with the shortest when a node has booted.
+"""
+
+from collections.abc import Callable, Iterable, Iterator
+from typing import Final
+
+from synod.base.ids import UnitName
+from synod.base.usec import USEC_PER_MSEC, Usec, sooner
+from synod.engine.context.proposals import Proposals
+from synod.engine.context.view import NodeView
+from synod.model.commands import StartProviders
+from synod.model.rows import Row
+from synod.model.unit_recovery import pause_usec
+
+SCAN_USEC: Final = Usec(250 * USEC_PER_MSEC)
+"""The delay from a change to the next look at all units, which is too slow to follow each entry."""
+
+
+class ProviderStarts:
+    """Times the pauses before StartProviders."""
+
+    def __init__(
+        self, view: NodeView, proposals: Proposals, pending: Callable[[], Iterable[UnitName]]
+    ) -> None:
+        """``pending`` lists the local instances that this node starts as soon as their providers are up."""
+        self._view = view
+        self._proposals = proposals
+        self._pending = pending
+        self._scanned: tuple[int, bool, list[UnitName]] = 0, False, []
+        """What the last scan depended on: the log index, the leadership and the pending instances."""
+        self._scan_at: Usec | None = None
+        self._due: dict[StartProviders, Usec | None] = {}
+        """When each command is proposed; None while its proposal is pending."""
+        self._retries: dict[UnitName, int] = {}
+        self._boots: list[str] = []
+
+    @property
+    def deadline(self) -> Usec | None:
+        """The time of the next scan or proposal."""
+        first = self._scan_at
+        for at in self._due.values():
+            first = sooner(first, at)
+        return first
+
+    def reconcile(self) -> None:
+        """Look at the units again if anything has changed, and propose the commands that are due."""
+        view = self._view
+        if self._scan_at is None:
+            inputs = view.state.applied, view.is_leading, list(self._pending())
+            if inputs != self._scanned and (view.is_leading or inputs[2] or self._due):
+                self._scanned, self._scan_at = inputs, Usec(view.now + SCAN_USEC)
+        if (deadline := self.deadline) is None or deadline > view.now:
+            return
+        self._scan()
+        for command, at in list(self._due.items()):
+            if at is not None and at <= view.now:
+                self._propose(command)
+
+    def _scan(self) -> None:
+        view, providers = self._view, self._view.state.providers
+        self._scanned, self._scan_at = (view.state.applied, view.is_leading, list(self._pending())), None
+        before, self._due = self._due, {}
+        boots = [node.boot for node in view.state.nodes.values()]
+        if boots != self._boots:
+            self._boots, self._retries, before = boots, {}, {}
+        self._retries = {
+            unit: count for unit, count in self._retries.items() if self._is_waiting(view.row(unit))
+        }
+        for row in self._watched():
+            if (lacking := providers.lacking(row)) and self._is_waiting(row):
+                revision = max(one.revision for one in lacking)
+                command = StartProviders(unit=row.unit, node=view.me, revision=revision)
+                is_new = any(providers.untried_nodes(row, one) for one in lacking)
+                pause = pause_usec(0 if is_new else self._retries.get(row.unit, 0))
+                self._due[command] = before.get(command, Usec(view.now + pause))
+
+    def _watched(self) -> Iterator[Row]:
+        view = self._view
+        if view.is_current and view.state.level >= StartProviders.LEVEL:
+            yield from view.state.rows.values() if view.is_leading else map(view.row, self._scanned[2])
+
+    def _is_waiting(self, row: Row) -> bool:
+        if row.desired is None:
+            return row.is_per_node and row.unit in self._scanned[2]
+        return self._view.is_leading and self._view.state.providers.is_waiting(row)
+
+    def _propose(self, command: StartProviders) -> None:
+        def settled(_: object) -> None:
+            self._due.pop(command, None)
+            self._scan_at = sooner(self._scan_at, Usec(self._view.now + SCAN_USEC))
+
+        self._due[command] = None
+        self._retries[command.unit] = self._retries.get(command.unit, 0) + 1
+        self._proposals.put(command, settled)
