@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Starts that timers, sockets, paths and D-Bus calls trigger, on any node."""
 
+import time
 from collections.abc import Iterator
 from itertools import pairwise
 
@@ -103,6 +104,30 @@ def test_one_timer_elapses_and_its_unit_runs_where_it_belongs(cluster: Cluster) 
         assert cluster.systemctl("node3", "start", "tick.service") == 0
         cluster.ok(home, "systemctl", "stop", "tick.timer")
         assert cluster.active("tick.timer") == []
+
+
+def test_a_calendar_event_that_passes_while_the_timer_has_no_node_is_made_up_once(cluster: Cluster) -> None:
+    def runs() -> list[float]:
+        return cluster.message_times("node2", "daily.service", STARTING)
+
+    due = int(time.time()) + 30
+    units = {
+        "daily.service": "[X-Synod]\nNodes=node2\n[Service]\nType=oneshot\nExecStart=/bin/true\n",
+        "daily.timer": f"[Timer]\nOnCalendar={time.strftime('%T', time.gmtime(due))} UTC\nAccuracySec=1ms\n"
+        "[X-Synod]\nNodes=node1\n",
+    }
+    with cluster.units(units):
+        cluster.ok("node1", "systemctl", "start", "daily.timer")
+        cluster.wait(lambda: cluster.state().rows["daily.timer"].next_run, "the next run is in the log")
+        cluster.request("node3", "drain", node="node1")
+        cluster.wait(lambda: time.time() > due + 1, "the event passes", 60)
+        assert (cluster.active("daily.timer"), runs()) == ([], [])
+        cluster.request("node3", "undrain", node="node1")
+        cluster.wait(runs, "the run is made")
+        cluster.wait(lambda: not cluster.show("daily.service")["placed_on"], "the job has ended")
+        cluster.kill_agent("node1")
+        cluster.settle()
+        assert len(runs()) == 1
 
 
 def test_a_oneshot_elsewhere_has_done_its_work_and_one_that_was_skipped_has_not(cluster: Cluster) -> None:
