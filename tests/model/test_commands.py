@@ -365,7 +365,7 @@ OLDER: list[tuple[Command, str]] = [
 
 RETIRED_TAGS: tuple[int, ...] = ()
 """The tags of removed commands. Old logs may contain them, so no other command may get them."""
-TAGS_ASSIGNED = 74
+TAGS_ASSIGNED = 76
 """The number of tags that were ever assigned. It never decreases."""
 
 

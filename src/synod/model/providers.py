@@ -188,10 +188,10 @@ class Providers:
     def _may_start(self, user: Row, provider: Row) -> bool:
         if self.level < PROVIDERS_LEVEL or provider.spec is None or provider.is_left_alone:
             return False
-        rivals = (
+        others = (
             self.rows[name] for name in self.edges.conflicts.get(provider.unit, ()) if name in self.rows
         )
-        if any(one.is_wanted or one.is_seen_alive for one in rivals):
+        if any(one.is_wanted or one.is_seen_alive for one in others):
             return False
         is_meant = user.is_wanted or (user.is_per_node and user.desired is None)
         return is_meant and stopping_cause(self.rows, provider.unit) is None and not self._is_kept_down(user)

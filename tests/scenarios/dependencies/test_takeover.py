@@ -161,13 +161,13 @@ def test_a_canceled_start_of_a_provider_changes_nothing(*, was_stopped: bool) ->
 @pytest.mark.parametrize("how", ["synodctl", "systemctl", "systemctl, per-node", "a conflict"])
 def test_a_provider_that_an_administrator_has_stopped_stays_down(how: str) -> None:
     db = on("db", "b", instances=None if "per-node" in how else 1)
-    world = running(db, spec("vip"), on("rival", "c", conflicts="db"))
+    world = running(db, spec("vip"), on("backup", "c", conflicts="db"))
     assert systemctl(world, "b", "start", "db").status == 0
     world.run(SEC)
     if how == "synodctl":
         stop(world, "db")
     else:
-        systemctl(world, *(("c", "start", "rival") if how == "a conflict" else ("b", "stop", "db")))
+        systemctl(world, *(("c", "start", "backup") if how == "a conflict" else ("b", "stop", "db")))
     add_to_web(world, requires="db vip", after="db vip")
     world["a"].services.crash(u("web"))
     world.run(10 * SEC)
@@ -179,14 +179,14 @@ def test_a_provider_that_an_administrator_has_stopped_stays_down(how: str) -> No
 @pytest.mark.parametrize("why", ["Manage=no", "OnUnitFailure=ignore", "Conflicts="])
 def test_a_provider_that_is_not_the_clusters_to_start_stays_down(why: str) -> None:
     db = replace(on("db", "b"), is_managed=why != "Manage=no", when_failed=Reaction.IGNORE)
-    world = running(db, on("rival", "c", conflicts="db"))
+    world = running(db, on("backup", "c", conflicts="db"))
     if why != "Manage=no":
-        assert systemctl(world, "b", "start", "rival" if why == "Conflicts=" else "db").status == 0
+        assert systemctl(world, "b", "start", "backup" if why == "Conflicts=" else "db").status == 0
         world["b"].services.crash(u("db"))
     add_to_web(world, requires="db", after="db")
     world["a"].services.crash(u("web"))
     world.run(10 * SEC)
-    assert (where(world, "db"), where(world, "rival")) == ("", "c" if why == "Conflicts=" else "")
+    assert (where(world, "db"), where(world, "backup")) == ("", "c" if why == "Conflicts=" else "")
 
 
 @each_takeover

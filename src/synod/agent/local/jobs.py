@@ -132,6 +132,7 @@ class JobRunner:
             is_working = not is_stop and found.get("Type") == "oneshot" and not found["RemainAfterExit"]
             usec = timeout(found, is_stop=is_stop) or 0
             self._feed(TimeoutRead(unit=unit, is_stop=is_stop, usec=usec, is_working=is_working))
+
     def read_timer(self, unit: UnitName) -> None:
         """Start a read of a timer; TimerRead follows."""
         spawn(self._read_timer(unit))
