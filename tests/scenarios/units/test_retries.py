@@ -301,3 +301,20 @@ def test_without_another_node_systemd_goes_on_restarting() -> None:
         world["b"].services.crash(DB)
         world.run(300 * MSEC)
         assert where(world, "db") == "b"
+
+
+@KINDS
+def test_a_daemon_that_exits_before_the_agent_has_seen_it_up_is_no_job(*, is_per_node: bool) -> None:
+    world = cluster(on("db", "b", instances=None if is_per_node else 1))
+    world.run(3 * SEC)
+    machine, moved = world["b"], world["b"].moved
+
+    def exit_once(unit: UnitName, old: str, new: str) -> None:
+        moved(unit, old, new)
+        if (unit, new, runs(world)) == (DB, "active", 1):
+            world.clock.after(0, lambda: machine.services.finish(DB))
+
+    machine.moved = exit_once  # type: ignore[method-assign]
+    synodctl(world, "a", StartUnits(unit=DB, is_waiting=False))
+    world.run(5 * SEC)
+    assert (where(world, "db"), runs(world)) == ("b", 2)

@@ -550,6 +550,9 @@ class ExclusiveController:
         was_up = run.attempt.was_up or has_worked
         was_skipped = seen.was_skipped and not (was_up or run.attempt.was_canceled)
         has_retries = self._view.state.level >= RETRY_LEVEL
+        is_job = has_retries and losses.is_job(self._view, unit)
+        if has_retries and not is_job and self._view.row(unit).is_recovered:
+            has_worked = False  # a daemon that exits at once looks like a oneshot in PID 1's signals
         return Release(
             unit=unit,
             node=self._view.me,
@@ -562,7 +565,7 @@ class ExclusiveController:
             is_unclean=run.attempt.is_unclean(stop_reason, seen),
             is_failed_oneshot=seen.is_failed_oneshot
             or (run.attempt.is_failed_oneshot and stop_reason is StopReason.FAILED),
-            is_job=has_retries and (has_worked or losses.is_job(self._view, unit)),
+            is_job=is_job,
             rules_out_node=has_retries and run.attempt.rules_out_node,
         )
 

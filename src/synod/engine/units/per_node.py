@@ -160,7 +160,7 @@ class PerNodeController:
             self._carry_out(unit, handled, is_stopped=is_intended or must_stop, may_start=may_start)
             self._propagate_stop(unit, seen)
             is_pending = unit in self.pending or unit in self._late_starts  # then it was skipped at its gate
-            is_undone = seen.was_skipped and (is_pending or self.recovery.covers(unit))
+            is_undone = (seen.was_skipped and is_pending) or (seen.is_gone and self.recovery.covers(unit))
             self.oneshot_results.reconcile(unit, is_handled=self.is_handled(unit) and not is_undone)
         self._save(unit)
 
