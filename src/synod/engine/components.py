@@ -179,7 +179,7 @@ class Components:
             view,
             self.barriers,
             self.stop_causes,
-            self.exclusive,
+            self.controllers,
             self.proposals,
             saved,
             self.start_requests.restarts,

@@ -351,10 +351,12 @@ class Node:
                 components.fencing.reported(order, is_confirmed=is_confirmed, text=text, is_unknown=unknown)
             case events.StopPropagated(job=job, units=units):
                 components.stop_causes.propagated(job, units)
+            case events.StopFollowed():
+                components.stop_requests.followed(event)
             case events.BootOver():
                 self.view.set_booted()
-            case events.ShutdownBegun():
-                components.departure.shutdown_begun()
+            case events.ShutdownBegun(is_rescue=is_rescue):
+                components.departure.shutdown_begun(is_rescue=is_rescue)
             case events.RequestReceived(client=client, request=request):
                 route_request(self.view, components, client, request, quorum_problem=self.quorum_problem)
             case events.ClientGone(client=client):

@@ -25,10 +25,10 @@ class UnitRouter:
         match event:
             case events.UnitObserved(unit=unit):
                 self._observe(unit)
-            case events.UnitRefreshed(refresh_id=refresh_id, unit=unit, ended_binding=ended):
+            case events.UnitRefreshed(refresh_id=refresh_id, unit=unit, origin=origin):
                 self._observe(unit)
-                if ended is not None:
-                    components.start_requests.restarts.binding_ended(unit.unit, ended)
+                if origin is not None:
+                    components.stop_requests.origin_found(unit.unit, origin)
                 self._view.jobs.refreshed(refresh_id)
             case events.JobDone(job=job, result=result, unit=unit):
                 self._observe(unit)

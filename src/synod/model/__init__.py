@@ -44,6 +44,7 @@ Programs that use org.synod1(5):
 Local to a node, and not replicated:
 
 - unit_state: a unit's state in systemd's terms, and the names of its helper units.
+- stop_origin: why PID 1 stops a unit that no request has named.
 - saved_state: what an agent passes to the next agent of the same boot.
 - local_locks: the descriptors of locks that programs have received.
 """

@@ -374,13 +374,12 @@ def test_removal_of_the_package_leaves_the_cluster_or_is_refused(guest: Cluster)
 @BOTH_RELEASES
 def test_isolate_keeps_the_agent_and_the_order(running: Cluster) -> None:
     agent = running.agent("node1")
+    first = running.invocation("node2", "web.service")
     running.systemctl("node1", "isolate", "multi-user.target")
-    running.wait(lambda: not running.active("db.service"), "db is stopped")
-    assert running.active("web.service") == []
+    running.wait(lambda: running.invocation("node2", "web.service") not in ("", first), "web is back")
     assert running.last("node2", "web.service", STOPPED) <= running.last("node1", "db.service", STOPPING)
     assert running.agent("node1") == agent
-    running.ok("node3", "systemctl", "start", "web.service")
-    assert running.active("web.service") == ["node2"]
+    assert running.active("db.service") == ["node1"]
 
 
 def test_a_masked_unit_runs_elsewhere(cluster: Cluster) -> None:

@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A stop of the cluster's that PID 1 propagates through dependencies in [Unit] is no stop request."""
+"""Only a request that names a unit stops it for good; a stop that PID 1 propagates to it does not."""
 
 import pytest
 
-from harness.cluster import Cluster
+from harness.cluster import NODES, Cluster
 from tests.nodes.labs import BOTH_RELEASES
 
 pytestmark = [pytest.mark.system, BOTH_RELEASES]
@@ -78,7 +78,7 @@ def test_the_end_of_a_bound_unit_is_a_failure(cluster: Cluster, dependency: str)
         cluster.wait(lambda: cluster.active("app.service") in (["node2"], ["node3"]), "app has moved")
         (node,) = cluster.active("app.service")
         cluster.ok(node, "systemctl", "stop", "helper.service")
-        assert cluster.show("app.service", node)["desired"] == "stopped"
+        cluster.wait(lambda: cluster.active("app.service") not in ([], [node]), "app has moved again")
 
 
 def test_a_bound_unit_that_fails_during_the_start_fails_that_start(cluster: Cluster) -> None:
@@ -87,3 +87,134 @@ def test_a_bound_unit_that_fails_during_the_start_fails_that_start(cluster: Clus
     with cluster.units(bound_units("BindsTo=helper.service", settings)):
         cluster.ask("node3", "start", unit="app.service")
         cluster.wait(lambda: cluster.active("app.service") in (["node2"], ["node3"]), "app runs elsewhere")
+
+
+APP = "app.service"
+ORDERED = "Requires=engine.service\nAfter=engine.service"
+SLOW_STOP = "ExecStop=/bin/sleep 2\n"
+# The lines in [Unit] of app.service, and the command on its node.
+LOSSES = {
+    "requires": (ORDERED, "systemctl stop engine"),
+    "unordered": ("Requires=engine.service", "systemctl stop engine; systemctl start engine"),
+    "chain": ("PartOf=link.service\nWants=link.service", "systemctl stop engine link"),
+    "twice": (ORDERED, "systemctl stop engine engine"),
+    "propagated": ("StopPropagatedFrom=engine.service\nWants=engine.service", "systemctl kill engine"),
+    "slice": ("[Service]\nSlice=own.slice", "systemctl stop own.slice"),
+    "conflict": ("", "systemctl start backup"),
+    "unneeded": ("StopWhenUnneeded=yes\nWants=needs-%H.service", "systemctl stop needs-node1"),
+    "isolate": ("", "systemctl isolate multi-user.target"),
+}
+REQUESTS = {
+    "first": (ORDERED, "systemctl stop app engine"),
+    "second": (ORDERED, "systemctl stop engine app"),
+    "unordered": ("BindsTo=engine.service", "systemctl stop app engine"),
+    "later": (
+        f"{ORDERED}\n[Service]\n{SLOW_STOP}",
+        "systemctl stop --no-block engine; sleep 1; systemctl stop app",
+    ),
+    "after a crash": (ORDERED, "systemctl kill engine; sleep 0.2; systemctl disable --now app"),
+    "meanwhile": (
+        "Requires=slow.service",
+        "systemctl stop --no-block --job-mode=ignore-dependencies slow; systemctl stop app",
+    ),
+}
+
+
+def local_units(cases: dict[str, tuple[str, str]]) -> dict[str, str]:
+    """Return an instance of app.service for each case, and the units without an annotation."""
+    units = {
+        "engine.service": SERVICE,
+        "slow.service": SERVICE + SLOW_STOP,
+        "link.service": f"{SERVICE}[Unit]\nRequires=engine.service\n",
+    }
+    for number, (lines, _) in enumerate(cases.values()):
+        units[f"app{number}.service"] = f"{SERVICE}[Unit]\n{lines}\n[X-Synod]\nPrefer=node1:100\n"
+    return units
+
+
+def play(cluster: Cluster, number: int, command: str) -> str:
+    """Start the instance of a case on node1, run the command there, and return the unit's name."""
+    app = f"app{number}.service"
+    cluster.ask("node3", "start", unit=app, wait=True)
+    assert cluster.active(app) == ["node1"]
+    cluster.ok("node1", "sh", "-c", command.replace(" app", f" {app}"))
+    return app
+
+
+def test_a_stop_that_names_another_unit_is_recovered(cluster: Cluster) -> None:
+    """All cases share their unit files, because each daemon-reload takes seconds."""
+    names = list(LOSSES)
+    backup = f"[Unit]\nConflicts=app{names.index('conflict')}.service\n"
+    needs = f"{SERVICE}[Unit]\nWants=app{names.index('unneeded')}.service\n"
+    units = local_units(LOSSES) | {
+        "backup.service": f"{backup}[Service]\nType=oneshot\nExecStart=/bin/true\n"
+    }
+    with cluster.units(units | {f"needs-{node}.service": needs for node in NODES}):
+        for number, (case, (_, command)) in enumerate(LOSSES.items()):
+            app = play(cluster, number, command)
+            places = [["node1"]] if case == "propagated" else [["node2"], ["node3"]]
+            cluster.wait(
+                lambda app=app, places=places: cluster.active(app) in places, f"{case}: on {places}"
+            )
+            cluster.stop(app)
+
+
+def test_a_stop_that_names_the_unit_lasts(cluster: Cluster) -> None:
+    with cluster.units(local_units(REQUESTS)):
+        for number, (case, (_, command)) in enumerate(REQUESTS.items()):
+            app = play(cluster, number, command)
+            cluster.wait(lambda app=app: cluster.show(app)["desired"] == "stopped", f"{case}: it is stopped")
+            cluster.wait(lambda app=app: not cluster.active(app), f"{case}: it is down")
+
+
+@pytest.mark.parametrize("instances", ["1", "all"])
+@pytest.mark.parametrize("start", ["", "ExecStartPre=/bin/sleep 2"], ids=["running", "starting"])
+def test_the_only_node_is_tried_again_after_the_stop_job(
+    cluster: Cluster, instances: str, start: str
+) -> None:
+    app = f"{SERVICE}{start}\n[Unit]\n{ORDERED}\n[X-Synod]\nNodes=node1\nInstances={instances}\n"
+    with cluster.units({APP: app, "engine.service": f"{SERVICE}ExecStop=/bin/sleep 3\n"}):
+        cluster.ask("node3", "start", unit=APP)
+        state = "activating" if start else "active"
+        cluster.wait(lambda: cluster.property("node1", APP, "ActiveState") == state, f"app is {state}")
+        cluster.ok("node1", "systemctl", "stop", "engine.service")  # fails if a start cancels the job
+        cluster.wait(lambda: cluster.active(APP) == ["node1"], "app is back")
+
+
+def test_a_unit_that_waits_for_a_retry_is_stopped_by_name_only(cluster: Cluster) -> None:
+    app = f"{SERVICE}ExecStartPre=/bin/false\n[Unit]\n{ORDERED}\n[X-Synod]\nNodes=node1\n"
+    pending = f"synod-pending@{APP}.target"
+    with cluster.units({APP: app, "engine.service": SERVICE}):
+        cluster.ask("node3", "start", unit=APP)
+        cluster.ok("node2", "systemctl", "start", "engine.service")
+        cluster.wait(lambda: "node2" in cluster.active(pending), "app is pending")
+        first = cluster.invocation("node2", pending)
+        cluster.ok("node2", "systemctl", "isolate", "multi-user.target")
+        cluster.wait(lambda: "node2" in cluster.active(pending), "app is still pending")
+        assert cluster.invocation("node2", pending) != first, "the stop has not reached the target"
+        assert cluster.show(APP)["desired"] == "started"
+        cluster.ok("node2", "systemctl", "stop", APP)
+        cluster.wait(lambda: cluster.show(APP)["desired"] == "stopped", "app is stopped")
+
+
+@pytest.mark.parametrize("mode", ["rescue", "emergency"])
+def test_a_node_in_rescue_mode_runs_nothing_and_returns(cluster: Cluster, mode: str) -> None:
+    placed = "[X-Synod]\nNodes=node1 node2\n"
+    units = {
+        APP: f"{SERVICE}{placed}Prefer=node1:100\n",
+        MOUNT: f"{placed}Prefer=node1:100\n[Mount]\nWhat=tmpfs\nType=tmpfs\nWhere=/mnt/store\n",
+        "each.service": f"{SERVICE}{placed}Instances=all\n",
+    }
+
+    def are_on(*places: list[str]) -> bool:
+        return tuple(map(cluster.active, units)) == places
+
+    with cluster.units(units):
+        for name in units:
+            cluster.ask("node3", "start", unit=name, wait=True)
+        cluster.wait(lambda: are_on(["node1"], ["node1"], ["node1", "node2"]), "all units run")
+        cluster.ok("node1", "systemctl", "--no-block", mode)
+        cluster.wait(lambda: are_on(["node2"], ["node2"], ["node2"]), "node1 runs nothing")
+        cluster.wait(lambda: cluster.active(f"{mode}.target") == ["node1"], f"node1 is in {mode} mode")
+        cluster.ok("node1", "systemctl", "--no-block", "default")
+        cluster.wait(lambda: are_on(["node2"], ["node2"], ["node1", "node2"]), "node1 is back")

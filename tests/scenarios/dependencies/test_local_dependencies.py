@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A stop of the cluster's that PID 1 propagates through dependencies in [Unit] is no stop request."""
+"""A stop that PID 1 propagates from an annotated unit through dependencies in [Unit] is no stop request."""
 
 import pytest
 
@@ -43,10 +43,16 @@ def test_a_follower_moves_with_its_provider(kind: str) -> None:
 
 @KINDS
 @pytest.mark.parametrize("case", ["active", "activating", "per-node", "new agent"])
-def test_a_dependent_stays_down_with_its_provider_and_returns_with_it(kind: str, case: str) -> None:
+@pytest.mark.parametrize("tool", ["synodctl", "systemctl"])
+def test_a_dependent_stays_down_with_its_provider_and_returns_with_it(
+    kind: str, case: str, tool: str
+) -> None:
     web = on("web", "a", instances=None if case == "per-node" else 1)
     world = running(kind, web, start_usec=2 * SEC if case == "activating" else 1000)
-    synodctl(world, "c", StopUnits(unit=DB, is_waiting=True))
+    if tool == "synodctl":
+        synodctl(world, "c", StopUnits(unit=DB, is_waiting=True))
+    else:
+        systemctl(world, "a", "stop", "db")
     if case == "new agent":
         world["a"].kill_agent()
     world.run(4 * SEC)

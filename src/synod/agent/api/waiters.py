@@ -63,10 +63,10 @@ class Waiters:
             case "release":
                 since = await self._agent.jobs.stopping_since(hold_of(unit))
                 seen = await self._agent.jobs.read_retrying(unit)
-                is_unexplained = seen.job == "stop" and not member.node.view.jobs.is_own_stop(unit)
-                binding = await self._agent.jobs.ended_binding(unit) if is_unexplained else None
-                for name in filter(member.node.view.specs.__contains__, binding or ()):
-                    await self._agent.jobs.read_retrying(name)  # the engine must not take it to be up
+                jobs = member.node.view.jobs  # a move must not wait for the search
+                is_ours = jobs.is_own_stop(unit) and (since is None or since >= (jobs.stopping_since or 0))
+                is_unexplained = seen.job == "stop" and not is_ours
+                origin = await self._agent.jobs.stop_origin(unit) if is_unexplained else None
                 # Refresh the hold too: an outdated update would show it as up, as if it had started again.
                 await self._agent.jobs.read_retrying(hold_of(unit))
                 return requests.HoldRequest(
@@ -75,8 +75,7 @@ class Waiters:
                     is_masked=seen.load == "masked",
                     has_failed=seen.has_failed,
                     since=since,
-                    ended_binding=binding.ended if binding else None,
-                    bound_unit=binding.bound if binding else None,
+                    origin=origin,
                 )
             case "reload":
                 return requests.PassReload(unit=unit)

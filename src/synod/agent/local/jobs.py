@@ -7,9 +7,9 @@ result is ``unknown``. Both come with the unit's current state, and neither is r
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Container
+from collections.abc import Awaitable, Callable, Container
 from dataclasses import replace
-from typing import Final
+from typing import Final, TypeVar
 
 from synod.agent.local.clock import from_monotonic
 from synod.agent.local.parts import Parts
@@ -18,17 +18,18 @@ from synod.base.errors import IndefiniteError, SynodError
 from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.config.ocf import is_resource, is_role
-from synod.engine.protocol.effects import ReadTimeout, RefreshUnit, RunJob
+from synod.engine.protocol.effects import FollowStop, ReadTimeout, RefreshUnit, RunJob
 from synod.engine.protocol.events import (
     Event,
     JobDone,
+    StopFollowed,
     StopPropagated,
     TimeoutRead,
     UnitObserved,
     UnitRefreshed,
 )
 from synod.host import in_use
-from synod.host.systemd.bindings import Binding, find_ended_binding, find_failed_requirement
+from synod.host.systemd import stop_origins
 from synod.host.systemd.bus import NotDeliveredError, proves_absence
 from synod.host.systemd.cgroup import is_populated
 from synod.host.systemd.durations import durations, timeout
@@ -37,6 +38,7 @@ from synod.host.systemd.manager import Manager
 from synod.host.systemd.unitstate import UnitState, brief_state, may_kill
 from synod.host.systemd.watches import RETRY_SEC
 from synod.loop.tasks import spawn
+from synod.model.stop_origin import StopOrigin
 from synod.model.unit_state import AUTO_RESTART, DOWN_STATES, LocalUnit, subject_of, unclear, with_parts
 from synod.planner.whatif.downtime import Times
 
@@ -65,6 +67,8 @@ _REFUSALS: Final = {
 _URGENT: Final = ("synod-mirror@", "synod-bound@", "synod-hold@")
 _LEAVES_NOTHING: Final = "synod-mount-users@"
 """This oneshot is inactive after a successful job. A read would load it again, while a move waits."""
+
+_AnswerT = TypeVar("_AnswerT")
 
 
 def local_unit(state: UnitState) -> LocalUnit:
@@ -98,6 +102,17 @@ def local_unit(state: UnitState) -> LocalUnit:
         restarts=state.restarts_seen,
         remains=remains,
     )
+
+
+async def _retrying(query: Callable[[], Awaitable[_AnswerT]]) -> _AnswerT | None:
+    """Repeat a query until PID 1 answers. Return None if the answer is an error."""
+    while True:
+        try:
+            return await query()
+        except (IndefiniteError, NotDeliveredError):
+            await asyncio.sleep(RECHECK_SEC)
+        except SynodError:
+            return None
 
 
 class JobRunner:
@@ -197,17 +212,25 @@ class JobRunner:
             del self._prepared[unit]
 
     async def _look(self, effect: RefreshUnit) -> None:
-        binding = await self.ended_binding(effect.unit) if effect.with_bindings else None
-        ended = binding.ended if binding else None
+        origin = await self.stop_origin(effect.unit) if effect.with_origin else None
         unit = await self.read_retrying(effect.unit)
-        self._feed(UnitRefreshed(refresh_id=effect.refresh_id, unit=unit, ended_binding=ended))
+        self._feed(UnitRefreshed(refresh_id=effect.refresh_id, unit=unit, origin=origin))
 
-    async def ended_binding(self, unit: UnitName) -> Binding | None:
-        """Like find_ended_binding(), but return None if PID 1 does not answer."""
-        try:
-            return await find_ended_binding(self._manager, unit)
-        except SynodError:
-            return None
+    async def stop_origin(self, unit: UnitName) -> StopOrigin | None:
+        """Like stop_origins.find_origin(). Retry until PID 1 answers; return None if it refuses."""
+        origin = await _retrying(lambda: stop_origins.find_origin(self._manager, unit))
+        for name in origin.stopped if origin is not None else ():
+            if self._manager.last_state(name) is not None:
+                await self.read_retrying(name)  # the engine must not take it to be up
+        return origin
+
+    def follow(self, effect: FollowStop) -> None:
+        """Execute FollowStop in the background; StopFollowed follows."""
+        spawn(self._follow(effect.unit, effect.origin))
+
+    async def _follow(self, unit: UnitName, origin: StopOrigin) -> None:
+        is_named = await _retrying(lambda: stop_origins.follow(self._manager, unit, origin))
+        self._feed(StopFollowed(unit=unit, origin=origin, is_named=bool(is_named)))
 
     async def _run(self, effect: RunJob) -> None:
         result, text = await self._outcome(effect)
@@ -243,7 +266,7 @@ class JobRunner:
             return "error", str(error)
         if job.result == "dependency":
             with contextlib.suppress(SynodError):
-                return job.result, await find_failed_requirement(self._manager, effect.unit)
+                return job.result, await stop_origins.find_failed_requirement(self._manager, effect.unit)
         return job.result, _REFUSALS.get(job.result, "")
 
     async def read(self, unit: UnitName) -> LocalUnit:
@@ -324,13 +347,8 @@ class JobRunner:
 
     async def stopping_since(self, unit: UnitName) -> Usec | None:
         """Return when a unit last left the active state, or None. Retry until PID 1 answers."""
-        while True:
-            try:
-                return from_monotonic(await self._manager.active_exit(unit))
-            except (IndefiniteError, NotDeliveredError):
-                await asyncio.sleep(RECHECK_SEC)
-            except SynodError:
-                return None
+        at = await _retrying(lambda: self._manager.active_exit(unit))
+        return None if at is None else from_monotonic(at)
 
     async def gated(self) -> list[UnitName]:
         """List the units whose gates have a start job. Raises the errors of Bus.call()."""

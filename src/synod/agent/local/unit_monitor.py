@@ -251,7 +251,7 @@ class UnitMonitor:
 
     def on_stopping(self) -> None:
         """Report a shutdown, which may not have begun with the stop of the drain service."""
-        self._feed(ShutdownBegun())
+        self._feed(ShutdownBegun(is_rescue=self.manager.is_rescuing))
         self._is_stopping.set()
 
     def on_staying(self) -> None:

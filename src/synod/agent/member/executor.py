@@ -109,6 +109,8 @@ class Executor:
                 self._jobs.refresh(effect)
             case effects.ReadTimer(unit=unit):
                 self._jobs.read_timer(unit)
+            case effects.FollowStop():
+                self._jobs.follow(effect)
             case effects.Reply(client=client, status=status, text=text):
                 self._clients.answer(client, status, text)
             case effects.RefuseActivation():

@@ -282,8 +282,11 @@ class Departure:
         self.shutdown_begun()
         self._shutdown_clients[client] = Usec(max(self._view.now + QUORUM_USEC, self._ready_by))
 
-    def shutdown_begun(self) -> None:
+    def shutdown_begun(self, *, is_rescue: bool = False) -> None:
         """Record that the machine is shutting down, and propose ``leaving``. Later calls do nothing."""
+        if is_rescue:  # synod-drain.service may have called first
+            self._view.set_rescuing()
+            self._view.outbox.enqueue(self._view.specs)
         if self._view.is_shutting_down:
             return
         self._view.set_shutting_down()

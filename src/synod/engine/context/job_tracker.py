@@ -56,8 +56,8 @@ class JobTracker:
         self._stale: Final[dict[UnitName, int]] = {}
         self.stale: Final[Mapping[UnitName, int]] = self._stale
         """Stale units, each with the number of its latest refresh request."""
-        self._with_bindings: dict[UnitName, bool] = {}
-        """For each stale unit, ``RefreshUnit.with_bindings`` of its latest refresh request."""
+        self._with_origin: dict[UnitName, bool] = {}
+        """For each stale unit, ``RefreshUnit.with_origin`` of its latest refresh request."""
 
     # Jobs
 
@@ -178,18 +178,18 @@ class JobTracker:
 
     # Stale units
 
-    def invalidate(self, unit: UnitName, *, with_bindings: bool = False) -> None:
+    def invalidate(self, unit: UnitName, *, with_origin: bool = False) -> None:
         """Mark a unit as stale, and request its state from PID 1."""
-        # Keep with_bindings of an unanswered request: the engine waits only for the latest request.
-        with_bindings = self._with_bindings[unit] = with_bindings or self._with_bindings.get(unit, False)
+        # Keep with_origin of an unanswered request: the engine waits only for the latest request.
+        with_origin = self._with_origin[unit] = with_origin or self._with_origin.get(unit, False)
         self._last_refresh += 1
         self._stale[unit] = self._last_refresh
-        self._outbox.put(RefreshUnit(refresh_id=self._last_refresh, unit=unit, with_bindings=with_bindings))
+        self._outbox.put(RefreshUnit(refresh_id=self._last_refresh, unit=unit, with_origin=with_origin))
 
     def refreshed(self, request: int) -> None:
         """Note that PID 1 answered a refresh request. A unit that was invalidated again stays stale."""
         for unit in [unit for unit, number in self._stale.items() if number == request]:
-            del self._stale[unit], self._with_bindings[unit]
+            del self._stale[unit], self._with_origin[unit]
             self._outbox.enqueue([unit])
 
     def is_stale(self, unit: UnitName) -> bool:

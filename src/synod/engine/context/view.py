@@ -77,6 +77,8 @@ class NodeView:
         """The units that an error in their files keeps from starting here (docs/safety.md, 7.10)."""
         self.triggers: Mapping[UnitName, tuple[UnitName, ...]] = {}
         """See ``SpecsLoaded``."""
+        self.is_rescuing = False
+        """Whether the shutdown ends in rescue or emergency mode, which spares some units, such as mounts."""
         self.are_units_read = False
         """Whether the annotations and units were read from PID 1, which reports changes from then on."""
         self._observed: Final[dict[UnitName, LocalUnit]] = {}
@@ -229,6 +231,10 @@ class NodeView:
         self.enforced_locks = ids
 
     # Owned by cluster/departure.py
+
+    def set_rescuing(self) -> None:
+        """Record that the shutdown ends in rescue or emergency mode."""
+        self.is_rescuing = True
 
     def set_shutting_down(self) -> None:
         """Record that the machine is shutting down."""

@@ -1,7 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Decides who stopped a local unit. Only a user's stop changes the desired state (docs/safety.md, 6.4).
 
-PID 1 does not report who requested a job. So a stop is a user's if nothing else explains it: see of().
+PID 1 does not report who requested a job. The host finds out whether a request has named the unit, and
+otherwise reports the stop's origin (model/stop_origin.py). A stop without an origin is a user's, unless the
+cluster explains it: see of().
 
 PID 1 also merges a user's stop job with the agent's. An agent that was hanging or not running may find its
 own reason to stop a unit before it reads the request of the unit's hold. The stop is then the user's only if
@@ -19,8 +21,10 @@ from synod.engine.context.view import NodeView
 from synod.engine.dependencies.graph import all_dependencies
 from synod.engine.dependencies.readiness import Readiness
 from synod.engine.dependencies.stop_barrier import StopBarriers
+from synod.engine.protocol.effects import FollowStop
 from synod.engine.protocol.requests import HoldRequest
-from synod.model.unit_state import DRAIN, bound_of, mirror_of, must_stay_active
+from synod.model.stop_origin import OriginKind, StopOrigin
+from synod.model.unit_state import DRAIN, bound_of, mirror_of, subject_of
 
 
 class StopCause(Enum):
@@ -29,8 +33,8 @@ class StopCause(Enum):
     USER = auto()
     CLUSTER = auto()
     DEPENDENCY = auto()
-    BINDING = auto()
-    """A device, or a unit in BindsTo= of [Unit], has ended by itself. The stop counts as a failure."""
+    LOCAL = auto()
+    """PID 1 stops the unit although no request has named it, for example for a dependency in [Unit]."""
     LEASE = auto()
     SHUTDOWN = auto()
     """The node shuts down or leaves the cluster."""
@@ -60,6 +64,10 @@ class StopCauses:
         self._barriers = barriers
         self._saved = saved
         self._dropped: dict[UnitName, Usec] = {}
+        self._unnamed: dict[UnitName, None] = {}
+        """The units and pending targets for which the last read_origin() has found a local cause."""
+        self._followed: dict[UnitName, tuple[StopOrigin, int]] = {}
+        """Units that a local cause has stopped, until its jobs have ended; each with its revision then."""
 
     def of(self, unit: UnitName, phase: Phase, since: Usec = NEVER) -> StopCause:
         """Return who stops a unit now. ``since`` is a time at which its canceled job existed."""
@@ -109,20 +117,37 @@ class StopCauses:
 
     # Stops that the agent sees only in the state of the unit
 
+    def read_origin(self, unit: UnitName) -> None:
+        """Read a unit or a pending target again, with the origin of its stop."""
+        self._unnamed.pop(unit, None)
+        self._view.jobs.invalidate(unit, with_origin=True)
+
+    def note_unnamed(self, unit: UnitName) -> None:
+        """Record that read_origin() has found a local cause."""
+        self._unnamed[unit] = None
+
+    def is_unnamed(self, unit: UnitName) -> bool:
+        """Whether the last read_origin() has found a local cause."""
+        return unit in self._unnamed
+
     def recheck(self, unit: UnitName) -> None:
-        """Read the unit and synod-drain.service again.
+        """Like read_origin(), but also read the unit of a pending target, and synod-drain.service.
 
         A start may have followed the stop. And a shutdown cancels jobs as a user does, but the agent may be
         notified of it later.
         """
-        self._view.jobs.invalidate(unit, with_bindings=True)
+        self.read_origin(unit)
+        if subject_of(unit) != unit:
+            self._view.jobs.invalidate(subject_of(unit))
         self._view.jobs.invalidate(DRAIN)
 
     def rechecked(self, unit: UnitName) -> StopCause | None:
-        """Return None until PID 1 has answered recheck(), and then SHUTDOWN or USER."""
-        if self._view.jobs.is_stale(unit) or self._view.jobs.is_stale(DRAIN):
+        """Return None until PID 1 has answered recheck(), and then SHUTDOWN, LOCAL or USER."""
+        if any(map(self._view.jobs.is_stale, (unit, subject_of(unit), DRAIN))):
             return None
-        return StopCause.USER if self._view.observed(DRAIN).is_up else StopCause.SHUTDOWN
+        if not self._view.observed(DRAIN).is_up:
+            return StopCause.SHUTDOWN
+        return StopCause.LOCAL if unit in self._unnamed else StopCause.USER
 
     # Stops that the unit's hold reports to the agent
 
@@ -143,10 +168,12 @@ class StopCauses:
 
     def of_hold(self, request: HoldRequest) -> StopCause:
         """Return the cause of a stop that at_arrival() has left open. The units must have been read."""
-        local_cause = StopCause.BINDING if request.ended_binding else StopCause.USER
-        if self.is_first(request) and not (self._view.is_shutting_down or self._view.is_leaving):
-            return local_cause
-        return self._indirect_cause(request.unit, Phase.RUNNING) or local_cause
+        is_staying = not (self._view.is_shutting_down or self._view.is_leaving)
+        if is_staying and request.origin is not None and self.is_local(request.unit, request.origin):
+            return StopCause.LOCAL
+        if is_staying and self.is_first(request):
+            return StopCause.USER
+        return self._indirect_cause(request.unit, Phase.RUNNING) or StopCause.USER
 
     def _is_before_ours(self, request: HoldRequest) -> bool:
         """Whether the hold began to stop before every unfinished stop that this agent requested."""
@@ -185,15 +212,46 @@ class StopCauses:
             if not view.is_exclusive(unit) or view.row(unit).grant_on(view.me) is not None:
                 self._note_stopped_by(unit, provider)
 
-    def note_lost_provider(self, request: HoldRequest) -> bool:
-        """Return whether a unit stops with a provider that the cluster recovers. If so, it waits for that.
+    def is_local(self, unit: UnitName, origin: StopOrigin) -> bool:
+        """Whether the origin of the stop of a unit, or of a pending target, shows that it was no request.
 
-        Its own recovery would pull the provider in, and so replace the provider's stop job.
+        A conflict with an annotated unit is part of that unit's start request. Otherwise the two units would
+        stop each other in turn.
         """
-        for name in filter(None, (request.bound_unit, request.ended_binding)):
-            if name != request.unit and must_stay_active(name) and self._view.grant(name) is not None:
-                self._view.jobs.adopt_stop(request.unit)
-                self._note_stopped_by(request.unit, name)
+        if subject_of(unit) != unit:  # a unit that is down is not stopped for a binding, however that looks
+            return origin.kind is not OriginKind.ENDED and origin.source != subject_of(unit)
+        is_conflict = origin.kind is OriginKind.CONFLICTING and not origin.through
+        return not (is_conflict and origin.source in self._view.specs)
+
+    def follow(self, unit: UnitName, origin: StopOrigin) -> None:
+        """Keep a unit from being started here until the jobs of its stop's origin have ended."""
+        self._followed[unit] = (origin, self._view.row(unit).revision)
+        self._view.outbox.put(FollowStop(unit=unit, origin=origin))
+
+    def is_followed(self, unit: UnitName) -> bool:
+        """Whether a local cause has stopped a unit, and its jobs may not have ended."""
+        return unit in self._followed
+
+    def unfollow(self, unit: UnitName, origin: StopOrigin) -> int | None:
+        """Undo follow(). Return the unit's revision at that time, or None if a later stop is followed."""
+        if unit not in self._followed or self._followed[unit][0] != origin:
+            return None
+        self._view.outbox.enqueue([unit])
+        return self._followed.pop(unit)[1]
+
+    def note_provider(self, unit: UnitName, origin: StopOrigin) -> bool:
+        """Return whether a unit stops with an annotated unit. If so, it waits for that unit's return.
+
+        Its own recovery would pull the provider in, and so undo a stop that has named the provider. Only an
+        exclusive unit does not wait for a single per-node instance, because other nodes have one too.
+        """
+        view = self._view
+        for name in filter(view.specs.__contains__, origin.stopped):
+            if view.is_exclusive(name) or not view.is_exclusive(unit) or view.jobs.is_own_stop(name):
+                if view.observed(unit).job == "stop":
+                    view.jobs.adopt_stop(unit)
+                if not view.is_exclusive(unit) or view.grant(unit) is not None:
+                    self._note_stopped_by(unit, name)
                 return True
         return False
 
@@ -207,13 +265,17 @@ class StopCauses:
         An earlier start would pull that provider in, and so undo its stop. A user's start job does not wait.
         """
         view, provider = self._view, self._barriers.stopped_by.get(unit)
+        if unit in self._followed and view.observed(unit).is_gone:
+            return self._followed[unit][0].source
         # The barriers have the cause of the current stop, whether it came through [Unit] or [X-Synod]. The
         # hold has only causes in [Unit], but may still have that of an earlier stop.
         is_propagated = provider == self._saved.hold(unit).stopped_by
         if provider is None or not is_propagated or provider not in view.specs:
             return None
         # A mount must be up on this node. Otherwise the unit would write into the empty mount point.
-        is_up = self._readiness.exported if provider.endswith(".mount") else self._readiness.is_up
+        # So must a per-node instance, which the unit would otherwise pull in.
+        is_local = provider.endswith(".mount") or view.row(provider).is_per_node
+        is_up = self._readiness.exported if is_local else self._readiness.is_up
         is_back = is_up(provider) or view.row(provider).is_done
         # A provider that needs this unit, or is ordered after it, cannot come up while this unit waits.
         would_deadlock = unit in all_dependencies(view, provider)

@@ -179,7 +179,7 @@ class Cancellations:
         jobs = self._view.jobs
         if gate.job_state is JobState.QUEUED:
             gate.advance_job(JobInput.JOB_GONE)
-            jobs.invalidate(gate.unit)
+            self._causes.read_origin(gate.unit)
         elif gate.job_state is JobState.CANCELED and not is_log_ready:
             gate.advance_job(JobInput.LOG_NOT_READY)
         elif gate.job_state is JobState.CANCEL_DEFERRED and is_log_ready:
@@ -196,8 +196,8 @@ class Cancellations:
         return self._causes.of(gate.unit, Phase.QUEUED, gate.received_at) is not StopCause.USER
 
     def revert(self, gate: PendingGate) -> None:
-        """Revert the request of a canceled start, unless the unit's last entry is from another request."""
-        if self._is_own_request(gate.unit, gate.revision):
+        """Revert the request of a start that a user has canceled, if that is the unit's last entry."""
+        if self._is_own_request(gate.unit, gate.revision) and not self._causes.is_unnamed(gate.unit):
             self._propose_stop(gate.unit, lambda _: None)
 
     def revert_without_gate(self, unit: UnitName, revision: int, done: Callable[[UnitName], None]) -> None:

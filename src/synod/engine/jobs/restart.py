@@ -129,10 +129,9 @@ class Restarts:
             self._dropped[unit] = (begun, view.row(unit).revision)
             self._causes.recheck(unit)
 
-    def binding_ended(self, unit: UnitName, ended: UnitName) -> None:
-        """Record that a job was canceled by the end of a unit in BindsTo=, and not by a user."""
-        if self._dropped.pop(unit, None) is not None:
-            self._exclusive.binding_ended(unit, ended)
+    def is_rechecking(self, unit: UnitName) -> bool:
+        """Whether a start or restart that had begun was canceled, and the unit is being read again."""
+        return unit in self._dropped
 
     def take_ended(self) -> dict[UnitName, int]:
         """Return the units whose start or restart a user has canceled, each with its revision at that time.

@@ -9,6 +9,8 @@ A user's stop job (dependencies/stop_cause.py) of an exclusive unit is a stop re
 that request to the log, as a new desired state, before it raises the barrier. If that takes longer than
 COMMIT_USEC, the unit stops anyway, and the proposal is retried until the log is available. No stop request
 is committed for a stop that the cluster caused, for a stop of a per-node unit, or for a restart.
+
+A stop that has a local cause, such as a dependency in [Unit], is the loss of the instance, and is recovered.
 """
 
 from collections.abc import Callable
@@ -26,14 +28,16 @@ from synod.engine.dependencies.restart_deps import RestartDependencies
 from synod.engine.dependencies.stop_barrier import StopBarriers
 from synod.engine.dependencies.stop_cause import Phase, StopCause, StopCauses
 from synod.engine.jobs.restart import Restarts
-from synod.engine.jobs.stop_inactive import PendingStarts
+from synod.engine.jobs.stop_inactive import PendingStarts, is_unplaced
 from synod.engine.protocol.effects import Reply
+from synod.engine.protocol.events import StopFollowed
 from synod.engine.protocol.requests import HoldRequest
-from synod.engine.units.exclusive import ExclusiveController
+from synod.engine.units.controllers import Controllers
 from synod.engine.units.on_exit import ExitReporter
 from synod.model.commands import Desired, SetDesired, UnitExited
 from synod.model.saved_state import SavedHold
 from synod.model.state import Change
+from synod.model.stop_origin import OriginKind, StopOrigin
 from synod.model.unit_state import hold_of, subject_of
 
 COMMIT_USEC: Final = Usec(2 * USEC_PER_SEC)
@@ -52,7 +56,7 @@ class StopRequests:
         view: NodeView,
         barriers: StopBarriers,
         causes: StopCauses,
-        exclusive: ExclusiveController,
+        controllers: Controllers,
         proposals: Proposals,
         saved: SavedStates,
         restarts: Restarts,
@@ -63,7 +67,8 @@ class StopRequests:
         self._view = view
         self._barriers = barriers
         self._causes = causes
-        self._exclusive = exclusive
+        self._exclusive = exclusive = controllers.exclusive
+        self._per_node = controllers.per_node
         self._proposals = proposals
         self._saved = saved
         self._restarts = restarts
@@ -161,10 +166,10 @@ class StopRequests:
             return
         is_new = request.job == "stop" and not request.is_masked and hold_of(unit) not in self._committed
         cause = cause or self._causes.of_hold(request)
-        if request.ended_binding and self._causes.note_lost_provider(request):
-            cause = StopCause.DEPENDENCY
-        elif cause is StopCause.BINDING and request.ended_binding:
-            self._exclusive.binding_ended(unit, request.ended_binding)
+        if cause is StopCause.LOCAL and request.origin is not None and not request.is_masked:
+            self._recover(unit, request.origin)
+        elif is_new and not spec.is_exclusive:
+            self._note_instance_stop(unit, cause)
         if is_new and cause is StopCause.USER and spec.is_exclusive and self._may_request_stop(unit):
             self._committing[client] = (unit, Usec(self._view.now + COMMIT_USEC))
             self._commit(unit, self._view.row(unit).revision, self._on_commit(client, unit))
@@ -174,6 +179,47 @@ class StopRequests:
             if request.is_restart:
                 self._restart_deps.note(request)
             self._barriers.raise_(unit, client, is_restart=request.is_restart)
+
+    def _note_instance_stop(self, unit: UnitName, cause: StopCause) -> None:
+        if cause is StopCause.USER and unit in self._per_node.pending:
+            self._per_node.cancel(unit)  # a failed instance still has its hold while it waits for a retry
+        elif cause is StopCause.SHUTDOWN and self._view.is_shutting_down:
+            self._per_node.wanted_at_boot(unit)  # the node may return without a boot, as from rescue mode
+
+    def _recover(self, unit: UnitName, origin: StopOrigin) -> None:
+        """Let a unit that a local cause stops wait for its annotated provider, or else count as lost.
+
+        A start in place would pull the origin in again, and so undo what an administrator is doing to this
+        node. So the loss rules the node out, unless the origin has ended by itself.
+        """
+        self._causes.follow(unit, origin)
+        if not self._causes.note_provider(unit, origin):
+            controller = self._exclusive if self._view.is_exclusive(unit) else self._per_node
+            reason = origin.describe(self._view.me)
+            controller.lose(unit, reason, rules_out_node=origin.kind is not OriginKind.ENDED)
+
+    def origin_found(self, name: UnitName, origin: StopOrigin) -> None:
+        """Handle the origin of a stop for which no hold calls: that of a start, or of a pending target."""
+        unit, causes = subject_of(name), self._causes
+        is_exclusive = self._view.is_exclusive(unit)
+        # A binding stops only a unit that has begun to start.
+        has_begun = self._restarts.is_rechecking(unit) or not is_exclusive
+        if not causes.is_local(name, origin) or (origin.kind is OriginKind.ENDED and not has_begun):
+            return
+        causes.note_unnamed(name)
+        if (name == unit or not is_exclusive) and causes.of(unit, Phase.QUEUED) is StopCause.USER:
+            self._recover(unit, origin)
+
+    def followed(self, event: StopFollowed) -> None:
+        """Let a unit be started here again, or stop it for good if a request has named it after all."""
+        unit, revision = event.unit, self._causes.unfollow(event.unit, event.origin)
+        if revision is None or not event.is_named:
+            return
+        if not self._view.is_exclusive(unit):
+            self._per_node.cancel(unit)
+        elif unit not in self._only_here and not self._is_committing(unit):
+            self._only_here[unit] = revision  # the grant may be released by now
+            self._commit(unit, revision, lambda: None)
 
     def _is_finished_oneshot(self, request: HoldRequest) -> bool:
         """Whether the request is for the stop of an instance that has completed.
@@ -192,6 +238,9 @@ class StopRequests:
         """
         self._pending_starts.job_dropped(unit)
         self._causes.job_dropped(unit)
+        is_instance = unit in self._view.specs and not self._view.is_exclusive(unit)
+        if is_instance and not is_late and self._causes.of(unit, Phase.QUEUED) is StopCause.USER:
+            self._causes.read_origin(unit)  # restart.py does so for an exclusive unit
         is_requested = hold_of(unit) in self._committed or self._is_committing(unit)
         if is_requested and not self._view.jobs.is_own_stop(unit):
             self._replaced[unit] = Usec(self._view.now + COMMIT_USEC)
@@ -202,10 +251,11 @@ class StopRequests:
             self._proposals.put(exited, lambda _: None)
 
     def _may_request_stop(self, unit: UnitName) -> bool:
-        """Whether a user's stop on this node changes the desired state: the unit is or was placed here."""
+        """Whether a user's stop here changes the desired state: the unit is or was here, or is nowhere."""
         row, me = self._view.row(unit), self._view.me
         has_ended_here = not row.grants and row.failure is not None and row.failure.node == me
-        return row.desired is not Desired.STOPPED and (row.grant_on(me) is not None or has_ended_here)
+        is_here = row.grant_on(me) is not None or has_ended_here
+        return row.desired is not Desired.STOPPED and (is_here or is_unplaced(row))
 
     def _on_commit(self, client: int, unit: UnitName) -> Callable[[], None]:
         def done() -> None:

@@ -6,6 +6,8 @@ the unit later in spite of the stop. While the start is pending, the agent there
 *pending target* (synod-pending@) active. That target is PartOf= the unit, so a stop job for the unit stops
 the target too. A stopped target therefore shows that a user has stopped the unit, even to the next agent.
 
+An exclusive unit that has no node, or whose nodes are being tried in turn, is pending on every node.
+
 Two rules keep the cluster's own jobs from being taken for a user's stop:
 
 1. A target has a saved state only if it was active and no job of the cluster has affected it since.
@@ -24,11 +26,23 @@ from synod.engine.context.view import EPOCH_NONE, NodeView
 from synod.engine.dependencies.stop_barrier import StopBarriers
 from synod.engine.dependencies.stop_cause import Phase, StopCause, StopCauses
 from synod.engine.units.controllers import Controllers
+from synod.model.rows import Row
 from synod.model.saved_state import SavedPendingTarget
 from synod.model.unit_state import pending_of
 
 WAIT_USEC: Final = Usec(1 * USEC_PER_SEC)
 """The delay before the target is started for a unit that has not run here. Most starts end sooner."""
+
+
+def is_unplaced(row: Row) -> bool:
+    """Whether an exclusive unit should run and has no grant, or only one for another attempt."""
+    return row.is_wanted and not row.is_per_node and (not row.grants or _is_retried(row))
+
+
+def _is_retried(row: Row) -> bool:
+    """Whether a unit is not up, and its failures have ruled out a node."""
+    counts = row.fail_counts.items()
+    return any(one.retries or row.is_given_up_on(node) for node, one in counts) and not row.is_seen_up
 
 
 class PendingStarts:
@@ -80,12 +94,19 @@ class PendingStarts:
     def _can_skip(self, unit: UnitName) -> bool:
         """Whether a unit has no target and needs none now. That is the common case during a start."""
         view, target = self._view, pending_of(unit)
-        if unit in self._starting or unit in self._barriers.stopped_by or target in view.live_units:
+        if unit in self._starting or self._has_run(unit) or target in view.live_units:
             return False
         if self._saved.pending_target(unit).is_active:
             return False
         is_known = unit in self._start_at or unit in view.live_units
-        return is_known or (view.is_exclusive(unit) and view.grant(unit) is None)
+        is_elsewhere = view.is_exclusive(unit) and view.grant(unit) is None
+        return is_known or (is_elsewhere and not is_unplaced(view.row(unit)))
+
+    def _has_run(self, unit: UnitName) -> bool:
+        """Whether a unit waits after a stop or a failure, so that its target is due at once."""
+        if unit in self._barriers.stopped_by or self._controllers.per_node.recovery.is_pausing(unit):
+            return True
+        return self._view.grant(unit) is None and _is_retried(self._view.row(unit))
 
     def _reconcile_unit(self, unit: UnitName) -> None:
         view, target = self._view, pending_of(unit)
@@ -136,7 +157,7 @@ class PendingStarts:
         if not self._is_untouched(unit) or view.is_shutting_down or view.is_leaving or not view.is_current:
             return NO_PENDING_TARGET
         row, grant = view.row(unit), view.grant(unit)
-        is_pending = self._controllers.of(unit).is_pending(unit)
+        is_pending = self._controllers.of(unit).is_pending(unit) or (grant is None and is_unplaced(row))
         # With hundreds of jobs, PID 1 may receive the agent's start job much later.
         if not is_pending or view.jobs.is_being_started(unit):
             return NO_PENDING_TARGET
@@ -145,6 +166,7 @@ class PendingStarts:
 
     def _follow(self, unit: UnitName, expected: SavedPendingTarget) -> None:
         view, target = self._view, pending_of(unit)
+        is_due = self._has_run(unit) or view.observed(target).is_up
         if expected != self._starting.get(unit, self._saved.pending_target(unit)):
             self._forget(unit)
         if expected == NO_PENDING_TARGET:
@@ -156,9 +178,7 @@ class PendingStarts:
                 self._note_started(unit)
         elif self._saved.pending_target(unit).is_active or unit in self._failed:
             pass
-        elif (
-            unit in self._barriers.stopped_by or view.observed(target).is_up
-        ) and not self._proposals.proposed_state(unit):
+        elif is_due and not self._proposals.proposed_state(unit):
             # Not while a proposal is pending: every reconcile then forgets the target, and each start job
             # would cause another reconcile.
             self._start_target(unit, expected)
@@ -192,10 +212,11 @@ class PendingStarts:
     def _note_stop(self, unit: UnitName) -> None:
         if self._view.is_exclusive(unit):
             self._user_stops[unit] = False
-            self._causes.recheck(unit)
+            self._causes.recheck(pending_of(unit))
         elif self._view.is_current:
             if self._saved.pending_target(unit).revision == self._view.row(unit).revision:
                 self._controllers.per_node.cancel(unit)
+                self._causes.read_origin(pending_of(unit))  # a local cause brings the instance back
             self._forget(unit)
 
     def take_ended(self) -> Iterator[tuple[UnitName, int]]:
@@ -207,10 +228,14 @@ class PendingStarts:
         for unit in [unit for unit, is_proposed in self._user_stops.items() if not is_proposed]:
             seen, was = view.observed(unit), self._saved.pending_target(unit)
             is_stopping = seen.job == "stop" or view.jobs.is_own_stop(unit)
-            cause = self._causes.rechecked(unit)
+            cause = self._causes.rechecked(pending_of(unit))
             if cause is None or not view.is_current or seen.is_unclear or is_stopping:
                 continue
-            if self._expected(unit).epoch == was.epoch != EPOCH_NONE and cause is StopCause.USER:
+            # A unit that had no grant here may have got one since, on any node.
+            row = view.row(unit)
+            is_open = was.epoch == EPOCH_NONE and row.is_wanted and row.revision == was.revision
+            is_same = is_open or self._expected(unit).epoch == was.epoch != EPOCH_NONE
+            if is_same and cause is StopCause.USER:
                 self._user_stops[unit] = True
                 yield unit, was.revision
             else:

@@ -19,6 +19,7 @@ from synod.log.protocol.messages import Message
 from synod.model.commands import RequestedRole
 from synod.model.local_locks import LocalLock
 from synod.model.saved_state import SavedState
+from synod.model.stop_origin import StopOrigin
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -139,8 +140,16 @@ class RefreshUnit:
 
     refresh_id: int
     unit: UnitName
-    with_bindings: bool = False
-    """Whether to fill in ``UnitRefreshed.ended_binding``, which takes further calls."""
+    with_origin: bool = False
+    """Whether to fill in ``UnitRefreshed.origin``, which takes further calls."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FollowStop:
+    """Wait until the jobs of a unit and of its stop's origin have ended; StopFollowed follows."""
+
+    unit: UnitName
+    origin: StopOrigin
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -407,4 +416,5 @@ Effect = (
     | SendToSite
     | ReadTimeout
     | ReadTimer
+    | FollowStop
 )

@@ -18,6 +18,7 @@ from synod.model.commands import FENCE_TIMEOUT_USEC, RequestedRole
 from synod.model.disks import Disk
 from synod.model.local_locks import LocalLock
 from synod.model.spec import UnitSpec
+from synod.model.stop_origin import StopOrigin
 from synod.model.unit_state import LocalUnit
 
 _FOR_THE_LOG: Final = Message | LeaseRequest
@@ -153,8 +154,18 @@ class UnitRefreshed:
 
     refresh_id: int
     unit: LocalUnit
-    ended_binding: UnitName | None = None
-    """See ``HoldRequest.ended_binding``."""
+    origin: StopOrigin | None = None
+    """Where the stop of the unit began, if that was asked for and no request has named the unit."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StopFollowed:
+    """The wait of a FollowStop effect has ended."""
+
+    unit: UnitName
+    origin: StopOrigin
+    is_named: bool
+    """Whether a request has named the unit meanwhile, and PID 1 has merged it into the stop job."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -326,7 +337,9 @@ class BootOver:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ShutdownBegun:
-    """This machine is about to power off or reboot."""
+    """This machine is about to power off or reboot, or to enter rescue or emergency mode."""
+
+    is_rescue: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -430,6 +443,7 @@ Event = (
     | DisksSeen
     | TimeoutRead
     | TimerRead
+    | StopFollowed
 )
 
 

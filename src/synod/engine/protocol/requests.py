@@ -9,6 +9,7 @@ from synod.base.usec import Usec
 from synod.model.commands import Command, RequestedRole, TicketVerb
 from synod.model.sites.operations import Requested
 from synod.model.sites.registry import Site
+from synod.model.stop_origin import StopOrigin
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -44,10 +45,8 @@ class HoldRequest:
     """Whether the unit is already down and Restart= is starting it again."""
     since: Usec | None = None
     """The time at which the hold began to stop, or a later time; None if unknown."""
-    ended_binding: UnitName | None = None
-    """The device, or the unit in BindsTo= of [Unit], whose end has caused this stop; otherwise None."""
-    bound_unit: UnitName | None = None
-    """The unit that is bound to ``ended_binding``. Its stop may have been propagated to ``unit``."""
+    origin: StopOrigin | None = None
+    """Where the stop began, unless a request has named the unit. May be missing for this agent's stops."""
 
     @property
     def is_restart(self) -> bool:

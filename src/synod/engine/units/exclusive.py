@@ -432,6 +432,7 @@ class ExclusiveController:
         run.reset()
         if seen.is_gone or seen.is_unclear or seen.job in DOWN_JOBS:
             return
+        is_left_to_pid1 = self._view.is_shutting_down and not self._view.is_rescuing
         is_new = unit in self._replaced and not (
             self._view.row(unit).is_wanted or self._view.must_stop_for_lease(unit)
         )
@@ -439,7 +440,7 @@ class ExclusiveController:
             # Request no stop job. It would cancel a start job that has yet to make its request at the gate,
             # and it would not end the leftover processes of a unit that is already down.
             pass
-        elif run.has_job or self._view.is_shutting_down or unit in self._view.stop_failed:
+        elif run.has_job or is_left_to_pid1 or unit in self._view.stop_failed:
             pass
         elif self._barriers.is_clear(unit):
             # The previous branch excludes a shutdown. PID 1 then has its own stop jobs, which wait for
@@ -669,15 +670,6 @@ class ExclusiveController:
     def is_lost(self, unit: UnitName) -> bool:
         """Whether this node still holds the grant of a lost instance (losses.py)."""
         return self.run_state(unit) is not None and bool(self._runs[unit].attempt.loss)
-
-    def binding_ended(self, unit: UnitName, ended: UnitName) -> None:
-        """Have a unit reported as failed, because PID 1 stops it after the end of the unit ``ended``."""
-        run, reason = self._runs.get(unit), losses.binding_loss(ended, self._view.me)
-        if run is not None and must_stay_active(unit):
-            self._lose(unit, run, reason)
-        elif run is not None:
-            run.attempt.note_failure(reason)
-        self._view.outbox.enqueue([unit])
 
     def reset_run(self, unit: UnitName) -> None:
         """Reset the run after an administrator's stop, so that the stop is not taken for an exit.

@@ -2,8 +2,8 @@
 """The loss of an instance: the end of a unit that must stay active, which nobody has requested.
 
 ``must_stay_active()`` in model/unit_state.py selects the units; nothing here depends on their type. An
-instance is *lost* if it goes down without a job, if PID 1 stops it because a unit that it is bound to has
-ended, or if its check fails. The controller in exclusive.py then does the same in each case:
+instance is *lost* if it goes down without a job, if PID 1 stops it for a local cause (engine/jobs/stop.py),
+or if its check fails. The controller in exclusive.py then does the same in each case:
 
 1. It raises an alarm, which lasts until the fail count in the log shows the failure.
 2. It stops the instance and its dependents, which keep their desired state. It repeats a stop that fails.
@@ -15,7 +15,6 @@ The loss of a part that must stay active is a failure of its owner; see ``PartLo
 from typing import Final
 
 from synod.base.ids import UnitName
-from synod.early.unit_names import unescape
 from synod.engine.context.view import NodeView
 from synod.engine.units.exclusive_state import ExclusiveRun, RunState
 from synod.model.failures import is_handler, namesake_triggers
@@ -64,13 +63,6 @@ def unrequested_end(view: NodeView, unit: UnitName, run: ExclusiveRun) -> str:
     if not was_up or was_skipped or not view.observed(hold_of(unit)).is_up:
         return ""
     return seen.failure_text if seen.has_failed else f"it {_UNMOUNTED}"
-
-
-def binding_loss(ended: UnitName, node: str) -> str:
-    """Return the reason for the loss of a unit that PID 1 stops after the end of the unit ``ended``."""
-    if ended.endswith(".device"):
-        return f"its device /{unescape(ended.removesuffix('.device'))} has disappeared from {node}"
-    return f"systemd stopped it after {ended} had ended (BindsTo=)"
 
 
 def stops_dependents(view: NodeView, unit: UnitName) -> bool:

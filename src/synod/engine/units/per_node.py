@@ -168,7 +168,9 @@ class PerNodeController:
         """Let an instance restart with its provider only if the provider's stop has ended its run."""
         if (cause := self._barriers.mirror_stops.take_stop_cause(unit)) is not None:
             self._barriers.note_stopped_by(unit, cause)
-        if seen.job == "stop" and self._causes.of(unit, Phase.RUNNING) is StopCause.USER:
+        if self._causes.is_followed(unit):  # the origin of a stop is known only after its job
+            self._stopped_by_hand.pop(unit, None)
+        elif seen.job == "stop" and self._causes.of(unit, Phase.RUNNING) is StopCause.USER:
             self._stopped_by_hand[unit] = None
         if unit in self._stopped_by_hand and (seen.job == "stop" or (seen.is_down and not seen.job)):
             self._barriers.forget_stopped_by(unit)
@@ -375,6 +377,7 @@ class PerNodeController:
         """Cancel the pending start of an instance, and count the last start request as carried out."""
         self._barriers.forget_stopped_by(unit)
         self.forget(unit)
+        self.recovery.lose(unit, "", rules_out_node=False)
         if self._view.row(unit).is_wanted:
             self._handled[unit] = self._view.row(unit).revision
 

@@ -22,6 +22,7 @@ from synod.base.usec import USEC_PER_SEC, Usec
 from synod.host.paths import Paths
 from synod.host.systemd.bus import DAEMON_NAME, PROPERTIES, Bus, CallError, NoSuchUnitError, Reply, Signal
 from synod.host.systemd.cgroup import GROUPED
+from synod.host.systemd.job_history import JobHistory
 from synod.host.systemd.jobs import JobResult, Jobs
 from synod.host.systemd.list_units import Rows
 from synod.host.systemd.names import JOB, MANAGER, MATCHES, NAME, PATH, SERVICE, UNIT
@@ -39,8 +40,11 @@ JOB_READS_MAX: Final = 3
 """How often a unit is read if its job keeps ending mid-read. Then the state is returned without job type."""
 
 SHUTDOWN_TARGET: Final = UnitName("shutdown.target")
+RESCUE_TARGETS: Final = (UnitName("rescue.target"), UnitName("emergency.target"))
+"""They stop the bus and the network. So Synod's units conflict with them, and leave as in a shutdown."""
 DEFAULT_TARGET: Final = UnitName("default.target")
 
+_FINAL_TARGETS: Final = (SHUTDOWN_TARGET, *RESCUE_TARGETS)
 _TEMPLATES: Final = ("synod-hold@", "synod-mirror@", "synod-bound@", "synod-pending@")
 """Synod's own templates, which are always installed and have no aliases."""
 _KERNEL_TYPES: Final = (".mount", ".swap")
@@ -56,6 +60,7 @@ class Manager:
         self._bus = bus
         self._observer = observer
         self._jobs = Jobs()
+        self.history: Final = JobHistory()
         self._rows = Rows(lambda units: self._call("ListUnitsByNames", "as", units))
         self._paths = Paths.from_environment()
         self._watches = Watches(self._watched_state, observer.on_unit_changed)
@@ -70,6 +75,10 @@ class Manager:
         self._is_stopping = False
         self._reload_began_at: int | None = None
         """``Bus.replies`` when PID 1 last announced a reload or a re-execution."""
+        self._rescues: dict[UnitName, None] = {}
+        """Those of RESCUE_TARGETS that have had a job. None is active when the agent starts."""
+        self.is_rescuing = False
+        """Whether the last is_stopping() has found one of RESCUE_TARGETS, and no shutdown."""
         bus.add_listener(self, MATCHES)
 
     async def run(self) -> None:
@@ -100,6 +109,7 @@ class Manager:
         """Like an urgent stop_unit(). ``on_enqueued`` gets the other units that the transaction stops."""
 
         async def enqueue(bus: Bus) -> str:
+            self.history.requested(unit)
             reply = await self._call("EnqueueUnitJob", "sss", unit, "stop", "replace", bus=bus)
             _, path, *_, affected = reply.body
             on_enqueued(tuple(sorted(name for _, _, name, _, kind in affected if kind == "stop")))
@@ -263,8 +273,15 @@ class Manager:
             return 0
 
     async def is_stopping(self) -> bool:
-        """Whether a shutdown, of any kind, was requested or is under way."""
-        state = await self.unit_state(SHUTDOWN_TARGET)
+        """Whether a shutdown of any kind, or rescue or emergency mode, was requested or is under way."""
+        is_shutdown = await self._is_wanted(SHUTDOWN_TARGET)
+        self.is_rescuing = not is_shutdown and any(
+            [await self._is_wanted(one) for one in list(self._rescues)]
+        )
+        return is_shutdown or self.is_rescuing
+
+    async def _is_wanted(self, target: UnitName) -> bool:
+        state = await self.unit_state(target)
         return state.active_state in ("active", "activating") or state.job_type == "start"
 
     async def boot_is_over(self) -> bool:
@@ -449,6 +466,7 @@ class Manager:
         """Fail all awaited jobs, and report the disconnect."""
         was_known, self._owner = bool(self._owner), ""
         self._referenced.clear()
+        self.history.interrupted()
         self._jobs.keep_only((), "the connection to the service manager was lost before the job ended")
         if was_known:
             self._observer.on_disconnected()
@@ -459,6 +477,8 @@ class Manager:
             self._owner_changed(str(signal.body[2]))
         elif signal.sender != self._owner:
             return
+        elif signal.interface == PROPERTIES and signal.body[0] == JOB:
+            self.history.changed(int(signal.path.rpartition("/")[2]), plain(signal.body[1].get("State", "")))
         elif signal.interface == PROPERTIES:
             state, sub = (plain(signal.body[1].get(key, "")) for key in ("ActiveState", "SubState"))
             has_job = "Job" in signal.body[1] and job_of(signal.body[1])[0] != 0
@@ -470,6 +490,7 @@ class Manager:
         if owner == self._owner:
             return
         if self._owner:
+            self.history.interrupted()
             self._observer.on_disconnected()
         self._owner = owner
         if owner:
@@ -477,18 +498,22 @@ class Manager:
             self._recheck.set()
 
     def _manager_signal(self, member: str, body: Sequence[Any]) -> None:
+        if member == "JobNew":
+            self.history.added(body[0], UnitName(body[2]))
+            self._rescues |= {one: None for one in RESCUE_TARGETS if one == body[2]}
         if member == "JobRemoved":
+            self.history.removed(body[0], body[3])
             job = JobResult(job_id=body[0], unit=UnitName(body[2]), result=body[3])
             self._jobs.removed(body[1], job)
             self._watches.job_removed(job.unit, job.result)
             self._observer.on_job_removed(job)
-            is_canceled = self._is_stopping and job.unit == SHUTDOWN_TARGET
+            is_canceled = self._is_stopping and job.unit in _FINAL_TARGETS
             if is_canceled or (not self._is_boot_over and job.unit.endswith(".target")):
                 self._recheck.set()  # the default target can have any name, and few targets finish before it
         elif member == "Reloading":
             self._reload_began_at = self._bus.replies if body[0] else None
             self._observer.on_reloading(bool(body[0]))
-        elif member == "StartupFinished" or (member == "JobNew" and body[2] == SHUTDOWN_TARGET):
+        elif member == "StartupFinished" or (member == "JobNew" and body[2] in _FINAL_TARGETS):
             self._recheck.set()
         elif member == "JobNew":
             self._watches.job_new(UnitName(body[2]))

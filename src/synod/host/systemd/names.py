@@ -23,6 +23,7 @@ MATCHES: Final = (
     f"type='signal',sender='{DAEMON_NAME}',interface='{DAEMON_NAME}',member='NameOwnerChanged',arg0='{NAME}'",
     # One rule instead of one per unit: dbus-daemon allows 512. This interface is two thirds of the signals.
     f"type='signal',sender='{NAME}',interface='{PROPERTIES}',member='PropertiesChanged',arg0='{UNIT}'",
+    f"type='signal',sender='{NAME}',interface='{PROPERTIES}',member='PropertiesChanged',arg0='{JOB}'",
     *(
         f"type='signal',sender='{NAME}',interface='{MANAGER}',member='{member}'"
         for member in ("JobNew", "JobRemoved", "Reloading", "StartupFinished")

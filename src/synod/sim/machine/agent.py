@@ -318,15 +318,13 @@ class Agent:
                 self.bus.glance(mirror_of(subject))
             case "release":
                 seen = self.machine.services.show(subject)
-                lost = self.machine.services.lost_mounts.get(subject)
                 request = HoldRequest(
                     unit=subject,
                     job=seen.job,
                     is_masked=seen.load == "masked",
                     has_failed=seen.has_failed,
                     since=Usec(waiter.begun),
-                    ended_binding=UnitName(f"dev-{lost.removesuffix('.mount')}.device") if lost else None,
-                    bound_unit=lost,
+                    origin=self.machine.services.stop_origin(subject) if seen.job == "stop" else None,
                 )
             case "reload":
                 request = PassReload(unit=subject)
@@ -340,8 +338,7 @@ class Agent:
             self.bus.read(subject)
             if isinstance(request, HoldRequest):
                 self.bus.read(waiter.unit)
-                if request.bound_unit:
-                    self.bus.read(request.bound_unit)
+                self.bus.read_sources(request.origin)
             self.bus.hear(asked)
         else:
             self.step(asked)
@@ -409,6 +406,8 @@ class Agent:
                 self.bus.refresh(effect)
             case effects.ReadTimer(unit=unit):
                 self.bus.hear(machine.read_timer(unit))
+            case effects.FollowStop():
+                self.bus.follow(effect)
             case effects.Report():
                 machine.note(effect)
             case effects.PowerOffMachine():

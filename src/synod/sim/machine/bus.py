@@ -17,6 +17,7 @@ from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.engine.protocol import effects, events
 from synod.model.disks import Disk
 from synod.model.spec import UnitSpec
+from synod.model.stop_origin import StopOrigin
 from synod.model.unit_state import (
     LocalUnit,
     Tally,
@@ -31,6 +32,7 @@ from synod.model.unit_state import (
 )
 from synod.sim.clock import Rng, Timekeeper
 from synod.sim.machine.pid1 import ServiceManager
+from synod.sim.machine.pid1_jobs import Job
 from synod.sim.machine.unit_files import GRANT, UnitFiles
 
 RECHECK_USEC: Final = 50 * USEC_PER_MSEC
@@ -41,6 +43,8 @@ REFRESH_USEC: Final = 2 * USEC_PER_SEC
 """The interval between two checks of the list of units for which this node is responsible."""
 START_USEC: Final = 100 * USEC_PER_MSEC
 """How long the updates of a starting unit are deferred."""
+FOLLOW_USEC: Final = 100 * USEC_PER_MSEC
+"""The interval at which the jobs of a FollowStop effect are listed."""
 REPLY_USEC: Final = 1 * USEC_PER_MSEC
 """How long the reply to a call may take."""
 
@@ -320,9 +324,31 @@ class Bus:
         if self._is_out:
             self._later(RECHECK_USEC, lambda: self._look_now(effect))
             return
-        self.hear(
-            events.UnitRefreshed(refresh_id=effect.refresh_id, unit=self._note(self._show(effect.unit)))
-        )
+        origin = self._host.services.stop_origin(effect.unit) if effect.with_origin else None
+        self.read_sources(origin)
+        known = self._note(self._show(effect.unit))
+        self.hear(events.UnitRefreshed(refresh_id=effect.refresh_id, unit=known, origin=origin))
+
+    def read_sources(self, origin: StopOrigin | None) -> None:
+        """Read the watched units that a stop has come from."""
+        for unit in origin.stopped if origin is not None else ():
+            if unit in self._watched:
+                self.read(unit)
+
+    def follow(self, effect: effects.FollowStop) -> None:
+        """Wait until the jobs of a unit and of its stop's origin have ended, or until it is named."""
+        last = self._host.services.last_jobs
+        jobs = [last[unit] for unit in (effect.unit, *effect.origin.busy) if unit in last]
+        self._later(self._rng.below(USEC_PER_MSEC), lambda: self._follow(effect, jobs))
+
+    def _follow(self, effect: effects.FollowStop, jobs: list[Job]) -> None:
+        services = self._host.services
+        is_named = any(job.unit == effect.unit and job.is_named and not job.is_shared for job in jobs)
+        is_busy = any(services.last_jobs[job.unit] is job and services.job_of(job.unit) for job in jobs)
+        if self._is_out or (is_busy and not is_named):
+            self._later(FOLLOW_USEC, lambda: self._follow(effect, jobs))
+        else:
+            self.hear(events.StopFollowed(unit=effect.unit, origin=effect.origin, is_named=is_named))
 
     # Jobs
 
@@ -380,6 +406,8 @@ class Bus:
         else:
             for unit in effect.resets:
                 self._host.services.reset_failed(unit)
+            if effect.verb == "stop" and effect.unit in self._host.services.last_jobs:
+                self._host.services.last_jobs[effect.unit].is_shared = True
             stopped = self._host.services.stopped_with(effect.unit) if effect.verb == "stop" else ()
             self._host.services.run(effect.verb, effect.unit, lambda result: self._ended(effect, result))
             if error is None and (units := tuple(unit for unit in stopped if subject_of(unit) == unit)):

@@ -11,9 +11,19 @@ from dataclasses import replace
 from typing import Final
 
 from synod.base.ids import UnitName
+from synod.model.stop_origin import OriginKind, StopOrigin
 from synod.model.unit_state import DOWN_STATES, DRAIN, LocalUnit, ocf_stop_of
 from synod.sim.clock import Timekeeper
-from synod.sim.machine.pid1_jobs import Job, Listener, blockers, is_conflicting, merge, outcome, transaction
+from synod.sim.machine.pid1_jobs import (
+    Job,
+    Listener,
+    blockers,
+    is_conflicting,
+    merge,
+    origin_in,
+    outcome,
+    transaction,
+)
 from synod.sim.machine.pid1_state import Environment, Unit, Waiter
 from synod.sim.machine.resources import Resources
 from synod.sim.machine.unit_files import Behaviour, UnitFile, UnitFiles, is_helper
@@ -34,10 +44,10 @@ class ServiceManager:
         self.resources: Final = Resources()
         self._units: dict[UnitName, Unit] = {}
         self._jobs: dict[UnitName, Job] = {}
-        self._bound: dict[UnitName, None] = {}
+        self._bound: dict[UnitName, UnitName] = {}
         """Units that have to stop because a unit in their BindsTo= has stopped without a job."""
-        self.lost_mounts: Final[dict[UnitName, UnitName]] = {}
-        """Units whose stop job comes from the loss of a device, each with the mount of that device."""
+        self.last_jobs: Final[dict[UnitName, Job]] = {}
+        """The last job of each unit, even if it has ended."""
         self._is_settling = self._is_dead = False
         self._powered_down: Callable[[], None] | None = None
         self._backlog: list[Callable[[], None]] | None = None
@@ -93,6 +103,12 @@ class ServiceManager:
         """Return the type of a unit's job, empty when there is none."""
         return self._jobs[unit].verb if unit in self._jobs else ""
 
+    def stop_origin(self, unit: UnitName) -> StopOrigin | None:
+        """Return the origin of a unit's last job, if that is a stop job which no request has named."""
+        job = self.last_jobs.get(unit)
+        is_canceled = self.is_active(unit) and unit not in self._jobs
+        return None if job is None or is_canceled or (job.is_named and not job.is_shared) else job.origin
+
     def is_busy(self) -> bool:
         """Whether any job is queued or running, except Synod's own and those waiting for the cluster."""
         waiting = {
@@ -117,6 +133,8 @@ class ServiceManager:
             self._settle()
             listener("done")
         else:
+            if verb == "stop" == self.job_of(unit):
+                self._jobs[unit].is_named = True
             self._enqueue({unit: verb}, listener)
 
     def stopped_with(self, unit: UnitName) -> list[UnitName]:
@@ -138,6 +156,17 @@ class ServiceManager:
                 listener("done")
 
         self._enqueue(dict(left), *(lambda _, unit=unit: done(unit) for unit in list(left)))
+
+    def isolate(self, target: UnitName) -> None:
+        """Isolate a target that pulls nothing in: stop all units but Synod's own."""
+        busy = (
+            name
+            for name, unit in self._units.items()
+            if unit.active not in DOWN_STATES or name in self._jobs
+        )
+        cause = StopOrigin(kind=OriginKind.ISOLATED, source=target)
+        self._transact({name: "stop" for name in busy if not is_helper(name)}, cause)
+        self._settle()
 
     def set_active(self, unit: UnitName) -> None:
         """Make a unit active without a job or a signal, as if it had started before the simulation began."""
@@ -209,8 +238,8 @@ class ServiceManager:
         known = self._unit(mount)
         known.behaviour.has_device = is_present
         if not is_present and known.active == "active":
-            self.lost_mounts.update(dict.fromkeys((mount, *self.stopped_with(mount)), mount))
-            self._transact({mount: "stop"})
+            device = UnitName(f"dev-{mount.removesuffix('.mount')}.device")
+            self._transact({mount: "stop"}, StopOrigin(kind=OriginKind.ENDED, source=device))
         self._settle()
 
     def kill(self, unit: UnitName) -> None:
@@ -265,18 +294,19 @@ class ServiceManager:
             self._jobs[unit].listeners.append(listener)
         self._settle()
 
-    def _transact(self, anchors: dict[UnitName, str]) -> None:
-        plan = transaction(anchors, self._files, lambda name: self._unit(name).active, self._jobs)
+    def _transact(self, anchors: dict[UnitName, str], cause: StopOrigin | None = None) -> None:
+        parents: dict[UnitName, UnitName] = {}
+        plan = transaction(anchors, self._files, lambda name: self._unit(name).active, self._jobs, parents)
         for unit, verb in plan.items():
-            self._install(unit, verb)
+            self._install(unit, verb, origin_in(plan, parents, unit, cause) if verb == "stop" else None)
 
-    def _install(self, unit: UnitName, verb: str) -> None:
+    def _install(self, unit: UnitName, verb: str, origin: StopOrigin | None = None) -> None:
         job = self._jobs.get(unit)
         if job is not None and is_conflicting(job.verb, verb):
             self._finish(job, "canceled", is_recursive=False)
             job = None
         if job is None:
-            self._jobs[unit] = Job(unit, verb)
+            self._jobs[unit] = self.last_jobs[unit] = Job(unit, verb, origin=origin)
             self._around.job_new(unit)
         else:
             merged = merge(job.verb, verb)
@@ -310,15 +340,13 @@ class ServiceManager:
     def _stop_bound(self) -> bool:
         """Enqueue a stop of one unit whose BindsTo= dependency is down; return whether there was one."""
         for name, unit in self._units.items():
-            is_due = name in self._bound and unit.active not in DOWN_STATES
-            if not is_due and unit.active == "active" and name not in self._jobs:
-                is_due = any(
-                    self._unit(other).active in DOWN_STATES and other not in self._jobs
-                    for other in unit.file.binds_to
-                )
-            if is_due:
+            ended = self._bound.get(name) if unit.active not in DOWN_STATES else None
+            for other in unit.file.binds_to if unit.active == "active" and name not in self._jobs else ():
+                if self._unit(other).active in DOWN_STATES and other not in self._jobs:
+                    ended = other
+            if ended is not None:
                 self._bound.pop(name, None)
-                self._transact({name: "stop"})
+                self._transact({name: "stop"}, StopOrigin(kind=OriginKind.ENDED, source=ended))
                 return True
         self._bound.clear()
         return False
@@ -331,7 +359,6 @@ class ServiceManager:
         if self._jobs.get(job.unit) is not job:
             return
         del self._jobs[job.unit]
-        self.lost_mounts.pop(job.unit, None)
         self._around.job_removed(job.unit, result)
         for listener in job.listeners:
             listener(result)
@@ -529,4 +556,4 @@ class ServiceManager:
             if result:
                 self._finish(job, result)
         if not is_expected and old in _UP and active not in _UP:
-            self._bound |= dict.fromkeys(self._files.reverse(name).bound_by)
+            self._bound |= dict.fromkeys(self._files.reverse(name).bound_by, name)

@@ -10,8 +10,9 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from synod.base.ids import UnitName
+from synod.model.stop_origin import OriginKind, StopOrigin
 from synod.model.unit_state import DOWN_STATES
-from synod.sim.machine.unit_files import UnitFiles
+from synod.sim.machine.unit_files import UnitFiles, is_helper
 
 Listener = Callable[[str], None]
 """Called with the result of a job, such as "done" or "canceled"."""
@@ -30,6 +31,12 @@ class Job:
     is_put_off: bool = False
     """Whether the job cannot begin in the unit's current state. It is retried when that changes."""
     listeners: list[Listener] = field(default_factory=list)
+    origin: StopOrigin | None = None
+    """For a stop job: what host/systemd/stop_origins.py would find when the job is new."""
+    is_named: bool = False
+    """Whether a request for the unit was merged into the job."""
+    is_shared: bool = False
+    """Whether the agent has made such a request, so that it cannot notice another."""
 
 
 def merge(known: str | None, verb: str) -> str:
@@ -67,34 +74,59 @@ def transaction(
     files: UnitFiles,
     state_of: Callable[[UnitName], str],
     jobs: Mapping[UnitName, Job],
+    parents: dict[UnitName, UnitName] | None = None,
 ) -> dict[UnitName, str]:
     """Return the jobs that a request installs, given the units' ActiveState and the existing jobs.
 
     A redundant job is dropped, together with the jobs that only it has pulled in. See systemd's
-    transaction_drop_redundant() and transaction_collect_garbage().
+    transaction_drop_redundant() and transaction_collect_garbage(). ``parents`` receives, for each
+    other job than an anchor's, the unit whose job has pulled it in.
     """
     plan: dict[UnitName, str] = {}
 
-    def pull_in(unit: UnitName, verb: str) -> None:
+    def pull_in(unit: UnitName, verb: str, parent: UnitName | None = None) -> None:
         merged, file = merge(plan.get(unit), verb), files.get(unit)
         is_against = unit in jobs and is_conflicting(jobs[unit].verb, merged)
         is_idle = _is_redundant(merged, state_of(unit)) and not is_against and unit not in anchors
         if file is None or plan.get(unit) == merged or is_idle:
             return
+        if parents is not None and parent is not None and unit not in plan:
+            parents[unit] = parent
         plan[unit] = merged
         if merged != "stop":
-            for name in (*file.requires, *file.binds_to, *file.wants):
-                pull_in(name, "start")
+            conflicts = (*file.conflicts, *files.reverse(unit).conflicted_by)
+            for name in (*file.requires, *file.binds_to, *file.wants, *conflicts):
+                pull_in(name, "stop" if name in conflicts else "start", unit)
         if merged != "start":
             back = files.reverse(unit)
             for name in (*back.required_by, *back.bound_by, *back.consists_of):
                 if merged == "stop" or state_of(name) in ("active", "activating"):  # a try-restart
-                    pull_in(name, merged)
+                    pull_in(name, merged, unit)
 
     for unit, verb in anchors.items():
         pull_in(unit, verb)
         plan.setdefault(unit, verb)  # a loaded unit gets its job even if its file is gone
     return plan
+
+
+def origin_in(
+    plan: Mapping[UnitName, str],
+    parents: Mapping[UnitName, UnitName],
+    unit: UnitName,
+    cause: StopOrigin | None,
+) -> StopOrigin | None:
+    """Return the origin of a stop job in a transaction. ``cause`` is that of the transaction's anchors."""
+    through: list[UnitName] = []
+    while unit in parents and not is_helper(parents[unit]):
+        unit = parents[unit]
+        if plan[unit] != "stop":
+            return StopOrigin(kind=OriginKind.CONFLICTING, source=unit, through=tuple(through))
+        through.append(unit)
+    if cause is not None and unit not in parents:
+        return StopOrigin(kind=cause.kind, source=cause.source, through=tuple(through))
+    if not through:
+        return None
+    return StopOrigin(kind=OriginKind.STOPPED, source=unit, through=tuple(through[:-1]))
 
 
 def blockers(files: UnitFiles, jobs: dict[UnitName, Job], job: Job) -> Iterator[Job]:

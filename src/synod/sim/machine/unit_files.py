@@ -31,6 +31,7 @@ class UnitFile:
     wants: tuple[UnitName, ...] = ()
     binds_to: tuple[UnitName, ...] = ()
     part_of: tuple[UnitName, ...] = ()
+    conflicts: tuple[UnitName, ...] = ()
     after: tuple[UnitName, ...] = ()
     before: tuple[UnitName, ...] = ()
     needs: tuple[str, ...] = ()
@@ -190,7 +191,7 @@ class UnitFiles:
     parts: dict[UnitName, tuple[UnitName, ...]] = field(default_factory=dict)
     """Umbrella units, each with the parts that it wants. A change takes effect with the next load()."""
     local: list[UnitFile] = field(default_factory=list)
-    """Requires=, PartOf= and After= in [Unit], of any unit. A change takes effect with the next load()."""
+    """The dependencies in [Unit] of any unit, without Wants= and Before=. The next load() applies them."""
     reading_usec: int = 0
     """Extra time that a new agent takes to read the units. A thousand real units take ten seconds."""
     _loaded: dict[UnitName, UnitFile] = field(default_factory=dict)
@@ -214,7 +215,8 @@ class UnitFiles:
         for own in self.local:
             file = self._loaded.get(own.unit, UnitFile(unit=own.unit))
             requires, after = (*file.requires, *own.requires), (*file.after, *own.after)
-            self._loaded[own.unit] = replace(file, requires=requires, after=after, part_of=own.part_of)
+            file = replace(file, part_of=own.part_of, binds_to=own.binds_to, conflicts=own.conflicts)
+            self._loaded[own.unit] = replace(file, requires=requires, after=after)
 
     def mask(self, unit: UnitName) -> None:
         """Remove a unit's annotation and dependencies, as masking it and reloading does."""
@@ -241,6 +243,7 @@ class UnitFiles:
                     (file.requires, "required_by"),
                     (file.binds_to, "bound_by"),
                     (file.part_of, "consists_of"),
+                    (file.conflicts, "conflicted_by"),
                     (file.after, "before"),
                     (file.before, "after"),
                 ):
@@ -256,6 +259,7 @@ class Reverse:
     required_by: list[UnitName] = field(default_factory=list)
     bound_by: list[UnitName] = field(default_factory=list)
     consists_of: list[UnitName] = field(default_factory=list)
+    conflicted_by: list[UnitName] = field(default_factory=list)
     before: list[UnitName] = field(default_factory=list)
     """Units that come after it by their own After=."""
     after: list[UnitName] = field(default_factory=list)

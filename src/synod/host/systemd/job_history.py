@@ -1,0 +1,101 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Reconstructs PID 1's recent transactions from its signals about jobs.
+
+PID 1 reports neither who has requested a job nor which job has pulled it in. But it does the following, as
+observed with systemd 252 and 257; tests/nodes/jobs/test_propagated_stops.py depends on each point:
+
+1. It numbers jobs as it creates them. So the job that a request names has the lowest id of its transaction,
+   and every other job has a higher id than the job that has pulled it in.
+2. It announces the jobs of a transaction with JobNew in any order, before it runs any of them.
+3. If a later transaction is merged into a job, the job keeps its id, and signals its unchanged State.
+
+A *batch* is a series of new jobs between which no job has begun or ended. It is one transaction, or several
+that have arrived at the same moment.
+"""
+
+from dataclasses import dataclass
+from typing import Final
+
+from synod.base.ids import UnitName
+
+JOBS_MAX: Final = 8192
+"""How many jobs are remembered. The stop of 1,000 annotated units takes about 3,000."""
+
+
+@dataclass(slots=True)
+class PastJob:
+    """A job that PID 1 has announced. The signals do not tell its type."""
+
+    job_id: int
+    unit: UnitName
+    batch: int
+    """The lowest id that a job of its batch can have."""
+    state: str = "waiting"
+    result: str = ""
+    """Empty until the job has ended."""
+    merges: int = 0
+    """How many later transactions were merged into it."""
+    is_shared: bool = False
+    """Whether one of those may have been a request of this process for the same unit."""
+
+
+class JobHistory:
+    """The last JOBS_MAX jobs of all units."""
+
+    def __init__(self) -> None:
+        self._jobs: dict[int, PastJob] = {}
+        self._latest: dict[UnitName, PastJob] = {}
+        self._highest = self._batch = 0
+        self._is_batch_over = True
+
+    def added(self, job_id: int, unit: UnitName) -> None:
+        """Handle the signal JobNew."""
+        # If the bus is congested, PID 1 runs jobs before it has announced the rest of their transaction.
+        if self._is_batch_over and job_id > self._highest:
+            self._batch, self._is_batch_over = self._highest + 1, False
+        self._highest = max(self._highest, job_id)
+        self._jobs[job_id] = self._latest[unit] = PastJob(job_id, unit, self._batch)
+        if len(self._jobs) > JOBS_MAX:
+            oldest = self._jobs.pop(next(iter(self._jobs)))
+            if self._latest.get(oldest.unit) is oldest:
+                del self._latest[oldest.unit]
+
+    def changed(self, job_id: int, state: str) -> None:
+        """Handle the signal PropertiesChanged of a job."""
+        self._is_batch_over = self._is_batch_over or state == "running"
+        if (job := self._jobs.get(job_id)) is not None:
+            job.merges += job.state == state
+            job.state = state
+
+    def removed(self, job_id: int, result: str) -> None:
+        """Handle the signal JobRemoved."""
+        self._is_batch_over = True
+        if (job := self._jobs.get(job_id)) is not None:
+            job.result = result
+
+    def interrupted(self) -> None:
+        """Record that signals may be missed from now on."""
+        self._is_batch_over = True
+        self._latest.clear()
+
+    def requested(self, unit: UnitName) -> None:
+        """Record that this process is about to request a stop job, which may be merged into another."""
+        if unit in self._latest:
+            self._latest[unit].is_shared = True
+
+    def get(self, job_id: int) -> PastJob | None:
+        """Return a job, unless it was not announced or is forgotten."""
+        return self._jobs.get(job_id)
+
+    def latest(self, unit: UnitName) -> PastJob | None:
+        """Return the last job of a unit, if that is known."""
+        return self._latest.get(unit)
+
+    def before(self, job: PastJob) -> list[PastJob]:
+        """List the jobs that may have pulled a job in, by ascending id."""
+        ids = range(max(job.batch, job.job_id - JOBS_MAX), job.job_id)
+        return [self._jobs[one] for one in ids if one in self._jobs]
+
+    def since(self, job: PastJob) -> list[PastJob]:
+        """List the other jobs of a job's batch, and all later jobs."""
+        return [one for one in self._jobs.values() if one.job_id >= job.batch and one is not job]

@@ -1,0 +1,50 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The signals are those that systemd 252 has sent for app.service, which requires engine.service."""
+
+from synod.host.systemd.job_history import JOBS_MAX, JobHistory
+
+
+def heard(signals: str) -> JobHistory:
+    """Take words such as "+7:app" for JobNew, "7:running" for PropertiesChanged and "-7" for JobRemoved."""
+    history = JobHistory()
+    for word in signals.split():
+        number, _, text = word.lstrip("+-").partition(":")
+        handle = {"+": history.added, "-": history.removed}.get(word[0], history.changed)
+        handle(int(number), text or "done")
+    return history
+
+
+def before_app(history: JobHistory) -> list[str]:
+    return [job.unit for job in history.before(history.latest("app"))]
+
+
+def test_a_job_is_pulled_in_by_an_earlier_job_even_if_that_has_ended():
+    assert before_app(heard("+136:engine +138:hold +137:app 136:running 138:running -136")) == ["engine"]
+
+
+def test_a_transaction_of_pid_1_itself_is_announced_in_any_order():
+    assert before_app(heard("+9:other -9 +138:hold +137:app +136:engine")) == ["engine"]
+
+
+def test_a_named_job_has_no_earlier_job():
+    assert before_app(heard("+9:other 9:running +246:app +247:hold 247:running +248:engine")) == []
+
+
+def test_only_an_unchanged_state_is_a_merge():
+    history = heard("+190:engine +192:hold +191:app 192:running 191:waiting 192:running -192 191:running")
+    assert [history.latest(unit).merges for unit in ("engine", "app", "hold")] == [0, 1, 1]
+
+
+def test_a_job_that_is_announced_late_belongs_to_its_transaction():
+    assert before_app(heard("+413:target +499:getty -413 +497:app")) == ["target"]
+
+
+def test_the_last_job_is_unknown_after_signals_were_missed():
+    history = heard("+1:engine +2:app")
+    history.interrupted()
+    assert history.latest("app") is None
+
+
+def test_old_jobs_are_forgotten():
+    history = heard("+1:app " + " ".join(f"+{number + 2}:u{number}" for number in range(JOBS_MAX)))
+    assert (history.get(1), history.latest("app"), history.get(2).unit) == (None, None, "u0")
