@@ -15,24 +15,29 @@ from typing import Final
 from harness.results import last_line, table
 from mutants import liveness, safety  # noqa: F401 (they declare the mutants)
 from mutants.mutant import MUTANTS
-from mutants.trial import Result, try_seeds
+from mutants.trial import Result, name_run, try_seeds
 from soak.soak import collect_rarely
 
 CAUGHT_PERCENT_MIN: Final = 90
 
 
+def _catcher(name: str, result: Result) -> str:
+    return "MISSED" if result.seed is None else name_run(MUTANTS[name].scope, result.seed)
+
+
 def report(results: dict[str, Result]) -> tuple[list[str], int]:
     """Return the lines to print for the result of each mutant, and the exit status."""
     rows = [
-        (MUTANTS[name].rule, name, one.seed, textwrap.shorten(one.violation, 60) or "MISSED")
+        (MUTANTS[name].rule, name, _catcher(name, one), textwrap.shorten(one.violation, 60))
         for name, one in results.items()
     ]
-    lines = table(("rule", "mutant", "seed:d", "violation"), rows)
+    lines = table(("rule", "mutant", "caught by", "violation"), rows)
     for name, one in results.items():
         if one.crashes:
             lines.append(f"{name}: crashes, which do not count: {len(one.crashes)}; {one.crashes[0]}")
         if one.failing:
-            lines.append(f"{name}: seeds that fail without the mutant: {str(list(one.failing))[1:-1]}")
+            runs = ", ".join(name_run(MUTANTS[name].scope, seed) for seed in one.failing)
+            lines.append(f"{name}: these runs also fail without the mutant: {runs}")
     caught = sum(one.seed is not None for one in results.values())
     lines.append(last_line("mutants", {"mutants": len(results), "caught": caught}, {}))
     is_enough = 100 * caught >= CAUGHT_PERCENT_MIN * len(results)
@@ -60,7 +65,7 @@ def main(arguments: list[str]) -> int:
     with ProcessPoolExecutor(options.jobs, initializer=collect_rarely) as executor:
         for one, result in zip(chosen, executor.map(trial, chosen), strict=True):
             results[one.name] = result
-            verdict = "missed" if result.seed is None else f"caught by seed {result.seed}"
+            verdict = _catcher(one.name, result)
             print(f"{len(results)} of {len(chosen)}: {one.name}: {verdict}", file=sys.stderr, flush=True)
     lines, status = report(results)
     print("\n".join(lines))

@@ -2,13 +2,17 @@
 """Mutants that keep a wanted unit down, cause an outage, or hide one."""
 
 from mutants.mutant import Patch, Scope, breaks, edit
+from synod.api import problems
 from synod.base.ids import Index
 from synod.engine.cluster.leader import LeaderTasks
 from synod.engine.context.view import NodeView
 from synod.engine.dependencies.start_check import StartCheck
 from synod.engine.fencing.failure_detector import FailureDetector
 from synod.engine.units.exclusive import ExclusiveController
-from synod.model.commands import SetDesired
+from synod.engine.units.instance_recovery import InstanceRecovery
+from synod.engine.units.outages import Outages
+from synod.model.commands import Desired, SetDesired
+from synod.model.rows import Row
 from synod.model.state import Change, ClusterState
 
 
@@ -40,6 +44,51 @@ def fences_no_lost_node(patch: Patch) -> None:
 @breaks("takeover")
 def plans_nothing_when_a_node_returns(patch: Patch) -> None:
     edit(patch, LeaderTasks.note, "self._view.state.rows if change.nodes else change.units", "change.units")
+
+
+@breaks("recovery")
+def takes_a_clean_exit_for_the_end(patch: Patch) -> None:
+    patch.setattr("synod.engine.units.losses.is_job", lambda view, unit: True)
+
+
+@breaks("recovery")
+def gives_up_after_the_last_node(patch: Patch) -> None:
+    patch.setattr("synod.engine.cluster.leader.retry_nodes", lambda state, row: [])
+
+
+@breaks("recovery")
+def pauses_without_a_limit(patch: Patch) -> None:
+    patch.setattr("synod.model.unit_recovery.PAUSE_MAX_SEC", 86400)
+
+
+@breaks("recovery")
+def tries_no_other_node(patch: Patch) -> None:
+    patch.setattr(Row, "is_given_up_on", lambda self, node: False)
+
+
+@breaks("recovery")
+def recovers_no_instance_of_a_per_node_unit(patch: Patch) -> None:
+    patch.setattr(InstanceRecovery, "reconcile", lambda self, unit, *, is_wanted: False)
+
+
+@breaks("recovery")
+def ignores_failed_health_checks(patch: Patch) -> None:
+    patch.setattr(ExclusiveController, "fail", lambda self, unit, reason: None)
+
+
+@breaks("health")
+def reports_no_outage(patch: Patch) -> None:
+    patch.setattr(Outages, "is_overdue", lambda self, row, result: False)
+
+
+@breaks("health")
+def never_ends_an_outage(patch: Patch) -> None:
+    patch.setattr(Outages, "_is_down", lambda self, row: row.desired is Desired.STARTED)
+
+
+@breaks("health")
+def only_warns_without_a_quorum(patch: Patch) -> None:
+    edit(patch, problems._of_cluster, "Health.CRITICAL, no_quorum", "Health.WARNING, no_quorum")
 
 
 @breaks("3.9")

@@ -7,13 +7,15 @@ from dataclasses import dataclass
 from typing import Final
 
 from mutants.mutant import Mutant, Patch, Scope
-from simtest import fuzz
+from simtest import calm, fuzz
 from simtest.core.linearizability import UndecidedError
 from simtest.core.violation import StuckError, ViolationError
 from simtest.sites import fuzz as sites
 
 SEED_SEC_MAX: Final = 300
 """The processor time after which a seed counts as a crash. A mutant may loop within a single step."""
+CALM_EVERY: Final = 3
+"""Every third seed of a cluster is a calm run. The number has no factor in common with TWO_TIERS_EVERY."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -47,6 +49,17 @@ def try_seeds(mutant: Mutant, seeds: Iterable[int]) -> Result:
     return Result(crashes=tuple(crashes), failing=tuple(failing))
 
 
+def name_run(scope: Scope, seed: int) -> str:
+    """Return the arguments of ``python -m`` that replay a seed, without a mutant."""
+    if scope is Scope.SITES:
+        return f"simtest.sites {seed}"
+    return f"simtest --calm {seed}" if _is_calm(seed) else f"simtest {seed}"
+
+
+def _is_calm(seed: int) -> bool:
+    return seed % CALM_EVERY == 0
+
+
 def _play(scope: Scope, seed: int) -> Exception | None:
     handler = signal.signal(signal.SIGVTALRM, _time_out)
     signal.setitimer(signal.ITIMER_VIRTUAL, SEED_SEC_MAX)
@@ -54,9 +67,9 @@ def _play(scope: Scope, seed: int) -> Exception | None:
         if scope is Scope.SITES:
             sites.play(sites.make_fuzz_run(seed))
         else:
-            run = fuzz.make_fuzz_run(seed)
+            run = (calm.make_calm_run if _is_calm(seed) else fuzz.make_fuzz_run)(seed)
             run.world.is_traced = False
-            fuzz.play(run)
+            (calm.play_calm if _is_calm(seed) else fuzz.play)(run)
     except Exception as error:  # noqa: BLE001 (a mutant may raise anything)
         return error
     finally:
