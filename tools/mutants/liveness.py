@@ -8,6 +8,7 @@ from synod.engine.cluster.leader import LeaderTasks
 from synod.engine.context.view import NodeView
 from synod.engine.dependencies.start_check import StartCheck
 from synod.engine.fencing.failure_detector import FailureDetector
+from synod.engine.fencing.unresponsive import UnresponsiveManager
 from synod.engine.units.exclusive import ExclusiveController
 from synod.engine.units.instance_recovery import InstanceRecovery
 from synod.engine.units.outages import Outages
@@ -62,7 +63,7 @@ def pauses_without_a_limit(patch: Patch) -> None:
 
 
 @breaks("recovery")
-def tries_no_other_node(patch: Patch) -> None:
+def retries_in_place_without_a_pause(patch: Patch) -> None:
     patch.setattr(Row, "is_given_up_on", lambda self, node: False)
 
 
@@ -89,6 +90,11 @@ def never_ends_an_outage(patch: Patch) -> None:
 @breaks("health")
 def only_warns_without_a_quorum(patch: Patch) -> None:
     edit(patch, problems._of_cluster, "Health.CRITICAL, no_quorum", "Health.WARNING, no_quorum")
+
+
+@breaks("3.17")
+def keeps_its_units_while_pid_1_hangs(patch: Patch) -> None:
+    patch.setattr(UnresponsiveManager, "_is_useful", lambda self: False)
 
 
 @breaks("3.9")

@@ -32,6 +32,8 @@ GAP_USEC: Final = 3 * USEC_PER_SEC
 """An event that comes at least so long after the previous event waits for the verdicts on that."""
 _LASTING_SEC: Final = (0, 0, 0, 0, 10, 10, 20, 130)
 """How long an obstacle stays after the first verdict. In 130 s the retry pauses reach a minute."""
+_OUTAGE_SEC: Final = (0, 20, 20, 130, 130)
+"""The same for an obstacle that makes every attempt fail. Only such an obstacle lets the pauses grow."""
 _WEIGHTS: Final = {
     "crash": 6,
     "exit": 6,
@@ -173,7 +175,8 @@ def make_calm_run(seed: int, kept: Sequence[int] | None = None, *, make_node: Ma
 
 def _end_obstacles(world: CheckedWorld, faults: list[Fault]) -> None:
     """Let the judge watch the cluster while the faults last, and again when they have ended."""
-    outlast(world, _LASTING_SEC[faults[0].amount % len(_LASTING_SEC)] * USEC_PER_SEC)
+    spans = _OUTAGE_SEC if any(one.name in ("no start", "skip") for one in faults) else _LASTING_SEC
+    outlast(world, spans[faults[0].amount % len(spans)] * USEC_PER_SEC)
     repair_all(world)
     undone: list[Request] = [
         Drain(node=one.other, is_drained=False) for one in faults if one.name == "drain"
