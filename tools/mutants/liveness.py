@@ -13,6 +13,7 @@ from synod.engine.units.exclusive import ExclusiveController
 from synod.engine.units.instance_recovery import InstanceRecovery
 from synod.engine.units.outages import Outages
 from synod.model.commands import Desired, SetDesired
+from synod.model.providers import Providers
 from synod.model.rows import Row
 from synod.model.state import Change, ClusterState
 
@@ -45,6 +46,11 @@ def fences_no_lost_node(patch: Patch) -> None:
 @breaks("takeover")
 def plans_nothing_when_a_node_returns(patch: Patch) -> None:
     edit(patch, LeaderTasks.note, "self._view.state.rows if change.nodes else change.units", "change.units")
+
+
+@breaks("takeover")
+def starts_no_provider_for_a_takeover(patch: Patch) -> None:
+    patch.setattr(Providers, "start", lambda self, row, occasion, transaction: [])
 
 
 @breaks("recovery")
