@@ -42,6 +42,7 @@ RARELY: Final = 0.3
 _CAUSES: Final = ("start", "stop", "restart", "startd", "stopd", "move", "crash")
 _RARE_FAULTS: Final = ("clone", "poweroff")
 _JOB_INTERFERENCE: Final = ("cancel", "cancel", "timeout", "restartd", "restartd", "reloadunit")
+_OBSTACLES: Final = ("exit", "exit", "no start", "skip", "refuse", "sick", "stop here")
 _OUTAGES: Final = ("cut", "isolate", "cutoff", "cutoff", "oneway")
 MAINTENANCE_CHANCE: Final = 0.1
 """The fraction of fuzz runs that get each kind of paused outage. These outlast a lease, and so are slow."""
@@ -134,6 +135,16 @@ def with_locks(rng: Rng, faults: list[Fault]) -> list[Fault]:
         delay = _draw_span(rng, 5, 300)
         fault = replace(rng.pick(faults), name="lock", after_usec=delay, amount=rng.below(1000))
         found.insert(rng.below(len(found)), fault)
+    return found
+
+
+def with_obstacles(rng: Rng, faults: list[Fault]) -> list[Fault]:
+    """Return the faults of a fuzz run, in some runs with services that exit, hang or cannot start."""
+    found = list(faults)
+    for _ in range(rng.between(1, 4) if rng.chance(RARELY) else 0):
+        found.insert(
+            rng.between(len(found) // 3, len(found)), replace(rng.pick(faults), name=rng.pick(_OBSTACLES))
+        )
     return found
 
 
@@ -340,6 +351,7 @@ def draw_specs(rng: Rng, names: tuple[NodeName, ...]) -> list[UnitSpec]:
                 when_failed=rng.fork("failed", unit).pick(_REACTIONS),
                 fences_when_stuck=rng.fork("stuck", unit).chance(0.5),
                 stops_without_quorum=rng.fork("quorum", unit).chance(0.2),
+                health_check="check" if rng.fork("health", unit).chance(0.5) else "",
                 starts_first=rng.fork("first", unit).chance(0.15),
                 shutdown_wait_usec=rng.fork("shutdown", unit).pick((0, 0, 0, 0, 20 * USEC_PER_SEC, None)),
             )
@@ -469,6 +481,8 @@ def draw_world(rng: Rng, seed: int, make_node: MakeNode) -> CheckedWorld:
     world = CheckedWorld(seed, names, draw_specs(rng, names), make_node=make_node)
     if has_tiers:
         world.roles = dict.fromkeys(names[rng.pick((2, 3, 3, 4, 4, 4, 4, count)) :], RequestedRole.SATELLITE)
+    elif count > PAIR and rng.fork("witness").chance(0.1):
+        world.roles = {names[-1]: RequestedRole.WITNESS}
     return world
 
 
@@ -546,6 +560,7 @@ def make_fuzz_run(seed: int, kept: Sequence[int] | None = None, *, make_node: Ma
     if any(machine.devices for machine in world.machines.values()):
         faults = with_fencing(rng.fork("fencing"), faults)
     faults = with_bus_errors(rng.fork("bus errors"), with_locks(rng.fork("locks"), faults))
+    faults = with_obstacles(rng.fork("obstacles"), faults)
     departures = draw_departures(rng.fork("departures"), world)
     faults = with_outages(rng.fork("outages"), world, faults)
     return FuzzRun(world, faults, rest_usec, kept, memory, maintenance, departures)

@@ -176,11 +176,15 @@ class Scene:
         rests = self._history.rests
         return any(time < rest < self.requested_at(unit) for rest in rests)
 
+    def _is_confirmed_after(self, unit: UnitName, time: int) -> bool:
+        """Like _is_started_after(), but it is enough that an instance ran at that moment."""
+        return any(time < rest <= self.requested_at(unit) for rest in self._history.rests)
+
     def has_opted_out(self, unit: UnitName) -> bool:
         """Whether a unit may have ended in such a way that its annotation lets it stay down."""
         spec, history = self.specs[unit], self._history
         if not spec.is_managed:  # it also stays down with its node, even if it has yet to start there
-            is_recent = any(history.node_lost_at < rest <= self.requested_at(unit) for rest in history.rests)
+            is_recent = self._is_confirmed_after(unit, history.node_lost_at)
             return self._has_failed(unit) or spec.stops_without_quorum or not is_recent
         return self._has_failed(unit) and not self.recovers(unit)
 
@@ -245,7 +249,9 @@ class Scene:
             yield min(self._provider_obstacle(spec, name) for name in spec.requires_any)
         yield from (self._absence(name) for name in spec.colocate_with if not self.running.get(name))
         yield from (self._stop_obstacle(unit, name) for name in stops_with(self.specs, unit))
-        if not any(self._is_fit(spec, name) and not self._drained[name] for name in self.present):
+        fit = [name for name in self.present if self._is_fit(spec, name) and not self._drained[name]]
+        partners = [self.specs[name] for name in spec.colocate_with if name in self.specs]
+        if not any(all(self._allows(one, name) for one in partners) for name in fit):
             yield Verdict.BLOCKED
         if self.has_opted_out(unit):
             has_ended = not self.running[unit] and self._has_failed(unit)
@@ -272,7 +278,13 @@ class Scene:
         if len(up) >= share.count:
             # Such a provider is stopped when a dependent restarts, and does not come back.
             return min(self._ticket_obstacle(self.specs[provider]), Verdict.UNDECIDED)
-        if provider in self.specs and self.is_job(provider):
+        if provider not in self.specs:
+            return Verdict.UNDECIDED
+        if self.is_job(provider) and provider in (*spec.binds_to, *spec.requisite):
+            return Verdict.BLOCKED
+        if self.running[provider] and self.is_complete(provider):  # a share does not influence the placement
+            return Verdict.BLOCKED
+        if self.is_job(provider):
             has_worked = (
                 self.is_wanted(provider) and self.has_run(provider) and not self._has_failed(provider)
             )
@@ -289,11 +301,13 @@ class Scene:
             return Verdict.UNDECIDED
         if self._stop_of(unit) is not None:
             return Verdict.HELD
+        if self.is_wanted(unit) is False:
+            return Verdict.BLOCKED
         return max(self.verdict(unit), Verdict.UNDECIDED) if self.is_wanted(unit) else Verdict.UNDECIDED
 
     def _stop_obstacle(self, unit: UnitName, source: UnitName) -> Verdict:
         """Return whether the stop or the end of ``source`` keeps a unit down that does not need it."""
-        if self.running[source] and self.is_wanted(source):
+        if self.running[source]:
             return Verdict.FREE
         starts = [one.until for one in self._history.units.get(unit, ()) if one.value and not one.is_void]
         stop = self._stop_of(source)
@@ -301,8 +315,8 @@ class Scene:
             return Verdict.HELD
         stops = [one.until for one in self._history.units.get(source, ()) if not one.is_void]
         last = max([*stops, self._history.ended.get(source, 0)])
-        is_untouched = not last or self._is_started_after(unit, last)
-        return Verdict.FREE if is_untouched and self.is_wanted(source) is False else Verdict.UNDECIDED
+        is_untouched = not last or self._is_confirmed_after(unit, last)
+        return Verdict.FREE if is_untouched and not self.is_wanted(source) else Verdict.UNDECIDED
 
     # Nodes
 
@@ -332,9 +346,15 @@ class Scene:
         ]
         return beside or [name for name in nodes if self._takes_group(unit, name)]
 
+    def is_complete(self, unit: UnitName) -> bool:
+        """Whether as many instances of a unit run as its annotation and the present nodes allow."""
+        spec = self.specs[unit]
+        allowed = sum(self._allows(spec, name) for name in self.present)
+        return len(self.running[unit]) >= min(spec.instances or allowed, allowed)
+
     def _may_occupy(self, unit: UnitName, name: NodeName) -> bool:
         """Whether a unit runs on a node, or may be placed there while it waits for its start."""
-        is_short = len(self.running[unit]) < (self.specs[unit].instances or len(self.present))
+        is_short = not self.is_complete(unit)
         return name in self.runs_anywhere(unit) or (is_short and self.is_wanted(unit) is not False)
 
     def _has_room(self, spec: UnitSpec, name: NodeName) -> bool:
