@@ -142,6 +142,10 @@ class Scene:
             values.add(False)
         return values.pop() if len(values) == 1 else None
 
+    def is_stopped_one_by_one(self, unit: UnitName) -> bool:
+        """Whether a unit without a wanted instance may still have the desired state started."""
+        return any(one.value for one in self._history.writes(unit))
+
     def _may_stop_by_itself(self, spec: UnitSpec) -> bool:
         if any(name in self._self_started for name in conflicts(self.specs, spec.unit)):
             return True
