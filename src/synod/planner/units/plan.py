@@ -344,6 +344,8 @@ class _Draft:
             table = self._placer.weigh(row) if self._in_words else {}
             load = dict(self._placer.load) if self._in_words else {}
             node = self._placer.place(row)
+            if node is None and self._has_lost_target(row):
+                node = self._placer.place(replace(row, pin=None))
             self.decisions.append(
                 Placement(unit=row.unit, instance=instance, node=node, table=table, load=load)
             )
@@ -356,6 +358,15 @@ class _Draft:
                 ):
                     self._gather(row)
                 return
+
+    def _has_lost_target(self, row: Row) -> bool:
+        """Whether a moved unit has left its node, and its target is not being cleared for it."""
+        if row.pin is None or row.grants:
+            return False
+        if row.pin in self._placer.nodes and self._placer.score(row, row.pin).can_be_cleared:
+            return False
+        others = ((other, other.grant_on(row.pin)) for other in self._state.rows.values())
+        return not any(grant is not None and self._is_leaving(other, grant) for other, grant in others)
 
     def _make_room(self, row: Row) -> bool:
         """Evict units of lower priority from a node on which they are the only obstacle; True if any."""
