@@ -114,7 +114,9 @@ def note_failure(
         ending=release.ending,
         reason=release.reason,
         was_skipped=release.was_skipped,
-        is_done=release.ending is StopReason.FINISHED and (release.has_worked or release.was_skipped),
+        is_done=release.ending is StopReason.FINISHED
+        and (release.has_worked or release.was_skipped)
+        and not must_stay_active,
         is_failed_oneshot=release.is_failed_oneshot,
         is_job=release.is_job,
     )
