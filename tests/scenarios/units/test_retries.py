@@ -9,8 +9,10 @@ from itertools import pairwise
 import pytest
 
 from simtest.world import CheckedWorld
-from synod.base.ids import UnitName
-from synod.engine.protocol.requests import PauseAll, StartUnits, StopUnits
+from synod.api.problems import worst
+from synod.base.health import Health
+from synod.base.ids import NodeName, UnitName
+from synod.engine.protocol.requests import MoveTo, PauseAll, StartUnits, StopUnits
 from synod.model.spec import Reaction, UnitSpec
 from tests.scenarios.helpers import (
     MSEC,
@@ -155,6 +157,40 @@ def test_a_refused_start_after_an_exit_is_retried(end: str, *, is_per_node: bool
     world.run(10 * SEC)
     behave(world, "db", refused_job="")
     becomes(world, lambda: where(world, "db") == "a", "db runs again")
+
+
+def test_a_moved_unit_takes_another_node_if_its_target_is_taken_meanwhile() -> None:
+    world = cluster(spec("db", prefer="a:100"), spec("web", nodes="b", separate_from="db"))
+    behave(world, "db", stop_usec=2 * SEC)
+    world.wait(world.synodctl("a", StartUnits(unit=u("db"), is_waiting=True)))
+    assert world.wait(world.synodctl("a", MoveTo(unit=u("db"), node=NodeName("b")))).status == 0
+    world.wait(world.synodctl("a", StartUnits(unit=u("web"), is_waiting=True)))
+    becomes(
+        world, lambda: where(world, "db") == "a" and not world["a"].services.job_of(u("db")), "db is back"
+    )
+    world.run(5 * SEC)
+    assert (where(world, "db"), where(world, "web")) == ("a", "b")
+
+
+@pytest.mark.parametrize("keys", [{"failure_limit": 0}, {"when_failed": Reaction.IGNORE}])
+def test_a_skipped_daemon_that_opts_out_is_an_outage(keys: dict[str, object]) -> None:
+    world = cluster(spec("db", **keys))
+    behave(world, "db", is_skipped=True)
+    world.synodctl("a", StartUnits(unit=u("db"), is_waiting=False))
+    world.run(70 * SEC)
+    assert worst(world.problems("b")) is Health.CRITICAL
+
+
+def test_a_boot_does_not_start_a_stopped_instance_however_early_the_agent_is() -> None:
+    world = started(spec("db", instances=None))
+    world.wait(world.synodctl("a", StopUnits(unit=u("db"), is_waiting=True)))
+    world["c"].enabled = [u("db")]
+    for _ in range(20):  # the agent and the enabled units start after random delays
+        world["c"].shut_down(is_reboot=True)
+        world.run(4 * SEC)
+        assert not where(world, "db")
+    assert world.wait(world.systemctl("c", "start", u("db"))).status == 0
+    assert where(world, "db") == "c"
 
 
 def test_a_running_unit_moves_for_a_follower_that_may_not_run_on_its_node() -> None:

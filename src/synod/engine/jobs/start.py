@@ -256,7 +256,8 @@ class StartRequests:
         PID 1 then skips the unit, and the cluster starts it later (docs/safety.md, 4.3).
         """
         if isinstance(request, GateRequest):
-            self._per_node.wanted_at_boot(request.unit)
+            if not (self._view.is_current and self._view.row(request.unit).desired is Desired.STOPPED):
+                self._per_node.wanted_at_boot(request.unit)
             self._boot.add(request.unit)
         self.waiters.reply(client, ExitStatus.SUCCESS, "start deferred until the cluster's log is available")
 

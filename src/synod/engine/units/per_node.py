@@ -149,6 +149,8 @@ class PerNodeController:
             # If this node's own annotation limits the instances, even an automatic restart waits for a
             # grant.
             is_open = False
+        if self._view.is_booting and row.desired is Desired.STOPPED and seen.is_down:
+            is_open = False  # PID 1 may have yet to start the enabled units
         self._set_gate(unit, seen, is_open=is_open, is_running=is_running)
         if self._view.is_current and not seen.is_unclear:
             self._update_stopped_by(unit, seen)
