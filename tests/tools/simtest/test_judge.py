@@ -4,16 +4,17 @@
 import pytest
 
 from mutants.liveness import starts_no_provider
-from simtest.convergence import converge
+from simtest.convergence import converge, outlast
 from simtest.core.tally import Tally
 from simtest.core.violation import ViolationError
+from simtest.obstacles import prevent_starts
 from simtest.world import CheckedWorld
 from synod.api.problems import Problem
 from synod.base.health import Health
 from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.model.transaction import Transaction
 from synod.planner.units import constraints
-from tests.scenarios.helpers import DB, SEC, WEB, cluster, synodctl, where
+from tests.scenarios.helpers import DB, SEC, WEB, behave, cluster, spec, synodctl, where
 
 pytestmark = pytest.mark.usefixtures("no_traces")
 
@@ -24,6 +25,7 @@ STOP_DB = StopUnits(unit=DB.unit, is_waiting=False)
 
 def started() -> CheckedWorld:
     world = cluster(DB, WEB)
+    behave(world, "web")
     assert synodctl(world, "a", START_WEB).status == 0
     world.run(3 * SEC)
     return world
@@ -60,8 +62,10 @@ def test_a_planner_that_refuses_every_node_is_caught(monkeypatch: Patch) -> None
 
 def test_a_start_that_leaves_out_a_provider_is_caught(monkeypatch: Patch) -> None:
     starts_no_provider(monkeypatch)
+    world = cluster(DB, spec("web", wants="db"))
+    assert synodctl(world, "a", START_WEB).status == 0
     with pytest.raises(ViolationError, match=r"L1 down: db\.service"):
-        converge(started(), rest_usec=SEC)
+        converge(world, rest_usec=SEC)
 
 
 def test_a_stop_without_effect_is_caught(monkeypatch: Patch) -> None:
@@ -70,6 +74,17 @@ def test_a_stop_without_effect_is_caught(monkeypatch: Patch) -> None:
     assert synodctl(world, "b", STOP_DB).status == 0
     with pytest.raises(ViolationError, match=r"L2 stopped: db\.service"):
         converge(world, rest_usec=SEC)
+
+
+def test_an_outage_that_one_node_does_not_report_is_caught(monkeypatch: Patch) -> None:
+    world = started()
+    prevent_starts(world, world["a"], WEB.unit, 2)
+    outlast(world, 0)
+    assert world.tally == Tally(wanted=2, must_run=1, cannot_run=1)
+    truth = world.problems
+    monkeypatch.setattr(world, "problems", lambda name: [] if name == "c" else truth(name))
+    with pytest.raises(ViolationError, match=r"L3 health: c reports 'OK' although web\.service"):
+        outlast(world, 0)
 
 
 def test_a_false_alarm_on_a_single_node_is_caught(monkeypatch: Patch) -> None:
