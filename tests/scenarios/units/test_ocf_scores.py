@@ -50,7 +50,9 @@ def test_the_health_is_critical_while_no_node_may_be_promoted() -> None:
     assert (where(world, "address"), health()) == ("", ["critical"] * 2)
     rate(world, c="5")
     world.run(SEC)
-    assert (where(world, "address"), health()) == ("c", ["ok"] * 2)
+    assert (where(world, "address"), health()) == ("c", ["warning"] * 2)  # no other instance is ready
+    synodctl(world, "a", AttributeRequest(node="a", name="ready-db", value="yes", is_runtime=True))
+    assert health() == ["ok"] * 2
 
 
 def test_a_node_that_has_declined_the_first_promotion_can_take_over() -> None:

@@ -11,7 +11,7 @@ from dataclasses import replace
 from synod.base.ids import NodeName, UnitName
 from synod.engine.node import Node
 from synod.model.commands import Desired, NodeState
-from synod.model.rows import Row, barred
+from synod.model.rows import NodeRow, Row, barred
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.planner.units.constraints import refusal, stands_in_the_way
@@ -98,10 +98,19 @@ def _refusal(node: Node, group: list[Row], name: NodeName) -> str:
         placed = eligibility.placed_around(member.unit)
         partners = member.spec.colocate_with if member.spec is not None else ()
         placed |= dict.fromkeys(partners, (name,))
-        text = refusal(state, member, state.nodes[name], placed) or eligibility.lack_of_room(member, name)
+        target = _with_scores(state.nodes[name], member.spec)
+        text = refusal(state, member, target, placed) or eligibility.lack_of_room(member, name)
         if text:
             return text if member is group[0] else f"{member.unit} could not follow: {text}"
     return ""
+
+
+def _with_scores(node: NodeRow, spec: UnitSpec | None) -> NodeRow:
+    """Assume the scores that a node lacks. Resource agents such as mariadb set one only after the loss."""
+    if spec is None or not spec.needs_score:
+        return node
+    scores = {one.attribute: "0" for one in spec.prefer if one.is_measure}
+    return replace(node, attributes=scores | node.attributes)
 
 
 def _lack_of_provider(node: Node, unit: UnitName, home: NodeName) -> str:
