@@ -193,6 +193,17 @@ def test_a_boot_does_not_start_a_stopped_instance_however_early_the_agent_is() -
     assert where(world, "db") == "c"
 
 
+def test_a_role_follows_the_only_instance_that_was_started_after_a_stop() -> None:
+    role = spec("role", binds_to="db", after="db", colocate_with="db", prefer="a:100")
+    world = cluster(spec("db", instances=None), role)
+    world.wait(world.synodctl("a", StartUnits(unit=u("role"), is_waiting=True)))
+    world.run(3 * SEC)
+    old, new = where(world, "role"), "c" if where(world, "role") != "c" else "b"
+    world.wait(world.synodctl("a", StopUnits(unit=u("db"), is_waiting=True)))
+    assert world.wait(world.systemctl(new, "start", u("db"))).status == 0
+    becomes(world, lambda: where(world, "role") == new, f"the role leaves {old}")
+
+
 def test_a_running_unit_moves_for_a_follower_that_may_not_run_on_its_node() -> None:
     world = cluster(spec("db", prefer="a:100"), spec("web", colocate_with="db", nodes="b"))
     for name in ("db", "web"):

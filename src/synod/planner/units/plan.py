@@ -164,6 +164,12 @@ def _free(row: Row) -> Iterator[int]:
     return filterfalse(row.grants.__contains__, count())
 
 
+def _is_started_by_hand(row: Row) -> bool:
+    """Whether a stopped per-node unit has an instance that was started after that stop."""
+    up = (node for node, seen in row.observed.items() if seen in UP_STATES)
+    return row.is_per_node and any(node not in row.stopping for node in up)
+
+
 class _Draft:
     """A plan in progress: the decisions so far, and the placement that results from them."""
 
@@ -431,7 +437,7 @@ class _Draft:
             return f"moves to {others[0]}"
         if not follower.is_due or self._stays(follower, grant):
             return ""
-        if row.desired is Desired.STOPPED:
+        if row.desired is Desired.STOPPED and not _is_started_by_hand(row):
             # A follower that needs the unit stops with it, and keeps its node until the unit is placed.
             is_affected = (own is not None or has_gone) and row.unit not in follower.spec.needed
             return "is stopped" if is_affected else ""
