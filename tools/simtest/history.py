@@ -307,7 +307,7 @@ class History(Checker):
     # The machines
 
     def note_failure(self, unit: UnitName, node: NodeName) -> None:
-        """Record a failure of a unit. Only a skipped start and a failed check need a call from outside."""
+        """Record a failure of a unit. Only those that leave no failed state need a call from outside."""
         self.failed.setdefault(unit, {})[node] = self._clock.now
 
     def moved(self, machine: Machine, unit: UnitName, old: str, new: str) -> None:

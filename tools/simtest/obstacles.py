@@ -110,8 +110,11 @@ def fail_checks(world: CheckedWorld, machine: Machine, unit: UnitName, amount: i
 
 def stop_local_dependency(world: CheckedWorld, machine: Machine, unit: UnitName, amount: int) -> None:
     """Run ``systemctl stop`` for ENGINE on the node of a unit. PID 1 stops the units that require it."""
-    if ENGINE in machine.files.plain:
-        world.systemctl(_holder(world, machine, unit).name, "stop", ENGINE)
+    holder = _holder(world, machine, unit)
+    if ENGINE in holder.files.plain:
+        for name in holder.services.stopped_with(ENGINE):
+            world.history.note_failure(name, holder.name)
+        world.systemctl(holder.name, "stop", ENGINE)
 
 
 def stop_on_its_node(world: CheckedWorld, machine: Machine, unit: UnitName, amount: int) -> None:

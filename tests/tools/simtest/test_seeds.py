@@ -5,6 +5,7 @@ import os
 
 import pytest
 
+from simtest.calm import make_calm_run, play_calm
 from simtest.fuzz import make_fuzz_run, play
 
 pytestmark = pytest.mark.usefixtures("no_traces")
@@ -12,6 +13,7 @@ pytestmark = pytest.mark.usefixtures("no_traces")
 SEEDS = int(os.environ.get("SYNOD_SEEDS", "1000"))
 FIRST = int(os.environ.get("SYNOD_FIRST_SEED", "0"))
 PER_TEST = 20
+CALM_PER_TEST = 10
 
 
 @pytest.mark.sweep(keep=2)
@@ -19,6 +21,13 @@ PER_TEST = 20
 def test_no_schedule_breaks_an_invariant_and_all_comes_to_rest(first: int) -> None:
     for seed in range(first, min(first + PER_TEST, FIRST + SEEDS)):
         play(make_fuzz_run(seed))
+
+
+@pytest.mark.sweep(keep=2)
+@pytest.mark.parametrize("first", range(FIRST, FIRST + SEEDS // 2, CALM_PER_TEST))
+def test_the_wanted_units_outlast_calm_runs_without_an_operator(first: int) -> None:
+    for seed in range(first, first + CALM_PER_TEST):
+        play_calm(make_calm_run(seed))
 
 
 @pytest.mark.sweep(keep=0)
