@@ -70,8 +70,8 @@ class RuleCluster:
         def moved(unit: UnitName, old: str, new: str) -> None:
             what = {"active": "up", "inactive": "down", "failed": "failed"}.get(new)
             previous = [text for name, text in self.transitions if name == unit][-1:]
-            # As the journal: after a failure a restart is no stop any more.
-            if what is not None and (what != "down" or previous != ["failed"]):
+            # As the journal: after a failure a restart is no stop any more, and a reset is none either.
+            if what is not None and (what != "down" or (previous != ["failed"] and old != "failed")):
                 self.transitions.append((unit, what))
             if (old, new) == ("deactivating", "failed") and machine.services.job_of(unit) in DOWN_JOBS:
                 self.transitions.append((unit, "down"))  # the end of its job
