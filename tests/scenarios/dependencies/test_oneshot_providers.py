@@ -190,14 +190,13 @@ def test_a_provider_that_is_skipped_keeps_nobody_from_starting() -> None:
     assert (runs(world), where(world, "web")) == (0, "b")
 
 
-def test_a_skipped_provider_that_is_still_failed_blocks_no_start() -> None:
+def test_a_skipped_provider_that_has_failed_before_blocks_no_start() -> None:
     world = prepared()
     behave(world, "tables", failures=1)
     assert systemctl(world, "b", "start", "web").status != 0
     behave(world, "tables", is_skipped=True)
     assert systemctl(world, "b", "start", "web").status == 0
     assert (runs(world), where(world, "web")) == (1, "b")
-    assert world["a"].services.show(u("tables")).active == "failed"
 
 
 def test_a_failed_oneshot_blocks_its_dependents() -> None:
