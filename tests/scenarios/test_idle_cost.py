@@ -69,6 +69,8 @@ def test_the_leader_checks_a_node_only_when_it_is_missing(nodes: str) -> None:
 
     world = cluster(DB, nodes=nodes)
     world.run(5 * SEC)
+    world.run_until(is_balanced, "the children are spread", 600 * SEC)
+    world.run(SEC)  # two children may choose the same new parent at once
     becomes(world, is_balanced, "no child will change its parent, and so be missing", 600 * SEC)
     world.run(SEC)
     assert not is_any_checked()
