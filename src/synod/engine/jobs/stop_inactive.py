@@ -35,8 +35,12 @@ WAIT_USEC: Final = Usec(1 * USEC_PER_SEC)
 
 
 def is_unplaced(row: Row) -> bool:
-    """Whether an exclusive unit should run and has no grant, or only one for another attempt."""
-    return row.is_wanted and not row.is_per_node and (not row.grants or _is_retried(row))
+    """Whether an exclusive unit should run and has no grant, or only one for another attempt.
+
+    A pre-existing instance needs no grant. The stop of a surplus one must not stop the others.
+    """
+    is_missing = not row.found and (not row.grants or _is_retried(row))
+    return row.is_wanted and not row.is_per_node and is_missing
 
 
 def _is_retried(row: Row) -> bool:
