@@ -126,7 +126,7 @@ soak-scenarios: setup ## run the engine's scenarios with SALTS=20 different timi
 # make mutants MUTANTS=3.7,starts_nothing FROM=200 tries only the mutants of these rules or names, with other seeds.
 MUTANTS :=
 .PHONY: mutants
-mutants: setup ## break one rule at a time, and count the defects that 200 seeds find (20 minutes)
+mutants: setup ## break one rule at a time, and count the defects that 200 seeds find
 	@PYTHONPATH=src:tools $(VENV)/bin/python -B -m mutants --only "$(MUTANTS)" --from $(FROM)
 
 # make fuzz SECONDS=60 TARGETS=state,apply fuzzes only these two of the targets in tools/fuzz/targets.py.

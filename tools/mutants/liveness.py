@@ -7,6 +7,7 @@ from synod.base.ids import Index
 from synod.engine.cluster.leader import LeaderTasks
 from synod.engine.context.view import NodeView
 from synod.engine.dependencies.start_check import StartCheck
+from synod.engine.dependencies.stop_cause import StopCauses
 from synod.engine.fencing.failure_detector import FailureDetector
 from synod.engine.fencing.unresponsive import UnresponsiveManager
 from synod.engine.units.exclusive import ExclusiveController
@@ -81,6 +82,11 @@ def recovers_no_instance_of_a_per_node_unit(patch: Patch) -> None:
 @breaks("recovery")
 def ignores_failed_health_checks(patch: Patch) -> None:
     patch.setattr(ExclusiveController, "fail", lambda self, unit, reason: None)
+
+
+@breaks("6.4")
+def takes_a_local_stop_for_a_request(patch: Patch) -> None:
+    patch.setattr(StopCauses, "is_local", lambda self, unit, origin: False)
 
 
 @breaks("health")

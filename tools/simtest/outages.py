@@ -53,6 +53,7 @@ def with_outages(rng: Rng, world: CheckedWorld, faults: list[Fault]) -> list[Fau
 def _draw_common_habits(rng: Rng, world: CheckedWorld) -> None:
     """Give all units of some runs the same rare way to start or stop (swarm testing; Groce et al. 2012)."""
     has_commands, are_unclean, do_linger = rng.chance(0.4), rng.chance(0.4), rng.chance(0.2)
+    has_commands |= are_unclean and rng.fork("failing commands").chance(0.6)
     start_usec = rng.pick((0, 0, 0, USEC_PER_SEC))
     for machine in world.machines.values():
         for behaviour in machine.behaviours.values():
@@ -79,7 +80,8 @@ def _draw_outage(rng: Rng, world: CheckedWorld, faults: list[Fault]) -> list[Fau
         return rng.pick((30, 700, 1500)) * rng.between(500, 1500)
 
     steps = [step("lock", 100 * USEC_PER_MSEC) for _ in range(rng.pick((0, 0, 4)))]
-    steps.append(step(rng.pick(openings), 300 * USEC_PER_MSEC))
+    opening = rng.pick(openings)
+    steps.append(step(opening, 300 * USEC_PER_MSEC))
     steps[0] = replace(steps[0], after_usec=SETTLE_USEC)
     if rng.chance(0.4):  # administrators act on both sides of the outage
         steps.append(step(rng.pick(("stop", "stop", "restart")), delay()))
@@ -88,4 +90,7 @@ def _draw_outage(rng: Rng, world: CheckedWorld, faults: list[Fault]) -> list[Fau
         here = step(rng.pick(("kill", "crash")), delay())
         steps.append(rng.pick((here, replace(rng.pick(faults), after_usec=delay()))))
     lease = max(max(machine.leases) for machine in machines)
-    return [*steps, step("heal", lease * rng.between(60, 180) // 100), step("boot", USEC_PER_MSEC)]
+    span = lease * rng.between(60, 180) // 100
+    if opening == "hang":  # the takeover also waits for the hardware watchdog
+        span += max(machine.hardware_watchdog_usec for machine in machines)
+    return [*steps, step("heal", span), step("boot", USEC_PER_MSEC)]
