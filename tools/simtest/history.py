@@ -253,7 +253,7 @@ class History(Checker):
 
         def dependents(name: UnitName) -> Iterator[UnitName]:
             for other, spec in specs.items():
-                if name in (*spec.needed, *spec.requires_any, *stops_with(specs, other)):
+                if name in spec.needed + spec.requires_any or name in stops_with(specs, other):
                     yield other
 
         reached = reach([unit], dependents)

@@ -41,7 +41,7 @@ def is_job(rows: Mapping[UnitName, Row], row: Row) -> bool:
 def is_handler(rows: Mapping[UnitName, Row], row: Row) -> bool:
     """Whether OnFailure= or OnSuccess= has started a unit, and not only a unit that requires it."""
     spec = rows[row.causes[-1]].spec if row.causes and row.causes[-1] in rows else None
-    return spec is not None and row.unit in (*spec.on_failure, *spec.on_success)
+    return spec is not None and row.unit in spec.on_failure + spec.on_success
 
 
 def namesake_triggers(rows: Mapping[UnitName, Row], unit: UnitName) -> list[UnitName]:

@@ -284,7 +284,7 @@ class Scene:
             return min(self._ticket_obstacle(self.specs[provider]), Verdict.UNDECIDED)
         if provider not in self.specs:
             return Verdict.UNDECIDED
-        if self.is_job(provider) and provider in (*spec.binds_to, *spec.requisite):
+        if self.is_job(provider) and provider in spec.binds_to + spec.requisite:
             return Verdict.BLOCKED
         if self.running[provider] and self.is_complete(provider):  # a share does not influence the placement
             return Verdict.BLOCKED
