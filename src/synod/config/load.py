@@ -49,6 +49,14 @@ class LoadedUnit:
         commands = (line.value for _, line in self.assignments("Service", "ExecStart", "ExecStop"))
         return self.is_true("Service", "RemainAfterExit") and all(one in _NO_COMMAND for one in commands)
 
+    @property
+    def is_job(self) -> bool:
+        """Whether the unit is a oneshot without RemainAfterExit=, or a timer with RemainAfterElapse=no."""
+        if self.name.endswith(".timer"):
+            lines = [one for _, one in self.assignments("Timer", "RemainAfterElapse")]
+            return not boolean_setting(lines, "Timer", "RemainAfterElapse", default=True)
+        return self.value("Service", "Type") == "oneshot" and not self.is_true("Service", "RemainAfterExit")
+
     def activated(self, host: Host = _NOWHERE) -> str:
         """Return the name of the unit that a timer, socket or path activates; "" for other types."""
         stem, _, suffix = self.name.rpartition(".")

@@ -73,7 +73,7 @@ class LocalUnit:
     is_failed_oneshot: bool = False
     """Whether the unit has Type=oneshot without RemainAfterExit=, and has failed or has ``remains``."""
     is_job: bool = False
-    """For a unit that is down: whether it has Type=oneshot without RemainAfterExit=, or is such a timer."""
+    """Whether the unit has Type=oneshot without RemainAfterExit=, or is such a timer."""
     restarts: int = 0
     """How often this agent has seen the unit begin to wait for an automatic restart (Restart=)."""
     parts: "tuple[LocalUnit, ...]" = ()

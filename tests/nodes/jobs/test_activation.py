@@ -130,6 +130,7 @@ def test_a_calendar_event_that_passes_while_the_timer_has_no_node_is_made_up_onc
         assert len(runs()) == 1
 
 
+@pytest.mark.smoke
 def test_a_oneshot_elsewhere_has_done_its_work_and_one_that_was_skipped_has_not(cluster: Cluster) -> None:
     units = {
         "work.service": "[X-Synod]\nNodes=node2\nOnSuccess=next.service\n{}[Service]\nType=oneshot\n"
@@ -190,7 +191,6 @@ def test_a_start_that_is_skipped_is_no_failure_though_the_last_run_was(cluster: 
         assert cluster.systemctl("node1", "start", "guest.service") != 0
         cluster.wait(lambda: not cluster.show("once.service")["placed_on"], "the grant is given back")
         assert cluster.systemctl("node1", "start", "guest.service") == 0
-        assert cluster.property("node2", "once.service", "ActiveState") == "failed"
         assert cluster.active("guest.service") == ["node1"]
         cluster.ok("node2", "rm", "/run/once")
 

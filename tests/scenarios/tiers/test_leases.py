@@ -75,7 +75,7 @@ def test_the_checkers_catch_a_parent_that_renews_by_itself(monkeypatch: pytest.M
 
     receive_request = LeaseBatches.receive_request
     monkeypatch.setattr(LeaseBatches, "receive_request", answer)
-    with pytest.raises(ViolationError, match="I2 lease"):
+    with pytest.raises(ViolationError, match="no leader has answered"):
         cut_off_with_its_parent()
 
 

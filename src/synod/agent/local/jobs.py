@@ -98,7 +98,6 @@ def local_unit(state: UnitState) -> LocalUnit:
         was_unclean=state.was_unclean,
         is_stop_incomplete=is_incomplete,
         is_failed_oneshot=state.last_run.is_job and (state.active_state == "failed" or bool(remains)),
-        is_job=state.last_run.is_job,
         restarts=state.restarts_seen,
         remains=remains,
     )
@@ -122,6 +121,8 @@ class JobRunner:
         self._manager = manager
         self._feed = feed
         self.parts: Final = Parts(manager)
+        self.job_units: Container[UnitName] = ()
+        """The units that their files make jobs. PID 1 would have to load an inactive unit to tell that."""
         self._lingering: dict[UnitName, None] = {}
         self._rereading: dict[UnitName, None] = {}
         """The units that were reported as unclear, until a later read has been reported."""
@@ -299,17 +300,21 @@ class JobRunner:
         if any(part.is_unclear for part in await asyncio.gather(*map(self._read_alone, names))):
             return unclear(unit)
         state = self._manager.last_state(unit)  # it may have changed while the parts were read
-        return self._with_parts(seen if state is None else local_unit(state))
+        return self._with_parts(seen if state is None else self._local_unit(state))
+
+    def _local_unit(self, state: UnitState) -> LocalUnit:
+        unit = local_unit(state)
+        return replace(unit, is_job=True) if unit.unit in self.job_units else unit
 
     def _with_parts(self, unit: LocalUnit) -> LocalUnit:
         """Add the last reported states of the unit's parts."""
         states = map(self._manager.last_state, self.parts.of(unit.unit))
-        parts = tuple(local_unit(state) for state in states if state is not None)
+        parts = tuple(self._local_unit(state) for state in states if state is not None)
         return with_parts(unit, parts, is_umbrella=unit.unit in self.parts.umbrellas)
 
     async def _read_alone(self, unit: UnitName) -> LocalUnit:
         try:
-            seen = local_unit(await self._manager.fresh_state(unit))
+            seen = self._local_unit(await self._manager.fresh_state(unit))
         except SynodError as error:
             if not proves_absence(error):
                 return unclear(unit)
@@ -379,11 +384,11 @@ class JobRunner:
         state = self._manager.last_state(unit.unit)
         if state is None or unit.is_unclear:
             return self._reread_if_unclear(unit)
-        return self._unread(local_unit(state))
+        return self._unread(self._local_unit(state))
 
     def seen(self, state: UnitState) -> None:
         """Pass a state change from a signal to the engine."""
-        unit = local_unit(state)
+        unit = self._local_unit(state)
         self.linger(unit)
         if unit.sub == AUTO_RESTART and not unit.job:
             spawn(self._wake_for_restart(unit.unit))
@@ -393,7 +398,7 @@ class JobRunner:
     def _report_owners(self, part: UnitName) -> None:
         for state in map(self._manager.last_state, self.parts.owners(part)):
             if state is not None:
-                self._feed(UnitObserved(unit=self._unread(local_unit(state))))
+                self._feed(UnitObserved(unit=self._unread(self._local_unit(state))))
 
     def _unread(self, unit: LocalUnit) -> LocalUnit:
         """Add the parts to a unit's state without reading them. Only a read may report a failed part.

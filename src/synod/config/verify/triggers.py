@@ -53,10 +53,9 @@ def not_enabled(view: View, unit: LoadedUnit) -> Iterator[Finding]:
     if not has_targets or fragment is None or is_generated(fragment) or _is_enabled(view, unit.name):
         return
     may_run_here = not view.node or view.node in (eligible(spec) or (view.node,))
-    is_brief = unit.value("Service", "Type") == "oneshot" and not unit.is_true("Service", "RemainAfterExit")
     # If such a service were enabled, a boot could start it at the wrong time.
     is_on_demand = (
-        is_brief
+        unit.is_job
         or spec.stops_when_unneeded
         or spec.conflicts
         or view.dependents(unit.name, ("OnFailure", "OnSuccess", "Conflicts"))

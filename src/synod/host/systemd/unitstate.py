@@ -34,7 +34,7 @@ class LastRun:
     has_started: bool = False
     """Whether the run has reached its ExecStart=."""
     is_job: bool = False
-    """Whether the unit has Type=oneshot without RemainAfterExit=, or has RemainAfterElapse=no."""
+    """Whether the unit has Type=oneshot without RemainAfterExit=."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -211,8 +211,7 @@ def _last_run(get: Callable[[str, Any], Any]) -> LastRun:
         end_usec=end,
         is_torn_down=is_needless or (has_stopped and _have_succeeded(_ended([*stops, *posts]))),
         has_started=0 < begin <= max(active, exited) and not _has_run_nothing(starts),
-        is_job=(get("Type", "") == "oneshot" and not get("RemainAfterExit", False))
-        or not get("RemainAfterElapse", True),
+        is_job=get("Type", "") == "oneshot" and not get("RemainAfterExit", False),
     )
 
 
