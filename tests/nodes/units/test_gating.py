@@ -91,7 +91,7 @@ def test_a_file_system_that_is_mounted_by_hand_is_a_rogue_instance(cluster: Clus
             cluster.settle()
             cluster.ok("node3", "mount", "--mkdir", "/srv/manual")
             cluster.wait(lambda: "/srv/manual" not in cluster.ok("node3", "mount"), "it is unmounted")
-        assert f"'{name}' runs on node3 without a grant" in cluster.ok("node1", "synodctl", "status")
+        assert f"'{name}' ran on node3 without a grant" in cluster.ok("node1", "synodctl", "status")
         assert cluster.active(name) == ["node1"]
     cluster.everywhere("touch", "/etc/fstab")
     cluster.wait(lambda: name not in cluster.ok("node3", "systemctl", "--all"), "the agent lets it unload")
