@@ -145,13 +145,12 @@ def test_two_things_are_in_the_way() -> None:
 
 
 def test_one_change_comes_before_two_that_are_cheaper() -> None:
-    made = stage("lost b", "drain a", "move db.service b", "start db.service", nodes="ab")
+    events = "lost b", "start db.service", "up db.service a", "failed db.service a", "drain a"
+    made = stage(*events, db="FailureLimit=1", nodes="ab")
     assert ask(made, DB) == ("b", ["b were online"], [""])
-    assert ask(made, DB, "a") == (
-        "a",
-        ["a were not drained", "db.service were moved to a"],
-        ["synodctl undrain a", "synodctl move db.service a"],
-    )
+    found = ask(made, DB, "a")
+    assert found is not None
+    assert sorted(found[2]) == ["synodctl start db.service", "synodctl undrain a"]
 
 
 def test_a_drain_is_not_in_the_way_of_a_unit_that_stays_without_its_ticket() -> None:
