@@ -155,14 +155,9 @@ def with_parts(unit: LocalUnit, parts: tuple[LocalUnit, ...], *, is_umbrella: bo
     return replace(unit, parts=parts, is_populated=is_populated, failed_part=failed)
 
 
-def must_stay_active(unit: UnitName) -> bool:
-    """Whether a unit cannot finish, so that each end which nobody has requested is a failure."""
-    return is_mount(unit)
-
-
 def watched_mounts(parts: Collection[UnitName], owners: Container[UnitName]) -> list[UnitName]:
     """List the parts that must stay active. The mount of an automount need not, and no check may keep it."""
-    automounts = {one: f"{one.removesuffix('.mount')}.automount" for one in parts if must_stay_active(one)}
+    automounts = {one: f"{one.removesuffix('.mount')}.automount" for one in parts if is_mount(one)}
     return [
         one for one, automount in automounts.items() if automount not in parts and automount not in owners
     ]

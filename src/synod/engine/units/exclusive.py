@@ -54,7 +54,6 @@ from synod.model.unit_state import (
     hold_of,
     is_mount,
     mount_users_of,
-    must_stay_active,
 )
 from synod.planner.units.retries import could_leave
 
@@ -640,7 +639,7 @@ class ExclusiveController:
         """Have a unit stopped and reported as failed, if it is running here."""
         if self.run_state(unit) is not RunState.RUNNING:
             return
-        if must_stay_active(unit):
+        if is_mount(unit):
             self._lose(unit, self._runs[unit], reason)
         else:
             self._runs[unit].attempt.note_failed_check(reason)

@@ -1,9 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The loss of an instance: the end of a unit that must stay active, which nobody has requested.
 
-``must_stay_active()`` in model/unit_state.py selects the units; nothing here depends on their type. An
-instance is *lost* if it goes down without a job, if PID 1 stops it for a local cause (engine/jobs/stop.py),
-or if its check fails. The controller in exclusive.py then does the same in each case:
+Every unit but a job must stay active; see ``is_job()``. After a mere exit, the controller in exclusive.py
+releases the grant, and dependents keep running as on a single node. An instance is *lost* if PID 1 stops it
+for a local cause (engine/jobs/stop.py), if systemd has restarted it too often, or if it is a mount that ends
+without a job or fails its check. The controller then does the same in each case:
 
 1. It raises an alarm, which lasts until the fail count in the log shows the failure.
 2. It stops the instance and its dependents, which keep their desired state. It repeats a stop that fails.
@@ -19,7 +20,7 @@ from synod.engine.context.view import NodeView
 from synod.engine.units.exclusive_state import ExclusiveRun, RunState
 from synod.model.failures import is_handler, namesake_triggers
 from synod.model.spec import Reaction
-from synod.model.unit_state import LocalUnit, hold_of, is_mount, must_stay_active, watched_mounts
+from synod.model.unit_state import LocalUnit, hold_of, is_mount, watched_mounts
 
 SKIPPED: Final = "its start was skipped because of an unmet condition"
 EXITED: Final = "it exited without a stop request"
@@ -51,12 +52,12 @@ def end_reason(seen: LocalUnit) -> str:
 
 
 def unrequested_end(view: NodeView, unit: UnitName, run: ExclusiveRun) -> str:
-    """Return how a unit that must stay active has gone down without a job; "" if it has not.
+    """Return how a mount has gone down without a job; "" if it has not.
 
     The hold is the evidence: every stop job stops it before the unit.
     """
     seen, attempt = view.observed(unit), run.attempt
-    if not (must_stay_active(unit) and run.state is RunState.RUNNING and seen.is_down and not seen.job):
+    if not (is_mount(unit) and run.state is RunState.RUNNING and seen.is_down and not seen.job):
         return ""
     was_up = attempt.was_up or (attempt.is_inherited and seen.active == "inactive" and not seen.was_skipped)
     was_skipped = seen.was_skipped and attempt.was_gate_closed  # the second half of a restart
