@@ -8,6 +8,7 @@ import ctypes
 import json
 import os
 import select
+import signal
 import socket
 import subprocess
 import threading
@@ -63,6 +64,17 @@ class Watched:
             assert time.monotonic() < deadline, self.reports
             assert self.program.poll() is None
             time.sleep(0.02)
+
+    def forget_reports(self) -> None:
+        """Drop all reports about the past, including that of a look which has already begun."""
+        for _ in range(2):
+            self.reports.clear()
+            self.program.send_signal(signal.SIGHUP)
+            self.reports_that()
+
+    @property
+    def findings(self) -> set[object]:
+        return {report[field] for report in self.reports for field in ("user", "fault")} - {""}
 
 
 @pytest.fixture
@@ -131,10 +143,14 @@ def test_a_reader_is_no_user_and_the_mount_is_neither_disturbed_nor_written_to(w
     with closes_of(watched.device) as closes, Path(watched.device).open("rb"):
         assert select.select([closes], [], [], WAIT_SEC)[0]  # the single exclusive open is over
         watched.sh("mount link data")
+        # During mount(2) the file system exists, but is in no mount table. That is a use of the device, and
+        # only the agent knows that it is the cluster's own (tests/scenarios/units/test_disks.py).
+        assert watched.findings <= {"mounted in another namespace, or lazily unmounted"}
+        watched.forget_reports()
         watched.sh("mount --bind data other; fsfreeze -f data")
         watched.sh("md5sum image >sum; sleep 1; md5sum image >after; fsfreeze -u data; cmp sum after")
         watched.sh("umount other")
-    assert {(report["user"], report["fault"]) for report in watched.reports} == {("", "")}
+    assert not watched.findings
     watched.sh("mkdir -p run/synod/stop; touch run/synod/stop/data.mount; sleep 0.2")
     watched.sh("for i in $(seq 50); do umount data; mount link data; done; umount data")
 
