@@ -5,10 +5,11 @@ import pytest
 
 from simtest.world import CheckedWorld
 from synod.engine.dependencies.mirrors import LINGER_USEC
+from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.model.unit_state import bound_of, mirror_of
 from synod.sim.machine.pid1_state import Waiter
 from synod.sim.machine.unit_files import UP
-from tests.scenarios.helpers import MSEC, SEC, behave, cluster, on, systemctl, u, where
+from tests.scenarios.helpers import MSEC, SEC, behave, cluster, on, synodctl, systemctl, u, where
 
 
 def running(key: str) -> CheckedWorld:
@@ -260,3 +261,20 @@ def test_a_bound_unit_can_be_started_beside_an_instance_with_stop_propagation_on
         if is_back:
             systemctl(world, "c", "start", "part")
         assert systemctl(world, "c", "start", "web").answer == "done"
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_an_instance_whose_start_is_not_observed_yet_outlives_a_crash_of_its_provider(seed: int) -> None:
+    web = on("web", "b", instances=None, requires="db", after="db")
+    world = cluster(on("db", "a"), web, on("report", "b", wants="db"), seed=seed)
+    world.run(3 * SEC)
+    behave(world, "web", start_usec=MSEC)
+    synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=True))
+    synodctl(world, "a", StopUnits(unit=u("web"), is_waiting=True))  # the mirror lingers
+    world.run(SEC)
+    world["b"].news_usec = 500 * MSEC
+    world.synodctl("a", StartUnits(unit=u("web"), is_waiting=False))
+    world.run_until(lambda: where(world, "web") == "b", "web starts", 5 * SEC)
+    world["a"].services.crash(u("db"))
+    world.run(20 * SEC)
+    assert (where(world, "db"), where(world, "web")) == ("a", "b")

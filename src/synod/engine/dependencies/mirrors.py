@@ -272,8 +272,10 @@ class Mirrors:
         return [name for name in users if name in self._view.specs]
 
     def _is_alive(self, unit: UnitName) -> bool:
-        """Whether a unit runs here, has a job, or has a grant on this node."""
-        return not self._view.observed(unit).is_gone or self._view.grant(unit) is not None
+        """Whether a unit runs here, has a grant on this node, or has a job, which may not be observed yet."""
+        view = self._view
+        is_coming = view.grant(unit) is not None or view.jobs.is_being_started(unit)
+        return is_coming or not view.observed(unit).is_gone
 
     def _has_mirror(self, unit: UnitName, provider: UnitName) -> bool:
         """Whether the agent starts the provider's mirror for this user.
