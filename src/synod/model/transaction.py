@@ -248,10 +248,17 @@ class Transaction:
             self.touched[row.unit] = None
             self._uphold_again(row)
 
-    def stop_conflicts(self, units: Iterable[UnitName]) -> None:
+    def stop_conflicts(self, units: Collection[UnitName]) -> None:
         """Stop the units that conflict with ``units``, which are about to start."""
         for conflicting in [conflicting for name in units for conflicting in self._conflicts(name)]:
             self.stop(conflicting)
+        # A unit without a desired state has nothing to stop. But the next boot would start it if it is
+        # enabled, and so stop ``units``.
+        for name in units if self.level >= PROVIDERS_LEVEL else ():
+            for row in map(self._rows.get, self._edges.conflicts.get(name, ())):
+                if row is not None and row.spec is not None and row.desired is None:
+                    row.desired, row.revision = Desired.STOPPED, self._index
+                    self.touched[row.unit] = None
 
     def request_stop(self, unit: UnitName, *, is_canceled: bool) -> None:
         """Stop a unit at a user's request. PID 1 executes such a job even if the unit is down.

@@ -72,3 +72,14 @@ def test_requests_of_an_instance_that_undo_each_other_come_to_an_end(running: st
     entries = len(world.log.committed)
     start(world, "web")
     assert len(world.log.committed) < entries + 25
+
+
+@INSTANCES
+def test_a_boot_does_not_replace_a_started_unit_with_an_enabled_one(instances: int | None) -> None:
+    world = cluster(on("old", "a", instances=instances), on("new", "b", conflicts="old"))
+    world.run(3 * SEC)
+    world["a"].enabled = [u("old")]
+    start(world, "new")
+    world["a"].shut_down(is_reboot=True)
+    world.run(30 * SEC)
+    assert (where(world, "old"), where(world, "new")) == ("", "b")
