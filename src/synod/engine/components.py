@@ -192,7 +192,9 @@ class Components:
 
         # This node: its registration, lease, watchdog and departure
         self.reporter: Final = Reporter(view, self.proposals, self.per_node, self.late, lease.asked)
-        self.lease: Final = Lease(view, lease, log.confirm, watchdog_deadline)
+        self.lease: Final = Lease(
+            view, lease, log.confirm, watchdog_deadline, lambda: log.core.backend.is_leaderless
+        )
         self.lease_need: Final = LeaseNeed(view, self.lease, lambda: log_core.quorate)
         self.watchdog: Final = WatchdogControl(
             view, self.lease, self.lease_need, self.exclusive, watchdog_deadline

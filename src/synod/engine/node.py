@@ -620,11 +620,12 @@ class Node:
         if leader is not None:
             components.proposals.retry_all()
 
-    def confirmed(self, token: int, *, is_ready: bool) -> None:
+    def confirmed(self, token: int, *, is_ready: bool, is_leaderless: bool) -> None:
         """Answer what waited for a read barrier: a join if the token is negative, else lease requests."""
         if token < 0:
             self._components.admission.barrier_ended(token, is_ready=is_ready)
             return
-        is_leading = is_ready and self.view.is_leading
+        # The leader of the next log does not know of renewals in a closed log.
+        is_leading = (is_ready and self.view.is_leading) or (is_leaderless and not self.state.successor)
         for nonce in self._components.lease.confirmed(token, is_leading=is_leading):
             self._peer_router.renewed(LeaseReply(nonce=nonce))

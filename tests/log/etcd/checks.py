@@ -44,6 +44,9 @@ class SafetyChecker:
         """When the youngest request was made that the leader of a term has confirmed."""
         self._quiet: dict[Term, Usec] = {}
         """After when, by the word of the leader of a term, no earlier one was confirmed."""
+        self._elected: dict[Term, Usec] = {}
+        self._ended: dict[Term, Usec] = {}
+        """By when a term had ended, by the word of a node that has found the log leaderless."""
         self.reads = 0
         self.installs = 0
 
@@ -94,9 +97,9 @@ class SafetyChecker:
                 if self._leaders.setdefault(term, name) != name:
                     raise ViolationError(f"election safety: {self._leaders[term]} and {name} in {term}")
                 assert confirmed_at <= now
-                self._quiet[term] = confirmed_at
-            case ReadReady(token=token, index=index):
-                self._see_read(name, log, token, index)
+                self._quiet[term], self._elected[term] = confirmed_at, now
+            case ReadReady():
+                self._see_read(name, log, effect, now)
             case ProposalRejected(req=req, definite=definite):
                 if not definite:
                     self._open.add(req)
@@ -121,13 +124,21 @@ class SafetyChecker:
         if effect.req in self._never:
             raise ViolationError(f"definite: {effect.req} was said not to be committed, then was")
 
-    def _see_read(self, name: NodeName, log: LogCore, token: int, index: Index) -> None:
+    def _see_read(self, name: NodeName, log: LogCore, ready: ReadReady, now: Usec) -> None:
+        token, index, term = ready.token, ready.index, log.term
         self.reads += 1
         floor, asked_at = self._floors.pop((name, token))
         if index < floor or log.commit_index < index:
             raise ViolationError(f"linearizable read: {name} got {index}, {floor} was committed")
-        if log.role is Role.LEADER:
-            self._confirmations[log.term] = max(asked_at, self._confirmations.get(log.term, asked_at))
+        if ready.is_leaderless:  # its watch may have missed the last term
+            term = max([term, *(one for one, at in self._elected.items() if at < asked_at)])
+            if log.leader is None:
+                self._ended.setdefault(term, now)
+        elif log.role is not Role.LEADER:
+            return
+        elif self._ended.get(term, asked_at) < asked_at:
+            raise ViolationError(f"quiet: term {term} was confirmed after the log was leaderless")
+        self._confirmations[term] = max(asked_at, self._confirmations.get(term, asked_at))
 
     def _see_quiet(self) -> None:
         for term, asked_at in self._confirmations.items():

@@ -59,6 +59,17 @@ def leader_keeps_its_promise_in_a_full_etcd(patch: pytest.MonkeyPatch) -> None:
 
 
 @caught_by("quiet")
+def any_node_confirms_in_spite_of_the_promise(patch: pytest.MonkeyPatch) -> None:
+    learn = ReadIndex._learn
+
+    def careless(self: ReadIndex, answer: Response, tokens: list[int], created: int | None) -> None:
+        pairs = tuple(pair for pair in answer.pairs if pair.key != self._state.keys.promise)
+        learn(self, replace(answer, pairs=pairs), tokens, created)
+
+    patch.setattr(ReadIndex, "_learn", careless)
+
+
+@caught_by("quiet")
 def successor_counts_from_the_last_word(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(election, "DRIFT_PERCENT", -100)
 

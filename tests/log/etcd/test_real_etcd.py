@@ -7,10 +7,11 @@ from pathlib import Path
 
 import pytest
 
+from synod.log.etcd.election import PROMISE_LEVEL
 from synod.log.etcd.keys import Keys
 from synod.log.etcd.requests import COMPACTION, TXN, compaction, read, txn
 from synod.log.protocol.entries import ReqId
-from synod.log.protocol.events import ReadIndexRequest, TransferLeadership
+from synod.log.protocol.events import ReadIndexRequest, SetLevel, TransferLeadership
 from tests.log.etcd.checks import SafetyChecker
 from tests.log.etcd.members import Member, until
 from tests.log.etcd.servers import Servers, running
@@ -120,3 +121,18 @@ async def test_all_of_etcd_may_be_away_for_a_while(tmp_path: Path) -> None:
             servers.start(0)
             servers.wait()
             await delivered(nodes, [req])
+
+
+async def test_a_full_etcd_is_leaderless_until_its_alarm_is_disarmed(tmp_path: Path) -> None:
+    alarm = {"alarm": "NOSPACE", "memberID": "1"}
+    with running(tmp_path, 1) as etcd:
+        async with members(etcd) as nodes:
+            for node in nodes:
+                node.feed(SetLevel(level=PROMISE_LEVEL))
+            nodes.remove(first := leader(nodes))
+            etcd.ask("maintenance/alarm", {"action": "ACTIVATE", **alarm})
+            await first.stop()
+            await until(lambda: all(node.log.is_leaderless for node in nodes), "any node may confirm")
+            etcd.ask("maintenance/alarm", {"action": "DEACTIVATE", **alarm})
+            await agreed(nodes)
+            assert not any(node.log.is_leaderless for node in nodes)

@@ -307,7 +307,7 @@ class FuzzRun:
     def renew(self) -> None:
         """Let whoever takes itself for the leader confirm it again and again, as leases want it."""
         for host in self.up():
-            if host.log.leader == host.name:
+            if host.log.leader == host.name or host.log.is_leaderless:
                 self.read(host)
         self.after(self.rng.randrange(200 * MSEC), self.renew)
 

@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """A log that takes no write is critical on every node, and stops no unit if the leases can be renewed."""
 
+import pytest
+
 from simtest.world import CheckedWorld
 from synod.api.problems import list_problems
 from synod.base.exits import ExitStatus
@@ -45,16 +47,29 @@ def test_units_outlast_a_full_etcd_and_every_node_gives_its_words() -> None:
     assert not any(critical(world, name) or node_of(world, name).log_obstacle for name in NAMES)
 
 
-def test_units_return_after_the_leader_was_lost_while_etcd_was_full() -> None:
+@pytest.mark.parametrize("end", ["restart", "kill", "power", "power at once"])
+def test_units_outlast_the_leader_of_a_full_etcd(end: str) -> None:
     site = Site()
-    world, site.service.etcd.is_full = site.world, True
-    world.run(5 * SEC)
+    world = site.world
     leader = node_of(world, "a").log_core.leader
-    world[leader].power_cut()
-    becomes(world, lambda: not where(world, "db"), "db stops with its lease")
+    assert systemctl(world, "a", "start", "spare").status == 0
+    assert where(world, "spare") == leader
+    site.service.etcd.is_full = True
+    world.run(0 if end == "power at once" else 5 * SEC)
+    if end == "restart":
+        world[leader].stop_agent(world[leader].start_agent, is_restart=True)
+    elif end == "kill":
+        world[leader].kill_agent()
+    else:
+        world[leader].power_cut()
+    world.run(40 * SEC)
+    assert (where(world, "db"), where(world, "web")) == ("h", "g")
     assert_reported(world, MESH.replace(leader, "")[0], NO_SPACE)
     site.service.etcd.is_full = False
-    becomes(world, lambda: where(world, "db") and where(world, "web"), "both run again", 60 * SEC)
+    world.run(20 * SEC)
+    site.assert_undisturbed()
+    node = "f" if "power" in end else leader
+    assert (where(world, "spare"), world[node].services.runs(u("spare"))) == (node, 1)
 
 
 def test_an_etcd_that_refuses_every_request_is_quoted_once() -> None:

@@ -35,7 +35,7 @@ class LeaseChecker(Checker):
         self._bases: dict[NodeName, int] = {}
         self._elected: dict[Term, int] = {}
         self._leading: dict[NodeName, None] = {}
-        """The nodes that were leaders after their last step."""
+        """The nodes that were leaders after their last step, or had found a full etcd without a leader."""
         self._led: dict[NodeName, Term] = {}
         """The last term in which each node led."""
         self._granted_by: dict[tuple[NodeName, NodeName], NodeName | None] = {}
@@ -83,6 +83,8 @@ class LeaseChecker(Checker):
             self._leading[name] = None
             self._led[name] = log_core.term
             self._elected.setdefault(log_core.term, self._clock.now)
+        elif log_core.backend.is_leaderless:  # tests/log/etcd/checks.py checks the next leader's count
+            self._leading[name] = None
         is_leader = has_led or name in self._leading
         for effect in effects:
             if isinstance(effect, Send) and isinstance(effect.message, LeaseReply):

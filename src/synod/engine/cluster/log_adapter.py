@@ -58,7 +58,7 @@ class Consumer(Protocol):
     def leader_changed(self, leader: NodeName | None, *, is_leading: bool, confirmed_at: Usec) -> None:
         """Record the leader. No earlier leader was confirmed by a majority after ``confirmed_at``."""
 
-    def confirmed(self, token: int, *, is_ready: bool) -> None:
+    def confirmed(self, token: int, *, is_ready: bool, is_leaderless: bool) -> None:
         """Handle the success or failure of a read barrier (LogAdapter.confirm())."""
 
 
@@ -207,7 +207,9 @@ class LogAdapter:
                 is_leading = role is effects.Role.LEADER
                 consumer.leader_changed(leader, is_leading=is_leading, confirmed_at=confirmed_at)
             case effects.ReadReady(token=token) | effects.ReadFailed(token=token):
-                consumer.confirmed(token, is_ready=isinstance(effect, effects.ReadReady))
+                is_ready = isinstance(effect, effects.ReadReady)
+                is_leaderless = isinstance(effect, effects.ReadReady) and effect.is_leaderless
+                consumer.confirmed(token, is_ready=is_ready, is_leaderless=is_leaderless)
             case effects.ProposalRejected(req=req, reason=reason, is_final=True):
                 consumer.denied(req, reason)
             case effects.StorageFailed(reason=reason) if reason:

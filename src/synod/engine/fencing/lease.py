@@ -35,6 +35,9 @@ A confirmation round costs a message to every node and back. To let all leases s
 directs the holder to send its next request just before the leader renews its own lease. That can only make
 the holder send the request earlier, never later.
 
+While a full etcd prevents an election, each node that reads etcd confirms its own requests and those of its
+children. The log then ensures that ``confirmed_at`` of the next leader is later (log/etcd/election.py).
+
 A child sends its requests to its parent (tiers/lease_batches.py), and only while it needs a lease
 (lease_need.py).
 """
@@ -179,13 +182,16 @@ class Lease:
         timing: LeaseTiming,
         confirm: Callable[[int], None],
         inherited_deadline: Usec | None = None,
+        is_leaderless: Callable[[], bool] = lambda: False,
     ) -> None:
         """``confirm`` starts a confirmation round with a token; the result arrives through confirmed().
 
         ``inherited_deadline`` is the watchdog's deadline that an earlier agent has left, if any.
+        ``is_leaderless`` returns whether a round can succeed although no node leads.
         """
         self._view = view
         self._confirm = confirm
+        self._is_leaderless = is_leaderless
         self.usual: Final = timing
         """The timing of a node for which the log does not record a longer lease."""
         self._requested: Final = replace(timing, lease=timing.asked)
@@ -324,6 +330,7 @@ class Lease:
         if is_leading and self._counted_from is None:
             self._counted_from = confirmed_at
             self._replied_at = {}
+            self._confirming = []  # a round from before the election does not confirm this leader
         elif not is_leading:
             self._counted_from = None
             self._queued, self._confirming = [], []
@@ -347,7 +354,7 @@ class Lease:
         self.waiting_since = sooner(self.waiting_since, self._view.now)
         while len(self._sent) > UNANSWERED_MAX:
             del self._sent[next(iter(self._sent))]
-        if self._counted_from is not None:
+        if self.answers_requests:
             self.receive_request(self._view.me, LeaseRequest(nonce=self._nonce))
             self._start_round()  # other nodes wait for it, even if this node's request is refused
         elif (peer := self._view.parent or self.leader) is not None:
@@ -367,9 +374,14 @@ class Lease:
 
     # The leader's side
 
+    @property
+    def answers_requests(self) -> bool:
+        """Whether this node runs confirmation rounds: it leads, or no node can be elected."""
+        return self._counted_from is not None or self._is_leaderless()
+
     def receive_request(self, peer: NodeName, message: LeaseRequest) -> None:
         """Queue a request for the next confirmation round. A lost or fenced node gets no reply."""
-        if self._counted_from is None or not self._renewable(peer, message):
+        if not self.answers_requests or not self._renewable(peer, message):
             return
         self._queued.append((peer, message))
         is_soon = self._renew_at is not None and self._renew_at <= self._view.now + 2 * AHEAD_USEC
@@ -404,7 +416,8 @@ class Lease:
     def confirmed(self, token: int, *, is_leading: bool) -> list[int]:
         """End a confirmation round and, if it succeeded, reply to the requests that preceded it.
 
-        Returns the nonces of this node's own requests. The caller handles them as replies.
+        Returns the nonces of this node's own requests. The caller handles them as replies. ``is_leading``
+        is also true if the round has found the log leaderless.
         """
         if token != self._token:
             return []

@@ -34,7 +34,7 @@ class LeaseBatches:
 
     def receive_request(self, child: NodeName, message: LeaseRequest) -> None:
         """Add a child's request to the next batch. The leader answers its own children itself."""
-        if self._view.is_leading:
+        if self._lease.answers_requests:
             self._lease.receive_request(child, message)
             return
         self._collected[child] = message

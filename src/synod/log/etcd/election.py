@@ -17,6 +17,9 @@ counts the nodes' leases from then (engine/fencing/lease.py). There are two boun
 A full etcd refuses those writes, but still deletes keys and renews leases. The leader then deletes the key
 ``promise`` in place of each write, and goes on confirming requests, so that units keep running. Each write
 of the leader key restores ``promise``. A successor that did not find it uses only the second bound.
+
+A full etcd also refuses every campaign. A refused candidate deletes ``promise`` too. While neither key
+exists, the log is *leaderless*, and any node may confirm requests: the next leader uses the second bound.
 """
 
 from dataclasses import replace
@@ -182,6 +185,8 @@ class Election:
     def _campaign(self, response: Response | RequestFailure) -> None:
         """Create the leader key unless it exists. The winner is known only when the key is read back."""
         state = self._state
+        if isinstance(response, RequestFailure) and response.is_full:
+            state.ask(TXN, txn(delete(state.keys.promise)), lambda _: None)
         if isinstance(response, RequestFailure) or not response.lease:
             return self._try_again(response)
         if self._holder is not None:

@@ -6,7 +6,7 @@
     PREFIX/leader                          the leader, under an etcd lease
     PREFIX/marks                           its version counts the writes of ``leader``
     PREFIX/newest                          its version counts the batches
-    PREFIX/promise                         exists unless a leader may have confirmed requests without writes
+    PREFIX/promise                         exists unless a node may have confirmed requests without writes
     PREFIX/snapshot                        the anchor, which refers to the current snapshot
     PREFIX/snapshots/REVISION/PART         the parts of a snapshot
 

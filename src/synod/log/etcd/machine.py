@@ -159,6 +159,11 @@ class EtcdLog:
         return self._client is not None and self._client.reads.is_quorate and not self._state.damage
 
     @property
+    def is_leaderless(self) -> bool:
+        """Whether any node may confirm requests, because etcd has been too full for an election."""
+        return self._client is not None and self._client.reads.is_leaderless and self.leader is None
+
+    @property
     def awaited_write(self) -> int | None:
         """The number of the next write of the leader key, which is always due; None on an attached child."""
         return self._client.reader.marks + 1 if self._client is not None else None

@@ -11,7 +11,7 @@ still leads, and whether the watch is stuck. While this node leads, some polls a
 from typing import Final
 
 from synod.base.usec import Usec
-from synod.log.etcd.election import Election
+from synod.log.etcd.election import PROMISE_LEVEL, Election
 from synod.log.etcd.keys import after
 from synod.log.etcd.reader import Reader
 from synod.log.etcd.requests import TXN, Json, is_created_at, read, txn
@@ -33,6 +33,8 @@ class ReadIndex:
         self._election = election
         self.is_quorate = False
         """Whether etcd responds to polls."""
+        self.is_leaderless = False
+        """Whether the last poll has found neither the leader key nor ``promise`` (election.py)."""
 
         self._silent_since: Usec | None = None  # when the oldest unanswered poll was sent
         self._look_at = Usec(0)
@@ -40,6 +42,7 @@ class ReadIndex:
         self._until: dict[int, Usec] = {}  # token -> deadline, earliest first
         self._waiting: list[int] = []
         self._known: dict[int, int] = {}  # token -> batches that have to be delivered first
+        self._leaderless: set[int] = set()  # those of the known tokens whose poll found the log leaderless
         self._missing_since: Usec | None = None
         self._missing_after = (0, 0)
 
@@ -91,7 +94,9 @@ class ReadIndex:
         """Complete the read barriers whose batches have been delivered."""
         for token in [token for token, batches in self._known.items() if batches <= self._reader.batches]:
             del self._known[token], self._until[token]
-            self._state.effects.append(ReadReady(token=token, index=self._reader.index))
+            ready = ReadReady(token=token, index=self._reader.index, is_leaderless=token in self._leaderless)
+            self._leaderless.discard(token)
+            self._state.effects.append(ready)
 
     def abandon(self) -> None:
         """Fail all pending read barriers."""
@@ -101,6 +106,7 @@ class ReadIndex:
     def _fail(self, token: int) -> None:
         if self._until.pop(token, None) is not None:
             self._known.pop(token, None)
+            self._leaderless.discard(token)
             self._state.effects.append(ReadFailed(token=token))
 
     # Polls
@@ -113,7 +119,7 @@ class ReadIndex:
         self._is_looking = True
         self._silent_since = self._silent_since if self._silent_since is not None else began_at
         self._look_at = Usec(began_at + POLL_USEC)
-        head = read(state.keys.leader, after(state.keys.newest))
+        head = read(state.keys.leader, after(state.keys.promise))
         request = txn(head)
         if mark:
             leads = is_created_at(state.keys.leader, election.created)
@@ -144,11 +150,17 @@ class ReadIndex:
         leader, marks, newest = (
             pairs.get(name, _NOTHING) for name in (keys.leader, keys.marks, keys.newest)
         )
+        # Both keys are also absent if etcd has lost the log, which may continue elsewhere.
+        is_intact = 0 < marks.version >= self._reader.marks and newest.version >= self._reader.batches
+        is_vacant = keys.leader not in pairs and keys.promise not in pairs
+        self.is_leaderless = is_vacant and is_intact and self._state.level >= PROMISE_LEVEL
         for token in tokens:
             if created not in (None, leader.created):
                 self._fail(token)
             elif token in self._until:
                 self._known[token] = newest.version
+                if self.is_leaderless:
+                    self._leaderless.add(token)
         # Leaders rewrite their key periodically, so this detects a stuck watch even without proposals.
         is_missing = (
             newest.version > self._reader.batches

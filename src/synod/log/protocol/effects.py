@@ -176,6 +176,8 @@ class ReadReady:
 
     token: int
     index: Index
+    is_leaderless: bool = False
+    """Whether the log had no leader after the request, and the next leader's ``confirmed_at`` is later."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -97,6 +97,10 @@ class Backend(LogCore, Protocol):
     """A log that stores its entries, so that log/relay can pass them on. It also handles the event Learn."""
 
     @property
+    def is_leaderless(self) -> bool:
+        """Whether a read barrier is likely to pass with ``ReadReady.is_leaderless``."""
+
+    @property
     def awaited_write(self) -> int | None:
         """A number that identifies the write that is due next; None if no write is due."""
 

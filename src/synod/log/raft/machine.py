@@ -222,6 +222,11 @@ class Raft:
         return self._outward.is_quorate
 
     @property
+    def is_leaderless(self) -> bool:
+        """False, because a read barrier needs a leader."""
+        return False
+
+    @property
     def awaited_write(self) -> int | None:
         """The index of the first entry that is not committed; None if this node has no such entry."""
         return self.commit_index + 1 if self.last_index > self.commit_index else None
