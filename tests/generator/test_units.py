@@ -49,6 +49,7 @@ def test_the_set_is_complete():
         "synod-health@.service",
         "synod-hold@.service",
         "synod-hooks.service",
+        "synod-isolate.service",
         "synod-kubernetes.service",
         "synod-lock-holders.service",
         "synod-mirror@.target",

@@ -17,6 +17,7 @@ OWN_UNITS = (
     "synod-hold@",
     "synod-pending@",
     "synod-drain.",
+    "synod-isolate.",
     "synod-watchdog.",
     "synod-skip-initrd.",
     "synod-pre.target",

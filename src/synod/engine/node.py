@@ -412,6 +412,7 @@ class Node:
         # Detect a user's stop of a waiting unit before the controller can start that unit.
         components.pending_starts.reconcile(around)
         if self.view.is_current:
+            components.stop_requests.resume(around)
             for unit in touched:
                 # Check for an exit before the controller can release the grant under which the unit ran.
                 components.exit_reporter.reconcile(unit)

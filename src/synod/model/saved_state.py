@@ -15,6 +15,7 @@ from synod.base.ids import Epoch, UnitName, is_unit_name
 from synod.base.usec import NEVER, Usec
 from synod.model.commands import Release
 from synod.model.encoding import decode_command, encode_command
+from synod.model.stop_origin import OriginKind, StopOrigin
 from synod.model.unit_state import subject_of
 
 _NO_EPOCH: Final = Epoch(0)
@@ -81,6 +82,10 @@ class SavedHold:
     """The grant of the run whose exit has yet to be reported to the log; 0 if there is none."""
     stopped_by: UnitName | None = None
     """The last unit whose stop by the cluster has reached this unit through a dependency in [Unit]."""
+    origin: StopOrigin | None = None
+    """The local cause that has stopped the unit, until its jobs have ended."""
+    origin_revision: int = 0
+    """The unit's revision at that stop."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -163,6 +168,8 @@ def parse_saved_state(text: str) -> SavedState | None:
 def _format(value: object) -> str:
     if isinstance(value, Release):
         return encode_command(value).hex()
+    if isinstance(value, StopOrigin):
+        return " ".join((value.kind.name, str(value.job), value.source, *value.through))
     if isinstance(value, tuple):
         return " ".join(f"{unit}/{revision}" for unit, revision in value)
     return "1" if value is True else str(value)
@@ -171,6 +178,8 @@ def _format(value: object) -> str:
 def _parse(name: str, default: object, text: str) -> object:
     if name == "release":
         return _parse_release(text)
+    if name == "origin":
+        return _parse_origin(text.split())
     if name == "stopped_by":
         return text if is_unit_name(text) else None
     if name == "overridden":
@@ -180,6 +189,16 @@ def _parse(name: str, default: object, text: str) -> object:
         return text == "1"
     assert isinstance(default, int), f"no parser for the field {name}"
     return int(text) if text.isdecimal() else 0
+
+
+def _parse_origin(words: list[str]) -> StopOrigin | None:
+    units = [UnitName(word) for word in words[2:]]
+    if not (units and words[0] in OriginKind.__members__ and words[1].isdecimal()):
+        return None
+    origin = StopOrigin(
+        kind=OriginKind[words[0]], job=int(words[1]), source=units[0], through=tuple(units[1:])
+    )
+    return origin if all(map(is_unit_name, units)) else None
 
 
 def _parse_release(digits: str) -> Release | None:

@@ -92,6 +92,7 @@ def test_a_bound_unit_that_fails_during_the_start_fails_that_start(cluster: Clus
 APP = "app.service"
 ORDERED = "Requires=engine.service\nAfter=engine.service"
 SLOW_STOP = "ExecStop=/bin/sleep 2\n"
+AGENTS = pytest.mark.parametrize("has_agent", [True, False], ids=["agent", "no-agent"])
 # The lines in [Unit] of app.service, and the command on its node.
 LOSSES = {
     "requires": (ORDERED, "systemctl stop engine"),
@@ -132,16 +133,21 @@ def local_units(cases: dict[str, tuple[str, str]]) -> dict[str, str]:
     return units
 
 
-def play(cluster: Cluster, number: int, command: str) -> str:
+def play(cluster: Cluster, number: int, command: str, *, has_agent: bool = True) -> str:
     """Start the instance of a case on node1, run the command there, and return the unit's name."""
     app = f"app{number}.service"
     cluster.ask("node3", "start", unit=app, wait=True)
     assert cluster.active(app) == ["node1"]
+    if not has_agent:
+        # Most commands wait for the hold, and so for the agent.
+        start = "systemctl start synod; wait"
+        command = f"systemctl stop synod; ({command}) & sleep 3; {start}"
     cluster.ok("node1", "sh", "-c", command.replace(" app", f" {app}"))
     return app
 
 
-def test_a_stop_that_names_another_unit_is_recovered(cluster: Cluster) -> None:
+@AGENTS
+def test_a_stop_that_names_another_unit_is_recovered(cluster: Cluster, has_agent: bool) -> None:
     """All cases share their unit files, because each daemon-reload takes seconds."""
     names = list(LOSSES)
     backup = f"[Unit]\nConflicts=app{names.index('conflict')}.service\n"
@@ -151,7 +157,7 @@ def test_a_stop_that_names_another_unit_is_recovered(cluster: Cluster) -> None:
     }
     with cluster.units(units | {f"needs-{node}.service": needs for node in NODES}):
         for number, (case, (_, command)) in enumerate(LOSSES.items()):
-            app = play(cluster, number, command)
+            app = play(cluster, number, command, has_agent=has_agent)
             places = [["node1"]] if case == "propagated" else [["node2"], ["node3"]]
             cluster.wait(
                 lambda app=app, places=places: cluster.active(app) in places, f"{case}: on {places}"
@@ -159,10 +165,13 @@ def test_a_stop_that_names_another_unit_is_recovered(cluster: Cluster) -> None:
             cluster.stop(app)
 
 
-def test_a_stop_that_names_the_unit_lasts(cluster: Cluster) -> None:
+@AGENTS
+def test_a_stop_that_names_the_unit_lasts(cluster: Cluster, has_agent: bool) -> None:
     with cluster.units(local_units(REQUESTS)):
         for number, (case, (_, command)) in enumerate(REQUESTS.items()):
-            app = play(cluster, number, command)
+            if not has_agent and case in ("second", "later", "meanwhile"):
+                continue  # see synod-differences(7)
+            app = play(cluster, number, command, has_agent=has_agent)
             cluster.wait(lambda app=app: cluster.show(app)["desired"] == "stopped", f"{case}: it is stopped")
             cluster.wait(lambda app=app: not cluster.active(app), f"{case}: it is down")
 
@@ -179,6 +188,20 @@ def test_the_only_node_is_tried_again_after_the_stop_job(
         cluster.wait(lambda: cluster.property("node1", APP, "ActiveState") == state, f"app is {state}")
         cluster.ok("node1", "systemctl", "stop", "engine.service")  # fails if a start cancels the job
         cluster.wait(lambda: cluster.active(APP) == ["node1"], "app is back")
+
+
+def test_a_stop_that_has_outlasted_the_hold_is_recovered(cluster: Cluster) -> None:
+    hold = f"synod-hold@{APP}.service"
+    with cluster.units(bound_units("Requires=helper.service")):
+        cluster.ask("node3", "start", unit=APP, wait=True)
+        cluster.ok("node1", "systemctl", "stop", "synod")
+        cluster.ok("node1", "systemctl", "stop", "--no-block", "helper")
+        cluster.wait(lambda: cluster.property("node1", hold, "SubState") == "stop", "the hold waits")
+        cluster.run("node1", "systemctl", "kill", "--signal=KILL", hold)  # instead of its 55 s
+        cluster.wait(lambda: not cluster.active("helper.service"), "the stop has ended")
+        cluster.ok("node1", "systemctl", "start", "synod")
+        cluster.wait(lambda: cluster.active(APP) in (["node2"], ["node3"]), "app has moved")
+        cluster.run("node1", "systemctl", "reset-failed", hold)
 
 
 def test_a_unit_that_waits_for_a_retry_is_stopped_by_name_only(cluster: Cluster) -> None:

@@ -73,6 +73,35 @@ def test_the_only_node_is_tried_again_after_the_job(
 
 
 @KINDS
+@pytest.mark.parametrize("msec", [100, 600, 3000])
+def test_a_new_agent_also_waits_for_the_job(instances: int | None, msec: int) -> None:
+    world = started("requires", on("app", "a", instances=instances))
+    behave(world, "engine", stop_usec=8 * SEC)
+    world.clock.after(msec * MSEC, world["a"].kill_agent)
+    disturb(world, "requires")  # its job must not be canceled
+    becomes(world, lambda: (where(world, "app"), world["a"].services.runs(APP)) == ("a", 2), "app is back")
+
+
+@pytest.mark.parametrize("name", ["engine", "app"])
+@pytest.mark.parametrize(
+    ("instances", "start_usec", "absent_sec"),
+    [(1, MSEC, 2), (1, MSEC, 70), (None, MSEC, 70), (1, 5 * SEC, 2)],
+)
+def test_a_stop_without_an_agent_lasts_only_if_it_names_the_unit(
+    name: str, instances: int | None, start_usec: int, absent_sec: int
+) -> None:
+    world = started("unordered", on("app", "a", instances=instances), start_usec=start_usec)
+    world["a"].stop_agent()
+    becomes(world, lambda: world["a"].agent is None, "the agent has ended")
+    world.systemctl("a", "stop", u(name))
+    world.run(absent_sec * SEC)
+    world["a"].is_agent_wanted = True
+    world["a"].start_agent()
+    world.run(12 * SEC)
+    assert where(world, "app") == ("a" if name == "engine" else "")
+
+
+@KINDS
 @pytest.mark.parametrize("names", [("app", "engine"), ("engine", "app")], ids=["first", "second"])
 @pytest.mark.parametrize("gap_usec", [0, 200 * MSEC])
 def test_a_stop_that_also_names_the_unit_lasts(

@@ -66,8 +66,6 @@ class StopCauses:
         self._dropped: dict[UnitName, Usec] = {}
         self._unnamed: dict[UnitName, None] = {}
         """The units and pending targets for which the last read_origin() has found a local cause."""
-        self._followed: dict[UnitName, tuple[StopOrigin, int]] = {}
-        """Units that a local cause has stopped, until its jobs have ended; each with its revision then."""
 
     def of(self, unit: UnitName, phase: Phase, since: Usec = NEVER) -> StopCause:
         """Return who stops a unit now. ``since`` is a time at which its canceled job existed."""
@@ -225,19 +223,22 @@ class StopCauses:
 
     def follow(self, unit: UnitName, origin: StopOrigin) -> None:
         """Keep a unit from being started here until the jobs of its stop's origin have ended."""
-        self._followed[unit] = (origin, self._view.row(unit).revision)
+        revision = self._view.row(unit).revision
+        self._saved.save(unit, replace(self._saved.hold(unit), origin=origin, origin_revision=revision))
         self._view.outbox.put(FollowStop(unit=unit, origin=origin))
 
     def is_followed(self, unit: UnitName) -> bool:
         """Whether a local cause has stopped a unit, and its jobs may not have ended."""
-        return unit in self._followed
+        return self._saved.hold(unit).origin is not None
 
     def unfollow(self, unit: UnitName, origin: StopOrigin) -> int | None:
         """Undo follow(). Return the unit's revision at that time, or None if a later stop is followed."""
-        if unit not in self._followed or self._followed[unit][0] != origin:
+        hold = self._saved.hold(unit)
+        if hold.origin != origin:
             return None
         self._view.outbox.enqueue([unit])
-        return self._followed.pop(unit)[1]
+        self._saved.save(unit, replace(hold, origin=None, origin_revision=0))
+        return hold.origin_revision
 
     def note_provider(self, unit: UnitName, origin: StopOrigin) -> bool:
         """Return whether a unit stops with an annotated unit. If so, it waits for that unit's return.
@@ -265,8 +266,9 @@ class StopCauses:
         An earlier start would pull that provider in, and so undo its stop. A user's start job does not wait.
         """
         view, provider = self._view, self._barriers.stopped_by.get(unit)
-        if unit in self._followed and view.observed(unit).is_gone:
-            return self._followed[unit][0].source
+        origin = self._saved.hold(unit).origin
+        if origin is not None and view.observed(unit).is_gone:
+            return origin.source
         # The barriers have the cause of the current stop, whether it came through [Unit] or [X-Synod]. The
         # hold has only causes in [Unit], but may still have that of an earlier stop.
         is_propagated = provider == self._saved.hold(unit).stopped_by

@@ -13,7 +13,7 @@ is committed for a stop that the cluster caused, for a stop of a per-node unit, 
 A stop that has a local cause, such as a dependency in [Unit], is the loss of the instance, and is recovered.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Final
 
@@ -29,13 +29,14 @@ from synod.engine.dependencies.stop_barrier import StopBarriers
 from synod.engine.dependencies.stop_cause import Phase, StopCause, StopCauses
 from synod.engine.jobs.restart import Restarts
 from synod.engine.jobs.stop_inactive import PendingStarts, is_unplaced
-from synod.engine.protocol.effects import Reply
+from synod.engine.protocol.effects import FollowStop, Reply
 from synod.engine.protocol.events import StopFollowed
 from synod.engine.protocol.requests import HoldRequest
 from synod.engine.units.controllers import Controllers
+from synod.engine.units.exclusive_state import RunState
 from synod.engine.units.on_exit import ExitReporter
 from synod.model.commands import Desired, SetDesired, UnitExited
-from synod.model.saved_state import SavedHold
+from synod.model.saved_state import SavedExclusiveRun, SavedHold
 from synod.model.state import Change
 from synod.model.stop_origin import OriginKind, StopOrigin
 from synod.model.unit_state import hold_of, subject_of
@@ -89,6 +90,8 @@ class StopRequests:
         Until the deadline the controller leaves a new start job alone, so that its gate can make a request.
         """
         exclusive.share_replaced_stops(self._replaced)
+        self._resumed: dict[UnitName, bool] = {}
+        """The units that resume() has seen, each with whether it still waits for the origin of a stop."""
         self._committing: dict[int, tuple[UnitName, Usec]] = {}
         self._early: dict[int, tuple[HoldRequest, Usec, StopCause | None]] = {}
         """Requests that arrived before this agent knew the cluster's state or its own units.
@@ -192,18 +195,47 @@ class StopRequests:
         A start in place would pull the origin in again, and so undo what an administrator is doing to this
         node. So the loss rules the node out, unless the origin has ended by itself.
         """
+        self._resumed[unit] = False
         self._causes.follow(unit, origin)
         if not self._causes.note_provider(unit, origin):
             controller = self._exclusive if self._view.is_exclusive(unit) else self._per_node
             reason = origin.describe(self._view.me)
             controller.lose(unit, reason, rules_out_node=origin.kind is not OriginKind.ENDED)
 
+    def resume(self, units: Iterable[UnitName]) -> None:
+        """Take up the stops from before this agent's start, before a controller takes them for requests."""
+        view = self._view
+        for unit in units if view.are_units_read else ():
+            if unit in self._resumed:
+                self._resumed[unit] = self._resumed[unit] and view.jobs.is_stale(unit)
+            elif unit in view.specs and not view.observed(unit).is_unclear:
+                self._resumed[unit] = False
+                self._resume(unit)
+
+    def _resume(self, unit: UnitName) -> None:
+        view, hold, run = self._view, self._saved.hold(unit), self._saved.run(unit)
+        is_stopped = view.observed(unit).is_gone or view.observed(unit).job == "stop"
+        is_counted = run.is_start_pending or self._exclusive.run_state(unit) is RunState.WAITING
+        if hold.origin is None:
+            # No hold calls if it has given up, or if the unit was still starting.
+            seen, had_begun = (
+                view.observed(hold_of(unit)),
+                isinstance(run, SavedExclusiveRun) and run.begun_epoch > 0,
+            )
+            if is_stopped and not is_counted and (seen.has_failed or (had_begun and seen.is_gone)):
+                self._resumed[unit] = True
+                self._causes.read_origin(unit)
+        elif is_stopped and not is_counted and hold.origin_revision == view.row(unit).revision:
+            self._recover(unit, hold.origin)
+        else:
+            view.outbox.put(FollowStop(unit=unit, origin=hold.origin))
+
     def origin_found(self, name: UnitName, origin: StopOrigin) -> None:
         """Handle the origin of a stop for which no hold calls: that of a start, or of a pending target."""
         unit, causes = subject_of(name), self._causes
         is_exclusive = self._view.is_exclusive(unit)
         # A binding stops only a unit that has begun to start.
-        has_begun = self._restarts.is_rechecking(unit) or not is_exclusive
+        has_begun = self._restarts.is_rechecking(unit) or self._resumed.get(unit, False) or not is_exclusive
         if not causes.is_local(name, origin) or (origin.kind is OriginKind.ENDED and not has_begun):
             return
         causes.note_unnamed(name)

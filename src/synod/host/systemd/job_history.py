@@ -24,12 +24,12 @@ JOBS_MAX: Final = 8192
 
 @dataclass(slots=True)
 class PastJob:
-    """A job that PID 1 has announced. The signals do not tell its type."""
+    """A job that PID 1 has announced or listed. The signals do not tell its type."""
 
     job_id: int
     unit: UnitName
     batch: int
-    """The lowest id that a job of its batch can have."""
+    """The lowest id that a job of its batch can have; 0 if the job was not announced."""
     state: str = "waiting"
     result: str = ""
     """Empty until the job has ended."""
@@ -60,6 +60,11 @@ class JobHistory:
             if self._latest.get(oldest.unit) is oldest:
                 del self._latest[oldest.unit]
 
+    def found(self, job_id: int, unit: UnitName, state: str) -> None:
+        """Count the merges into a job from now on, even if its JobNew was missed."""
+        if job_id not in self._jobs:
+            self._jobs[job_id] = self._latest[unit] = PastJob(job_id, unit, 0, state)
+
     def changed(self, job_id: int, state: str) -> None:
         """Handle the signal PropertiesChanged of a job."""
         self._is_batch_over = self._is_batch_over or state == "running"
@@ -84,7 +89,7 @@ class JobHistory:
             self._latest[unit].is_shared = True
 
     def get(self, job_id: int) -> PastJob | None:
-        """Return a job, unless it was not announced or is forgotten."""
+        """Return a job, unless it is unknown or forgotten."""
         return self._jobs.get(job_id)
 
     def latest(self, unit: UnitName) -> PastJob | None:

@@ -23,6 +23,7 @@ from synod.host.paths import Paths
 from synod.host.systemd.bus import DAEMON_NAME, PROPERTIES, Bus, CallError, NoSuchUnitError, Reply, Signal
 from synod.host.systemd.cgroup import GROUPED
 from synod.host.systemd.job_history import JobHistory
+from synod.host.systemd.job_journal import JobJournal
 from synod.host.systemd.jobs import JobResult, Jobs
 from synod.host.systemd.list_units import Rows
 from synod.host.systemd.names import JOB, MANAGER, MATCHES, NAME, PATH, SERVICE, UNIT
@@ -61,6 +62,7 @@ class Manager:
         self._observer = observer
         self._jobs = Jobs()
         self.history: Final = JobHistory()
+        self.journal: Final = JobJournal(self.list_jobs)
         self._rows = Rows(lambda units: self._call("ListUnitsByNames", "as", units))
         self._paths = Paths.from_environment()
         self._watches = Watches(self._watched_state, observer.on_unit_changed)
@@ -175,6 +177,13 @@ class Manager:
     async def restart_delay(self, unit: UnitName) -> Usec:
         """Return RestartSec= of a service."""
         return Usec(int(await self._property(path_of(unit), SERVICE, "RestartUSec")))
+
+    async def list_jobs(self) -> list[tuple[int, UnitName, str]]:
+        """Return the id, the unit and the type of each job. From now on the history follows them all."""
+        rows = (await self._call("ListJobs", "")).body[0]
+        for job_id, unit, _, state, *_ in rows:
+            self.history.found(job_id, unit, state)
+        return [(row[0], row[1], row[2]) for row in rows]
 
     async def running_jobs(self) -> list[UnitName]:
         """List the units whose jobs PID 1 is executing, as opposed to those that wait for other jobs."""
