@@ -112,6 +112,7 @@ from synod.model.tickets import Ticket, apply_set_ticket, apply_shared_ticket, h
 from synod.model.timers import ReportTimer
 from synod.model.transaction import PROVIDERS_LEVEL, Transaction, is_meant_to_run, is_needed
 from synod.model.unit_recovery import (
+    RETRY_LEVEL,
     count_failures,
     forget,
     give_up_waiting,
@@ -119,6 +120,7 @@ from synod.model.unit_recovery import (
     note_failure,
     pause,
     retry,
+    retry_on,
     shorten_pauses,
 )
 
@@ -493,6 +495,8 @@ class ClusterState:
             row.apply_set_node(command)
         if NodeState.ONLINE in (command.state, row.state) and command.state is not row.state:
             units += node_changed(self.rows.values(), row.name, is_back=command.state is NodeState.ONLINE)
+        if row.state is NodeState.LOST and command.state is NodeState.ONLINE and self.level >= RETRY_LEVEL:
+            units += retry_on(self.rows.values(), row.name)
         self._set_state(row, command.state, index)
         row.is_going_off = command.is_shutdown
         if row.state is NodeState.LEFT:
@@ -527,6 +531,8 @@ class ClusterState:
         units = node_changed(self.rows.values(), row.name, is_back=was_drained and not command.is_drained)
         if command.is_drained:
             units += give_up_waiting(self.rows.values(), row.name)
+        elif was_drained and self.level >= RETRY_LEVEL:
+            units += retry_on(self.rows.values(), row.name)
         return Change(units=tuple(units), nodes=(command.node,))
 
     def _remove(self, command: RemoveNode, index: int) -> Change:

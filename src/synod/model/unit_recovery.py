@@ -52,6 +52,25 @@ def pause_usec(retries: int) -> Usec:
     return Usec(min(1 << min(retries, PAUSE_MAX_SEC.bit_length()), PAUSE_MAX_SEC) * USEC_PER_SEC)
 
 
+def long_pause_usec(retries: int, expire_usec: int) -> Usec:
+    """Return the pause before a retry that moves running units, in microseconds, after so many of those.
+
+    It begins with a minute and triples, because each such retry is a short outage of healthy units. It stops
+    growing at ``expire_usec``, the unit's FailureExpireSec=.
+    """
+    pause = first = PAUSE_MAX_SEC * USEC_PER_SEC
+    for _ in range(retries):
+        pause = min(3 * pause, max(first, expire_usec))
+    return Usec(pause)
+
+
+def lacks_node(row: Row) -> bool:
+    """Whether an instance of an exclusive unit has no node, or only one on which it has failed too often."""
+    spent = [node for node, one in row.fail_counts.items() if one.may_retry or row.is_given_up_on(node)]
+    sound = [grant for grant in row.counted if grant.node not in spent]
+    return row.spec is not None and row.is_due and len(sound) < (row.spec.instances or 0)
+
+
 def counted(
     before: FailCount | None, reason: str, *, is_first_start: bool = False, rules_out_node: bool = False
 ) -> FailCount:
@@ -128,7 +147,7 @@ def count_failures(row: Row | None, command: CountFailures) -> str:
         return f"'{command.unit}' cannot have failed {command.count} times on '{command.node}'"
     before = row.fail_counts.get(command.node, FailCount(count=0, reason=""))
     count = min(before.count + command.count, COUNT_MAX)
-    row.fail_counts[command.node] = replace(before, count=count, reason=command.reason)
+    row.fail_counts[command.node] = replace(before, count=count, reason=command.reason, may_retry=False)
     return ""
 
 
@@ -142,6 +161,14 @@ def retry(row: Row | None, command: Retry) -> str:
     }
     counts |= {node: after_pause(fail_count) for node, fail_count in due.items() if not fail_count.may_retry}
     return "" if due else f"the fail counts of '{command.unit}' have changed"
+
+
+def retry_on(rows: Iterable[Row], node: NodeName) -> list[UnitName]:
+    """End the pauses on a node that was drained or lost, and may have been repaired. Return the units."""
+    found = [row for row in rows if row.is_given_up_on(node) and lacks_node(row)]
+    for row in found:
+        row.fail_counts[node] = after_pause(row.fail_counts[node])
+    return [row.unit for row in found]
 
 
 def shorten_pauses(rows: Iterable[Row]) -> list[UnitName]:

@@ -12,7 +12,7 @@ from simtest.world import CheckedWorld
 from synod.api.problems import worst
 from synod.base.health import Health
 from synod.base.ids import NodeName, UnitName
-from synod.engine.protocol.requests import MoveTo, PauseAll, StartUnits, StopUnits
+from synod.engine.protocol.requests import Drain, MoveTo, PauseAll, StartUnits, StopUnits
 from synod.model.spec import Reaction, UnitSpec
 from tests.scenarios.helpers import (
     MSEC,
@@ -319,16 +319,100 @@ def test_a_node_that_has_used_its_attempts_takes_over_when_no_other_can() -> Non
     becomes(world, lambda: where(world, "db") == "b", "db returns")
 
 
-def test_retries_do_not_move_a_healthy_colocated_unit() -> None:
+@pytest.mark.sweep(keep=0)
+def test_retries_move_a_healthy_colocated_unit_ever_more_rarely() -> None:
     world = started(spec("ip"), spec("db", colocate_with="ip"))
     break_db(world, 10 * SEC)
-    assert runs(world, "ip") == 3  # each node was tried
-    attempts = runs(world)
-    world.run(200 * SEC)
-    assert runs(world, "ip") == 3
-    assert runs(world) > attempts
+    # Each round tries both other nodes. The pauses are 1, 3 and 9 minutes; then the fail counts expire.
+    for seconds, expected in (45, 3), (20, 5), (160, 5), (30, 7), (510, 7), (40, 9), (490, 9):
+        world.run(seconds * SEC)
+        assert runs(world, "ip") == expected
     behave(world, "db", failures=0)
     becomes(world, lambda: where(world, "db") == where(world, "ip"), "db runs", 63 * SEC)
+
+
+def repair_another_node(world: CheckedWorld) -> NodeName:
+    """Let db work on a node that does not run ip, and return that node."""
+    name = next(name for name in reversed(world.machines) if name != where(world, "ip"))
+    behave(world, "db", name, failures=0)
+    return name
+
+
+@pytest.mark.parametrize("restart_usec", [None, 2 * SEC])
+def test_a_follower_that_was_never_up_is_retried_with_its_group(restart_usec: int | None) -> None:
+    world = cluster(spec("ip"), spec("db", colocate_with="ip", requires="ip"))
+    behave(world, "db", failures=BROKEN, restart_usec=restart_usec)
+    world.synodctl("a", StartUnits(unit=DB, is_waiting=False))
+    world.run(40 * SEC)
+    name = repair_another_node(world)
+    becomes(world, lambda: where(world, "db") == where(world, "ip") == name, "both run", 70 * SEC)
+
+
+@pytest.mark.parametrize("change", ["boot", "files", "undrain", "network", "synodctl", "systemctl"])
+def test_a_node_that_has_changed_is_tried_at_once_with_the_group(change: str) -> None:
+    world = started(spec("ip"), spec("db", colocate_with="ip"))
+    break_db(world, 20 * SEC)
+    name = repair_another_node(world)
+    if change == "boot":
+        world[name].shut_down(is_reboot=True)
+    elif change == "files":
+        world[name].files.edited = (DB,)
+        world[name].reload(world[name].specs)
+    elif change == "undrain":
+        for is_drained in (True, False):
+            synodctl(world, "a", Drain(node=name, is_drained=is_drained))
+    elif change == "network":
+        world.network.isolate(lambda one: one == name, tuple(world.machines))
+        world.run(3 * SEC)
+        world.network.heal_all()
+    elif change == "synodctl":
+        world.synodctl("a", StartUnits(unit=DB, is_waiting=False))
+    else:
+        world.systemctl(name, "start", DB)
+    becomes(world, lambda: where(world, "db") == where(world, "ip") == name, "both run", 10 * SEC)
+
+
+def test_a_restart_of_an_agent_moves_no_group() -> None:
+    world = started(spec("ip"), spec("db", colocate_with="ip"))
+    break_db(world, 10 * SEC)
+    machine = world[repair_another_node(world)]
+    machine.stop_agent()
+    world.run(3 * SEC)
+    machine.is_agent_wanted = True
+    machine.start_agent()
+    world.run(10 * SEC)
+    assert runs(world, "ip") == 3
+
+
+def crash_db_repeatedly(world: CheckedWorld, nodes: str, seconds: int) -> None:
+    """Let db, which has Restart=, crash every two seconds on these nodes."""
+    behave(world, "db", restart_usec=100 * MSEC)
+    for _ in range(seconds // 2):
+        for name in where(world, "db"):
+            if name in nodes:
+                world[name].services.crash(DB)
+        world.run(2 * SEC)
+
+
+@pytest.mark.parametrize("choice", [0, 1])
+def test_a_restart_loop_that_has_been_everywhere_finds_a_repaired_node(choice: int) -> None:
+    world = started(spec("db", prefer="a:100 b:50"))
+    crash_db_repeatedly(world, "abc", 150)
+    name = "abc".replace(where(world, "db"), "")[choice]
+    crash_db_repeatedly(world, "abc".replace(name, ""), 70)
+    assert where(world, "db") == name
+    before = runs(world)
+    world.run(70 * SEC)
+    assert runs(world) == before
+
+
+@pytest.mark.parametrize("follower", ["db", "ip"])
+def test_a_restart_loop_moves_colocated_units_only_after_the_long_pauses(follower: str) -> None:
+    anchor = "ip" if follower == "db" else "db"
+    world = started(spec(anchor), spec(follower, colocate_with=anchor))
+    for seconds, expected in (70, 3), (30, 5), (140, 5):
+        crash_db_repeatedly(world, "abc", seconds)
+        assert runs(world, "ip") == expected
 
 
 @pytest.mark.parametrize("keys", [{}, {"colocate_with": "ip"}], ids=["alone", "colocated"])

@@ -30,7 +30,7 @@ from synod.model.commands import (
 from synod.model.rows import Row
 from synod.model.state import Change
 from synod.model.transaction import is_needed
-from synod.model.unit_recovery import RETRY_LEVEL, pause_usec
+from synod.model.unit_recovery import RETRY_LEVEL, long_pause_usec, pause_usec
 from synod.planner.units.plan import concerned, plan
 from synod.planner.units.retries import retry_nodes
 
@@ -47,6 +47,10 @@ SINGLE_TIER_NODES_MAX: Final = 5
 ChangeMembers = Callable[[Operation, NodeName], None]
 
 
+def _retry(row: Row, nodes: list[NodeName]) -> Retry:
+    return Retry(unit=row.unit, counts=tuple((node, row.fail_counts[node].count) for node in nodes))
+
+
 class Expiry:
     """The timeouts of one leader in one term."""
 
@@ -56,6 +60,10 @@ class Expiry:
         self._since: dict[TimedCommand, Usec] = {}
         self._timeouts: dict[TimedCommand, int] = {}
         self._proposed: dict[TimedCommand, None] = {}
+        self._long_pauses: dict[TimedCommand, tuple[UnitName, int]] = {}
+        """The retries that follow a long pause, each with its key in ``_long_retries``."""
+        self._long_retries: dict[tuple[UnitName, int], int] = {}
+        """The number of such retries by unit and revision, for as long as the unit has a fail count."""
         self._scanned_at = -1
         """The log index at which the rows were last scanned. Only a new entry can change the result."""
 
@@ -68,7 +76,10 @@ class Expiry:
         """Propose the commands whose timeouts have passed."""
         state, now = self._view.state, self._view.now
         if self._scanned_at != state.applied:
-            self._scanned_at = state.applied
+            self._scanned_at, self._long_pauses = state.applied, {}
+            self._long_retries = {
+                key: count for key, count in self._long_retries.items() if self._view.row(key[0]).fail_counts
+            }
             self._timeouts = dict(command for row in state.rows.values() for command in self._find(row))
             self._since = {command: self._since.get(command, now) for command in self._timeouts}
         for command, since in self._since.items():
@@ -76,8 +87,24 @@ class Expiry:
                 self._propose(command)
 
     def _propose(self, command: TimedCommand) -> None:
+        key = self._long_pauses.get(command)
+
+        def settled(change: Change | None) -> None:
+            self._proposed.pop(command, None)
+            if key is not None and change is not None and not change.refusal:
+                self._long_retries[key] = self._long_retries.get(key, 0) + 1
+
         self._proposed[command] = None
-        self._proposals.put(command, lambda _: self._proposed.pop(command, None))
+        self._proposals.put(command, settled)
+
+    def _retries(self, row: Row, expire_usec: int) -> Iterator[tuple[TimedCommand, int]]:
+        soon, later = retry_nodes(self._view.state, row)
+        if soon:
+            yield _retry(row, soon), pause_usec(min(row.fail_counts[node].retries for node in soon))
+        if later:
+            command, key = _retry(row, later), (row.unit, row.revision)
+            self._long_pauses[command] = key
+            yield command, long_pause_usec(self._long_retries.get(key, 0), expire_usec)
 
     def _find(self, row: Row) -> Iterator[tuple[TimedCommand, int]]:
         """Yield the commands that a unit's row will need, each with its timeout in microseconds."""
@@ -90,10 +117,8 @@ class Expiry:
             if not (fail_count.is_first_start and is_being_tried):
                 command = ForgetFailures(unit=row.unit, node=node, count=fail_count.count)
                 yield command, spec.failure_expire_usec
-        if self._view.state.level >= RETRY_LEVEL and (nodes := retry_nodes(self._view.state, row)):
-            counts = tuple((node, row.fail_counts[node].count) for node in nodes)
-            retries = min(row.fail_counts[node].retries for node in nodes)
-            yield Retry(unit=row.unit, counts=counts), pause_usec(retries)
+        if row.fail_counts and self._view.state.level >= RETRY_LEVEL:
+            yield from self._retries(row, spec.failure_expire_usec)
         if row.awaited is not None and spec.shutdown_wait_usec is not None:
             yield GiveUpWaiting(unit=row.unit, node=row.awaited), spec.shutdown_wait_usec
         has_been_up = row.is_seen_up or (spec.is_exclusive and row.has_been_up)

@@ -1,9 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Chooses the nodes on which a unit that keeps failing is tried again (model/unit_recovery.py).
 
-A retry disturbs no unit that runs. Otherwise a broken unit would drag the units that it is colocated with
-from node to node, or displace a unit of lower priority, after each pause. Those nodes are tried again when
-their fail counts expire.
+A retry that would disturb a running unit follows a *long pause*. Otherwise a broken unit would drag the
+units that it is colocated with from node to node, or displace a unit of lower priority, every minute.
 """
 
 from dataclasses import replace
@@ -11,25 +10,42 @@ from dataclasses import replace
 from synod.base.ids import NodeName
 from synod.model.rows import FailCount, Row
 from synod.model.state import ClusterState
+from synod.model.unit_recovery import lacks_node
 from synod.planner.units.constraints import required_partners
 from synod.planner.units.placer import Placer
 from synod.planner.units.plan import Placement, Withdrawal, decide
 
 
-def retry_nodes(state: ClusterState, row: Row) -> list[NodeName]:
-    """List the nodes that could take a missing instance of a unit now, if it had not failed there."""
-    spec, failed = row.spec, sorted(filter(row.is_given_up_on, row.fail_counts))
-    if spec is None or not failed or not row.is_due or len(row.counted) >= (spec.instances or 0):
-        return []
+def retry_nodes(state: ClusterState, row: Row) -> tuple[list[NodeName], list[NodeName]]:
+    """List the nodes on which a unit is retried after an ordinary pause, and those after a long pause.
+
+    The second list stays the same during the attempts on other nodes, so that these do not renew its pause.
+    """
+    failed = sorted(node for node in row.fail_counts if row.is_given_up_on(node) and not row.grant_on(node))
+    if row.spec is None or not failed or not lacks_node(row):
+        return [], []
+    is_missing = len(row.counted) < (row.spec.instances or 0)
+    looping = list(filter(row.is_given_up_on, row.staying_on))  # systemd keeps restarting it there
+    followers = [state.rows[name] for name in state.edges.followed_by.get(row.unit, ())]
+    if not is_missing and any(
+        one.grant_on(node) for one in followers if _outlasts(one, row) for node in looping
+    ):
+        return [], failed
     placed = {name: tuple(one.node for one in other.grants.values()) for name, other in state.rows.items()}
     placer, forgiven = Placer(state, placed), replace(row, fail_counts={})
     scores = {node: placer.score(forgiven, node) for node in failed if node in placer.nodes}
     # The first retry may still displace a unit: its failures on that node may be those of an old incident.
-    return [
+    free = [
         node
         for node, score in scores.items()
         if score.is_open or (score.can_be_cleared and not row.fail_counts[node].retries)
     ]
+    return free if is_missing or looping else [], [node for node in scores if node not in free]
+
+
+def _outlasts(follower: Row, row: Row) -> bool:
+    """Whether a follower can keep running while systemd restarts the unit that it follows."""
+    return follower.spec is not None and row.unit not in follower.spec.needed
 
 
 def could_leave(state: ClusterState, row: Row, node: NodeName, *, is_retry: bool) -> bool:
