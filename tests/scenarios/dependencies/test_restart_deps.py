@@ -4,7 +4,7 @@
 import pytest
 
 from simtest.world import CheckedWorld
-from synod.engine.protocol.requests import RestartUnits, StartUnits, StopUnits
+from synod.engine.protocol.requests import PauseAll, RestartUnits, StartUnits, StopUnits
 from synod.model.commands import Desired
 from tests.scenarios.helpers import (
     MSEC,
@@ -314,3 +314,31 @@ def test_an_uncommitted_stop_also_wins() -> None:
     for machine in world.machines.values():
         machine.disk.delay_usec //= 500
     assert (at_rest(world), where(world, "disk")) == (("a", "", "c"), "")
+
+
+@pytest.mark.parametrize("case", ["pause", "killed agent", "bound"])
+@pytest.mark.parametrize("kind", ["exclusive", "per-node", "oneshot"])
+def test_a_dependent_returns_with_a_failed_provider_after_an_indirect_restart(case: str, kind: str) -> None:
+    keys = {"binds_to": "db", "requires": "cache"} if case == "bound" else {"requires": "db cache"}
+    cache = on("cache", "b", instances=None if kind == "per-node" else 1)
+    world = cluster(on("db", "a"), cache, on("web", "c", after="db cache", **keys))
+    world.run(3 * SEC)
+    behave(world, "cache", is_brief=kind == "oneshot")
+    behave(world, "web", stop_usec=SEC)
+    assert systemctl(world, "c", "start", "web").status == 0
+    world.run(SEC)
+    synodctl(world, "a", PauseAll(is_paused=case == "pause"))
+    behave(world, "cache", failures=1000)
+    _ = systemctl(world, "b", "start", "cache") if kind == "oneshot" else crash_cache(world)
+    if case == "bound":
+        behave(world, "db", restart_usec=SEC)
+        world["a"].services.crash(u("db"))
+    else:
+        world.systemctl("a", "restart", u("db"))
+    world.run(500 * MSEC)
+    if case == "killed agent":
+        world["a"].kill_agent()
+    assert at_rest(world) == ("a", "", "")
+    behave(world, "cache", failures=0)
+    synodctl(world, "a", PauseAll(is_paused=False))
+    becomes(world, lambda: where(world, "web") == "c", "web runs")

@@ -118,21 +118,34 @@ def interrupt(world: CheckedWorld, how: str) -> None:
 
 
 @EITHER
-@pytest.mark.parametrize(("how", "at"), [("stopped", SEC), ("unseen", 2 * SEC - 50 * MSEC)])
 @pytest.mark.parametrize("unit", ["web", "app"])
-def test_nobody_waits_for_runs_that_are_over(instances: int | None, how: str, at: int, unit: str) -> None:
+def test_nobody_waits_for_runs_that_were_stopped(instances: int | None, unit: str) -> None:
     web = on("web", "c", requires="tables", after="tables", instances=instances)
     world = cluster(on("tables", "a", "b", instances=None), web, on("app", "c", requires="web", after="web"))
     world.run(3 * SEC)
     behave(world, "tables", is_brief=True, start_usec=2 * SEC)
     request = StartUnits(unit=u(unit), is_waiting=True)
     calls = (world.systemctl("c", "start", u(unit)), world.synodctl("c", request))
-    world.run(at)
-    interrupt(world, how)
+    world.run(SEC)
+    interrupt(world, "stopped")
     world.run(6 * SEC)
     assert ([call.status for call in calls], where(world, "web")) == ([1, 1], "")
     assert calls[1].answer.endswith("tables.service is down; start it with: systemctl start tables.service")
     assert (systemctl(world, "c", "start", unit).status, where(world, unit)) == (0, "c")
+
+
+@EITHER
+@pytest.mark.parametrize("unit", ["web", "tables"])
+def test_a_run_that_no_agent_saw_end_is_repeated_only_for_a_dependent(
+    instances: int | None, unit: str
+) -> None:
+    world = prepared(instances=instances)
+    behave(world, "tables", start_usec=2 * SEC)
+    world.synodctl("c", StartUnits(unit=u(unit), is_waiting=False))
+    world.run(2 * SEC - 50 * MSEC)
+    interrupt(world, "unseen")
+    world.run(10 * SEC)
+    assert (where(world, "web"), runs(world)) == (("c", [2, 2]) if unit == "web" else ("", [1, 1]))
 
 
 def test_a_run_that_follows_a_stopped_one_at_once_is_waited_for() -> None:

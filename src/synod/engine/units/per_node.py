@@ -29,7 +29,7 @@ from synod.model import adoption
 from synod.model.commands import Desired, OneshotResult
 from synod.model.rows import Grant, barred
 from synod.model.saved_state import SavedPerNodeRun
-from synod.model.unit_state import UP_STATES, LocalUnit
+from synod.model.unit_state import UP_STATES, LocalUnit, hold_of
 
 
 class OneshotResults:
@@ -142,6 +142,8 @@ class PerNodeController:
         must_redo = is_lacking or (is_stopped and not seen.is_still and self._start_check.has_conflict(unit))
         inherited = 0 if must_redo else min(row.revision, self._saved.run(unit).handled_revision)
         handled = self._handled.get(unit, inherited)
+        if unit not in self._handled and handled == row.revision and self._has_lost_result(unit):
+            handled -= 1
         must_stop = is_stopped and row.revision > handled
         is_open = may_be_here and not must_stop and self._start_check.may_start(unit, is_running=is_running)
         own = self._view.specs[unit]
@@ -165,6 +167,19 @@ class PerNodeController:
             is_undone = (seen.was_skipped and is_pending) or (seen.is_gone and self.recovery.covers(unit))
             self.oneshot_results.reconcile(unit, is_handled=self.is_handled(unit) and not is_undone)
         self._save(unit)
+
+    def _has_lost_result(self, unit: UnitName) -> bool:
+        """Whether a dependent waits for a oneshot whose end the previous agent has not reported.
+
+        The unit has to run again, because its state does not prove a success. A stop ends the hold.
+        """
+        view, row, seen = self._view, self._view.row(unit), self._view.observed(unit)
+        if not (seen.is_job and seen.is_gone and row.is_wanted and view.observed(hold_of(unit)).is_up):
+            return False
+        if seen.has_failed or row.is_done_on(view.me) or row.is_left_alone or not row.is_recovered:
+            return False
+        users = view.state.edges.needed_by.get(unit, ())
+        return any(view.state.providers.is_waiting(view.row(name)) for name in users)
 
     def _update_stopped_by(self, unit: UnitName, seen: LocalUnit) -> None:
         """Let an instance restart with its provider only if the provider's stop has ended its run."""
