@@ -153,7 +153,7 @@ class Components:
         self.job_notes: Final = JobNotes(view, self.proposals)
         self.outages: Final = Outages(view, self.readiness, self.start_check)
         self.elections: Final = Elections(view, self.per_node)
-        self.missed_runs: Final = MissedRuns(view, self.proposals)
+        self.missed_runs: Final = MissedRuns(view, self.proposals, self.per_node.wanted_at_boot)
         self.provider_starts: Final = ProviderStarts(
             view, self.proposals, lambda: (*self.per_node.pending, *self.barriers.stopped_by)
         )

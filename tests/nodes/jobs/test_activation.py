@@ -130,6 +130,53 @@ def test_a_calendar_event_that_passes_while_the_timer_has_no_node_is_made_up_onc
         assert len(runs()) == 1
 
 
+def test_a_timer_that_moves_during_its_random_delay_loses_no_run(cluster: Cluster) -> None:
+    def runs() -> list[float]:
+        return cluster.message_times("node2", "spread.service", STARTING)
+
+    due = int(time.time()) + 30
+    units = {
+        "spread.service": "[X-Synod]\nNodes=node2\n[Service]\nType=oneshot\nExecStart=/bin/true\n",
+        "spread.timer": f"[Timer]\nOnCalendar={time.strftime('%T', time.gmtime(due))} UTC\n"
+        "RandomizedDelaySec=20h\n[X-Synod]\nPrefer=node1:100\n",
+    }
+    with cluster.units(units):
+        cluster.ok("node1", "systemctl", "start", "spread.timer")
+        cluster.wait(lambda: time.time() > due + 1, "the event passes", 60)
+        cluster.kill_agent("node1")
+        cluster.settle()
+        assert runs() == []
+        cluster.ok("node1", "synodctl", "move", "spread.timer", "node3")
+        cluster.wait(runs, "the run is made")
+
+
+def test_the_run_of_a_per_node_service_is_made_after_degraded_mode(cluster: Cluster) -> None:
+    def runs() -> list[float]:
+        return cluster.message_times("node1", "sweep.service", STARTED)
+
+    conf, gate = "/run/synod/synod.conf.d/typo.conf", "synod-gate@sweep.service.service"
+    units = {
+        "sweep.service": "[X-Synod]\nInstances=all\n[Service]\nType=oneshot\nExecStart=/bin/true\n",
+        "sweep.timer": "[Timer]\nOnActiveSec=20\nAccuracySec=1ms\n",
+    }
+    with cluster.units(units):
+        cluster.ok("node1", "systemctl", "start", "sweep.timer")
+        cluster.lab.write("node1", conf, "[Cluster]\nLeaseSec=30 secs\n")
+        try:
+            cluster.systemctl("node1", "restart", "synod.service")
+            cluster.wait(lambda: cluster.systemctl("node1", "is-failed", gate) == 0, "the gate fails", 150)
+            assert runs() == []
+        finally:
+            cluster.ok("node1", "rm", conf)
+            cluster.ok("node1", "systemctl", "restart", "synod.service")
+        cluster.wait(runs, "the run is made")
+        cluster.kill_agent("node1")
+        cluster.settle()
+        assert len(runs()) == 1
+        cluster.ok("node1", "systemctl", "stop", "sweep.timer")
+        cluster.systemctl("node1", "reset-failed", gate)
+
+
 @pytest.mark.smoke
 def test_a_oneshot_elsewhere_has_done_its_work_and_one_that_was_skipped_has_not(cluster: Cluster) -> None:
     units = {

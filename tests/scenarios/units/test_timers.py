@@ -11,6 +11,7 @@ from synod.base.ids import NodeName, UnitName
 from synod.engine.protocol.events import TimerRead
 from synod.engine.protocol.requests import MoveTo, StopUnits
 from synod.sim.machine.machine import Machine
+from synod.sim.machine.unit_files import LEASE
 from tests.scenarios.helpers import MSEC, SEC, Order, behave, cluster, spec, synodctl, systemctl, u, where
 
 DUE: Final = 20 * SEC
@@ -25,6 +26,7 @@ class Calendar:
         self._clock, self._machine = world.clock, machine
         self._is_running = False
         self._elapsed_at = -1
+        self._runs_at_failure = -1
         machine.read_timer = self._read
         self._clock.after(DUE - self._clock.now, self._elapse)
 
@@ -34,8 +36,9 @@ class Calendar:
             self._is_running, self._elapsed_at = True, self._clock.now
             self._machine.services.run("start", JOB, self._ended)
 
-    def _ended(self, _result: str) -> None:
+    def _ended(self, result: str) -> None:
         self._is_running = False
+        self._runs_at_failure = self._machine.services.runs(JOB) if result == "dependency" else -1
 
     def _read(self, unit: UnitName) -> TimerRead:
         now, services = self._clock.now, self._machine.services
@@ -48,15 +51,18 @@ class Calendar:
             due_usec=0 if self._is_running else now - (now - DUE) % PERIOD + PERIOD,
             is_elapsing=self._is_running,
             has_elapsed=self._elapsed_at >= services.started_at(unit),
+            gate_failure=self._elapsed_at if services.runs(JOB) == self._runs_at_failure else 0,
         )
 
 
 class Stage:
     """A cluster whose timer runs on a, and whose job runs on its last node."""
 
-    def __init__(self, nodes: str = "abc", timer_nodes: str = "") -> None:
-        timer = spec("job.timer", prefer="a:10", nodes=timer_nodes)
-        job = spec("job", prefer=f"{nodes[-1]}:10")
+    def __init__(
+        self, nodes: str = "abc", timer_nodes: str = "", *, timers: int | None = 1, services: int | None = 1
+    ) -> None:
+        timer = spec("job.timer", prefer="a:10", nodes=timer_nodes, instances=timers)
+        job = spec("job", prefer=f"{nodes[-1]}:10", instances=services)
         self.world = cluster(timer, job, nodes=nodes)
         self.world.run(3 * SEC)
         behave(self.world, "job", is_brief=True)
@@ -172,3 +178,29 @@ def test_a_timer_that_an_administrator_has_stopped_misses_nothing() -> None:
     stage.runs_at(DUE + 10 * SEC)
     assert systemctl(stage.world, "b", "start", "job.timer").status == 0
     assert (stage.runs_at(DUE + 20 * SEC), where(stage.world, "job.timer")) == (0, "a")
+
+
+@pytest.mark.parametrize("timers", [1, None], ids=["exclusive timer", "per-node timer"])
+def test_the_run_of_a_per_node_service_whose_gate_has_failed_is_made_once(timers: int | None) -> None:
+    stage = Stage("a", timers=timers, services=None)
+    stage.world.run(SEC)
+    lose_agents(stage.world)
+    stage.world.run(5 * SEC)
+    stage.world["a"].run.pop(LEASE)  # as in degraded mode; with this file the gate would not run
+    assert stage.runs_at(DUE + 110 * SEC) == 0
+    restore_agents(stage.world)
+    assert stage.runs_at(DUE + 120 * SEC) == 1
+    stage.world["a"].kill_agent()
+    assert stage.runs_at(DUE + 140 * SEC) == 1
+
+
+@pytest.mark.parametrize("has_outage", [False, True])
+def test_a_timer_with_two_instances_makes_one_run(*, has_outage: bool) -> None:
+    stage = Stage(timers=2)
+    behave(stage.world, "job", start_usec=SEC)
+    stage.runs_at(DUE - SEC)
+    if has_outage:
+        switch(*"abc", is_on=False)(stage.world)
+        stage.runs_at(DUE + SEC)
+        switch(*"abc", is_on=True)(stage.world)
+    assert stage.runs_at(DUE + 30 * SEC) == 1

@@ -395,11 +395,13 @@ class TimerRead:
     """The unit that the timer starts; empty if the timer could not be read, or is not active."""
     now_usec: int = 0
     due_usec: int = 0
-    """When the timer elapses next; 0 for never."""
+    """When the timer elapses next, or the calendar event before its random delay; 0 for never."""
     is_elapsing: bool = False
-    """Whether that time has come, or the timer waits for the end of the start that it has caused."""
+    """Whether the timer is about to elapse, or waits for the end of the start that it has caused."""
     has_elapsed: bool = False
     """Whether the timer has elapsed since it was started."""
+    gate_failure: int = 0
+    """Identifies the timer's last run if that has failed at the gate, and no start has followed; else 0."""
 
 
 Event = (

@@ -5,8 +5,11 @@ The gate of the job may have failed or timed out, or the timer may have been act
 covers all causes. The timer's node keeps the time of the next run in the log, with the job's revision. If
 that time has passed, the timer waits for a later one, and the revision is still the same, the run was
 missed. A single entry then starts the job and records the new time, so several missed runs are made once.
+
+A per-node unit starts without a request to the log. Its node makes up for a run that has failed at the gate.
 """
 
+from collections.abc import Callable
 from dataclasses import replace
 from typing import Final
 
@@ -20,7 +23,7 @@ from synod.engine.protocol.events import TimerRead
 from synod.model.rows import Row
 from synod.model.state import Change
 from synod.model.timers import NextRun, ReportTimer
-from synod.model.transaction import is_meant_to_run
+from synod.model.transaction import is_meant_to_run, is_reached_by_stop
 
 RECHECK_USEC: Final = Usec(5 * USEC_PER_SEC)
 """The pause before a timer that is elapsing, or whose read or report has failed, is read again."""
@@ -29,11 +32,17 @@ JITTER_USEC: Final = Usec(USEC_PER_SEC)
 
 
 class MissedRuns:
-    """Follows the timers that this node runs under a grant."""
+    """Follows the timers that are active on this node."""
 
-    def __init__(self, view: NodeView, proposals: Proposals) -> None:
+    def __init__(
+        self, view: NodeView, proposals: Proposals, start_later: Callable[[UnitName], None]
+    ) -> None:
+        """``start_later`` has this node's instance of a per-node unit started as soon as it may."""
         self._view = view
         self._proposals = proposals
+        self._start_later = start_later
+        self._gate_failures: dict[UnitName, int] = {}
+        """The last ``TimerRead.gate_failure`` of each timer that was dealt with."""
         self._timers_of: dict[UnitName, dict[UnitName, None]] = {}
         """The timers of each job."""
         self._read_at: dict[UnitName, Usec] = {}
@@ -62,11 +71,13 @@ class MissedRuns:
                 self._view.outbox.put(ReadTimer(unit=unit))
 
     def _runs_here(self, unit: UnitName) -> bool:
+        view = self._view
+        return view.is_current and view.state.level >= ReportTimer.LEVEL and view.observed(unit).is_up
+
+    def _reports(self, unit: UnitName) -> bool:
+        """Whether this node keeps a timer's next run in the log. Of several holders, only one does."""
         view, row = self._view, self._view.row(unit)
-        if row.spec is None or row.spec.instances != 1 or view.state.level < ReportTimer.LEVEL:
-            return False
-        is_here = view.is_current and view.me in row.staying_on and view.observed(unit).is_up
-        return is_here and is_meant_to_run(view.state.rows, row)
+        return sorted(row.staying_on)[:1] == [view.me] and is_meant_to_run(view.state.rows, row)
 
     def handle(self, read: TimerRead) -> None:
         """Compare a timer with the log, and report a new time or a missed run."""
@@ -76,8 +87,10 @@ class MissedRuns:
             return
         if read.job:
             self._timers_of.setdefault(job.unit, {})[unit] = None
-            if job.spec is None or not job.spec.is_exclusive:
-                return  # it starts without a request to the log
+            if job.is_per_node:
+                self._follow_instance(read, job)
+            if job.spec is None or not job.spec.is_exclusive or not self._reports(unit):
+                return
         known = view.row(unit).next_run
         known = known if known is not None and known.job == read.job else None
         is_unrequested = known is not None and known.revision == job.revision
@@ -91,8 +104,23 @@ class MissedRuns:
             next_run = NextRun(job=job.unit, due_usec=read.due_usec, revision=job.revision)
             self._report(unit, next_run, has_missed_run=self._has_missed_run(read, known, job))
 
+    def _follow_instance(self, read: TimerRead, job: Row) -> None:
+        view = self._view
+        if not view.observed(job.unit).is_gone:
+            return  # its next change has the timer read again
+        if read.gate_failure not in (0, self._gate_failures.get(read.unit)):
+            self._gate_failures[read.unit] = read.gate_failure
+            if not job.lacks and not is_reached_by_stop(view.state.rows, job.unit):
+                self._start_later(job.unit)
+                view.outbox.enqueue([job.unit])
+                self._log_missed_run(read.unit, job.unit)
+
+    def _log_missed_run(self, timer: UnitName, job: UnitName) -> None:
+        text = f"Starting '{job}': a run of '{timer}' fell due and was not made."
+        self._view.outbox.report(MessageId.RUN_MISSED, PRIORITY_NOTICE, text, job)
+
     def _has_missed_run(self, read: TimerRead, known: NextRun | None, job: Row) -> bool:
-        if job.is_wanted:
+        if job.is_wanted or 0 < read.due_usec <= read.now_usec:  # the timer is in its random delay
             return False
         if known is not None:
             return known.revision == job.revision and 0 < known.due_usec <= read.now_usec
@@ -110,8 +138,7 @@ class MissedRuns:
             if change is None or change.refusal:
                 self._read_later(unit)
             elif has_missed_run:
-                text = f"Starting '{next_run.job}' now: a run of '{unit}' fell due and was not made."
-                self._view.outbox.report(MessageId.RUN_MISSED, PRIORITY_NOTICE, text, next_run.job)
+                self._log_missed_run(unit, next_run.job)
 
         self._busy[unit] = self._view.state.applied
         report = ReportTimer(unit=unit, node=self._view.me, next_run=next_run, has_missed_run=has_missed_run)
