@@ -37,7 +37,7 @@ def test_a_command_that_cannot_be_passed_on_leaves_a_failed_start_unproved(
     assert not [line for line in found if " undo " in line]
 
 
-def test_the_stop_command_of_a_job_runs_only_after_its_success(tmp_path: Path) -> None:
+def test_the_stop_command_of_a_batch_unit_runs_only_after_its_success(tmp_path: Path) -> None:
     found = added(tmp_path, f"{ROLE}RemainAfterExit=no\nExecStop=/bin/report\n")
     assert [line.split()[1] for line in found] == ["begin", "set", "set", "end"]
 

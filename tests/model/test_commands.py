@@ -189,7 +189,7 @@ GOLDEN: list[tuple[Command, str]] = [
     (ConfirmPause(node=A, index=7), "9337a16107"),
     (SetProperty(name="Strategy", value="minimal"), "931ba85374726174656779a76d696e696d616c"),
     (GiveUpWaiting(unit=DB, node=A), "931caa64622e73657276696365a161"),
-    (ReportTimer(unit=DB, node=A, next_run=NextRun(job=DB, due_usec=7, revision=3), has_missed_run=True),
+    (ReportTimer(unit=DB, node=A, next_run=NextRun(service=DB, due_usec=7, revision=3), has_missed_run=True),
      "95ccbfaa64622e73657276696365a16193aa64622e736572766963650703c3"),
     (StartProviders(unit=DB, node=A, revision=3), "94ccc0aa64622e73657276696365a16103"),
     (NoOp(), "911d"),

@@ -135,7 +135,7 @@ def fitting(draw: st.DrawFn, state: ClusterState) -> Command:
                 reason="it did",
                 ending=draw(st.sampled_from(StopReason)),
                 was_up=draw(st.booleans()),
-                is_job=draw(st.booleans()),
+                is_batch=draw(st.booleans()),
                 rules_out_node=draw(st.booleans()),
             ),
             commands.StartLock(unit=unit, node=grant.node, epoch=grant.epoch, is_over=draw(st.booleans())),
@@ -203,7 +203,7 @@ anything = st.one_of(
         ReportTimer,
         unit=units,
         node=nodes,
-        next_run=st.builds(NextRun, job=units, due_usec=st.integers(0, 2), revision=st.just(0)),
+        next_run=st.builds(NextRun, service=units, due_usec=st.integers(0, 2), revision=st.just(0)),
         has_missed_run=st.booleans(),
     ),
     builds(

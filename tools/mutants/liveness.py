@@ -56,7 +56,7 @@ def starts_no_provider_for_a_takeover(patch: Patch) -> None:
 
 @breaks("recovery")
 def takes_a_clean_exit_for_the_end(patch: Patch) -> None:
-    patch.setattr("synod.engine.units.losses.is_job", lambda view, unit: True)
+    patch.setattr("synod.engine.units.losses.is_batch", lambda view, unit: True)
 
 
 @breaks("recovery")

@@ -60,7 +60,7 @@ def prevent_starts(world: CheckedWorld, machine: Machine, unit: UnitName, amount
 
 def skip_starts(world: CheckedWorld, machine: Machine, unit: UnitName, amount: int) -> None:
     """Make a condition of a service false on some nodes, and end an instance."""
-    if not machine.behaviours[unit].is_brief:  # a job that is skipped has done its work
+    if not machine.behaviours[unit].is_brief:  # a batch unit that is skipped has done its work
         for victim in _victims(world, machine, unit, amount):
             victim.behaviours[unit].is_skipped = True
             world.history.note_failure(unit, victim.name)

@@ -50,7 +50,7 @@ class LoadedUnit:
         return self.is_true("Service", "RemainAfterExit") and all(one in _NO_COMMAND for one in commands)
 
     @property
-    def is_job(self) -> bool:
+    def is_batch(self) -> bool:
         """Whether the unit is a oneshot without RemainAfterExit=, or a timer with RemainAfterElapse=no."""
         if self.name.endswith(".timer"):
             lines = [one for _, one in self.assignments("Timer", "RemainAfterElapse")]

@@ -26,13 +26,13 @@ def has_failures(row: Row) -> bool:
     return is_failed(row) or bool(row.fail_counts) or "failed" in row.observed.groups
 
 
-def is_job(rows: Mapping[UnitName, Row], row: Row) -> bool:
+def is_batch(rows: Mapping[UnitName, Row], row: Row) -> bool:
     """Whether a unit that has ended is meant to run only now and then.
 
     That is a oneshot, or a unit that OnFailure=, OnSuccess=, or a trigger of the same name starts.
     """
     if row.failure is not None and (
-        row.failure.is_job or row.failure.is_done or row.failure.is_failed_oneshot
+        row.failure.is_batch or row.failure.is_done or row.failure.is_failed_oneshot
     ):
         return True
     return bool(row.causes) or bool(namesake_triggers(rows, row.unit))
@@ -76,7 +76,7 @@ def _end_failure(rows: Mapping[UnitName, Row], row: Row, index: int) -> None:
     """Let a failed unit be placed again, unless its start is not the cluster's decision."""
     if row.failure is None or row.spec is None or not is_failed(row):
         return
-    may_start = row.spec.is_managed and not is_job(rows, row)
+    may_start = row.spec.is_managed and not is_batch(rows, row)
     if row.desired is not Desired.STARTED:
         row.failure = None
     elif may_start and not row.is_paused:

@@ -7,10 +7,10 @@ precedes it, so the desired states of the providers may be older than the unit's
 Invariant 1: a provider that nobody has requested is started, and so is one that was stopped as unneeded or
     by a cancellation. No provider is started that an administrator has stopped or that is left alone, and
     none at all for a unit that such a stop keeps down.
-Invariant 2: a required job that has completed runs again once for each loss of the unit. For a move, and in
-    Wants=, only a colocated job does. Others would take the capacity that the unit is moving to, and free it
-    again, endlessly.
-Invariant 3: a required job that has failed runs again only by StartProviders, which follows a pause.
+Invariant 2: a required batch unit that has completed runs again once for each loss of the unit. For a move,
+    and in Wants=, only a colocated batch unit does. Others would take the capacity that the unit is moving
+    to, and free it again, endlessly.
+Invariant 3: a required batch unit that has failed runs again only by StartProviders, which follows a pause.
 Invariant 4: apart from invariant 2, no such start stops a unit by Conflicts=.
 
 Below feature level 2, only invariant 2 applies, and only to Requires=.
@@ -24,7 +24,7 @@ from typing import Final
 from synod.base.ids import NodeName, UnitName
 from synod.model.adoption import UNHEARD
 from synod.model.commands import Desired, NodeState, StopReason
-from synod.model.failures import is_job
+from synod.model.failures import is_batch
 from synod.model.rows import NodeRow, Row
 from synod.model.spec import UnitSpec
 from synod.model.spec_index import Edges, SpecIndex
@@ -101,7 +101,7 @@ class Providers:
         names = row.spec.pulled_in if row.spec is not None else ()
         return [self.rows[name] for name in names if name in self.rows]
 
-    # Completed jobs
+    # Completed batch units
 
     def _is_repeated(self, user: Row, provider: Row, occasion: Occasion) -> bool:
         spec, is_new = user.spec, self.level >= PROVIDERS_LEVEL
@@ -110,7 +110,7 @@ class Providers:
         if occasion is Occasion.WAIT or (is_new and user.lacks):
             return False
         is_required, is_colocated = provider.unit in spec.requires, provider.unit in spec.colocate_with
-        # A per-node job has already run on the new node.
+        # A per-node batch unit has already run on the new node.
         follows = is_colocated and not provider.oneshot_results and (is_required or is_new)
         return follows or (is_required and occasion is Occasion.LOSS)
 
@@ -137,12 +137,12 @@ class Providers:
         is_near = not _follows(user, provider) or any(name in nodes for name in self._next_nodes(user))
         return is_near and len(nodes) >= (share.count if share else 1)
 
-    # Failed jobs
+    # Failed batch units
 
     def has_failed(self, user: Row, provider: Row) -> bool:
-        """Whether ``user`` cannot start until a failed job has run again, and the cluster may do that.
+        """Whether ``user`` must wait until a failed batch unit has run again, and the cluster may do that.
 
-        A job does not get that for its own providers: its next trigger starts them.
+        A batch unit does not get that for its own providers: its next trigger starts them.
         """
         spec, failure = user.spec, provider.failure
         if spec is None or provider.desired is not Desired.STARTED or not provider.is_recovered:
@@ -154,34 +154,34 @@ class Providers:
         else:
             is_over = failure is not None and not failure.is_done and not provider.grants
             is_over = (
-                is_over and failure is not None and (failure.is_job or failure.ending is StopReason.FAILED)
+                is_over and failure is not None and (failure.is_batch or failure.ending is StopReason.FAILED)
             )
         is_needed = is_over and (provider.unit in spec.colocate_with or self._is_needed(spec, provider.unit))
-        return is_needed and not is_job(self.rows, user) and self._may_start(user, provider)
+        return is_needed and not is_batch(self.rows, user) and self._may_start(user, provider)
 
     def _is_needed(self, spec: UnitSpec, unit: UnitName) -> bool:
         choice = [self.rows[name] for name in spec.requires_any if name in self.rows]
         return unit in spec.needed or (unit in spec.requires_any and not any(one.is_due for one in choice))
 
-    def _has_result(self, user: Row, job: Row) -> bool:
-        return any(map(job.is_done_on, self._next_nodes(user))) if _follows(user, job) else job.is_done
+    def _has_result(self, user: Row, batch: Row) -> bool:
+        return any(map(batch.is_done_on, self._next_nodes(user))) if _follows(user, batch) else batch.is_done
 
-    def untried_nodes(self, user: Row, job: Row) -> list[NodeName]:
-        """List the nodes on which a failed exclusive job has yet to be tried for ``user``."""
-        if job.failure is None:
+    def untried_nodes(self, user: Row, batch: Row) -> list[NodeName]:
+        """List the nodes on which a failed exclusive batch unit has yet to be tried for ``user``."""
+        if batch.failure is None:
             return []
-        nodes = [name for name in self._free_nodes(job) if name != job.failure.node]
-        return [name for name in nodes if not _follows(user, job) or name in self._free_nodes(user)]
+        nodes = [name for name in self._free_nodes(batch) if name != batch.failure.node]
+        return [name for name in nodes if not _follows(user, batch) or name in self._free_nodes(user)]
 
-    def _count_failure(self, user: Row, job: Row) -> None:
-        """Exclude the node on which a job has failed, or begin again with all nodes."""
-        if job.failure is not None and self.untried_nodes(user, job):
-            node = job.failure.node
-            job.fail_counts[node] = counted(
-                job.fail_counts.get(node), job.failure.reason, rules_out_node=True
+    def _count_failure(self, user: Row, batch: Row) -> None:
+        """Exclude the node on which a batch unit has failed, or begin again with all nodes."""
+        if batch.failure is not None and self.untried_nodes(user, batch):
+            node = batch.failure.node
+            batch.fail_counts[node] = counted(
+                batch.fail_counts.get(node), batch.failure.reason, rules_out_node=True
             )
         else:
-            job.fail_counts = {}
+            batch.fail_counts = {}
 
     # What both have in common
 

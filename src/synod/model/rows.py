@@ -86,8 +86,8 @@ class Failure:
     is_done: bool = False
     """Whether the unit ran to completion or was skipped, so that its dependents may start."""
     is_failed_oneshot: bool = False
-    """See ``Release``. A reset of this failure does not repeat the job."""
-    is_job: bool = field(default=False, metadata={SINCE: 2})
+    """See ``Release``. A reset of this failure does not repeat the unit."""
+    is_batch: bool = field(default=False, metadata={SINCE: 2})
     """See ``Release``."""
 
 

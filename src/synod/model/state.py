@@ -694,14 +694,14 @@ class ClusterState:
         return Change(units=tuple(dict.fromkeys((row.unit, *started))))
 
     def _report_timer(self, command: ReportTimer, index: int) -> Change:
-        row, job = self.rows.get(command.unit), self.rows.get(command.next_run.job)
+        row, service = self.rows.get(command.unit), self.rows.get(command.next_run.service)
         if row is None or row.grant_on(command.node) is None or not is_meant_to_run(self.rows, row):
             return Change(refusal=f"'{command.unit}' is not meant to run on '{command.node}'")
-        if job is None or job.revision != command.next_run.revision:
-            return Change(refusal=f"a newer request for '{command.next_run.job}' was committed first")
-        start = SetDesired(unit=job.unit, desired=Desired.STARTED, node=command.node)
+        if service is None or service.revision != command.next_run.revision:
+            return Change(refusal=f"a newer request for '{command.next_run.service}' was committed first")
+        start = SetDesired(unit=service.unit, desired=Desired.STARTED, node=command.node)
         started = self._set_desired(start, index).units if command.has_missed_run else ()
-        row.next_run = replace(command.next_run, revision=job.revision)
+        row.next_run = replace(command.next_run, revision=service.revision)
         return Change(units=tuple(dict.fromkeys((row.unit, *started))))
 
     # Queries

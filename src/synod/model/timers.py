@@ -13,17 +13,17 @@ from synod.base.ids import NodeName, UnitName
 class NextRun:
     """When a timer elapses next."""
 
-    job: UnitName
+    service: UnitName
     """The unit that the timer starts."""
     due_usec: int
     """In microseconds since 1970; 0 if the timer does not elapse again, or the time is not known yet."""
     revision: int
-    """The revision of ``job`` before that time. A newer one means that the run has been requested."""
+    """The revision of ``service`` before that time. A newer one means that the run has been requested."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReportTimer:
-    """Records the next run of a timer. It is refused unless the job still has the reported revision."""
+    """Records the next run of a timer. It is refused unless the service still has the reported revision."""
 
     TAG = 191
     LEVEL = 2
@@ -33,4 +33,4 @@ class ReportTimer:
     """The node that holds the timer's grant."""
     next_run: NextRun
     has_missed_run: bool = False
-    """Whether to start the job now, for an earlier run that was never requested."""
+    """Whether to start the service now, for an earlier run that was never requested."""

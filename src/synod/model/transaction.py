@@ -221,7 +221,7 @@ class Transaction:
         self.release_stopped_with(units)
 
     def repeat(self, row: Row) -> None:
-        """Let a job that has ended run again."""
+        """Let a batch unit that has ended run again."""
         row.failure, row.revision = None, self._index
         if row.oneshot_results or (row.is_per_node and self.level >= PROVIDERS_LEVEL):
             row.forget_ends()

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Recovery of failed units: whether a unit is started again, when, and on which nodes.
 
-A *job* is a unit that is meant to end. Any other unit must stay active, so each end that nobody has
+A *batch unit* is a unit that is meant to end. Any other unit must stay active, so each end that nobody has
 requested is a failure, and so is a start that a condition skips. The log applies these rules to exclusive
 units. Each node applies them to its own per-node instances (engine/units/instance_recovery.py).
 
@@ -12,7 +12,7 @@ Invariant 1: a unit is restarted in place only if it has been up since its start
 Invariant 2: after FailureLimit= failures on a node, the unit is not placed there until the fail count
     expires (FailureExpireSec=, on the leader's clock), a start request resets it, or a retry is due.
 Invariant 3: a unit that must stay active, or is upheld, is never abandoned. While it lacks a node, the
-    nodes that it has failed on get one more attempt after each pause. A job stays failed instead.
+    nodes that it has failed on get one more attempt after each pause. A batch unit stays failed instead.
 Invariant 4: with OnUnitFailure=stop or ignore, or with FailureLimit=0, a unit is not started again.
 Invariant 5: while the cluster is paused, no unit is recovered. Recovery takes place when the pause ends.
 Invariant 6: with OnNodeShutdown=wait, a unit stays down while the node on which it ran is shut down. The
@@ -40,7 +40,7 @@ from synod.model.spec import Reaction
 from synod.model.spec_index import SpecIndex
 
 RETRY_LEVEL: Final = 2
-"""The feature level from which invariant 3 holds. Before, the log treats every unit as a job."""
+"""The feature level from which invariant 3 holds. Before, the log treats every unit as a batch unit."""
 PAUSE_MAX_SEC: Final = 60
 """The longest pause between two attempts. The first is a second, and each is twice the one before."""
 COUNT_MAX: Final = 1 << 31
@@ -104,8 +104,8 @@ def note_failure(
     An upheld unit (Upholds=) is also started again after a successful exit.
     """
     spec, has_failed, has_retries = row.spec, release.ending is StopReason.FAILED, level >= RETRY_LEVEL
-    is_job = release.is_job or release.has_worked or release.is_failed_oneshot
-    must_stay_active = has_retries and not (is_job or release.had_stop_job)
+    is_batch = release.is_batch or release.has_worked or release.is_failed_oneshot
+    must_stay_active = has_retries and not (is_batch or release.had_stop_job)
     is_first_start = not (row.has_been_up or is_upheld)
     is_final = is_first_start and (release.is_failed_oneshot or row.is_left_alone) and not must_stay_active
     is_counted = spec is not None and spec.failure_limit > 0 and not is_final
@@ -137,7 +137,7 @@ def note_failure(
         and (release.has_worked or release.was_skipped)
         and not must_stay_active,
         is_failed_oneshot=release.is_failed_oneshot,
-        is_job=release.is_job,
+        is_batch=release.is_batch,
     )
 
 

@@ -72,7 +72,7 @@ class LocalUnit:
     """For a unit that is down: why its resource may still be in use, as a clause; see host/in_use.py."""
     is_failed_oneshot: bool = False
     """Whether the unit has Type=oneshot without RemainAfterExit=, and has failed or has ``remains``."""
-    is_job: bool = False
+    is_batch: bool = False
     """Whether the unit has Type=oneshot without RemainAfterExit=, or is such a timer."""
     restarts: int = 0
     """How often this agent has seen the unit begin to wait for an automatic restart (Restart=)."""

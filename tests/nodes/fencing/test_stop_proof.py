@@ -109,7 +109,7 @@ def test_a_stop_that_no_agent_has_seen_counts_only_if_it_succeeded(cluster: Clus
 
 
 @BOTH_RELEASES
-def test_each_request_runs_a_job_once_more_after_a_failed_teardown(cluster: Cluster) -> None:
+def test_each_request_runs_a_batch_unit_once_more_after_a_failed_teardown(cluster: Cluster) -> None:
     job, generator = "job.service", "/run/systemd/system-generators/job"
     text = (
         "[Service]\nType=oneshot\nExecStart=sh -c 'echo >>/tmp/runs'\nExecStopPost=test ! -e /tmp/bad-stop"

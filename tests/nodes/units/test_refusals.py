@@ -58,7 +58,9 @@ def test_a_failure_has_the_exit_reason_of_the_resource_agent(cluster: Cluster) -
         assert cluster.show(name)["health"] == "critical"
 
 
-def test_the_log_learns_the_timeout_of_a_slow_start_and_that_a_job_is_working(cluster: Cluster) -> None:
+def test_the_log_learns_the_timeout_of_a_slow_start_and_that_a_batch_unit_is_working(
+    cluster: Cluster,
+) -> None:
     slow, job = "slow.service", "long-job.service"
     waiting = f"{HOME}[Service]\nExecStart=/bin/sh -c 'until test -e /run/go; do sleep 0.2; done; %s'\n"
     files = {

@@ -226,7 +226,7 @@ def test_a_colocated_oneshot_that_fails_on_one_node_is_tried_on_another() -> Non
     becomes(world, lambda: where(world, "web") == "b", "web runs where its command works")
 
 
-def test_the_failed_provider_of_a_timers_job_waits_for_the_next_run() -> None:
+def test_the_failed_provider_of_a_timers_batch_unit_waits_for_the_next_run() -> None:
     world = cluster(spec("job.timer"), spec("job", requires="tables", after="tables"), on("tables", "c"))
     behave(world, "tables", is_brief=True, failures=1)
     assert systemctl(world, "a", "start", "job").status != 0
@@ -237,7 +237,7 @@ def test_the_failed_provider_of_a_timers_job_waits_for_the_next_run() -> None:
 @pytest.mark.parametrize(
     ("keys", "runs"), [({"wants": "vip"}, 1), ({"wants": "vip", "colocate_with": "vip"}, 2)]
 )
-def test_a_finished_job_in_wants_is_repeated_only_if_it_is_colocated(
+def test_a_finished_batch_unit_in_wants_is_repeated_only_if_it_is_colocated(
     keys: dict[str, str], runs: int
 ) -> None:
     world = running(spec("vip"))

@@ -231,13 +231,13 @@ def test_a_failed_start_whose_teardown_fails_is_not_tried_elsewhere() -> None:
 
 
 @pytest.mark.parametrize("has_new_agent", [False, True])
-@pytest.mark.parametrize("is_job", [False, True])
+@pytest.mark.parametrize("is_batch", [False, True])
 def test_a_failed_start_is_not_forgotten_while_its_stop_is_unproved(
-    is_job: bool, has_new_agent: bool
+    is_batch: bool, has_new_agent: bool
 ) -> None:
     world = cluster(on(ROLE, "b", "c", prefer="b:10"))
     world.run(3 * SEC)
-    behave(world, ROLE, is_brief=is_job)
+    behave(world, ROLE, is_brief=is_batch)
     behave(world, ROLE, "b", needs_teardown=True, failures=1)
     world.synodctl("a", StartUnits(unit=u(ROLE), is_waiting=False))
     world.run(10 * SEC)
@@ -248,10 +248,10 @@ def test_a_failed_start_is_not_forgotten_while_its_stop_is_unproved(
     world["b"].confirm_stopped(u(ROLE))
     world.run(10 * SEC)
     runs = sum(world[node].services.runs(u(ROLE)) for node in "bc")
-    assert (runs, bool(where(world, ROLE))) == ((1, False) if is_job else (2, True))
+    assert (runs, bool(where(world, ROLE))) == ((1, False) if is_batch else (2, True))
 
 
-def test_a_job_that_succeeds_after_a_failed_teardown_is_not_repeated() -> None:
+def test_a_batch_unit_that_succeeds_after_a_failed_teardown_is_not_repeated() -> None:
     world = cluster(on("job", "b"))
     behave(world, "job", needs_teardown=True, is_brief=True, failures=1)
     for _ in range(2):  # as by its timer
@@ -283,7 +283,7 @@ def start(world: CheckedWorld, program: str, name: str) -> Call:
 
 @pytest.mark.sweep(keep=2)
 @pytest.mark.parametrize("program", ["systemctl", "synodctl"])
-def test_each_start_request_runs_a_job_once_more_where_its_teardown_has_failed(program: str) -> None:
+def test_each_start_request_runs_a_batch_unit_once_more_where_its_teardown_has_failed(program: str) -> None:
     world = cluster(on("job", "b", "c", prefer="b:10"))
     world.run(3 * SEC)
     behave(world, "job", needs_teardown=True, is_brief=True, failures=2)

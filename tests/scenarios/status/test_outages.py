@@ -109,7 +109,7 @@ def test_a_group_that_moves_or_restarts_is_never_critical() -> None:
     assert "critical" not in found
 
 
-def test_a_long_job_is_healthy_but_a_service_that_waits_for_it_is_not() -> None:
+def test_a_long_batch_unit_is_healthy_but_a_service_that_waits_for_it_is_not() -> None:
     world = formed(DB, WEB)
     behave(world, "db", start_usec=NEVER, is_brief=True)
     start(world, "web", is_waiting=False)

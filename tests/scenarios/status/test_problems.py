@@ -193,7 +193,7 @@ def test_a_new_agent_does_not_repeat_an_old_reset() -> None:
     assert world["b"].services.show(u("db")).active == "failed"
 
 
-def test_a_successful_job_is_healthy_throughout() -> None:
+def test_a_successful_batch_unit_is_healthy_throughout() -> None:
     world = cluster(DB, TIMER)
     world.run(3 * SEC)
     behave(world, "db", is_brief=True)

@@ -141,7 +141,7 @@ def test_a_false_condition_counts_against_its_node() -> None:
 
 
 @pytest.mark.parametrize("end", ["crash", "finish"])
-def test_a_skipped_start_after_an_exit_is_not_taken_for_a_finished_job(end: str) -> None:
+def test_a_skipped_start_after_an_exit_is_not_taken_for_a_finished_batch_unit(end: str) -> None:
     world = started(spec("db", prefer="a:100 b:50"))
     behave(world, "db", "a", is_skipped=True)
     getattr(world["a"].services, end)(u("db"))
@@ -435,7 +435,7 @@ def test_without_another_node_systemd_goes_on_restarting() -> None:
 
 
 @KINDS
-def test_a_daemon_that_exits_before_the_agent_has_seen_it_up_is_no_job(*, is_per_node: bool) -> None:
+def test_a_daemon_that_exits_before_the_agent_has_seen_it_up_is_no_batch_unit(*, is_per_node: bool) -> None:
     world = cluster(on("db", "b", instances=None if is_per_node else 1))
     world.run(3 * SEC)
     machine, moved = world["b"], world["b"].moved

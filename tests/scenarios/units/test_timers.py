@@ -16,11 +16,11 @@ from tests.scenarios.helpers import MSEC, SEC, Order, behave, cluster, spec, syn
 
 DUE: Final = 20 * SEC
 PERIOD: Final = 300 * SEC
-TIMER, JOB = u("job.timer"), u("job")
+TIMER, SERVICE = u("backup.timer"), u("backup")
 
 
 class Calendar:
-    """A machine's job.timer with OnCalendar= at DUE and each PERIOD later, and without Persistent=."""
+    """A machine's backup.timer with OnCalendar= at DUE and each PERIOD later, and without Persistent=."""
 
     def __init__(self, world: CheckedWorld, machine: Machine) -> None:
         self._clock, self._machine = world.clock, machine
@@ -34,11 +34,11 @@ class Calendar:
         self._clock.after(PERIOD, self._elapse)
         if self._machine.is_on and self._machine.services.is_active(TIMER):
             self._is_running, self._elapsed_at = True, self._clock.now
-            self._machine.services.run("start", JOB, self._ended)
+            self._machine.services.run("start", SERVICE, self._ended)
 
     def _ended(self, result: str) -> None:
         self._is_running = False
-        self._runs_at_failure = self._machine.services.runs(JOB) if result == "dependency" else -1
+        self._runs_at_failure = self._machine.services.runs(SERVICE) if result == "dependency" else -1
 
     def _read(self, unit: UnitName) -> TimerRead:
         now, services = self._clock.now, self._machine.services
@@ -46,35 +46,35 @@ class Calendar:
             return TimerRead(unit=unit)
         return TimerRead(
             unit=unit,
-            job=JOB,
+            service=SERVICE,
             now_usec=now,
             due_usec=0 if self._is_running else now - (now - DUE) % PERIOD + PERIOD,
             is_elapsing=self._is_running,
             has_elapsed=self._elapsed_at >= services.started_at(unit),
-            gate_failure=self._elapsed_at if services.runs(JOB) == self._runs_at_failure else 0,
+            gate_failure=self._elapsed_at if services.runs(SERVICE) == self._runs_at_failure else 0,
         )
 
 
 class Stage:
-    """A cluster whose timer runs on a, and whose job runs on its last node."""
+    """A cluster whose timer runs on a, and whose service runs on its last node."""
 
     def __init__(
         self, nodes: str = "abc", timer_nodes: str = "", *, timers: int | None = 1, services: int | None = 1
     ) -> None:
-        timer = spec("job.timer", prefer="a:10", nodes=timer_nodes, instances=timers)
-        job = spec("job", prefer=f"{nodes[-1]}:10", instances=services)
-        self.world = cluster(timer, job, nodes=nodes)
+        timer = spec("backup.timer", prefer="a:10", nodes=timer_nodes, instances=timers)
+        service = spec("backup", prefer=f"{nodes[-1]}:10", instances=services)
+        self.world = cluster(timer, service, nodes=nodes)
         self.world.run(3 * SEC)
-        behave(self.world, "job", is_brief=True)
+        behave(self.world, "backup", is_brief=True)
         for machine in self.world.machines.values():
             Calendar(self.world, machine)
         self._order = Order(self.world)
-        assert systemctl(self.world, "a", "start", "job.timer").status == 0
+        assert systemctl(self.world, "a", "start", "backup.timer").status == 0
 
     def runs_at(self, usec: int) -> int:
-        """Advance the clock to a time, and return the number of the job's runs on all nodes."""
+        """Advance the clock to a time, and return the number of the service's runs on all nodes."""
         self.world.run(usec - self.world.clock.now)
-        return sum(line.startswith("job activating") for line in self._order.lines)
+        return sum(line.startswith("backup activating") for line in self._order.lines)
 
 
 def lose_agents(world: CheckedWorld) -> None:
@@ -126,10 +126,10 @@ def test_several_missed_runs_are_made_once_and_the_timer_goes_on() -> None:
 
 def test_the_agent_ends_before_it_has_reported_the_timer() -> None:
     stage = Stage("a")
-    assert systemctl(stage.world, "a", "stop", "job.timer").status == 0
+    assert systemctl(stage.world, "a", "stop", "backup.timer").status == 0
     machine, read = stage.world["a"], stage.world["a"].read_timer
     machine.read_timer = lambda unit: TimerRead(unit=unit)
-    assert systemctl(stage.world, "a", "start", "job.timer").status == 0
+    assert systemctl(stage.world, "a", "start", "backup.timer").status == 0
     lose_agents(stage.world)
     assert stage.runs_at(DUE + 110 * SEC) == 0
     machine.read_timer = read
@@ -157,7 +157,7 @@ def test_a_blow_to_the_timer_around_the_due_time_leaves_one_run(blow: str, offse
 
 def test_a_run_by_hand_does_not_replace_the_missed_run() -> None:
     stage = Stage()
-    assert systemctl(stage.world, "b", "start", "job").status == 0
+    assert systemctl(stage.world, "b", "start", "backup").status == 0
     assert stage.runs_at(DUE - SEC) == 1
     stage.world["a"].power_cut()
     assert stage.runs_at(DUE + 20 * SEC) == 2
@@ -165,9 +165,9 @@ def test_a_run_by_hand_does_not_replace_the_missed_run() -> None:
 
 def test_a_start_that_joins_a_run_under_way_is_not_repeated() -> None:
     stage = Stage()
-    behave(stage.world, "job", start_usec=20 * SEC)
+    behave(stage.world, "backup", start_usec=20 * SEC)
     stage.runs_at(DUE - 10 * SEC)
-    stage.world.systemctl("b", "start", JOB)
+    stage.world.systemctl("b", "start", SERVICE)
     assert stage.runs_at(DUE + 20 * SEC) == 1
 
 
@@ -176,8 +176,8 @@ def test_a_timer_that_an_administrator_has_stopped_misses_nothing() -> None:
     stage.world.run(SEC)
     assert synodctl(stage.world, "b", StopUnits(unit=TIMER, is_waiting=True)).status == 0
     stage.runs_at(DUE + 10 * SEC)
-    assert systemctl(stage.world, "b", "start", "job.timer").status == 0
-    assert (stage.runs_at(DUE + 20 * SEC), where(stage.world, "job.timer")) == (0, "a")
+    assert systemctl(stage.world, "b", "start", "backup.timer").status == 0
+    assert (stage.runs_at(DUE + 20 * SEC), where(stage.world, "backup.timer")) == (0, "a")
 
 
 @pytest.mark.parametrize("timers", [1, None], ids=["exclusive timer", "per-node timer"])
@@ -197,7 +197,7 @@ def test_the_run_of_a_per_node_service_whose_gate_has_failed_is_made_once(timers
 @pytest.mark.parametrize("has_outage", [False, True])
 def test_a_timer_with_two_instances_makes_one_run(*, has_outage: bool) -> None:
     stage = Stage(timers=2)
-    behave(stage.world, "job", start_usec=SEC)
+    behave(stage.world, "backup", start_usec=SEC)
     stage.runs_at(DUE - SEC)
     if has_outage:
         switch(*"abc", is_on=False)(stage.world)

@@ -79,9 +79,9 @@ def _of_units(scene: Scene) -> Iterator[str]:
         if not scene.is_wanted(unit) or scene.verdict(unit) is not Verdict.FREE:
             continue
         idle = [name for name in scene.places(unit) if name not in running]
-        if scene.is_job(unit):
+        if scene.is_batch(unit):
             if not scene.has_run(unit):
-                yield f"L1 down: the job {unit} has not run, although it could"
+                yield f"L1 down: the batch unit {unit} has not run, although it could"
         elif not spec.is_exclusive:
             yield from (f"L1 down: {unit} does not run on {name}, although it could" for name in idle)
         elif idle and len(running) < (spec.instances or 0):
@@ -89,7 +89,7 @@ def _of_units(scene: Scene) -> Iterator[str]:
 
 
 def _is_outage(scene: Scene, unit: UnitName) -> bool:
-    is_down = not scene.runs_anywhere(unit) and not scene.may_be_job(unit)
+    is_down = not scene.runs_anywhere(unit) and not scene.may_be_batch(unit)
     return is_down and bool(scene.is_wanted(unit)) and not scene.may_be_held(unit)
 
 
@@ -98,7 +98,7 @@ def _is_in_order(scene: Scene, unit: UnitName) -> bool:
     running, instances = scene.running[unit], scene.specs[unit].instances
     if scene.is_wanted(unit) is False:
         return not running and not scene.is_stopped_one_by_one(unit)
-    if scene.is_job(unit):
+    if scene.is_batch(unit):
         return scene.has_run(unit) and scene.verdict(unit) is Verdict.FREE
     if not running:
         return scene.verdict(unit) is Verdict.HELD and not scene.has_opted_out(unit)

@@ -115,13 +115,13 @@ class Scene:
         is_gone = not machine.is_on or name in self.cut_off or machine.services.is_hung
         return is_gone and was_managed and set(devices) in ({None}, {"works"})
 
-    def is_job(self, unit: UnitName) -> bool:
+    def is_batch(self, unit: UnitName) -> bool:
         """Whether a unit ends with its start."""
         return any(self._behaviour(name, unit).is_brief for name in self._machines)
 
-    def may_be_job(self, unit: UnitName) -> bool:
-        """Whether a unit may end for good, as a job or a unit of OnFailure= or OnSuccess= may."""
-        return self.is_job(unit) or unit in self._triggered
+    def may_be_batch(self, unit: UnitName) -> bool:
+        """Whether a unit may end for good, as a oneshot or a unit of OnFailure= or OnSuccess= may."""
+        return self.is_batch(unit) or unit in self._triggered
 
     def runs_anywhere(self, unit: UnitName) -> list[NodeName]:
         """List the nodes on which a unit is active, whether or not they are present."""
@@ -158,7 +158,7 @@ class Scene:
         spec = self.specs[user]
         if unit not in spec.pulled_in or spec.stops_when_unneeded or not spec.is_exclusive:
             return False
-        is_steady = self.is_wanted(user) and not self.may_be_job(user) and not self.has_opted_out(user)
+        is_steady = self.is_wanted(user) and not self.may_be_batch(user) and not self.has_opted_out(user)
         breaks = [
             one.until for one in self._history.units.get(user, ()) if not one.value and not one.is_void
         ]
@@ -196,10 +196,10 @@ class Scene:
         """Whether a unit has to come back from any failure."""
         spec = self.specs[unit]
         is_default = spec.is_managed and spec.when_failed is Reaction.RECOVER and spec.failure_limit > 0
-        return is_default and not self.may_be_job(unit)
+        return is_default and not self.may_be_batch(unit)
 
     def has_run(self, unit: UnitName) -> bool:
-        """Whether a job has ended since its last start."""
+        """Whether a oneshot has ended since its last start."""
         return self._history.ended.get(unit, -1) >= self.requested_at(unit)
 
     def _ticket_obstacle(self, spec: UnitSpec) -> Verdict:
@@ -223,7 +223,7 @@ class Scene:
             return [one for one in named if one in self.specs]
 
         return any(
-            self._ticket_obstacle(self.specs[name]) or self._may_be_stopped(name) or self.is_job(name)
+            self._ticket_obstacle(self.specs[name]) or self._may_be_stopped(name) or self.is_batch(name)
             for name in reach([unit], sources)
         )
 
@@ -284,11 +284,11 @@ class Scene:
             return min(self._ticket_obstacle(self.specs[provider]), Verdict.UNDECIDED)
         if provider not in self.specs:
             return Verdict.UNDECIDED
-        if self.is_job(provider) and provider in spec.binds_to + spec.requisite:
+        if self.is_batch(provider) and provider in spec.binds_to + spec.requisite:
             return Verdict.BLOCKED
         if self.running[provider] and self.is_complete(provider):  # a share does not influence the placement
             return Verdict.BLOCKED
-        if self.is_job(provider):
+        if self.is_batch(provider):
             has_worked = (
                 self.is_wanted(provider) and self.has_run(provider) and not self._has_failed(provider)
             )
@@ -301,7 +301,7 @@ class Scene:
 
     def _absence(self, unit: UnitName) -> Verdict:
         """Return what it means for another unit that this unit does not serve it."""
-        if unit not in self.specs or self.runs_anywhere(unit) or self.is_job(unit):
+        if unit not in self.specs or self.runs_anywhere(unit) or self.is_batch(unit):
             return Verdict.UNDECIDED
         if self._stop_of(unit) is not None:
             return Verdict.HELD
@@ -397,7 +397,7 @@ class Scene:
             and not (spec.uses or spec.tickets or any(_are_apart(spec, one) for one in self.specs.values()))
             and all(self.running.get(one) for one in spec.needed)
             and self.is_wanted(spec.unit)
-            and not (self.may_be_job(spec.unit) or self.has_opted_out(spec.unit))
+            and not (self.may_be_batch(spec.unit) or self.has_opted_out(spec.unit))
             and self._is_open(spec, name)
             for spec in group
         )

@@ -97,7 +97,7 @@ def local_unit(state: UnitState) -> LocalUnit:
         jobs_done=state.jobs_done,
         was_unclean=state.was_unclean,
         is_stop_incomplete=is_incomplete,
-        is_failed_oneshot=state.last_run.is_job and (state.active_state == "failed" or bool(remains)),
+        is_failed_oneshot=state.last_run.is_batch and (state.active_state == "failed" or bool(remains)),
         restarts=state.restarts_seen,
         remains=remains,
     )
@@ -121,7 +121,7 @@ class JobRunner:
         self._manager = manager
         self._feed = feed
         self.parts: Final = Parts(manager)
-        self.job_units: Container[UnitName] = ()
+        self.batch_units: Container[UnitName] = ()
         """The units that their files make jobs. PID 1 would have to load an inactive unit to tell that."""
         self._lingering: dict[UnitName, None] = {}
         self._rereading: dict[UnitName, None] = {}
@@ -304,7 +304,7 @@ class JobRunner:
 
     def _local_unit(self, state: UnitState) -> LocalUnit:
         unit = local_unit(state)
-        return replace(unit, is_job=True) if unit.unit in self.job_units else unit
+        return replace(unit, is_batch=True) if unit.unit in self.batch_units else unit
 
     def _with_parts(self, unit: LocalUnit) -> LocalUnit:
         """Add the last reported states of the unit's parts."""

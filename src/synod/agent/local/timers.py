@@ -14,7 +14,7 @@ _INFINITY: Final = (1 << 64) - 1
 
 
 async def read_timer(manager: Manager, unit: UnitName) -> TimerRead:
-    """Read a timer. The result names no job if PID 1 does not answer, or the timer is not active."""
+    """Read a timer. The result names no service if PID 1 does not answer, or the timer is not active."""
     try:
         return await _read(manager, unit)
     except SynodError:
@@ -37,7 +37,7 @@ async def _read(manager: Manager, unit: UnitName) -> TimerRead:
     has_failed = has_elapsed and await _has_failed_at_gate(manager, UnitName(found["Unit"]), elapsed_at)
     return TimerRead(
         unit=unit,
-        job=found["Unit"],
+        service=found["Unit"],
         now_usec=now_usec,
         due_usec=min([due_usec, *events]),
         is_elapsing=found["SubState"] == "running" or 0 < due_usec <= now_usec,

@@ -314,7 +314,7 @@ class UnitMonitor:
         if check.needs_reload or fallbacks.removed or any(unit in fallbacks.written for unit in ungated):
             await self.manager.daemon_reload()
         self.jobs.parts.load(parts, {name for name, unit in units.items() if unit.is_umbrella})
-        self.jobs.job_units = {name for name, unit in units.items() if unit.is_job}
+        self.jobs.batch_units = {name for name, unit in units.items() if unit.is_batch}
         self._watch(specs)
         await self.jobs.adopt_oneshots(
             {name for name, one in units.items() if one.value("Service", "ExecStopPost")}

@@ -55,7 +55,7 @@ def not_enabled(view: View, unit: LoadedUnit) -> Iterator[Finding]:
     may_run_here = not view.node or view.node in (eligible(spec) or (view.node,))
     # If such a service were enabled, a boot could start it at the wrong time.
     is_on_demand = (
-        unit.is_job
+        unit.is_batch
         or spec.stops_when_unneeded
         or spec.conflicts
         or view.dependents(unit.name, ("OnFailure", "OnSuccess", "Conflicts"))

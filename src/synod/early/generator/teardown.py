@@ -32,7 +32,7 @@ def teardown_lines(name: str, assignments: list[Assignment]) -> list[str]:
         return []
     stops = _values(service, "ExecStop")
     unit = name.replace("\\", "\\\\")
-    # The ExecStop= of a job may mean "after success", and a job declares no state that needs undoing.
+    # The ExecStop= of a batch unit may mean "after success", and it declares no state that needs undoing.
     has_state = boolean_setting(service, "Service", "RemainAfterExit", default=False)
     undos = [_undo(unit, command) for command in stops] if has_state else []
     # The dash keeps the unit's result as it would be without these commands.

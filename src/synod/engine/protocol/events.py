@@ -391,7 +391,7 @@ class TimerRead:
     """The result of ReadTimer. The times are in microseconds since 1970."""
 
     unit: UnitName
-    job: str = ""
+    service: str = ""
     """The unit that the timer starts; empty if the timer could not be read, or is not active."""
     now_usec: int = 0
     due_usec: int = 0

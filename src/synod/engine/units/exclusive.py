@@ -497,7 +497,7 @@ class ExclusiveController:
         view, has_run = self._view, run.attempt.was_up or self._has_worked(unit, run, seen)
         reason = FINISHED_NORMALLY if has_run else "its start was skipped or canceled"
         release = self._release_command(unit, run, StopReason.FINISHED, reason)
-        if view.state.level < RETRY_LEVEL or release.is_job or not view.row(unit).is_recovered:
+        if view.state.level < RETRY_LEVEL or release.is_batch or not view.row(unit).is_recovered:
             return release
         if release.was_skipped:
             return replace(release, reason=losses.SKIPPED, rules_out_node=True)
@@ -533,7 +533,7 @@ class ExclusiveController:
 
         The grant, provider or lease that was missing then may be present now.
         """
-        has_finished = run.attempt.was_up and not seen.was_skipped and losses.is_job(self._view, unit)
+        has_finished = run.attempt.was_up and not seen.was_skipped and losses.is_batch(self._view, unit)
         is_clean = not (run.attempt.has_failed(seen) or has_finished or self._has_worked(unit, run, seen))
         was_without_lease = run.attempt.is_inherited and seen.was_skipped  # a new agent has no lease yet
         was_closed = run.attempt.was_gate_closed or run.attempt.was_gate_late or was_without_lease
@@ -550,8 +550,8 @@ class ExclusiveController:
         was_up = run.attempt.was_up or has_worked
         was_skipped = seen.was_skipped and not (was_up or run.attempt.was_canceled)
         has_retries = self._view.state.level >= RETRY_LEVEL
-        is_job = has_retries and losses.is_job(self._view, unit)
-        if has_retries and not is_job and self._view.row(unit).is_recovered:
+        is_batch = has_retries and losses.is_batch(self._view, unit)
+        if has_retries and not is_batch and self._view.row(unit).is_recovered:
             has_worked = False  # a daemon that exits at once looks like a oneshot in PID 1's signals
         return Release(
             unit=unit,
@@ -565,7 +565,7 @@ class ExclusiveController:
             is_unclean=run.attempt.is_unclean(stop_reason, seen),
             is_failed_oneshot=seen.is_failed_oneshot
             or (run.attempt.is_failed_oneshot and stop_reason is StopReason.FAILED),
-            is_job=is_job,
+            is_batch=is_batch,
             rules_out_node=has_retries and run.attempt.rules_out_node,
         )
 

@@ -86,7 +86,7 @@ class InstanceRecovery:
 
     def covers(self, unit: UnitName) -> bool:
         """Whether an instance is started again when it ends by itself, or when its start is skipped."""
-        return self._view.row(unit).is_recovered and not losses.is_job(self._view, unit)
+        return self._view.row(unit).is_recovered and not losses.is_batch(self._view, unit)
 
     def lose(self, unit: UnitName, reason: str, *, rules_out_node: bool) -> None:
         """Have the end of the present run count as a failure, even if a stop job ends it."""

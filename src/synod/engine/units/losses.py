@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The loss of an instance: the end of a unit that must stay active, which nobody has requested.
 
-Every unit but a job must stay active; see ``is_job()``. After a mere exit, the controller in exclusive.py
-releases the grant, and dependents keep running as on a single node. An instance is *lost* if PID 1 stops it
-for a local cause (engine/jobs/stop.py), if systemd has restarted it too often, or if it is a mount that ends
-without a job or fails its check. The controller then does the same in each case:
+Every unit but a batch unit must stay active; see ``is_batch()``. After a mere exit, the controller in
+exclusive.py releases the grant, and dependents keep running as on a single node. An instance is *lost* if
+PID 1 stops it for a local cause (engine/jobs/stop.py), if systemd has restarted it too often, or if it is a
+mount that ends without a job or fails its check. The controller then does the same in each case:
 
 1. It raises an alarm, which lasts until the fail count in the log shows the failure.
 2. It stops the instance and its dependents, which keep their desired state. It repeats a stop that fails.
@@ -27,13 +27,13 @@ EXITED: Final = "it exited without a stop request"
 _UNMOUNTED: Final = "was unmounted without a stop request"
 
 
-def is_job(view: NodeView, unit: UnitName) -> bool:
+def is_batch(view: NodeView, unit: UnitName) -> bool:
     """Whether a unit that is down was meant to end: it is a oneshot, a handler, or activated on demand.
 
     A socket or path counts only while it is active, because otherwise nothing would bring the unit back.
     """
     rows = view.state.rows
-    if view.observed(unit).is_job or is_handler(rows, view.row(unit)):
+    if view.observed(unit).is_batch or is_handler(rows, view.row(unit)):
         return True
     return any(
         name.endswith(".timer") or view.observed(name).is_up or view.row(name).is_seen_up

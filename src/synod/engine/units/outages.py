@@ -19,7 +19,7 @@ from synod.engine.context.view import NodeView
 from synod.engine.dependencies.readiness import Readiness
 from synod.engine.dependencies.start_check import CheckResult, Outlook, StartCheck
 from synod.model.commands import Desired, NodeState
-from synod.model.failures import is_failed, is_job
+from synod.model.failures import is_batch, is_failed
 from synod.model.job_notes import JobNote, NoteJobs
 from synod.model.rows import Row
 from synod.model.spec import UnitSpec
@@ -141,7 +141,7 @@ class Outages:
 
     def _is_at_rest(self, row: Row) -> bool:
         """Whether a unit has done its work, or lacks a ticket."""
-        has_ended = row.is_done or (row.failure is not None and is_job(self._view.state.rows, row))
+        has_ended = row.is_done or (row.failure is not None and is_batch(self._view.state.rows, row))
         return (has_ended or bool(row.lacks)) and not is_failed(row)
 
     def _is_kept_down(self, unit: UnitName, path: tuple[UnitName, ...] = ()) -> bool:
@@ -208,7 +208,7 @@ class Outages:
         return not outage.is_fault and self._view.now < outage.since + max([START_USEC, *timeouts])
 
     def _is_working(self, row: Row) -> bool:
-        """Whether the unit is a job that runs. Before an upgrade has ended, any start might be a job."""
+        """Whether this is a batch unit that runs. Before an upgrade has ended, any start might be one."""
         if self._view.state.level < NoteJobs.LEVEL:
             return "activating" in map(row.observed.get, self._online(row.hosts()))
         return any(one.is_working for one in self._notes(row))

@@ -7,7 +7,7 @@ undo that. The saved state records the progress for the next agent, because a re
 provider may come up again, while no agent runs.
 
 The controller has two helpers. ``InstanceRecovery`` (instance_recovery.py) decides when an instance that has
-ended is started again. ``OneshotResults`` detects successful starts of jobs, which leave no active unit.
+ended is started again. ``OneshotResults`` detects successful starts of oneshots, which leave no active unit.
 """
 
 from collections.abc import Mapping
@@ -174,7 +174,7 @@ class PerNodeController:
         The unit has to run again, because its state does not prove a success. A stop ends the hold.
         """
         view, row, seen = self._view, self._view.row(unit), self._view.observed(unit)
-        if not (seen.is_job and seen.is_gone and row.is_wanted and view.observed(hold_of(unit)).is_up):
+        if not (seen.is_batch and seen.is_gone and row.is_wanted and view.observed(hold_of(unit)).is_up):
             return False
         if seen.has_failed or row.is_done_on(view.me) or row.is_left_alone or not row.is_recovered:
             return False

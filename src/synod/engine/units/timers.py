@@ -1,10 +1,11 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Makes up for the run of an exclusive job that fell due while the cluster could not start it.
+"""Makes up for the run of an exclusive service that fell due while the cluster could not start it.
 
-The gate of the job may have failed or timed out, or the timer may have been active on no node. One rule
-covers all causes. The timer's node keeps the time of the next run in the log, with the job's revision. If
-that time has passed, the timer waits for a later one, and the revision is still the same, the run was
-missed. A single entry then starts the job and records the new time, so several missed runs are made once.
+The gate of the service may have failed or timed out, or the timer may have been active on no node. One rule
+covers all causes. The timer's node keeps the time of the next run in the log, with the service's revision.
+If that time has passed, the timer waits for a later one, and the revision is still the same, the run was
+missed. A single entry then starts the service and records the new time, so several missed runs are made
+once.
 
 A per-node unit starts without a request to the log. Its node makes up for a run that has failed at the gate.
 """
@@ -44,7 +45,7 @@ class MissedRuns:
         self._gate_failures: dict[UnitName, int] = {}
         """The last ``TimerRead.gate_failure`` of each timer that was dealt with."""
         self._timers_of: dict[UnitName, dict[UnitName, None]] = {}
-        """The timers of each job."""
+        """The timers of each service."""
         self._read_at: dict[UnitName, Usec] = {}
         self._busy: dict[UnitName, int] = {}
         """The timers that are being read or reported, each with the last log index before the read."""
@@ -57,7 +58,7 @@ class MissedRuns:
         return min((at for unit, at in self._read_at.items() if unit not in self._busy), default=None)
 
     def note(self, unit: UnitName) -> None:
-        """Have a timer read, if ``unit`` is that timer or its job. Call this when a unit has changed."""
+        """Have a timer read, if ``unit`` is that timer or its service. Call this when a unit has changed."""
         for timer in (unit,) if unit.endswith(".timer") else self._timers_of.get(unit, ()):
             if self._runs_here(timer):
                 self._read_at[timer] = self._view.now
@@ -82,51 +83,51 @@ class MissedRuns:
     def handle(self, read: TimerRead) -> None:
         """Compare a timer with the log, and report a new time or a missed run."""
         view, unit = self._view, read.unit
-        applied, job = self._busy.pop(unit), view.row(UnitName(read.job))
+        applied, service = self._busy.pop(unit), view.row(UnitName(read.service))
         if not self._runs_here(unit):
             return
-        if read.job:
-            self._timers_of.setdefault(job.unit, {})[unit] = None
-            if job.is_per_node:
-                self._follow_instance(read, job)
-            if job.spec is None or not job.spec.is_exclusive or not self._reports(unit):
+        if read.service:
+            self._timers_of.setdefault(service.unit, {})[unit] = None
+            if service.is_per_node:
+                self._follow_instance(read, service)
+            if service.spec is None or not service.spec.is_exclusive or not self._reports(unit):
                 return
         known = view.row(unit).next_run
-        known = known if known is not None and known.job == read.job else None
-        is_unrequested = known is not None and known.revision == job.revision
-        if not read.job or job.revision > applied:  # the read may be older than that request
+        known = known if known is not None and known.service == read.service else None
+        is_unrequested = known is not None and known.revision == service.revision
+        if not read.service or service.revision > applied:  # the read may be older than that request
             self._read_later(unit)
         elif read.is_elapsing:
             self._read_later(unit)
-            if known is not None and known.due_usec and is_unrequested and job.is_wanted:
+            if known is not None and known.due_usec and is_unrequested and service.is_wanted:
                 self._report(unit, replace(known, due_usec=0))  # the start joins a run that is under way
         elif known is None or not is_unrequested or abs(known.due_usec - read.due_usec) >= JITTER_USEC:
-            next_run = NextRun(job=job.unit, due_usec=read.due_usec, revision=job.revision)
-            self._report(unit, next_run, has_missed_run=self._has_missed_run(read, known, job))
+            next_run = NextRun(service=service.unit, due_usec=read.due_usec, revision=service.revision)
+            self._report(unit, next_run, has_missed_run=self._has_missed_run(read, known, service))
 
-    def _follow_instance(self, read: TimerRead, job: Row) -> None:
+    def _follow_instance(self, read: TimerRead, service: Row) -> None:
         view = self._view
-        if not view.observed(job.unit).is_gone:
+        if not view.observed(service.unit).is_gone:
             return  # its next change has the timer read again
         if read.gate_failure not in (0, self._gate_failures.get(read.unit)):
             self._gate_failures[read.unit] = read.gate_failure
-            if not job.lacks and not is_reached_by_stop(view.state.rows, job.unit):
-                self._start_later(job.unit)
-                view.outbox.enqueue([job.unit])
-                self._log_missed_run(read.unit, job.unit)
+            if not service.lacks and not is_reached_by_stop(view.state.rows, service.unit):
+                self._start_later(service.unit)
+                view.outbox.enqueue([service.unit])
+                self._log_missed_run(read.unit, service.unit)
 
-    def _log_missed_run(self, timer: UnitName, job: UnitName) -> None:
-        text = f"Starting '{job}': a run of '{timer}' fell due and was not made."
-        self._view.outbox.report(MessageId.RUN_MISSED, PRIORITY_NOTICE, text, job)
+    def _log_missed_run(self, timer: UnitName, service: UnitName) -> None:
+        text = f"Starting '{service}': a run of '{timer}' fell due and was not made."
+        self._view.outbox.report(MessageId.RUN_MISSED, PRIORITY_NOTICE, text, service)
 
-    def _has_missed_run(self, read: TimerRead, known: NextRun | None, job: Row) -> bool:
-        if job.is_wanted or 0 < read.due_usec <= read.now_usec:  # the timer is in its random delay
+    def _has_missed_run(self, read: TimerRead, known: NextRun | None, service: Row) -> bool:
+        if service.is_wanted or 0 < read.due_usec <= read.now_usec:  # the timer is in its random delay
             return False
         if known is not None:
-            return known.revision == job.revision and 0 < known.due_usec <= read.now_usec
+            return known.revision == service.revision and 0 < known.due_usec <= read.now_usec
         # The agent has ended before its first report. A pre-existing timer may have elapsed without a gate.
         row = self._view.row(read.unit)
-        is_unrequested = all(job.revision < grant.epoch for grant in row.grants.values())
+        is_unrequested = all(service.revision < grant.epoch for grant in row.grants.values())
         return read.has_elapsed and is_unrequested and row.kept is None
 
     def _read_later(self, unit: UnitName) -> None:
@@ -138,7 +139,7 @@ class MissedRuns:
             if change is None or change.refusal:
                 self._read_later(unit)
             elif has_missed_run:
-                self._log_missed_run(unit, next_run.job)
+                self._log_missed_run(unit, next_run.service)
 
         self._busy[unit] = self._view.state.applied
         report = ReportTimer(unit=unit, node=self._view.me, next_run=next_run, has_missed_run=has_missed_run)

@@ -33,7 +33,7 @@ class LastRun:
     """False for a oneshot with stop commands, unless PID 1 shows their success, or that nothing ran."""
     has_started: bool = False
     """Whether the run has reached its ExecStart=."""
-    is_job: bool = False
+    is_batch: bool = False
     """Whether the unit has Type=oneshot without RemainAfterExit=."""
 
 
@@ -211,7 +211,7 @@ def _last_run(get: Callable[[str, Any], Any]) -> LastRun:
         end_usec=end,
         is_torn_down=is_needless or (has_stopped and _have_succeeded(_ended([*stops, *posts]))),
         has_started=0 < begin <= max(active, exited) and not _has_run_nothing(starts),
-        is_job=get("Type", "") == "oneshot" and not get("RemainAfterExit", False),
+        is_batch=get("Type", "") == "oneshot" and not get("RemainAfterExit", False),
     )
 
 

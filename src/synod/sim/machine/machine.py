@@ -138,7 +138,7 @@ class Machine:
         self.send_to_site: Callable[[effects.SendToSite], None] = lambda _: None
         self.log_closed: Callable[[effects.LogClosed], None] = lambda _: None
         self.read_timer: Callable[[UnitName], events.TimerRead] = lambda unit: events.TimerRead(
-            unit=unit, job=unit.removesuffix("timer") + "service"
+            unit=unit, service=unit.removesuffix("timer") + "service"
         )
         """By default a timer never elapses."""
         self.hardware_watchdog_usec = Usec(0)

@@ -109,5 +109,5 @@ class Unit:
             has_worked=self.has_worked,
             is_stop_incomplete=self.active == "failed" and self.behaviour.has_stop_command,
             is_failed_oneshot=self.active == "failed" and self.behaviour.is_brief,
-            is_job=self.behaviour.is_brief,
+            is_batch=self.behaviour.is_brief,
         )

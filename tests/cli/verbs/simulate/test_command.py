@@ -86,7 +86,7 @@ def test_start_times_add_up_also_for_an_address(synodctl: Synodctl, tmp_path: Pa
     assert times == pytest.approx([5.5 + 2 + 4, 5.5 + 2], abs=0.7)
 
 
-def test_a_job_and_a_handler_are_not_active(synodctl: Synodctl, tmp_path: Path) -> None:
+def test_a_batch_unit_and_a_handler_are_not_active(synodctl: Synodctl, tmp_path: Path) -> None:
     job = "[Service]\nType=oneshot\n[X-Synod]\nOnFailure=db.service\nTicket=shop\n"
     report = simulate(synodctl, f"--each-failure --nodes a {write(tmp_path, {'job.service': job})}")
     assert list(report["inactive"].values()) == ["it has no start request", "it finished successfully on a"]

@@ -81,7 +81,7 @@ def read_directory(
             raise UsageError(f"--attribute: '{name}' is not one of the nodes {', '.join(names)}")
         if problem := rows[name].set_attribute(key, value):
             raise UsageError(f"--attribute: {problem}")
-    oneshots = frozenset(unit.name for unit in units if unit.is_job and unit.name.endswith(".service"))
+    oneshots = frozenset(unit.name for unit in units if unit.is_batch and unit.name.endswith(".service"))
     model = replace(new_cluster(rows.values(), specs), timing=settings.timing(), oneshots=oneshots)
     assumptions = {
         "The tickets that units need are granted.": bool(model.state.tickets),
