@@ -124,7 +124,7 @@ def test_a_unit_runs_again_after_a_renewal_around_the_kill(outage_msec: int, is_
 def test_a_kill_that_is_observed_after_the_renewal_is_no_failure() -> None:
     world = running(on("db", "b"), lease=40 * SEC)
     systemctl(world, "b", "stop", "db")
-    behave(world, "db", "b", start_usec=80 * SEC)
+    behave(world, "db", "b", start_usec=80 * SEC, stop_usec=80 * SEC)
     world.systemctl("a", "start", u("db"))
     world.run(500 * MSEC)
     cut_off(world)
@@ -134,7 +134,7 @@ def test_a_kill_that_is_observed_after_the_renewal_is_no_failure() -> None:
     world.run_until(lambda: bool(node.view.overdue), "db is killed")
     world.network.heal_all()
     world.run_until(lambda: node.lease.is_fresh, "the lease is renewed")
-    premise(node.view.observed(u("db")).active == "activating", "the kill is not observed yet")
+    premise(node.view.observed(u("db")).active == "deactivating", "the kill is not observed yet")
     behave(world, "db", "b", start_usec=MSEC)
     world["b"].news_usec = 2 * MSEC
     becomes(world, lambda: where(world, "db") == "b", "db runs again", 60 * SEC)

@@ -22,7 +22,7 @@ from synod.engine.dependencies.readiness import Readiness
 from synod.engine.protocol.effects import Reply
 from synod.engine.protocol.events import JobDone
 from synod.engine.protocol.messages import RemoteJob, RemoteJobDone
-from synod.model.commands import NodeState
+from synod.model.commands import Desired, NodeState
 
 TIMEOUT_USEC: Final = Usec(120 * USEC_PER_SEC)
 """How long to wait for a reply. Longer than PID 1's default start and stop timeout of 90 s."""
@@ -81,8 +81,8 @@ class RemoteJobs:
         return min(pending.deadline for pending in self._pending.values()) if self._pending else None
 
     def submit(self, client: int, unit: UnitName, verb: str) -> bool:
-        """Send a job to every node that runs the unit. Return False, without a reply, if no node runs it."""
-        holders = self._readiness.job_targets(unit)
+        """Send a job to every node that runs or starts the unit. Without one, return False and no reply."""
+        holders = sorted({*self._readiness.job_targets(unit), *self._starting_on(unit)})
         if not holders:
             return False
         self._count += 1
@@ -93,6 +93,17 @@ class RemoteJobs:
         for node in holders:
             self._send(node, RemoteJob(order=self._count, unit=unit, verb=verb))
         return True
+
+    def _starting_on(self, unit: UnitName) -> list[NodeName]:
+        """List the nodes with a start that is meant to go on. A start request would only join it."""
+        view, row = self._view, self._view.row(unit)
+        return [
+            name
+            for name, active in row.observed.items()
+            if active == "activating" and row.desired is not Desired.STOPPED
+            if row.is_per_node or name in row.staying_on
+            if view.is_reachable(name) and not view.state.nodes[name].is_silent
+        ]
 
     def pass_reload(self, client: int, unit: UnitName) -> None:
         """Propagate the reload of a local unit, and reply to the client when all reloads have ended."""

@@ -435,16 +435,29 @@ class ExclusiveController:
         is_new = unit in self._replaced and not (
             self._view.row(unit).is_wanted or self._view.must_stop_for_lease(unit)
         )
-        if seen.is_down or (seen.job == "start" and (seen.active == "deactivating" or is_new)):
+        cancels = self._may_cancel_start(unit, run, seen)
+        is_new_start = seen.job == "start" and (seen.active == "deactivating" or is_new)
+        if (seen.is_down and not cancels) or is_new_start:
             # Request no stop job. It would cancel a start job that has yet to make its request at the gate,
             # and it would not end the leftover processes of a unit that is already down.
             pass
-        elif run.has_job or is_left_to_pid1 or unit in self._view.stop_failed:
+        elif (run.has_job and not cancels) or is_left_to_pid1 or unit in self._view.stop_failed:
             pass
         elif self._barriers.is_clear(unit):
             # The previous branch excludes a shutdown. PID 1 then has its own stop jobs, which wait for
             # synod-drain.service, and a job of the agent would wait for that service too.
             self._request_stop_job(unit, run)
+
+    def _may_cancel_start(self, unit: UnitName, run: ExclusiveRun, seen: LocalUnit) -> bool:
+        """Whether a stop job may replace the controller's own start job, which might never end.
+
+        The start of a oneshot without RemainAfterExit= is its work. If that unit is still wanted, it may
+        finish, so that no work is left half done.
+        """
+        view = self._view
+        is_working = seen.is_batch and not seen.is_down and view.row(unit).is_due
+        has_start_job = run.is_starting and seen.job == "start"
+        return has_start_job and not (is_working or view.jobs.is_being_stopped(unit))
 
     def _request_stop_job(self, unit: UnitName, run: ExclusiveRun) -> None:
         run.stop(self._view.jobs.stop(unit, self._job_done))
@@ -633,6 +646,8 @@ class ExclusiveController:
     def is_starting(self, unit: UnitName) -> bool:
         """Whether this controller's own start job for the unit is unfinished."""
         run = self._runs.get(unit)
+        if run is not None and run.is_stopping:  # the gate of a replaced start job may still call
+            return self._view.jobs.is_started_automatically(unit)
         return run is not None and run.is_starting
 
     def fail(self, unit: UnitName, reason: str) -> None:

@@ -87,6 +87,7 @@ RUN_TRANSITIONS: Final[Transitions[RunState, RunInput]] = Transitions({
     },
     RunState.START_ABORTED: {
         RunInput.JOB_DONE: RunState.WAITING,
+        RunInput.STOP: RunState.STOPPING,  # the stop job replaces the start job
         RunInput.FOUND_STARTED: RunState.STARTING,
         RunInput.RESET: RunState.START_ABORTED,
     },

@@ -275,6 +275,7 @@ class PerNodeController:
             self._view.outbox.enqueue([unit])
             self._barriers.forget_stopped_by(unit)
             self.forget(unit)
+            self._closed.pop(unit, None)  # a start job that this stop cancels would look skipped
             # Request a stop job even if the unit has one: the agent receives only its own jobs' results.
             if not seen.is_gone and not (seen.job == "stop" and self._view.is_shutting_down):
                 self._stop(unit, is_requested=row.desired is Desired.STOPPED and row.revision > handled)

@@ -1,0 +1,67 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""synodctl ends a start that hangs, as systemctl does on a single node."""
+
+import contextlib
+from collections.abc import Iterator
+
+import pytest
+
+from harness.cluster import Cluster
+
+pytestmark = pytest.mark.system
+
+UNIT, HOME = "hanging.service", "node2"
+MARK = "/run/hang-once"
+HANG = f"if rm {MARK} 2>/dev/null; then exec sleep infinity; fi"
+NOTIFY = f"Type=notify\nNotifyAccess=all\nExecStart=/bin/sh -c '{HANG}; systemd-notify --ready; sleep 1d'\n"
+PRE = f"ExecStartPre=/bin/sh -c '{HANG}'\nExecStart=/bin/sleep infinity\n"
+EXCLUSIVE, PER_NODE = f"Prefer={HOME}:100\n", f"Instances=all\nNodes={HOME}\n"
+SERVICES = pytest.mark.parametrize("service", [NOTIFY, PRE], ids=["notify", "pre"])
+KINDS = pytest.mark.parametrize("annotation", [EXCLUSIVE, PER_NODE], ids=["exclusive", "per-node"])
+
+
+@contextlib.contextmanager
+def hanging(cluster: Cluster, service: str, annotation: str) -> Iterator[None]:
+    """Let the unit's first start hang on HOME. Any later start succeeds."""
+
+    def hangs() -> bool:
+        states = [one["state"] for one in cluster.show(UNIT)["instances"]]
+        return "activating" in states and cluster.run(HOME, "test", "-e", MARK).returncode != 0
+
+    with cluster.units({UNIT: f"[Service]\nTimeoutStartSec=infinity\n{service}[X-Synod]\n{annotation}"}):
+        cluster.ok(HOME, "touch", MARK)
+        cluster.ok("node1", "synodctl", "start", UNIT)
+        cluster.wait(hangs, "the start hangs")
+        yield
+        cluster.ok("node1", "synodctl", "reset-failed", UNIT)  # a killed ExecStartPre= leaves it failed
+
+
+@SERVICES
+@KINDS
+def test_a_stop(cluster: Cluster, service: str, annotation: str) -> None:
+    with hanging(cluster, service, annotation):
+        cluster.ok("node1", "synodctl", "stop", "--wait", UNIT)
+        assert cluster.property(HOME, UNIT, "ActiveState") in ("inactive", "failed")
+        assert cluster.active(UNIT) == []
+
+
+@SERVICES
+@KINDS
+def test_a_restart(cluster: Cluster, service: str, annotation: str) -> None:
+    with hanging(cluster, service, annotation):
+        cluster.ok("node1", "synodctl", "restart", UNIT)
+        assert cluster.active(UNIT) == [HOME]
+
+
+@SERVICES
+def test_a_move(cluster: Cluster, service: str) -> None:
+    with hanging(cluster, service, EXCLUSIVE):
+        cluster.ok("node1", "synodctl", "move", "--wait", UNIT, "node3")
+        assert cluster.active(UNIT) == ["node3"]
+
+
+def test_a_drain(cluster: Cluster) -> None:
+    with hanging(cluster, NOTIFY, EXCLUSIVE):
+        cluster.ok("node1", "synodctl", "drain", "--wait", HOME)
+        assert cluster.active(UNIT) in (["node1"], ["node3"])
+        cluster.ok("node1", "synodctl", "undrain", HOME)
