@@ -40,6 +40,7 @@ _WEIGHTS: Final = {
     "no start": 8,
     "skip": 5,
     "refuse": 3,
+    "no calls": 2,
     "hung manager": 1,
     "no stop": 3,
     "sick": 5,

@@ -426,6 +426,7 @@ _INJECTORS: Final[dict[str, _Injector]] = {
     "no start": _obstacle(obstacles.prevent_starts),
     "skip": _obstacle(obstacles.skip_starts),
     "refuse": _obstacle(obstacles.refuse_jobs),
+    "no calls": _obstacle(obstacles.refuse_calls),
     "hung manager": _obstacle(obstacles.hang_manager),
     "no stop": _obstacle(obstacles.prevent_stops),
     "sick": _obstacle(obstacles.fail_checks),

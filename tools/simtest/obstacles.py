@@ -13,13 +13,14 @@ from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_SEC
 from synod.engine.protocol.requests import HealthCheckFailed
 from synod.sim.clock import Rng
+from synod.sim.machine.bus import BusError
 from synod.sim.machine.machine import Machine
 from synod.sim.machine.unit_files import UnitFile
 
 ENGINE: Final = UnitName("engine.service")
 """A unit without an annotation, such as a container engine, that some units require in [Unit]."""
 _ALWAYS: Final = 1 << 40
-"""More attempts than any run has."""
+"""More attempts, or microseconds, than any run has."""
 
 
 def with_local_dependency(rng: Rng, world: CheckedWorld) -> None:
@@ -77,6 +78,13 @@ def refuse_jobs(world: CheckedWorld, machine: Machine, unit: UnitName, amount: i
         holder.services.crash(unit)
 
 
+def refuse_calls(world: CheckedWorld, machine: Machine, unit: UnitName, amount: int) -> None:
+    """Let an instance crash on a node on which all calls of the agent to PID 1 are refused."""
+    if is_active(holder := _holder(world, machine, unit), unit):
+        holder.fail_bus(BusError.REFUSED, _ALWAYS)
+        holder.services.crash(unit)
+
+
 def hang_manager(world: CheckedWorld, machine: Machine, unit: UnitName, amount: int) -> None:
     """Let PID 1 stand still on the node of a unit, briefly or for so long that the node is lost."""
     if is_active(holder := _holder(world, machine, unit), unit):
@@ -125,6 +133,8 @@ def stop_on_its_node(world: CheckedWorld, machine: Machine, unit: UnitName, amou
 def remove_obstacles(world: CheckedWorld) -> None:
     """End the lasting obstacles, without telling anybody."""
     for machine in world.machines.values():
+        if machine.bus_error is BusError.REFUSED:
+            machine.bus_error = None
         for unit, behaviour in machine.behaviours.items():
             if behaviour.is_skipped or behaviour.refused_job:
                 world.history.note_failure(unit, machine.name)

@@ -6,6 +6,7 @@ import asyncio
 import pytest
 
 from synod.agent.local.jobs import JobRunner
+from synod.agent.local.manager_monitor import ManagerMonitor
 from synod.base.errors import SynodError
 from synod.base.usec import USEC_PER_MSEC, Usec
 from synod.engine.protocol.effects import RunJob
@@ -91,3 +92,14 @@ async def test_a_failed_read_that_is_reported_late_is_repeated_again(runner, sys
     assert (await asyncio.wait_for(events.get(), 10)).unit.is_up
     assert runner.latest(early).is_unclear
     assert (await asyncio.wait_for(events.get(), 10)).unit.is_up
+
+
+@pytest.mark.slow
+async def test_a_pid_1_that_only_refuses_does_not_count_as_answering(manager, systemd, events):
+    checks = asyncio.create_task(ManagerMonitor(manager._bus, manager, events.put_nowait)._keep_checked())
+    try:
+        assert (await events.get()).is_answering
+        systemd.errors["Ping"] = ERROR + "NoMemory"
+        assert not (await events.get()).is_answering
+    finally:
+        checks.cancel()

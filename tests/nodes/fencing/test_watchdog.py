@@ -112,6 +112,27 @@ def test_a_node_whose_pid_1_hangs_loses_its_units(booted: Cluster) -> None:
     drop(booted, "db")
 
 
+def test_a_bus_that_refuses_all_calls_is_bypassed(booted: Cluster) -> None:
+    path, rule = "/etc/dbus-1/system.d/refuse.conf", '<deny send_destination="org.freedesktop.systemd1"/>'
+    policy = f'<busconfig><policy context="mandatory">{rule}</policy></busconfig>'
+    reload = "busctl call org.freedesktop.DBus /org/freedesktop/DBus org.freedesktop.DBus ReloadConfig"
+
+    def is_reported() -> bool:
+        return "private socket" in booted.run("node1", "synodctl", "is-healthy").stdout
+
+    start(booted, "db")
+    since = time.time()
+    booted.ok(HOME, "sh", "-c", f"mkdir -p $(dirname {path}); cat >{path}; {reload}", stdin=policy)
+    try:
+        booted.ok(HOME, "kill", "-KILL", booted.property(HOME, "db.service", "MainPID"))
+        booted.wait(is_reported, "another node reports it", timeout=60, poll=2)
+        booted.wait(lambda: copies(booted.lab, "db")[-1].since > since, "db is recovered")
+    finally:
+        booted.ok(HOME, "sh", "-c", f"rm {path}; {reload}")
+    booted.wait(lambda: not is_reported(), "the agent uses the bus again", timeout=60, poll=2)
+    drop(booted, "db")
+
+
 @pytest.mark.parametrize("verb", ["poweroff", "reboot"])
 def test_a_shutdown_after_a_stop_of_the_agent_moves_the_units(booted: Cluster, verb: str) -> None:
     start(booted, "db")

@@ -10,6 +10,7 @@ from synod.api.problems import list_problems
 from synod.engine.protocol.requests import PauseAll, StartUnits
 from synod.engine.status.cluster import status
 from synod.model.spec import UnitSpec
+from synod.sim.machine.bus import BusError
 from tests.scenarios.helpers import (
     SEC,
     becomes,
@@ -183,3 +184,20 @@ def test_the_end_of_a_pause_lets_it_yield() -> None:
     world.run(50 * SEC)
     assert synodctl(world, "a", PauseAll(is_paused=False)).status == 0
     becomes(world, lambda: where(world, "db") in ("a", "c"), "db has moved")
+
+
+@pytest.mark.parametrize("error", BusError)
+def test_calls_that_keep_failing_lead_to_a_takeover(error: BusError) -> None:
+    world = running("b")
+    world["b"].fail_bus(error, FOR_EVER)
+    world["b"].services.crash(u("db"))
+    becomes(world, lambda: where(world, "db") in ("a", "c"), "db has moved", TAKEOVER_USEC)
+
+
+def test_refused_calls_are_critical_for_a_unit_without_another_node() -> None:
+    world = arrange("pinned")
+    world["b"].fail_bus(BusError.REFUSED, 50 * SEC)
+    world["b"].services.crash(u("db"))
+    world.run(45 * SEC)
+    assert all("Critical: db.service" in problems(world, name) for name in "abc")
+    becomes(world, lambda: where(world, "db") == "b" and "Critical" not in problems(world, "a"), "db runs")

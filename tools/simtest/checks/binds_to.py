@@ -4,7 +4,8 @@
 A unit is an orphan while it is active and its provider is up nowhere, because the provider stopped, crashed
 or lost its machine. The time counts from the latest of: the start of that period, when the node's agent last
 caught up with the log, when the unit's stop last waited for its own dependents, and when a node of the
-provider was last unmanaged, or lost in a paused cluster.
+provider was last unmanaged, or lost in a paused cluster. It also counts from the last failure of the calls
+to PID 1 on the unit's node, or on the node where the provider has ended (docs/safety.md, 3.17).
 """
 
 from dataclasses import dataclass
@@ -44,6 +45,7 @@ class BindsToChecker(Checker):
         self._machines = machines
         self._clock = clock
         self._orphans: dict[_Binding, int] = {}
+        self._ended_on: dict[UnitName, Machine] = {}
         self._knowing_since: dict[NodeName, int] = {}
         self._stepped_at: dict[NodeName, int] = {}
         self._indexes: dict[NodeName, tuple[object, _Index]] = {}
@@ -52,6 +54,10 @@ class BindsToChecker(Checker):
     def moved(self, machine: Machine, unit: UnitName, old: str, new: str) -> None:
         """Update the orphans when a unit becomes active or ceases to be active."""
         if (old == "active") != (new == "active"):
+            if old == "active":
+                self._ended_on[unit] = machine
+            else:
+                self._ended_on.pop(unit, None)
             self._changed(unit)
 
     def populated(self, machine: Machine, unit: UnitName, *, is_populated: bool) -> None:
@@ -100,10 +106,18 @@ class BindsToChecker(Checker):
             elif is_here and agent.node.awaits_dependents(binding.unit):
                 # The stop has begun. If the unit has no hold, its stop job follows only after this wait.
                 self._orphans[binding] = now
-            elif is_here and self._is_presumed_up(agent.node.state, binding.provider):
+            elif is_here and (
+                self._is_presumed_up(agent.node.state, binding.provider)
+                or self._lacks_pid1(machine, binding)
+            ):
                 self._orphans[binding] = now
             elif is_here and max(since, self._knowing_since[name]) + BOUND_USEC < now:
                 self._require_stop_job(machine, binding)
+
+    def _lacks_pid1(self, machine: Machine, binding: _Binding) -> bool:
+        """Whether no agent can read the provider's end, or request the unit's stop job."""
+        involved = (machine, self._ended_on.get(binding.provider, machine))
+        return any(one.is_on and one.bus_error is not None for one in involved)
 
     @staticmethod
     def _is_presumed_up(state: ClusterState, provider: UnitName) -> bool:

@@ -112,7 +112,7 @@ class Scene:
         machine = self._machines[name]
         devices = [one.devices.get(name) for one in self._machines.values() if one is not machine]
         was_managed = machine.is_agent_wanted or machine.is_going_down
-        is_gone = not machine.is_on or name in self.cut_off or machine.services.is_hung
+        is_gone = not machine.is_on or name in self.cut_off or machine.bus_error is not None
         return is_gone and was_managed and set(devices) in ({None}, {"works"})
 
     def is_batch(self, unit: UnitName) -> bool:

@@ -2,6 +2,7 @@
 """Tells the engine whether PID 1 answers, and bypasses a message bus that does not (docs/safety.md, 3.17).
 
 Any reply of PID 1 counts, not only that to a ping: on a busy machine a ping waits behind other calls.
+An error does not count, because a node whose calls are all refused cannot act either.
 """
 
 import asyncio

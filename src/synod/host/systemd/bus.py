@@ -175,7 +175,7 @@ class Bus:
         self.peer: Peer | None = None
         """The service to which connect_to() has turned all calls; None while they go through the bus."""
         self.replies = 0
-        """The number of replies so far, including errors and late replies, but not those of the bus."""
+        """The number of calls that have succeeded so far, even late, except for those to the bus itself."""
 
     @property
     def is_connected(self) -> bool:
@@ -301,7 +301,7 @@ class Bus:
         elif message.message_type is not MessageType.METHOD_CALL and message.reply_serial in self._pending:
             future = self._pending.pop(message.reply_serial)
             self._slots.release()
-            self.replies += message.sender != DAEMON_NAME
+            self.replies += message.message_type is not MessageType.ERROR and message.sender != DAEMON_NAME
             if not future.done():
                 future.set_result(message)
 

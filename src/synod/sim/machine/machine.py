@@ -423,7 +423,10 @@ class Machine:
         self.clock.after(span, back)
 
     def fail_bus(self, error: BusError, span: int) -> None:
-        """Let the agent's calls to PID 1 fail for ``span`` microseconds. Signals still arrive."""
+        """Let the agent's calls to PID 1 fail for ``span`` microseconds. Signals still arrive.
+
+        The calls also fail on PID 1's private socket, so the agent cannot bypass the fault.
+        """
         if self.bus_error is not None:
             return
         self.bus_error, services = error, self.services
@@ -432,7 +435,15 @@ class Machine:
             if services is self.services:
                 self.bus_error = None
 
+        def check() -> None:
+            if services is self.services and self.is_on and not services.is_hung:
+                self._feed(events.ManagerChecked(is_answering=self.bus_error is None))
+                if self.bus_error is not None:
+                    self.clock.after(MANAGER_CHECK_USEC, check)
+
         self.clock.after(span, back)
+        if span > MANAGER_CHECK_USEC:
+            self.clock.after(MANAGER_CHECK_USEC, check)
 
     def hang_manager(self, span: int, *, is_reloading: bool = False) -> None:
         """Let PID 1 stand still for ``span`` microseconds. It executes the agent's calls afterwards."""

@@ -14,6 +14,7 @@ from synod.engine.protocol.events import DevicesLoaded
 from synod.engine.protocol.requests import ConfirmOff, Drain, StartUnits, StopUnits
 from synod.model.commands import Desired, RequestedRole
 from synod.model.placement import Share
+from synod.sim.machine.bus import BusError
 from tests.scenarios.helpers import MSEC, SEC, behave, cluster, on, row, spec, systemctl, u, where
 
 Patch = pytest.MonkeyPatch
@@ -135,6 +136,15 @@ def crash_of_a_provider() -> None:
     systemctl(world, "c", "start", "web")
     world["a"].services.crash(u("db"))
     world.run(30 * SEC)
+
+
+def crash_of_a_provider_while_calls_are_refused() -> None:
+    world = web_on_b_and_db_on_a("binds_to")
+    systemctl(world, "c", "start", "web")
+    for name, span in (("a", 12 * SEC), ("b", 24 * SEC), ("c", 60 * SEC)):
+        world[name].fail_bus(BusError.REFUSED, span)
+    world["a"].services.crash(u("db"))
+    world.run(40 * SEC)
 
 
 def start_without_a_provider_that_it_requires() -> None:
