@@ -150,7 +150,7 @@ class Components:
         self.health: Final = HealthFailures(
             view, self.exclusive, self.per_node, self.exit_reporter, self.proposals
         )
-        self.job_notes: Final = JobNotes(view, self.proposals)
+        self.job_notes: Final = JobNotes(view, self.proposals, self.per_node)
         self.outages: Final = Outages(view, self.readiness, self.start_check)
         self.elections: Final = Elections(view, self.per_node)
         self.missed_runs: Final = MissedRuns(view, self.proposals, self.per_node.wanted_at_boot)

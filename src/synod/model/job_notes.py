@@ -25,6 +25,8 @@ class JobNote:
     """A clause about a job that PID 1 has refused or failed, and that is still needed."""
     check_error: str = ""
     """Why the HealthCheck= of the active unit cannot be executed."""
+    stopped_revision: int = 0
+    """If an administrator's stop job keeps a per-node instance down: the unit's revision at that stop."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

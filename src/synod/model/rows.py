@@ -385,13 +385,13 @@ class Row:
         self.missed_by.pop(node, None)
         self.disks.pop(node, None)
         self.job_notes.pop(node, None)
+        self.note_stop_job(node, is_stopped=False)
 
     def note_jobs(self, node: NodeName, note: JobNote) -> None:
         """Replace a node's note. A note with the default values removes it."""
         self.job_notes.pop(node, None)
         if note != JobNote():
             self.job_notes[node] = note
-        self.note_stop_job(node, is_stopped=False)
 
     def note_stop_job(self, node: NodeName, *, is_stopped: bool) -> None:
         """Add a node to ``stopped_on``, or remove it."""
@@ -694,6 +694,16 @@ def file_errors(row: Row, nodes: Mapping[NodeName, NodeRow]) -> dict[NodeName, s
     """Return ``row.errors`` in order, without the nodes that may not run the unit anyway."""
     errors = sorted(row.errors.items())
     return {name: text for name, text in errors if row.spec is None or not barred(row.spec, nodes[name])}
+
+
+def is_stopped_by_hand(row: Row, nodes: Mapping[NodeName, NodeRow]) -> bool:
+    """Whether an administrator has stopped each instance of a per-node unit since its start request."""
+    spec = row.spec
+    if spec is None or not (row.is_per_node and row.is_wanted and row.job_notes):
+        return False
+    members = [nodes[name] for name in row.reports if nodes[name].state is not NodeState.LEFT]
+    notes = [row.job_notes.get(node.name, JobNote()) for node in members if not barred(spec, node)]
+    return bool(notes) and all(note.stopped_revision == row.revision for note in notes)
 
 
 def barred(spec: UnitSpec, node: NodeRow) -> str:

@@ -58,6 +58,8 @@ class SavedPerNodeRun:
     """The items of ``Row.stopped_with`` in spite of which an administrator has started the instance."""
     is_held: bool = False
     """Whether the instance was stopped, or found down, since ``Row.stopped_with`` began to apply to it."""
+    stopped_revision: int = 0
+    """The unit's revision at the instance's last stop job, if that was an administrator's; otherwise 0."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -6,12 +6,14 @@ from dataclasses import replace
 
 import pytest
 
+from simtest.convergence import switch_on
 from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.engine.protocol.requests import Drain, ResetFailures, StartUnits
 from synod.engine.status import cluster as status
 from synod.model.spec import UnitSpec
+from synod.sim.machine.unit_files import UnitFile
 from tests.scenarios.helpers import (
     MSEC,
     SEC,
@@ -236,3 +238,57 @@ def test_repeated_crashes_are_counted_in_the_reason() -> None:
         world.run(SEC)
     assert reason(world, "db") == "db.service has crashed 2 times on b: result 'exit-code'; it runs on b"
     assert healths(world, "db") == {"warning"}
+
+
+@pytest.mark.parametrize("phase", ["running", "starting", "failing", "stopping slowly"])
+def test_instances_that_were_all_stopped_by_hand_are_no_outage(phase: str) -> None:
+    world = formed(on("db", "a", "b", instances=None), WEB)
+    behave(world, "db", "b", start_usec=NEVER if phase == "starting" else MSEC)
+    behave(world, "db", "b", failures=1000 if phase == "failing" else 0)
+    behave(world, "db", "b", stop_usec=7 * SEC if phase == "stopping slowly" else MSEC)
+    start(world, "web", is_waiting=False)
+    world.run(5 * SEC)
+    for node in "ab":
+        assert systemctl(world, node, "stop", "db").status == 0
+    world.run(SEC)
+    assert (healths(world, "db"), healths(world, "web")) == ({"warning"}, {"ok"})
+    assert "db.service was stopped on each of its nodes" in reason(world, "db")
+    world["b"].kill_agent()
+    world.run(65 * SEC)
+    assert (where(world, "db"), healths(world, "db"), healths(world, "web")) == ("", {"warning"}, {"ok"})
+
+    behave(world, "db", "a", failures=1000)
+    systemctl(world, "a", "start", "db")
+    world.run(62 * SEC)
+    assert healths(world, "db") == {"critical"}
+
+
+def test_a_stop_by_hand_counts_although_no_agent_has_seen_it() -> None:
+    world = formed(on("db", "b", instances=None))
+    start(world, "db")
+    world["b"].stop_agent()
+    world.run(SEC)
+    world.wait(world.systemctl("b", "stop", u("db")), 400 * SEC)
+    switch_on(world)
+    world.run(10 * SEC)
+    assert (where(world, "db"), healths(world, "db")) == ("", {"warning"})
+
+
+@pytest.mark.parametrize("end", ["crash", "local dependency", "power loss"])
+def test_the_loss_of_the_last_instance_that_was_not_stopped_by_hand_is_critical(end: str) -> None:
+    world = formed(on("db", "a", "b", instances=None, failure_limit=0))
+    files = world["b"].files
+    files.plain[u("engine")] = None
+    files.local.append(UnitFile(unit=u("db"), requires=(u("engine"),), after=(u("engine"),)))
+    files.load(world["b"].specs)
+    start(world, "db")
+    for node, verb in (("a", "stop"), ("b", "stop"), ("b", "start")):
+        assert systemctl(world, node, verb, "db").status == 0
+        world.run(SEC)
+    if end == "crash":
+        world["b"].services.crash(u("db"))
+    elif end == "power loss":
+        world["b"].power_cut()
+    else:
+        systemctl(world, "b", "stop", "engine")
+    becomes(world, lambda: healths(world, "db", "ac") == {"critical"}, "it is critical")

@@ -97,7 +97,7 @@ def _is_in_order(scene: Scene, unit: UnitName) -> bool:
     """Whether a unit is certainly as the administrator wants it."""
     running, instances = scene.running[unit], scene.specs[unit].instances
     if scene.is_wanted(unit) is False:
-        return not running and not scene.is_stopped_one_by_one(unit)
+        return not running
     if scene.is_batch(unit):
         return scene.has_run(unit) and scene.verdict(unit) is Verdict.FREE
     if not running:

@@ -134,17 +134,14 @@ class Scene:
         spec = self.specs[unit]
         if node is None and not spec.is_exclusive:
             each = {self.is_wanted(unit, name) for name in self._machines if self._allows(spec, name)}
-            return True if True in each else None if None in each else False
+            if each:  # a unit that no node may run is wanted all the same
+                return True if True in each else None if None in each else False
         values = {one.value for one in self._history.writes(unit, node)}
         if unit in self._self_started:
             values.add(True)
         if self._may_stop_by_itself(spec):
             values.add(False)
         return values.pop() if len(values) == 1 else None
-
-    def is_stopped_one_by_one(self, unit: UnitName) -> bool:
-        """Whether a unit without a wanted instance may still have the desired state started."""
-        return any(one.value for one in self._history.writes(unit))
 
     def _may_stop_by_itself(self, spec: UnitSpec) -> bool:
         if any(name in self._self_started for name in conflicts(self.specs, spec.unit)):

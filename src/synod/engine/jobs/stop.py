@@ -184,6 +184,7 @@ class StopRequests:
             self._barriers.raise_(unit, client, is_restart=request.is_restart)
 
     def _note_instance_stop(self, unit: UnitName, cause: StopCause) -> None:
+        self._per_node.note_stop(unit, is_by_hand=cause is StopCause.USER)
         if cause is StopCause.USER and unit in self._per_node.pending:
             self._per_node.cancel(unit)  # a failed instance still has its hold while it waits for a retry
         elif cause is StopCause.SHUTDOWN and self._view.is_shutting_down:
@@ -224,6 +225,7 @@ class StopRequests:
             )
             if is_stopped and not is_counted and (seen.has_failed or (had_begun and seen.is_gone)):
                 self._resumed[unit] = True
+                self._per_node.note_stop(unit, is_by_hand=not view.is_exclusive(unit))
                 self._causes.read_origin(unit)
         elif is_stopped and not is_counted and hold.origin_revision == view.row(unit).revision:
             self._recover(unit, hold.origin)
@@ -273,6 +275,7 @@ class StopRequests:
         is_instance = unit in self._view.specs and not self._view.is_exclusive(unit)
         if is_instance and not is_late and self._causes.of(unit, Phase.QUEUED) is StopCause.USER:
             self._causes.read_origin(unit)  # restart.py does so for an exclusive unit
+            self._per_node.note_stop(unit, is_by_hand=True)  # unless that finds a local cause
         is_requested = hold_of(unit) in self._committed or self._is_committing(unit)
         if is_requested and not self._view.jobs.is_own_stop(unit):
             self._replaced[unit] = Usec(self._view.now + COMMIT_USEC)

@@ -13,7 +13,7 @@ from synod.model import adoption, disk_rules
 from synod.model.commands import AlarmKind, Desired, NodeState
 from synod.model.failures import has_failures, is_failed
 from synod.model.node_names import unknown_nodes
-from synod.model.rows import Row, barred, file_errors
+from synod.model.rows import Row, barred, file_errors, is_stopped_by_hand
 from synod.model.tickets import lack
 
 States = dict[NodeName, str]
@@ -30,7 +30,8 @@ def describe_unit(node: Node, row: Row) -> UnitInfo:
     if node.log_core.quorate:
         states, result = _states(node, row), node.start_check.evaluate(row.unit)
         defects = _defects(node, row, states)
-        summary = conflict or _with_failures(_summary(row, result, states), row, states)
+        stopped = _stopped_by_hand(node, row)
+        summary = conflict or stopped or _with_failures(_summary(row, result, states), row, states)
         refusals = _refusals(node, row, summary)
         dangers = [*disk_rules.dangers(node.state.rows, row, node.state.nodes), *_site_outages(node, row)]
         notes = [text for text in dict.fromkeys((*dangers, *refusals, *defects)) if text not in summary]
@@ -39,7 +40,7 @@ def describe_unit(node: Node, row: Row) -> UnitInfo:
         reason = "; ".join([summary, *late, *_limits(node, row), *notes, *_confirmations(node, row)])
         is_down = is_overdue or (is_failed(row) and "active" not in states.values())
         has_failed = refusals or is_failed(row) or _failed_nodes(row, states)
-        is_degraded = has_failed or defects or _last_seen_on(result, states)
+        is_degraded = has_failed or defects or stopped or _last_seen_on(result, states)
         health: Health | None = Health.WARNING if is_degraded else Health.OK
         health = Health.CRITICAL if is_down or conflict or is_stuck or dangers else health
     else:
@@ -106,6 +107,14 @@ def _summary(row: Row, result: CheckResult, states: States) -> str:
     if silent := _last_seen_on(result, states):
         return f"{row.unit} was last seen on {', '.join(silent)}; no agent reports whether it still runs"
     return result.text
+
+
+def _stopped_by_hand(node: Node, row: Row) -> str:
+    """Describe a unit that is down on request, but that the next boot of a node will start."""
+    if not is_stopped_by_hand(row, node.state.nodes):
+        return ""
+    hint = f"start it with: systemctl start {row.unit}, or keep it down with: synodctl stop {row.unit}"
+    return f"{row.unit} was stopped on each of its nodes, but its desired state is started; {hint}"
 
 
 def _failed_nodes(row: Row, states: States) -> list[NodeName]:

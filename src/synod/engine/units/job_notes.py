@@ -16,6 +16,7 @@ from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
 from synod.engine.protocol.effects import ReadTimeout
 from synod.engine.protocol.events import JobDone, TimeoutRead
+from synod.engine.units.per_node import PerNodeController
 from synod.model.commands import Change
 from synod.model.job_notes import REFUSAL_LENGTH_MAX, JobNote, NoteJobs
 from synod.model.unit_state import AUTO_RESTART, MOVING_STATES, UP_STATES, subject_of
@@ -29,7 +30,8 @@ _BLANK: Final = JobNote()
 class JobNotes:
     """Compares the notes in the log with the local jobs, and proposes the differences."""
 
-    def __init__(self, view: NodeView, proposals: Proposals) -> None:
+    def __init__(self, view: NodeView, proposals: Proposals, per_node: PerNodeController) -> None:
+        self._per_node = per_node
         self._view = view
         self._proposals = proposals
         self._moving: dict[UnitName, str] = {}
@@ -120,8 +122,9 @@ class JobNotes:
             check_error = ""
         else:
             check_error = self._check_errors.get(unit, logged.check_error)
-        if note.check_error != check_error:
-            note = replace(note, check_error=check_error)
+        stopped_revision = self._per_node.stopped_revision(unit)
+        if (note.check_error, note.stopped_revision) != (check_error, stopped_revision):
+            note = replace(note, check_error=check_error, stopped_revision=stopped_revision)
         if note != logged and unit not in self._proposed and view.me in view.row(unit).reports:
             self._propose(NoteJobs(node=view.me, unit=unit, note=note))
 

@@ -21,7 +21,7 @@ from synod.engine.dependencies.start_check import CheckResult, Outlook, StartChe
 from synod.model.commands import Desired, NodeState
 from synod.model.failures import is_batch, is_failed
 from synod.model.job_notes import JobNote, NoteJobs
-from synod.model.rows import Row
+from synod.model.rows import Row, is_stopped_by_hand
 from synod.model.spec import UnitSpec
 from synod.model.unit_state import AUTO_RESTART
 
@@ -140,7 +140,9 @@ class Outages:
         return all(nodes[name].is_silent for name in self._readiness.holders(row.unit))
 
     def _is_at_rest(self, row: Row) -> bool:
-        """Whether a unit has done its work, or lacks a ticket."""
+        """Whether a unit has done its work, lacks a ticket, or was stopped on each of its nodes."""
+        if is_stopped_by_hand(row, self._view.state.nodes):
+            return True
         has_ended = row.is_done or (row.failure is not None and is_batch(self._view.state.rows, row))
         return (has_ended or bool(row.lacks)) and not is_failed(row)
 
@@ -151,7 +153,7 @@ class Outages:
         """
         view, queue, visited = self._view, [unit], {unit, *path}
         for row in map(view.row, queue):
-            if row.desired is Desired.STOPPED or row.lacks:
+            if row.desired is Desired.STOPPED or row.lacks or is_stopped_by_hand(row, view.state.nodes):
                 if not is_failed(row):
                     return True
                 continue

@@ -122,6 +122,8 @@ class PerNodeController:
         """For each unit, whether a stop propagated in the log applied to it when it was last reconciled."""
         self._started_by_hand = {unit: run.handled_revision for unit, run in runs if run.is_started_by_hand}
         """Instances that an administrator started after a stop request, with that request's revision."""
+        self._stopped_revisions = {unit: run.stopped_revision for unit, run in runs}
+        """``SavedPerNodeRun.stopped_revision`` of each instance. Only the health depends on it."""
         self._overridden = {unit: list(run.overridden) for unit, run in runs if run.overridden}
         view.share_overridden(self._overridden)
         self._pending_claims: Final[dict[UnitName, None]] = {}
@@ -251,6 +253,20 @@ class PerNodeController:
         With ``rules_out_node`` the next start follows a pause, even if this is the first failure.
         """
         self.recovery.lose(unit, reason, rules_out_node=rules_out_node)
+        self.note_stop(unit, is_by_hand=False)
+
+    def note_stop(self, unit: UnitName, *, is_by_hand: bool) -> None:
+        """Record whether the latest stop of an instance is an administrator's."""
+        self._stopped_revisions[unit] = self._view.row(unit).revision if is_by_hand else 0
+        self._view.outbox.enqueue([unit])
+
+    def stopped_revision(self, unit: UnitName) -> int:
+        """Return ``JobNote.stopped_revision``. An active hold shows that the instance has run since."""
+        view, row = self._view, self._view.row(unit)
+        if not row.is_wanted or self._stopped_revisions.get(unit) != row.revision:
+            return 0
+        is_down = view.observed(unit).is_gone and not view.observed(hold_of(unit)).is_up
+        return row.revision if is_down and not self.is_pending(unit) else 0
 
     def _carry_out(self, unit: UnitName, handled: int, *, is_stopped: bool, may_start: bool) -> None:
         """Carry out a request that is newer than the revision ``handled``.
@@ -291,6 +307,7 @@ class PerNodeController:
     def _start(self, unit: UnitName) -> None:
         self._view.jobs.run("start", unit, self._start_done)
         self.recovery.note_start(unit)
+        self._stopped_revisions.pop(unit, None)
 
     def _stop(self, unit: UnitName, *, is_requested: bool) -> None:
         self._view.jobs.stop(unit, self._stop_done)
@@ -372,6 +389,7 @@ class PerNodeController:
             is_started_by_hand=self._started_by_hand.get(unit) == view.row(unit).revision,
             overridden=tuple(self._overridden.get(unit, ())),
             is_held=was_held if is_unsure else self._held.get(unit, False),
+            stopped_revision=self._stopped_revisions.get(unit, 0),
         )
         self._saved.save(unit, record)
 
@@ -396,6 +414,7 @@ class PerNodeController:
         self._barriers.forget_stopped_by(unit)
         self.forget(unit)
         self.recovery.lose(unit, "", rules_out_node=False)
+        self.note_stop(unit, is_by_hand=True)
         if self._view.row(unit).is_wanted:
             self._handled[unit] = self._view.row(unit).revision
 
