@@ -118,6 +118,22 @@ def test_switchover_and_back(shop: Cluster, pair: Pair, run: Run) -> None:
     assert run.client.lost() == []
 
 
+@ONLY_PLAIN
+def test_switchovers_are_no_failures(shop: Cluster, pair: Pair, run: Run) -> None:
+    """Each server is demoted FailureLimit= times."""
+    shop.ok("node3", "synodctl", "reset-failed")
+    for node in (run.standby, run.primary) * 3:
+        promoted = shop.invocation(node, pair.server)
+        pair.follow(shop, "Switch over")
+        run.wait_primary(node)
+        run.rejoin(PEER[node])
+        assert shop.invocation(node, pair.server) == promoted
+        for shown in map(shop.show, (pair.server, pair.role)):
+            assert (shown["failures"], shown["health"]) == ({}, "ok"), shown["reason"]
+    health = shop.run("node3", "synodctl", "is-healthy")
+    assert health.returncode == 0, health.stdout
+
+
 def test_power_loss_and_return_of_the_primary(shop: Cluster, run: Run) -> None:
     shop.cut_power(run.primary)
     run.wait_primary(run.standby)

@@ -189,3 +189,35 @@ def test_nothing_waits_for_a_role_whose_only_node_has_lost_its_instance() -> Non
     world.run(SEC)
     assert systemctl(world, "c", "start", "report").status == 0
     assert (where(world, "db"), where(world, "db-primary"), where(world, "report")) == ("ac", "", "c")
+
+
+def switch_over(world: CheckedWorld, old: str, new: str, end_usec: int) -> None:
+    """Move the role. Its demotion takes half a second, and the server ends ``end_usec`` after its begin."""
+    behave(world, "db", restart_usec=SEC)
+    behave(world, "db-primary", stop_usec=500 * MSEC)
+    services = world[old].services
+    world.synodctl("a", MoveTo(unit=u("db-primary"), node=NodeName(new)))
+    world.run_until(lambda: services.show(u("db-primary")).active == "deactivating", "the demotion", SEC)
+    world.run(end_usec)
+    services.crash(u("db"))
+    becomes(world, lambda: (where(world, "db"), where(world, "db-primary")) == ("abc", new), "it has moved")
+
+
+@of_both_kinds
+@pytest.mark.parametrize("end_usec", [0, SEC])
+def test_a_demotion_that_ends_the_server_is_no_failure(db: UnitSpec, end_usec: int) -> None:
+    world = stage(db, BOUND)
+    for old, new in [("b", "c"), ("c", "b")] * 3:
+        switch_over(world, old, new, end_usec)
+        assert world.problems(NodeName("a")) == []
+    assert [world[name].services.runs(u("db")) for name in "abc"] == [1, 4, 4]
+
+
+@pytest.mark.parametrize("case", ["primary", "twice", "late"])
+def test_a_demotion_hides_no_other_crash_of_the_server(case: str) -> None:
+    world = stage(PER_NODE, BOUND)
+    switch_over(world, "b", "c", 15 * SEC if case == "late" else 0)
+    if case != "late":
+        world["c" if case == "primary" else "b"].services.crash(u("db"))
+    world.run(5 * SEC)
+    assert any("systemd restarted it" in one.text for one in world.problems(NodeName("a")))

@@ -108,6 +108,7 @@ class ExclusiveController:
             self._reconcile_unannotated(unit)
         else:
             self._reconcile_annotated(unit)
+            self._fail_counts.follow_role(unit)
             self._save(unit)
         if unit in self._runs and not self.is_open(unit):
             self._stop_parts(self._view.observed(unit))

@@ -3,15 +3,23 @@
 
 The restarts that systemd makes for Restart= are failures, too (FailureLimit= in synod-unit(5)). So are the
 failures of per-node instances, which the log records only for the health and for start requests.
+
+A planned demotion may end its server (ROLES in synod-unit(5)). The one restart after that is no failure.
 """
 
 from collections.abc import Iterable
+from typing import Final
 
 from synod.base.ids import UnitName
+from synod.base.usec import USEC_PER_SEC
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
 from synod.model.commands import CountFailures, ForgetFailures
 from synod.model.unit_recovery import RETRY_LEVEL
+from synod.model.unit_state import DOWN_JOBS, RESTART_JOBS
+
+DEMOTION_USEC: Final = 10 * USEC_PER_SEC
+"""How long after a demotion the restart may begin. PID 1 first runs the stop commands of the server."""
 
 
 class FailCounts:
@@ -24,6 +32,28 @@ class FailCounts:
         """``LocalUnit.restarts`` when it was last taken."""
         self._proposed: dict[UnitName, int] = {}
         self._queued: dict[UnitName, CountFailures] = {}
+        self._demoting: dict[UnitName, UnitName] = {}
+        """The servers that were up during the planned stop of a role that has not ended, with that role."""
+        self._excused_until: dict[UnitName, int] = {}
+        """The servers whose demotion has ended without a restart, each with a time in microseconds."""
+
+    def follow_role(self, role: UnitName) -> None:
+        """Follow the stop of an exclusive unit. Its servers are the colocated units that it needs.
+
+        After a crash of a server the role stops too, but the server is not up then.
+        """
+        view, row, seen = self._view, self._view.row(role), self._view.observed(role)
+        spec = row.spec
+        if spec is None or not spec.colocate_with:
+            return
+        is_stopping = seen.job in DOWN_JOBS or view.jobs.is_being_stopped(role)
+        is_planned = not row.is_wanted or view.me not in row.staying_on or seen.job in RESTART_JOBS
+        for server in spec.colocate_with:
+            if not is_stopping and self._demoting.get(server) == role:
+                del self._demoting[server]
+                self._excused_until[server] = view.now + DEMOTION_USEC
+            elif is_stopping and is_planned and server in spec.needed and view.observed(server).is_up:
+                self._demoting[server] = role
 
     def take_restarts(self, unit: UnitName) -> tuple[int, str]:
         """Return how often systemd has restarted a unit since the last call, and the reason for that."""
@@ -32,6 +62,9 @@ class FailCounts:
             return 0, ""
         before, self._restarts[unit] = self._restarts.get(unit, 0), seen.restarts
         result = f" after the result '{seen.result}'" if seen.has_failed else ""
+        was_demoted = self._view.now < self._excused_until.pop(unit, 0)
+        if self._demoting.pop(unit, None) is not None or was_demoted:
+            before += 1
         return max(seen.restarts - before, 0), f"systemd restarted it{result}"
 
     def count(self, unit: UnitName) -> int:
