@@ -5,6 +5,7 @@ import pytest
 
 from simtest.world import CheckedWorld
 from synod.engine.protocol.requests import StartUnits, StopUnits
+from synod.model.placement import Share
 from tests.scenarios.helpers import (
     SEC,
     Order,
@@ -191,3 +192,15 @@ def test_a_choice_that_runs_will_do_though_it_could_not_be_started() -> None:
     world["a"].services.crash(u("disk"))
     becomes(world, lambda: not row(world, "disk").is_wanted, "disk is given up")
     assert (systemctl(world, "b", "start", "web").status, where(world, "two")) == (0, "a")
+
+
+def test_a_start_does_not_wait_for_an_alternative_that_cannot_come() -> None:
+    world = cluster(
+        on("disk", "a", instances=None),
+        on("one", "a"),
+        on("two", "b", requires="disk", shares=(Share(unit=u("disk"), count=2),)),
+        on("web", "c", requires_any="one two", after="one two"),
+    )
+    world.run(3 * SEC)
+    send(world, "start", "web")
+    becomes(world, lambda: where(world, "web") == "c", "web starts", 10 * SEC)

@@ -272,7 +272,7 @@ class Mirrors:
         return [name for name in users if name in self._view.specs]
 
     def _is_alive(self, unit: UnitName) -> bool:
-        """Whether a unit runs here, has a grant on this node, or has a job, which may not be observed yet."""
+        """Whether a unit runs here, has a grant here, or has a job, which may not be observed yet."""
         view = self._view
         is_coming = view.grant(unit) is not None or view.jobs.is_being_started(unit)
         return is_coming or not view.observed(unit).is_gone

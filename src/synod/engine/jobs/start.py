@@ -248,7 +248,15 @@ class StartRequests:
     def _is_optional(self, provider: UnitName) -> bool:
         """Whether no unit that is about to start on this node needs the provider."""
         view, users = self._view, self._view.state.edges.needed_by.get(provider, {})
-        return not any(view.jobs.is_being_started(name) or view.observed(name).job for name in users)
+        starting = (name for name in users if view.jobs.is_being_started(name) or view.observed(name).job)
+        return all(self._has_alternative(name, provider) for name in starting)
+
+    def _has_alternative(self, unit: UnitName, provider: UnitName) -> bool:
+        """Whether a unit names a provider only in RequiresAny=, and another unit of that list serves it."""
+        spec = self._view.spec(unit)
+        if spec is None or provider in spec.needed:
+            return False
+        return any(name != provider and self._readiness.serves(name, spec) for name in spec.requires_any)
 
     def _reply_at_boot(self, client: int, request: GateRequest | AwaitRequest) -> None:
         """Reply to a helper immediately, because the boot must not wait for the cluster.
