@@ -175,21 +175,38 @@ def probe(world: CheckedWorld, known: Container[UnitName]) -> None:
 
     A unit that runs in an idle cluster is wanted, whatever became of those commands, and so must come back
     from a crash. If it is down or need not be recovered, the administrator stops it and starts it again.
+    If that start leaves it undecided but running, it gets the crash too.
     """
+    world.history.is_undisturbed = True
     idle = Judge(world, is_attended=True).scene()
     units = [unit for unit in _wanted(world, idle) if unit not in known]
     first = next(iter(world.machines))
-    crashed = [unit for unit in units if idle.running[unit] and idle.is_wanted(unit) and idle.recovers(unit)]
-    for unit in (unit for unit in units if unit not in crashed):
+    crashed = [unit for unit in units if _must_outlast_crash(idle, unit)]
+    started = [unit for unit in units if unit not in crashed]
+    for unit in started:
         if idle.running[unit]:
             world.synodctl(first, StopUnits(unit=unit, is_waiting=False))
             world.run(SETTLE_USEC)
         world.synodctl(first, StartUnits(unit=unit, is_waiting=False))
+    left = _crash_and_judge(world, idle, crashed, units)
+    idle = Judge(world, is_attended=True).scene()
+    crashed = [unit for unit in left if unit in started and _must_outlast_crash(idle, unit)]
+    _crash_and_judge(world, idle, crashed, crashed)
+
+
+def _must_outlast_crash(idle: Scene, unit: UnitName) -> bool:
+    return bool(idle.running[unit] and idle.is_wanted(unit) and idle.recovers(unit))
+
+
+def _crash_and_judge(
+    world: CheckedWorld, idle: Scene, crashed: list[UnitName], units: list[UnitName]
+) -> list[UnitName]:
+    """Crash an instance of each unit in ``crashed``, and return those of ``units`` that stay undecided."""
     for unit in crashed:
         world[idle.running[unit][0]].services.crash(unit)
-    if units:
-        verdicts = converge(world, rest_usec=SETTLE_USEC, is_counted=False)
-        world.tally = world.tally.plus(Tally(probed=sum(unit in verdicts for unit in units)))
+    verdicts = converge(world, rest_usec=SETTLE_USEC, is_counted=False) if units else {}
+    world.tally = world.tally.plus(Tally(probed=sum(unit in verdicts for unit in units)))
+    return [unit for unit in units if unit not in verdicts]
 
 
 def agree(world: CheckedWorld) -> None:

@@ -117,6 +117,9 @@ class History(Checker):
         self.node_lost_at = 0
         """When a machine last booted, or lost a process with its power."""
         self._doubtful: dict[UnitName, None] = {}
+        self._ever_doubtful: dict[UnitName, None] = {}
+        self.is_undisturbed = False
+        """Whether the cluster has been idle since its last fault, and no further fault will come."""
         self._open: list[Write] = []
         self.rests: list[int] = []
         """The times at which the whole cluster was idle."""
@@ -282,7 +285,7 @@ class History(Checker):
 
     def doubt(self, unit: UnitName) -> None:
         """Record that a unit's annotation differs between nodes, or that its job has timed out."""
-        self._doubtful[unit] = None
+        self._doubtful[unit] = self._ever_doubtful[unit] = None
         self._may_start([unit])
         self._set(unit, value=False)
 
@@ -303,6 +306,10 @@ class History(Checker):
                     self.failed.get(unit, {}).pop(name, None)
             if len(running) == spec.instances:
                 self.failed.pop(unit, None)
+            for other in conflicts(self.specs, unit) if running and unit not in self._ever_doubtful else ():
+                if other not in self._ever_doubtful:  # its start would have stopped this unit
+                    stop = Write(value=False, begun=then, until=then, is_certain=True)
+                    self.units.setdefault(other, []).append(stop)
 
     # The machines
 

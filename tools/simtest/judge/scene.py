@@ -186,7 +186,8 @@ class Scene:
         spec, history = self.specs[unit], self._history
         if not spec.is_managed:  # it also stays down with its node, even if it has yet to start there
             is_recent = self._is_confirmed_after(unit, history.node_lost_at)
-            return self._has_failed(unit) or spec.stops_without_quorum or not is_recent
+            is_steady = history.is_undisturbed and self.requested_at(unit) >= history.rests[-1]
+            return self._has_failed(unit) or not is_recent or (spec.stops_without_quorum and not is_steady)
         return self._has_failed(unit) and not self.recovers(unit)
 
     def recovers(self, unit: UnitName) -> bool:
