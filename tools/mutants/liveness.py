@@ -54,6 +54,11 @@ def starts_no_provider_for_a_takeover(patch: Patch) -> None:
     patch.setattr(Providers, "start", lambda self, row, occasion, transaction: [])
 
 
+@breaks("takeover")
+def starts_stopped_providers(patch: Patch) -> None:
+    edit(patch, Providers.is_unrequested, "not provider.may_be_pulled_in", "False")
+
+
 @breaks("recovery")
 def takes_a_clean_exit_for_the_end(patch: Patch) -> None:
     patch.setattr("synod.engine.units.losses.is_batch", lambda view, unit: True)

@@ -60,7 +60,16 @@ def do(world: CheckedWorld, fault: Fault) -> None:
             fault = replace(fault, node=NodeName(holders[0]), unit=unit)
             break
     machine = world.machines[fault.node]
+    departing = [one.name for one in world.machines.values() if one.is_on and _is_departing(one)]
     _INJECTORS[fault.name](world, machine, fault)
+    for name, one in world.machines.items():
+        is_gone = not one.is_on or any(world.network.is_cut(name, other) for other in world.machines)
+        if (is_gone and name in departing) or (one.bus_error is not None and not one.is_agent_wanted):
+            world.history.vanished[name] = one.is_going_down
+
+
+def _is_departing(machine: Machine) -> bool:
+    return machine.is_going_down or not machine.is_agent_wanted
 
 
 _Injector = Callable[[CheckedWorld, Machine, Fault], None]

@@ -25,7 +25,7 @@ from synod.engine.protocol.requests import (
 )
 from synod.model.commands import TicketVerb
 from synod.model.spec import UnitSpec
-from synod.model.unit_state import DOWN_STATES, DRAIN, hold_of, pending_of
+from synod.model.unit_state import AUTO_RESTART, DOWN_STATES, DRAIN, hold_of, pending_of
 from synod.sim.clock import Clock
 from synod.sim.machine.machine import Machine
 from synod.sim.machine.network import Network
@@ -116,6 +116,8 @@ class History(Checker):
         """When a unit last failed or exited on each node, unless it has come back since."""
         self.node_lost_at = 0
         """When a machine last booted, or lost a process with its power."""
+        self.vanished: dict[NodeName, bool] = {}
+        """The machines that a fault has hit in a shutdown (True) or without an agent, since a rest."""
         self._doubtful: dict[UnitName, None] = {}
         self._ever_doubtful: dict[UnitName, None] = {}
         self.is_undisturbed = False
@@ -295,7 +297,7 @@ class History(Checker):
         self.rests.append(then)
         for write in self._open:
             write.until = min(write.until, then - 1)
-        self._open, self._doubtful = [], {}
+        self._open, self._doubtful, self.vanished = [], {}, {}
         for unit, spec in self.specs.items():
             running = [name for name, one in self._machines.items() if is_active(one, unit)]
             for name in running:
@@ -306,6 +308,9 @@ class History(Checker):
                     self.failed.get(unit, {}).pop(name, None)
             if len(running) == spec.instances:
                 self.failed.pop(unit, None)
+            elif running and spec.is_exclusive and (unit in self.failed or not spec.is_managed):
+                # The write above is no request, and so does not bring back the other instances.
+                self.failed[unit] = {name: then - 1 for name in self._machines if name not in running}
             for other in conflicts(self.specs, unit) if running and unit not in self._ever_doubtful else ():
                 if other not in self._ever_doubtful:  # its start would have stopped this unit
                     stop = Write(value=False, begun=then, until=then, is_certain=True)
@@ -326,6 +331,8 @@ class History(Checker):
             self.ended[unit] = self._clock.now
             if new == "failed" or old == "active":
                 self.note_failure(unit, machine.name)
+        elif new == "activating" and spec is not None and machine.services.show(unit).sub == AUTO_RESTART:
+            self._may_start([*spec.wants, *spec.requires_any])  # the job of Restart= pulls them in
         elif new == "active" and spec is not None and spec.is_exclusive:
             self._came_up(spec)
 

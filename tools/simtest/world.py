@@ -119,11 +119,18 @@ class CheckedWorld(World):
         except ReplicaError as error:
             raise ViolationError(f"I5 replica: on {machine.name}: {error}") from None
 
+    def _behind_device(self, name: NodeName) -> Machine:
+        """Return the machine that a node's devices switch. They must be right (docs/safety.md, 8)."""
+        machine, original = self.machines[name], self.originals.running(name)
+        if original is None or self.grants.state.nodes[name].hardware == machine.hardware:
+            return machine
+        return original
+
     def _has_power(self, name: NodeName) -> bool:
-        return (self.originals.running(name) or self.machines[name]).is_on
+        return self._behind_device(name).is_on
 
     def _switch_off(self, name: NodeName, action: str) -> None:
-        machine = self.originals.running(name) or self.machines[name]
+        machine = self._behind_device(name)
         machine.power_cut()
         if action != "off":
             machine.power_on_later(machine.rng.between(1, 5) * USEC_PER_SEC)
@@ -226,7 +233,7 @@ class CheckedWorld(World):
     def clone(self, name: str) -> Machine:
         """Cut a running machine off, boot a copy of its disk in its place, and return the original.
 
-        The peers cannot tell that from a reboot. Fence devices still switch the original.
+        The peers cannot tell that from a reboot. Devices switch the original until the copy is admitted.
         """
         original = self[name]
         self.originals.add(original)

@@ -1,20 +1,29 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The defects that the judge reports, and the outages that it accepts."""
 
+from contextlib import nullcontext
+
 import pytest
 
-from mutants.liveness import starts_no_provider
+from mutants.liveness import (
+    fences_no_lost_node,
+    starts_no_provider,
+    starts_stopped_providers,
+    takes_a_clean_exit_for_the_end,
+)
 from simtest.convergence import converge, outlast
 from simtest.core.tally import Tally
 from simtest.core.violation import ViolationError
+from simtest.faults import Fault, do
 from simtest.obstacles import prevent_starts
 from simtest.world import CheckedWorld
 from synod.api.problems import Problem
 from synod.base.health import Health
+from synod.base.ids import NodeName
 from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.model.transaction import Transaction
 from synod.planner.units import constraints
-from tests.scenarios.helpers import DB, SEC, WEB, behave, cluster, spec, synodctl, where
+from tests.scenarios.helpers import DB, SEC, WEB, behave, cluster, spec, synodctl, where, with_devices
 
 pytestmark = pytest.mark.usefixtures("no_traces")
 
@@ -91,4 +100,44 @@ def test_a_false_alarm_on_a_single_node_is_caught(monkeypatch: Patch) -> None:
     world = started()
     monkeypatch.setattr(world, "problems", lambda name: [Problem(Health.CRITICAL, "x")] * (name == "c"))
     with pytest.raises(ViolationError, match=r"L3 health: c .* all wanted units run"):
+        converge(world, rest_usec=SEC)
+
+
+def test_a_recovery_that_starts_a_stopped_provider_is_caught(monkeypatch: Patch) -> None:
+    """Only the job of Restart= may do that."""
+    starts_stopped_providers(monkeypatch)
+    world = cluster(DB, spec("web", wants="db"))
+    for request in (START_WEB, STOP_DB):
+        assert synodctl(world, "a", request).status == 0
+        world.run(3 * SEC)
+    world[where(world, "web")].services.crash(WEB.unit)
+    with pytest.raises(ViolationError, match=r"L2 stopped: db\.service"):
+        converge(world, rest_usec=SEC)
+
+
+@pytest.mark.parametrize("has_devices", [False, True])
+def test_a_power_loss_in_a_shutdown_is_excused_only_without_a_device(
+    monkeypatch: Patch, *, has_devices: bool
+) -> None:
+    world = started()
+    home = NodeName(where(world, "db"))
+    behave(world, "db", stop_usec=5 * SEC)
+    if has_devices:
+        with_devices(world, home, "works", *"abc".replace(home, ""))
+    fences_no_lost_node(monkeypatch)
+    for name in ("reboot", "power"):
+        do(world, Fault(0, name, home, DB.unit, home, 999))
+        world.run(SEC)
+    with pytest.raises(ViolationError, match="L1 down") if has_devices else nullcontext():
+        outlast(world, 0)
+
+
+def test_a_second_instance_that_is_not_recovered_is_caught(monkeypatch: Patch) -> None:
+    takes_a_clean_exit_for_the_end(monkeypatch)
+    world = cluster(spec("web", instances=2))
+    assert synodctl(world, "a", START_WEB).status == 0
+    converge(world, rest_usec=SEC)
+    world[where(world, "web")[0]].services.finish(WEB.unit)
+    world.history.rest()
+    with pytest.raises(ViolationError, match=r"L1 down: web\.service has 1 of 2"):
         converge(world, rest_usec=SEC)

@@ -29,6 +29,11 @@ class _Health:
     is_critical: bool
     reason: str
 
+    @property
+    def key(self) -> str:
+        """Identifies the demand. A node that has just returned makes it a new one."""
+        return f"{self.reason} {self.nodes}"
+
 
 class Judge:
     """Compares the machines with the requests whenever it is called, and measures how long they differ."""
@@ -48,12 +53,12 @@ class Judge:
         """List the demands that are not met yet. Raises ViolationError for one whose time has passed."""
         now, found = self._world.clock.now, list(_of_units(scene))
         healths = list(_of_health(scene))
-        self._since = {key: self._since.get(key, now) for key in (*found, *(one.reason for one in healths))}
+        self._since = {key: self._since.get(key, now) for key in (*found, *(one.key for one in healths))}
         for text in found:
             if now - self._since[text] > RECOVERY_USEC:
                 raise ViolationError(f"{text}, for {RECOVERY_USEC // USEC_PER_SEC} s")
         for health in healths:
-            is_due = now - self._since[health.reason] > HEALTH_USEC
+            is_due = now - self._since[health.key] > HEALTH_USEC
             if (is_due or not found) and (text := self._wrong_health(health)):  # a query is expensive
                 if is_due:
                     raise ViolationError(f"{text}, for {HEALTH_USEC // USEC_PER_SEC} s")
