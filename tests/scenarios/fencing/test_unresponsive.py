@@ -201,3 +201,13 @@ def test_refused_calls_are_critical_for_a_unit_without_another_node() -> None:
     world.run(45 * SEC)
     assert all("Critical: db.service" in problems(world, name) for name in "abc")
     becomes(world, lambda: where(world, "db") == "b" and "Critical" not in problems(world, "a"), "db runs")
+
+
+def test_it_yields_to_a_node_on_which_the_unit_has_failed_before() -> None:
+    world = running("b", avoid_nodes="a", failure_limit=1)
+    world["b"].services.crash(u("db"))
+    becomes(world, lambda: where(world, "db") == "c", "db has left b")
+    world["c"].hang_manager(FOR_EVER)
+    becomes(
+        world, lambda: world["c"].boots == 2 and bool(where(world, "db")), "c has yielded", TAKEOVER_USEC
+    )

@@ -81,6 +81,8 @@ def taken_over(state: ClusterState, node: NodeName) -> list[UnitName]:
     if not held:
         return []
     trial = decode_state(encode_state(state), known=state.specs)
+    for unit in sorted(held):
+        trial.rows[unit].fail_counts = {}  # a unit without a node is retried where it has failed
     say(trial, Fenced(node=node, boot=state.nodes[node].boot, proof=Proof.DEVICE, by=node))
     outcomes = _Prediction(trial, NoOp()).outcomes() if not state.successor else ()
     return [one.unit for one in outcomes if one.unit in held and len(one.after) > len(one.before)]
