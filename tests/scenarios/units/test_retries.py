@@ -449,3 +449,42 @@ def test_a_daemon_that_exits_before_the_agent_has_seen_it_up_is_no_batch_unit(*,
     synodctl(world, "a", StartUnits(unit=DB, is_waiting=False))
     world.run(5 * SEC)
     assert (where(world, "db"), runs(world)) == ("b", 2)
+
+
+@pytest.mark.parametrize("start_usec", [20 * MSEC, 3 * SEC])
+def test_a_role_leaves_an_instance_that_systemd_keeps_restarting(start_usec: int) -> None:
+    role = spec("primary", binds_to="db", after="db", colocate_with="db", prefer="b:100")
+    world = started(spec("db", instances=None), role)
+    home = where(world, "primary")
+    behave(world, "db", home, failures=BROKEN, restart_usec=2 * SEC, start_usec=start_usec)
+    world[home].services.crash(DB)
+    becomes(world, lambda: where(world, "primary") not in ("", home), "the role has moved")
+
+
+@pytest.mark.parametrize("named", ["db", "app"])
+def test_a_unit_is_retried_on_the_node_that_its_follower_needs(named: str) -> None:
+    world = started(
+        spec("db", prefer="b:100"), spec("app", colocate_with="db"), on("web", "b", colocate_with=named)
+    )
+    behave(world, "db", "b", failures=BROKEN)
+    world["b"].services.crash(DB)
+    becomes(world, lambda: where(world, "db") in ("a", "c"), "db has left web behind")
+    behave(world, "db", failures=0)
+    becomes(world, lambda: where(world, "web") == "b", "web runs", 70 * SEC)
+
+
+@pytest.mark.parametrize("end", ["finish", "crash"])
+def test_the_health_names_one_of_two_instances_that_stays_down(end: str) -> None:
+    world = started(on("db", "a", "b", instances=2, when_failed=Reaction.IGNORE))
+    getattr(world["b"].services, end)(DB)
+    world.run(3 * SEC)
+    (problem,) = world.problems(NodeName("c"))
+    assert problem.line.startswith("Warning: db.service runs on a; its instance on b has ended")
+
+
+def test_slow_failures_on_two_nodes_do_not_keep_a_unit_from_the_third() -> None:
+    world = started(spec("db", prefer="a:100 b:50", failure_expire_usec=5 * SEC))
+    for name in "ab":
+        behave(world, "db", name, failures=BROKEN, start_usec=3 * SEC)
+    world["a"].services.crash(DB)
+    becomes(world, lambda: where(world, "db") == "c", "db runs on the sound node")

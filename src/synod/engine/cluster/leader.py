@@ -31,6 +31,7 @@ from synod.model.rows import Row
 from synod.model.state import Change
 from synod.model.transaction import is_needed
 from synod.model.unit_recovery import RETRY_LEVEL, long_pause_usec, pause_usec
+from synod.model.unit_state import UP_STATES
 from synod.planner.units.plan import concerned, plan
 from synod.planner.units.retries import retry_nodes
 
@@ -111,10 +112,10 @@ class Expiry:
         spec = row.spec
         if spec is None:
             return
-        # If counts expired during a first start, a start that fails slowly would be repeated without end.
-        is_being_tried = bool(row.grants) and not row.has_been_up
+        # Otherwise a unit that fails slowly would alternate between two nodes, and never reach a third.
+        is_being_tried = any(row.observed.get(node) not in UP_STATES for node in row.hosts())
         for node, fail_count in row.fail_counts.items():
-            if not (fail_count.is_first_start and is_being_tried):
+            if not (is_being_tried and row.is_given_up_on(node) and row.grant_on(node) is None):
                 command = ForgetFailures(unit=row.unit, node=node, count=fail_count.count)
                 yield command, spec.failure_expire_usec
         if row.fail_counts and self._view.state.level >= RETRY_LEVEL:

@@ -11,7 +11,7 @@ from synod.engine.node import Node
 from synod.engine.status.failover import failover_obstacle
 from synod.model import adoption, disk_rules
 from synod.model.commands import AlarmKind, Desired, NodeState
-from synod.model.failures import has_failures, is_failed
+from synod.model.failures import has_failures, is_batch, is_failed
 from synod.model.node_names import unknown_nodes
 from synod.model.rows import Row, barred, file_errors, is_stopped_by_hand
 from synod.model.tickets import lack
@@ -228,7 +228,9 @@ def _ticket_defects(node: Node, row: Row) -> list[str]:
 
 
 def _missing_instances(node: Node, row: Row) -> str:
-    spec, nodes = row.spec, node.state.nodes
+    spec, nodes, end = row.spec, node.state.nodes, row.failure
+    if end is not None and row.desired is Desired.STARTED and not is_batch(node.state.rows, row):
+        return f"its instance on {end.node} has ended and stays down: {end.reason}"
     if spec is None or not row.comes_back or row.found:
         return ""
     if spec.instances is not None:

@@ -29,6 +29,16 @@ def members(state: ClusterState, unit: UnitName) -> list[Row]:
     return queue[1:]
 
 
+def all_followers(state: ClusterState, unit: UnitName) -> list[UnitName]:
+    """List the units that follow a unit, directly or through others."""
+    found = {unit: None}
+    for name in (queue := [unit]):
+        new = [one for one in state.edges.followed_by.get(name, ()) if one not in found]
+        found |= dict.fromkeys(new)
+        queue += new
+    return queue[1:]
+
+
 def _is_settled(row: Row) -> bool:
     """Whether a unit should run, and has its single instance on a node that it is not leaving."""
     is_single = row.spec is not None and row.spec.instances == 1 and len(row.grants) == 1

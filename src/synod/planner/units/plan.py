@@ -49,7 +49,7 @@ from synod.planner.units.constraints import (
     makes_room,
     preference_score,
 )
-from synod.planner.units.groups import cannot_follow, common_node, members
+from synod.planner.units.groups import all_followers, cannot_follow, common_node, members
 from synod.planner.units.move_check import stranded
 from synod.planner.units.placer import Placer, importance, in_turn
 from synod.planner.units.roles import awaited_standby
@@ -134,7 +134,10 @@ def concerned(state: ClusterState, units: Iterable[UnitName]) -> list[UnitName]:
         separated = spec.separate_from if spec is not None else ()
         separated_units = (*edges.separated_from.get(unit, ()), *separated)
         near |= dict.fromkeys(separated_units)
-        for name in (*edges.followed_by.get(unit, ()), *separated_units):
+        # A retry may open a node for the whole group. Any other change reaches it unit by unit.
+        has_failed = unit in rows and bool(rows[unit].fail_counts)
+        followers = all_followers(state, unit) if has_failed else list(edges.followed_by.get(unit, ()))
+        for name in (*followers, *separated_units):
             row = rows.get(name)
             if row is None or row.spec is None or not row.is_due:
                 continue

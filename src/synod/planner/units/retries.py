@@ -12,6 +12,7 @@ from synod.model.rows import FailCount, Row
 from synod.model.state import ClusterState
 from synod.model.unit_recovery import lacks_node
 from synod.planner.units.constraints import required_partners
+from synod.planner.units.groups import all_followers
 from synod.planner.units.placer import Placer
 from synod.planner.units.plan import Placement, Withdrawal, decide
 
@@ -22,13 +23,16 @@ def retry_nodes(state: ClusterState, row: Row) -> tuple[list[NodeName], list[Nod
     The second list stays the same during the attempts on other nodes, so that these do not renew its pause.
     """
     failed = sorted(node for node in row.fail_counts if row.is_given_up_on(node) and not row.grant_on(node))
-    if row.spec is None or not failed or not lacks_node(row):
+    if row.spec is None or not failed:
         return [], []
+    if not lacks_node(row):  # but a follower may need one of those nodes
+        is_needed = any(lacks_node(state.rows[name]) for name in all_followers(state, row.unit))
+        return [], failed if row.grants and is_needed else []
     is_missing = len(row.counted) < (row.spec.instances or 0)
     looping = list(filter(row.is_given_up_on, row.staying_on))  # systemd keeps restarting it there
-    followers = [state.rows[name] for name in state.edges.followed_by.get(row.unit, ())]
+    direct = [state.rows[name] for name in state.edges.followed_by.get(row.unit, ())]
     if not is_missing and any(
-        one.grant_on(node) for one in followers if _outlasts(one, row) for node in looping
+        one.grant_on(node) for one in direct if _outlasts(one, row) for node in looping
     ):
         return [], failed
     placed = {name: tuple(one.node for one in other.grants.values()) for name, other in state.rows.items()}
