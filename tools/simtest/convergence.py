@@ -183,12 +183,14 @@ def probe(world: CheckedWorld, known: Container[UnitName]) -> None:
     first = next(iter(world.machines))
     crashed = [unit for unit in units if _must_outlast_crash(idle, unit)]
     started = [unit for unit in units if unit not in crashed]
-    for unit in started:
-        if idle.running[unit]:
+    if stopped := [unit for unit in started if idle.running[unit]]:
+        for unit in stopped:
             world.synodctl(first, StopUnits(unit=unit, is_waiting=False))
-            world.run(SETTLE_USEC)
+        converge(world, rest_usec=SETTLE_USEC, is_counted=False)  # a failure in a stop precedes the start
+        idle = Judge(world, is_attended=True).scene()
+    for unit in started:
         world.synodctl(first, StartUnits(unit=unit, is_waiting=False))
-    left = _crash_and_judge(world, idle, crashed, units)
+    left = _crash_and_judge(world, idle, [unit for unit in crashed if idle.running[unit]], units)
     idle = Judge(world, is_attended=True).scene()
     crashed = [unit for unit in left if unit in started and _must_outlast_crash(idle, unit)]
     _crash_and_judge(world, idle, crashed, crashed)
