@@ -121,7 +121,7 @@ def test_switchover_and_back(shop: Cluster, pair: Pair, run: Run) -> None:
 @ONLY_PLAIN
 def test_switchovers_are_no_failures(shop: Cluster, pair: Pair, run: Run) -> None:
     """Each server is demoted FailureLimit= times."""
-    shop.ok("node3", "synodctl", "reset-failed")
+    shop.ok("node1", "synodctl", "reset-failed")
     for node in (run.standby, run.primary) * 3:
         promoted = shop.invocation(node, pair.server)
         pair.follow(shop, "Switch over")

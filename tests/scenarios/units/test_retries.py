@@ -452,9 +452,10 @@ def test_a_daemon_that_exits_before_the_agent_has_seen_it_up_is_no_batch_unit(*,
 
 
 @pytest.mark.parametrize("start_usec", [20 * MSEC, 3 * SEC])
-def test_a_role_leaves_an_instance_that_systemd_keeps_restarting(start_usec: int) -> None:
+@pytest.mark.parametrize("count", [None, 3])
+def test_a_role_leaves_an_instance_that_systemd_keeps_restarting(start_usec: int, count: int | None) -> None:
     role = spec("primary", binds_to="db", after="db", colocate_with="db", prefer="b:100")
-    world = started(spec("db", instances=None), role)
+    world = started(spec("db", instances=count), role)
     home = where(world, "primary")
     behave(world, "db", home, failures=BROKEN, restart_usec=2 * SEC, start_usec=start_usec)
     world[home].services.crash(DB)

@@ -17,7 +17,7 @@ from synod.model.rows import NodeRow, Row, barred
 from synod.model.spec import Reaction, UnitSpec
 from synod.model.state import ClusterState
 from synod.model.tickets import declining, lack
-from synod.model.unit_state import UP_STATES
+from synod.model.unit_state import AUTO_RESTART, UP_STATES
 from synod.planner.units.score import Reason
 
 Placed = MutableMapping[UnitName, tuple[NodeName, ...]]
@@ -189,22 +189,26 @@ def is_at(state: ClusterState, unit: UnitName, node: NodeName, placed: Placed) -
     """Whether an instance of a unit is on a node and is not leaving it, or will be there.
 
     A per-node unit has no grants. It counts as present on an allowed node if it is up there, or if it should
-    run and has neither been reported down there since its start was requested, nor keeps failing there.
+    run and has not been reported down there since its start was requested.
     """
     row = state.rows.get(unit)
+    if row is not None and keeps_failing(row, node):
+        return False
     if row is None or row.spec is None or row.spec.is_exclusive:
         grant = row.grant_on(node) if row is not None else None
         is_stopped = row is not None and row.desired is Desired.STOPPED
         return node in placed.get(unit, ()) and not (grant is not None and (grant.is_revoked or is_stopped))
     if node not in row.reports or barred(row.spec, state.nodes[node]):
         return False
-    is_coming = row.is_due and not _is_down_on(row, node) and node not in row.errors
+    is_coming = row.is_due and not row.has_ended_on(node) and node not in row.errors
     return row.observed.get(node) in UP_STATES or is_coming
 
 
-def _is_down_on(row: Row, node: NodeName) -> bool:
-    """Whether a per-node instance that is not up has ended. With Restart= only its fail count shows that."""
-    return row.has_ended_on(node) or row.is_given_up_on(node)
+def keeps_failing(row: Row, node: NodeName) -> bool:
+    """Whether one of several instances is being restarted beyond FailureLimit=, and may never end."""
+    if row.spec is None or row.spec.instances == 1:
+        return False
+    return row.is_given_up_on(node) and row.observed.get(node) in (AUTO_RESTART, "activating")
 
 
 def has_left(state: ClusterState, row: Row, node: NodeName, placed: Placed) -> bool:
@@ -218,7 +222,8 @@ def has_left(state: ClusterState, row: Row, node: NodeName, placed: Placed) -> b
         return False
     if row.spec.is_exclusive:
         return not row.is_done and (row.spec.instances != 1 or node in row.homes.values())
-    return _is_down_on(row, node) and not (row.is_done and row.is_done_on(node))
+    has_ended = row.has_ended_on(node) or keeps_failing(row, node)
+    return has_ended and not (row.is_done and row.is_done_on(node))
 
 
 def is_heard(other: Row, row: Row) -> bool:

@@ -46,6 +46,7 @@ from synod.planner.units.constraints import (
     has_left,
     is_at,
     is_heard,
+    keeps_failing,
     makes_room,
     preference_score,
 )
@@ -425,7 +426,11 @@ class _Draft:
         spec, node, own = row.spec, grant.node, row.grant_on(grant.node)
         if spec is None or follower.spec is None or self._is_leaving(follower, grant):
             return ""
-        if own is not None and row.is_wanted and not self._is_leaving(row, own):
+        if (
+            own is not None
+            and row.is_wanted
+            and not (self._is_leaving(row, own) or keeps_failing(row, node))
+        ):
             return ""  # the common case, which needs no placer
         is_there = own is not None or node in row.found or is_at(self._state, row.unit, node, self._placed)
         # A follower may have been on another node before it got its annotation. It leaves when it is down.
