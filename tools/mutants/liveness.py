@@ -66,7 +66,7 @@ def takes_a_clean_exit_for_the_end(patch: Patch) -> None:
 
 @breaks("recovery")
 def gives_up_after_the_last_node(patch: Patch) -> None:
-    patch.setattr("synod.engine.cluster.leader.retry_nodes", lambda state, row: [])
+    patch.setattr("synod.engine.cluster.leader.retry_nodes", lambda state, row: ([], []))
 
 
 @breaks("recovery")

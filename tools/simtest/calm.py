@@ -171,7 +171,18 @@ def make_calm_run(seed: int, kept: Sequence[int] | None = None, *, make_node: Ma
                     rng.below(1000),
                 )
             )
+    faults += _draw_change_of_providers(rng.fork("providers"), world, faults[0])
     return FuzzRun(world, faults, SHORT_REST_USEC, kept)
+
+
+def _draw_change_of_providers(rng: Rng, world: CheckedWorld, model: Fault) -> list[Fault]:
+    """Draw the recovery of a unit whose provider was stopped, or was added after its start; mostly none."""
+    wanting = [one for one in world.specs.values() if one.wants]
+    if wanting and rng.chance(0.5):
+        spec = rng.pick(wanting)
+        stop = replace(model, name="stopd", unit=spec.wants[0])
+        return [stop, replace(model, name=rng.pick(("crash", "holder")), unit=spec.unit)]
+    return [replace(model, name="require")] if rng.chance(0.2) else []
 
 
 def _end_obstacles(world: CheckedWorld, faults: list[Fault]) -> None:

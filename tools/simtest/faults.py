@@ -440,6 +440,7 @@ _INJECTORS: Final[dict[str, _Injector]] = {
     "no stop": _obstacle(obstacles.prevent_stops),
     "sick": _obstacle(obstacles.fail_checks),
     "local stop": _obstacle(obstacles.stop_local_dependency),
+    "require": _obstacle(obstacles.add_requirement),
     "stop here": _obstacle(obstacles.stop_on_its_node),
     "kill": _kill,
     "cut": _cut,

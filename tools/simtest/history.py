@@ -285,6 +285,11 @@ class History(Checker):
         self._open.append(write)
         return write
 
+    def note_pulled_in(self, unit: UnitName) -> None:
+        """Record that the cluster has to start a unit that requires this one, which nobody has stopped."""
+        write = self._set(unit, value=True)
+        write.is_certain, write.until = True, write.begun
+
     def doubt(self, unit: UnitName) -> None:
         """Record that a unit's annotation differs between nodes, or that its job has timed out."""
         self._doubtful[unit] = self._ever_doubtful[unit] = None

@@ -5,6 +5,7 @@ Each function takes a unit, the machine that the schedule names, and a number fr
 among the variants. A lasting obstacle stays until remove_obstacles().
 """
 
+from dataclasses import replace
 from typing import Final
 
 from simtest.checks.base import is_active
@@ -12,6 +13,7 @@ from simtest.world import CheckedWorld
 from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_SEC
 from synod.engine.protocol.requests import HealthCheckFailed
+from synod.model.spec import Reaction, UnitSpec
 from synod.sim.clock import Rng
 from synod.sim.machine.bus import BusError
 from synod.sim.machine.machine import Machine
@@ -19,6 +21,10 @@ from synod.sim.machine.unit_files import UnitFile
 
 ENGINE: Final = UnitName("engine.service")
 """A unit without an annotation, such as a container engine, that some units require in [Unit]."""
+LATE_PROVIDER: Final = UnitName("late.service")
+"""An annotated unit that is installed during a run, and that no request ever names."""
+_RELOAD_USEC: Final = 3 * USEC_PER_SEC
+"""Long enough for all nodes to report a new annotation."""
 _ALWAYS: Final = 1 << 40
 """More attempts, or microseconds, than any run has."""
 
@@ -123,6 +129,26 @@ def stop_local_dependency(world: CheckedWorld, machine: Machine, unit: UnitName,
         for name in holder.services.stopped_with(ENGINE):
             world.history.note_failure(name, holder.name)
         world.systemctl(holder.name, "stop", ENGINE)
+
+
+def add_requirement(world: CheckedWorld, machine: Machine, unit: UnitName, amount: int) -> None:
+    """Let a running unit require LATE_PROVIDER, and then crash or lose its node. The cluster is idle."""
+    holder, spec = _holder(world, machine, unit), world.specs[unit]
+    is_recovered = spec.when_failed is Reaction.RECOVER and spec.failure_limit > 0
+    if not (is_active(holder, unit) and is_recovered and spec.instances == 1):
+        return
+    world.specs[unit] = replace(
+        spec, requires=(*spec.requires, LATE_PROVIDER), after=(*spec.after, LATE_PROVIDER)
+    )
+    world.specs[LATE_PROVIDER] = UnitSpec(unit=LATE_PROVIDER)
+    for one in world.machines.values():
+        one.reload(dict(world.specs))
+    world.run(_RELOAD_USEC)
+    world.history.note_pulled_in(LATE_PROVIDER)
+    if amount % 2:
+        holder.services.crash(unit)
+    else:
+        holder.power_cut()
 
 
 def stop_on_its_node(world: CheckedWorld, machine: Machine, unit: UnitName, amount: int) -> None:
