@@ -103,6 +103,10 @@ def standing(state: ClusterState, unit: UnitName, node: NodeName) -> list[bool]:
     ]
 
 
+def without_move(state: ClusterState, unit: UnitName) -> ClusterState:
+    return replace(state, rows=state.rows | {unit: replace(state.rows[unit], pin=None)})
+
+
 def company(state: ClusterState, unit: UnitName) -> list[UnitName]:
     """All that a unit has to be with."""
     found = list(spec_of(state, unit).colocate_with)
@@ -303,10 +307,13 @@ class Twin:
                 return
 
     def place(self, unit: UnitName, instance: int) -> bool:
-        found = lines(self.state, unit, self.placed, self.kept)
+        found, row = lines(self.state, unit, self.placed, self.kept), self.state.rows[unit]
+        clearable = [node for node, (way, _) in found.items() if FIRM not in way]
+        has_lost_target = row.pin is not None and not row.grants and not clearable
+        if has_lost_target and not any(self.is_leaving(other, row.pin) for other in self.state.rows):
+            found = lines(without_move(self.state, unit), unit, self.placed, self.kept)
         rank = {node: (-total(likes), self.load(node), node) for node, (_, likes) in found.items()}
         free = [node for node, (way, _) in found.items() if not way]
-        clearable = [node for node, (way, _) in found.items() if FIRM not in way]
         if free:
             node = min(free, key=lambda node: rank[node])
             self.grants.append((unit, instance, node))
@@ -369,7 +376,10 @@ def test_nothing_is_placed_where_it_may_not_run(state: ClusterState) -> None:
         assert is_coming(state, unit)
         assert 0 <= instance < (spec_of(state, unit).instances or 0)
         assert instance not in row.grants
-        assert in_the_way(state, unit, node, placement) == []
+        assert in_the_way(without_move(state, unit), unit, node, placement) == []
+        if row.pin not in (None, node):  # the target of a move gives way only if it cannot take the unit
+            assert not row.grants
+            assert in_the_way(state, unit, row.pin, placement) or found.revokes
         placement[unit] = (*placement[unit], node)
 
 
