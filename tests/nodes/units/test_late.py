@@ -37,7 +37,7 @@ def test_a_node_that_missed_an_annotation_keeps_no_second_instance(new_lab: Clus
     first = cluster.invocation("node3", "only.service")
     for unit in ("srv-data.mount", "copied.service"):
         cluster.wait(lambda unit=unit: cluster.active(unit) in (["node1"], ["node2"]), f"{unit} runs once")
-        assert f"'{unit}' runs on node3 without a grant" in cluster.journal("node3", "-u", "synod.service")
+        assert f"'{unit}' ran on node3 without a grant" in cluster.journal("node3", "-u", "synod.service")
     assert "/srv/data" not in cluster.ok("node3", "cat", "/proc/1/mounts")
     cluster.write_units(by_hand, ["node3"])
     cluster.ok("node1", "synodctl", "start", "--wait", "only.service")
