@@ -74,7 +74,9 @@ class JobJournal:
 
 async def _read(*selection: str) -> dict[int, MissedJob]:
     """Return the selected jobs of this boot by id; none if the journal cannot be read."""
-    argv = ["journalctl", "--quiet", "--boot", "--reverse", "--output=json"]
+    # In a container with systemd 252, the sandbox has the host's boot id. So synod.service passes PID 1's.
+    boot = f"_BOOT_ID={os.environ['SYNOD_BOOT_ID']}" if "SYNOD_BOOT_ID" in os.environ else "--boot"
+    argv = ["journalctl", "--quiet", boot, "--reverse", "--output=json"]
     argv += ["--output-fields=UNIT,JOB_ID,JOB_TYPE,_SOURCE_REALTIME_TIMESTAMP", *selection]
     argv += ["_PID=1", "JOB_TYPE=start", "JOB_TYPE=stop", "JOB_TYPE=restart"]
     environment, kept = {"PATH": os.environ.get("PATH", os.defpath)}, ENTRIES_MAX * _ENTRY_BYTES_MAX
