@@ -60,6 +60,8 @@ class SavedPerNodeRun:
     """Whether the instance was stopped, or found down, since ``Row.stopped_with`` began to apply to it."""
     stopped_revision: int = 0
     """The unit's revision at the instance's last stop job, if that was an administrator's; otherwise 0."""
+    is_recovering: bool = False
+    """Whether the pending start follows a failure, and so waits while the cluster is paused."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -489,3 +489,15 @@ def test_slow_failures_on_two_nodes_do_not_keep_a_unit_from_the_third() -> None:
         behave(world, "db", name, failures=BROKEN, start_usec=3 * SEC)
     world["a"].services.crash(DB)
     becomes(world, lambda: where(world, "db") == "c", "db runs on the sound node")
+
+
+def test_a_new_agent_recovers_no_instance_before_the_end_of_a_pause() -> None:
+    world = db_on_b(is_per_node=True)
+    synodctl(world, "a", PauseAll(is_paused=True))
+    world["b"].services.finish(DB)
+    world.run(SEC)
+    world["b"].kill_agent()
+    world.run(5 * SEC)
+    assert runs(world) == 1
+    synodctl(world, "a", PauseAll(is_paused=False))
+    becomes(world, lambda: where(world, "db") == "b", "db is back")

@@ -107,7 +107,8 @@ class PerNodeController:
 
         Either PID 1 skipped their start at a closed gate, as it does at boot, or they are being recovered.
         """
-        self._recovering: dict[UnitName, None] = {}
+        runs = [(unit, run) for unit, run in saved.runs.items() if isinstance(run, SavedPerNodeRun)]
+        self._recovering = {unit: None for unit, run in runs if run.is_recovering}
         """The instances in ``pending`` that are there because they have ended."""
         self._suspended: dict[UnitName, None] = {}
         """Instances whose pending start waits for resume()."""
@@ -117,7 +118,6 @@ class PerNodeController:
         """Instances whose gate was closed again before their start job reached it."""
         self._closed: dict[UnitName, None] = {}
         """Units whose gate was closed and that were not read again yet. A start job may be reported late."""
-        runs = [(unit, run) for unit, run in saved.runs.items() if isinstance(run, SavedPerNodeRun)]
         self._held = {unit: run.is_held for unit, run in runs}
         """For each unit, whether a stop propagated in the log applied to it when it was last reconciled."""
         self._started_by_hand = {unit: run.handled_revision for unit, run in runs if run.is_started_by_hand}
@@ -390,6 +390,7 @@ class PerNodeController:
             overridden=tuple(self._overridden.get(unit, ())),
             is_held=was_held if is_unsure else self._held.get(unit, False),
             stopped_revision=self._stopped_revisions.get(unit, 0),
+            is_recovering=unit in self._recovering,
         )
         self._saved.save(unit, record)
 
