@@ -227,7 +227,8 @@ class History(Checker):
             return ([stop], []) if is_alone and services.is_active(unit) and self.rests else ([], [stop])
         if services.is_active(unit) and services.is_active(hold_of(unit)) and GRANT + unit in machine.run:
             return [self._set(unit, value=False)], []
-        seen = (services.show(name) for name in (unit, hold_of(unit), pending_of(unit)))
+        # Not a generator: show() loads the unit, and the compiled copy must load the same ones.
+        seen = [services.show(name) for name in (unit, hold_of(unit), pending_of(unit))]
         is_noticed = any(one.active != "inactive" or one.job for one in seen)
         return [], [self._set(unit, value=False)] if is_noticed else []
 

@@ -12,6 +12,7 @@ checks that some seeds have the same traces in both, and it repeats each seed th
 """
 
 import argparse
+import copyreg
 import gc
 import hashlib
 import multiprocessing
@@ -21,7 +22,7 @@ import time
 import traceback
 from collections.abc import Iterable, Iterator
 from concurrent.futures import Executor, ProcessPoolExecutor, as_completed
-from dataclasses import dataclass, field, replace
+from dataclasses import astuple, dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from typing import Final, TextIO
@@ -44,6 +45,9 @@ YOUNG_MAX: Final = 20_000
 """New objects between two collections."""
 COMPILED_MIN: Final = 1000
 """Fewer seeds take less time than to compile, which keeps two processors busy for more than a minute."""
+
+# The compiled class has no slots, so this process could not read its default pickle.
+copyreg.pickle(Tally, lambda tally: (Tally, astuple(tally)))
 
 
 @dataclass(frozen=True, slots=True)
