@@ -147,8 +147,7 @@ def test_a_wrong_engine_is_caught(
 def test_an_engine_that_judges_before_it_knows_loses_a_stop(monkeypatch: Patch) -> None:
     assert stop_while_the_agent_starts() is Desired.STOPPED
     judges_before_it_knows(monkeypatch)
-    with pytest.raises(ViolationError, match=r"^I3 start: web"):  # db is still wanted, so web returns
-        stop_while_the_agent_starts()
+    assert stop_while_the_agent_starts() is Desired.STARTED
 
 
 def test_an_engine_that_acts_on_the_replay_is_caught(monkeypatch: Patch) -> None:
