@@ -355,6 +355,7 @@ class Node:
                 components.stop_requests.followed(event)
             case events.BootOver():
                 self.view.set_booted()
+                components.mirrors.boot_over()
             case events.ShutdownBegun(is_rescue=is_rescue):
                 components.departure.shutdown_begun(is_rescue=is_rescue)
             case events.RequestReceived(client=client, request=request):

@@ -278,3 +278,23 @@ def test_an_instance_whose_start_is_not_observed_yet_outlives_a_crash_of_its_pro
     world["a"].services.crash(u("db"))
     world.run(20 * SEC)
     assert (where(world, "db"), where(world, "web")) == ("a", "b")
+
+
+def test_no_boot_undoes_the_stop_of_a_provider() -> None:
+    """The await of db ends at once, and the other helpers of web call late."""
+    world = cluster(on("db", "a"), on("cache", "a"), on("web", "b", binds_to="db cache", after="db cache"))
+    world.run(3 * SEC)
+    systemctl(world, "a", "start", "web")
+    for name in ("db", "cache"):
+        systemctl(world, "a", "stop", name)
+    machine, ask = world["b"], world["b"].ask
+    machine.enabled = [u("web")]
+
+    def ask_late(waiter: Waiter) -> None:
+        world.clock.after(SEC if waiter.subject == u("db") else 2 * SEC, lambda: ask(waiter))
+
+    machine.ask = ask_late  # type: ignore[method-assign]
+    machine.shut_down(is_reboot=True)
+    world.run(20 * SEC)
+    assert [where(world, name) for name in ("db", "cache", "web")] == ["", "", ""]
+    assert not machine.services.is_active(bound_of(u("db")))

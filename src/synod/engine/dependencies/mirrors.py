@@ -60,6 +60,8 @@ class Mirrors:
         self._busy: dict[UnitName, int] = {}
         """The number of unfinished jobs for the targets of each provider."""
         self._idle_since: dict[UnitName, Usec] = {}
+        self._kept_for_boot: dict[UnitName, None] = {}
+        """The providers that are down, and whose targets are left alone until the boot has ended."""
         self._stopped_users: dict[UnitName, dict[UnitName, None]] = {}
         """For each provider that is down and whose bound target has stopped: the users that were down since.
 
@@ -92,23 +94,38 @@ class Mirrors:
         is_used = bool(mirrored or provider in self.awaited)
         self._set_up_file(provider, is_up=is_used and (is_sure or (is_up and provider in self._files)))
         mirror, bound = self._view.observed(mirror_of(provider)), self._view.observed(bound_of(provider))
-        if is_up or is_behind:
-            self._stopped_users.pop(provider, None)
-        if is_up:
-            self._stop_underserved(provider, users)
-        elif bound.is_gone:
-            self._repeat_stops(provider, users)
+        self._stop_users(provider, users, is_up=is_up, is_behind=is_behind)
         needs_mirror = provider in self.awaited or any(self._is_alive(name) for name in users)
         if needs_mirror or mirror.is_gone:
             self._idle_since.pop(provider, None)
         if is_sure and needs_mirror:
             self._bring_up(provider, mirrored)
+        elif not is_up and self._has_only_boot_jobs(users):
+            # A stop would cancel start jobs of the boot, which could then end before their other helpers
+            # have called. Those calls would be taken for an administrator's start requests.
+            self._kept_for_boot[provider] = None
         elif not is_up and bound.active == "active" and not self._has_barrier(provider):
             self._unbind(provider, users, is_behind=is_behind)
         elif not is_up and mirror.is_up and bound.is_gone and self._suppresses_await(provider, users):
             self._run("stop", provider, mirror.unit)
         elif not needs_mirror and not mirror.is_gone:
             self._linger(provider)
+
+    def _stop_users(
+        self, provider: UnitName, users: list[UnitName], *, is_up: bool, is_behind: bool
+    ) -> None:
+        """Stop the bound users that no stop of the bound target will reach."""
+        if is_up or is_behind:
+            self._stopped_users.pop(provider, None)
+        if is_up:
+            self._stop_underserved(provider, users)
+        elif self._view.observed(bound_of(provider)).is_gone:
+            self._repeat_stops(provider, users)
+
+    def _has_only_boot_jobs(self, users: list[UnitName]) -> bool:
+        """Whether the boot may be starting a user, and none can have got past its gate."""
+        is_known_down = self._barriers.mirror_stops.is_known_down
+        return self._view.is_booting and bool(users) and all(map(is_known_down, users))
 
     def _suppresses_await(self, provider: UnitName, users: list[UnitName]) -> bool:
         """Whether the mirror of a provider that is down must stop, so that the next start runs an await.
@@ -331,6 +348,11 @@ class Mirrors:
                 self.reconcile(provider)
                 if self._idle_since.get(provider) == since:
                     self._idle_since[provider] = self._view.now  # postponed: a barrier or job is in progress
+
+    def boot_over(self) -> None:
+        """Let the targets stop that the boot has started without their providers."""
+        self._view.outbox.enqueue(self._kept_for_boot)
+        self._kept_for_boot = {}
 
     def reread(self) -> None:
         """Enqueue every provider with an up file, because this node's annotations changed."""
