@@ -8,7 +8,7 @@ from synod.base.ids import NodeName
 from synod.engine.protocol.requests import Drain, MoveTo, Request, RestartUnits, StartUnits, StopUnits
 from synod.model.spec import UnitSpec
 from synod.sim.machine.unit_files import UnitFile
-from tests.scenarios.helpers import MSEC, SEC, becomes, behave, cluster, on, spec, synodctl, u, where
+from tests.scenarios.helpers import MSEC, SEC, Order, becomes, behave, cluster, on, spec, synodctl, u, where
 
 NEVER = 10_000 * SEC
 SOON = 10 * SEC
@@ -110,3 +110,16 @@ def test_a_batch_unit_is_interrupted_by_a_stop_but_not_by_a_drain() -> None:
     assert world["b"].services.show(u("db")).active == "activating"
     succeeds(world, StopUnits(unit=u("db"), is_waiting=True))
     assert [world[name].services.runs(u("db")) for name in "abc"] == [0, 1, 0]
+
+
+@pytest.mark.parametrize("is_named", [False, True])
+def test_a_start_that_is_merely_unneeded_may_finish(*, is_named: bool) -> None:
+    """StopWhenUnneeded= of systemd applies only to an active unit."""
+    world = cluster(on("db", "b", stops_when_unneeded=True), on("web", "c", requires="db", after="db"))
+    behave(world, "db", start_usec=20 * SEC)
+    order = Order(world)
+    succeeds(world, StartUnits(unit=u("web"), is_waiting=False))
+    for name in ("web", "db") if is_named else ("web",):
+        succeeds(world, StopUnits(unit=u(name), is_waiting=False))
+    becomes(world, lambda: world["b"].services.show(u("db")).is_gone, "db is down")
+    assert ("db active b" in order.lines) != is_named

@@ -453,10 +453,12 @@ class ExclusiveController:
         """Whether a stop job may replace the controller's own start job, which might never end.
 
         The start of a oneshot without RemainAfterExit= is its work. If that unit is still wanted, it may
-        finish, so that no work is left half done.
+        finish, so that no work is left half done. So may a start that is merely unneeded, as in systemd.
         """
-        view = self._view
-        is_working = seen.is_batch and not seen.is_down and view.row(unit).is_due
+        view, row = self._view, self._view.row(unit)
+        is_unrequested_stop = row.desired is Desired.STOPPED and row.may_be_pulled_in
+        is_unneeded = is_unrequested_stop and row.spec is not None and row.spec.stops_when_unneeded
+        is_working = not seen.is_down and (is_unneeded or (seen.is_batch and row.is_due))
         has_start_job = run.is_starting and seen.job == "start"
         return has_start_job and not (is_working or view.jobs.is_being_stopped(unit))
 
