@@ -126,6 +126,7 @@ class TestStateful:
         assert "post-demote" not in shell(nodes, "node1", "cat /run/actions")
 
     def test_a_failed_promotion_goes_to_another_node(self, nodes: Cluster) -> None:
+        shell(nodes, "node3", "echo 'exit 1' >/run/fault-start")  # else it is recovered, and promoted again
         shell(nodes, "node2", "echo 'exit 0' >/run/fault-promote")
         nodes.ok("node3", "systemctl", "kill", "-s", "KILL", BASE)
         wait_promoted(nodes, "node1")
