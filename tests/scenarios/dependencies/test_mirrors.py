@@ -280,18 +280,21 @@ def test_an_instance_whose_start_is_not_observed_yet_outlives_a_crash_of_its_pro
     assert (where(world, "db"), where(world, "web")) == ("a", "b")
 
 
-def test_no_boot_undoes_the_stop_of_a_provider() -> None:
-    """The await of db ends at once, and the other helpers of web call late."""
-    world = cluster(on("db", "a"), on("cache", "a"), on("web", "b", binds_to="db cache", after="db cache"))
+@pytest.mark.parametrize("keys", ["binds_to after", "wants"])
+@pytest.mark.parametrize("reading_usec", [0, 2500 * MSEC, 5 * SEC])
+def test_no_boot_undoes_the_stop_of_a_provider(keys: str, reading_usec: int) -> None:
+    """The await of cache is the last helper of web to call."""
+    web = on("web", "b", **dict.fromkeys(keys.split(), "db cache"))
+    world = cluster(on("db", "a"), on("cache", "a"), web)
     world.run(3 * SEC)
     systemctl(world, "a", "start", "web")
-    for name in ("db", "cache"):
-        systemctl(world, "a", "stop", name)
+    for node, name in ("b", "web"), ("a", "db"), ("a", "cache"):
+        systemctl(world, node, "stop", name)
     machine, ask = world["b"], world["b"].ask
-    machine.enabled = [u("web")]
+    machine.enabled, machine.files.reading_usec = [u("web")], reading_usec
 
     def ask_late(waiter: Waiter) -> None:
-        world.clock.after(SEC if waiter.subject == u("db") else 2 * SEC, lambda: ask(waiter))
+        world.clock.after({u("db"): 1, u("cache"): 3}.get(waiter.subject, 2) * SEC, lambda: ask(waiter))
 
     machine.ask = ask_late  # type: ignore[method-assign]
     machine.shut_down(is_reboot=True)

@@ -3,8 +3,8 @@
 
 The call of an await is normally a request to start its provider. But PID 1 does not cancel a job when the
 job that pulled it in has ended. So an await may call when no unit is being started any more: after a start
-by the cluster, or after a start that was requested from the previous agent. Such an await is *stale*. If it
-were taken for a start request, it would undo a later stop.
+by the cluster or the boot, or after a start that was requested from the previous agent. Such an await is
+*stale*. If it were taken for a start request, it would undo a later stop.
 """
 
 from collections.abc import Container
@@ -31,6 +31,8 @@ class StaleAwaits:
         self._mirrors = mirrors
         self._targets: dict[UnitName, UnitName] = {}
         """For each provider, the target that pulls in its await."""
+        self._unread: list[UnitName] = []
+        """Inherited starts whose providers are not known yet. Until they are, any await may be theirs."""
         self._requested: dict[UnitName, Usec] = {}
         """For each provider, the arrival time of the last gate whose committed request pulled it in."""
 
@@ -39,8 +41,11 @@ class StaleAwaits:
         self._expect(unit, self._mirrors.awaited)
 
     def inherit(self, unit: UnitName) -> None:
-        """Expect stale awaits for a start that was requested from the previous agent."""
-        self._expect(unit, ())
+        """Expect stale awaits for a start of the boot, or one that was requested from the previous agent."""
+        if self._view.are_units_read:
+            self._expect(unit, ())
+        else:
+            self._unread.append(unit)
 
     def _expect(self, unit: UnitName, waiting: Container[UnitName]) -> None:
         spec = self._view.specs.get(unit)
@@ -53,6 +58,8 @@ class StaleAwaits:
 
     def reconcile(self, unit: UnitName) -> None:
         """Stop expecting an await when its target has no job."""
+        while self._unread and self._view.are_units_read:
+            self._expect(self._unread.pop(), ())
         target = self._targets.get(unit)
         if (
             target is not None
@@ -72,4 +79,4 @@ class StaleAwaits:
 
     def take(self, provider: UnitName) -> bool:
         """Return whether the await that arrives now is stale. The next await for the provider is not."""
-        return self._targets.pop(provider, None) is not None
+        return self._targets.pop(provider, None) is not None or bool(self._unread)

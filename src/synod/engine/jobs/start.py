@@ -267,6 +267,7 @@ class StartRequests:
             if not (self._view.is_current and self._view.row(request.unit).desired is Desired.STOPPED):
                 self._per_node.wanted_at_boot(request.unit)
             self._boot.add(request.unit)
+            self.stale_awaits.inherit(request.unit)  # without After=, the boot does not wait for them
         self.waiters.reply(client, ExitStatus.SUCCESS, "start deferred until the cluster's log is available")
 
     # Results
