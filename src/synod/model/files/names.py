@@ -18,7 +18,7 @@ _DROPIN: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.:@+-]{0,200}\.conf")
 _OWN: Final = re.compile(
     r"synod(?:-|-(?:mirror|bound|await|gate|hold|pending|disks|drain|watchdog|pre|health"
     r"|bus|fence-|fence-bus|fenced|groups|hooks|kubernetes|lock-|lock-holders|mount-|mount-users"
-    r"|ocf-stop|proof|skip-|skip-initrd))?[.@]"
+    r"|ocf-stop|proof|skip-|skip-initrd|isolate))?[.@]"
 )
 """Synod's units except those that users configure, and the prefixes whose drop-ins apply to them."""
 
