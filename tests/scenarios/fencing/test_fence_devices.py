@@ -12,6 +12,7 @@ from synod.engine.protocol.requests import ConfirmOff
 from synod.model.commands import NodeState
 from tests.scenarios.helpers import (
     SEC,
+    behave,
     cluster,
     node_of,
     on,
@@ -171,3 +172,31 @@ def test_the_alarm_tells_a_device_on_a_lost_node_from_no_device() -> None:
     alarms = str([said(world[name], MessageId.FENCING_FAILED) for name in "ade"])
     assert "no reachable node has a fence device for it" in alarms
     assert "it has no fence device" not in alarms
+
+
+def shutting_down_slowly() -> CheckedWorld:
+    """A cluster in which b has a fence device, and has just begun a stop of db that takes 30 s."""
+    world = cluster(on("db", "b", "c"))
+    behave(world, "db", stop_usec=30 * SEC)
+    world.run(3 * SEC)
+    with_devices(world, "b", "works", "a", "c")
+    systemctl(world, "a", "start", "db")
+    assert where(world, "db") == "b"
+    world["b"].shut_down(is_reboot=False)
+    world.run(2 * SEC)
+    return world
+
+
+def test_a_node_that_shuts_down_is_not_switched_off_while_a_peer_reaches_it() -> None:
+    world = shutting_down_slowly()
+    world.network.isolate(lambda name: name == "b", (NodeName("b"), world.leader().name))
+    world.run(20 * SEC)
+    assert (world["b"].is_on, world["b"].boots) == (True, 1)
+    world.run_until(lambda: where(world, "db") == "c", "db runs on c", 20 * SEC)
+
+
+def test_a_node_that_shuts_down_is_fenced_when_nobody_reaches_it() -> None:
+    world = shutting_down_slowly()
+    world.network.isolate(lambda name: name == "b", tuple(world.machines))
+    world.run_until(lambda: where(world, "db") == "c", "db runs on c", 5 * SEC)
+    assert (world["b"].is_on, world["b"].boots) != (True, 1)

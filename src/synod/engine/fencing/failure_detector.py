@@ -149,7 +149,7 @@ class FailureDetector:
             return None
         deadlines, nodes = [self._current_scan().until, *self._fencing.deadline], self._view.state.nodes
         for name in self._losses:
-            if name in nodes and nodes[name].state is NodeState.ONLINE:
+            if name in nodes and nodes[name].state in (NodeState.ONLINE, NodeState.LEAVING):
                 deadlines += [*self.deadlines(name), self._reconnected_by(name)]
         deadlines += [Usec(since + TRANSFER_USEC) for since in self._offered.values()]
         first: Usec | None = None
@@ -448,5 +448,15 @@ class FailureDetector:
             if row.newcomer is not None:
                 reason = "it has booted again, and the lease of its previous boot has expired"
             self._fencing.proved(name, row, Proof.LEASE, reason)
-        elif row.has_copy or has_yielded or (name != self._view.me and not self._view.is_in_contact(name)):
+        elif row.has_copy or has_yielded or self._is_gone(name, row):
             self._fencing.fence(name, row)
+
+    def _is_gone(self, name: NodeName, row: NodeRow) -> bool:
+        """Whether a node is out of contact, and has had the waits that precede a loss.
+
+        A leaving node is never declared lost, so it gets those waits here. They include a confirmation
+        round, without which a new leader may not have applied the node's last release.
+        """
+        if name == self._view.me or self._view.is_in_contact(name):
+            return False
+        return row.state is NodeState.LOST or bool(self._reason(name, row))
