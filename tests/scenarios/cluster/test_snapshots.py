@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """A node that installs a snapshot keeps its units running, and does not act on outdated state."""
 
+import pytest
+
 from simtest.world import CheckedWorld
 from synod.base.exits import ExitStatus
 from synod.engine.protocol.requests import AttributeRequest, StartUnits, StopUnits
@@ -10,6 +12,7 @@ from tests.scenarios.helpers import (
     becomes,
     node_of,
     on,
+    premise,
     row,
     spec,
     synodctl,
@@ -116,3 +119,22 @@ def test_the_outcome_of_a_command_whose_entry_came_in_a_snapshot_is_unknown() ->
     world.network.heal_all()
     assert world.wait(call).status == ExitStatus.OUTCOME_UNKNOWN
     assert world.log.installed > before
+
+
+@pytest.mark.parametrize("tool", ["systemctl", "synodctl"])
+def test_a_start_whose_entry_arrives_inside_a_snapshot_is_answered(tool: str) -> None:
+    """The node never applies that entry, and so does not learn its result."""
+    world = compacting(on("db", "a"))
+    world.run(3 * SEC)
+    if tool == "systemctl":
+        start = world.systemctl("c", "start", u("db"))
+    else:
+        start = world.synodctl("c", StartUnits(unit=u("db"), is_waiting=True))
+    world.run_until(lambda: row(world, "db").is_wanted, "the leader has committed the start")
+    cut_off(world, "c")
+    world.run(3 * SEC)
+    premise(not node_of(world, "c").state.rows[u("db")].is_wanted, "c has missed the commit")
+    talk(world, "a")
+    world.network.heal_all()
+    world.run(5 * SEC)
+    assert (start.status, where(world, "db")) == (0, "a")

@@ -358,14 +358,15 @@ class DesiredStateProposer:
 
             def settled(change: Change | None, unit: UnitName = unit) -> None:
                 remaining.pop(unit, None)
-                if change is None or request.client not in self._waiters.waiting:
+                is_unknown = change is None and not self._may_continue_without_result(request)
+                if is_unknown or request.client not in self._waiters.waiting:
                     return
-                if change.refusal:
+                if change is not None and change.refusal:
                     self._waiters.end(request, ExitStatus.FAILURE, change.refusal)
                     return
                 if isinstance(request, PendingGate) and not remaining:
                     self._stale_awaits.gate_committed(request.unit, request.received_at)
-                if unit == request.unit:
+                if unit == request.unit and (change is not None or isinstance(request, PendingCommand)):
                     request.note_revision(self._view.row(unit).revision)
                 if not remaining:
                     self._note_committed(request, RequestInput.ENTRIES_APPLIED)
@@ -378,6 +379,17 @@ class DesiredStateProposer:
             if isinstance(request, PendingCommand):
                 set_desired = replace(set_desired, user=request.user)
             self._proposals.put(set_desired, settled, timeout_usec=Usec(request.deadline - self._view.now))
+
+    def _may_continue_without_result(self, request: PendingRequest) -> bool:
+        """Whether the state can take the place of a result that was lost, because a snapshot has the entry.
+
+        The start check judges a helper by the state in any case. A command reports success, and so needs a
+        state that shows it. At the deadline, the entry may not have been applied at all.
+        """
+        if request.deadline <= self._view.now:
+            return False
+        row = self._view.row(request.unit)
+        return not isinstance(request, PendingCommand) or row.desired is request.desired
 
     def _note_committed(self, request: PendingRequest, cause: RequestInput) -> None:
         """Make a request COMMITTED. That ends a synodctl command without --wait."""
