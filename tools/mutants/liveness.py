@@ -17,6 +17,7 @@ from synod.model.commands import Desired, SetDesired
 from synod.model.providers import Providers
 from synod.model.rows import Row
 from synod.model.state import Change, ClusterState
+from synod.planner.units.plan import _Draft
 
 
 @breaks("start")
@@ -27,6 +28,12 @@ def refuses_every_node(patch: Patch) -> None:
 @breaks("start")
 def starts_nothing(patch: Patch) -> None:
     patch.setattr(ExclusiveController, "_start", lambda self, unit, grant, run: None)
+
+
+@breaks("start")
+def starts_no_unmanaged_follower(patch: Patch) -> None:
+    is_skipped = "row.spec.colocate_with and not row.spec.is_managed"
+    edit(patch, _Draft.consider, "if row.is_due and len(", f"if row.is_due and not ({is_skipped}) and len(")
 
 
 @breaks("start")

@@ -189,8 +189,15 @@ class Scene:
         if not spec.is_managed:  # it also stays down with its node, even if it has yet to start there
             is_recent = self._is_confirmed_after(unit, history.node_lost_at)
             is_steady = history.is_undisturbed and self.requested_at(unit) >= history.rests[-1]
-            return self._has_failed(unit) or not is_recent or (spec.stops_without_quorum and not is_steady)
+            is_exposed = not is_recent or (spec.stops_without_quorum and not is_steady)
+            return self._has_failed(unit) or is_exposed or self._may_be_left_behind(spec)
         return self._has_failed(unit) and not self.recovers(unit)
+
+    def _may_be_left_behind(self, spec: UnitSpec) -> bool:
+        """Whether one of several instances of a partner has failed. With Manage=no, no unit follows it."""
+        several = [one for one in spec.colocate_with if one in self.specs and self.specs[one].instances != 1]
+        times = [time for one in several for time in self._history.failed.get(one, {}).values()]
+        return bool(times) and not self._is_started_after(spec.unit, max(times))
 
     def recovers(self, unit: UnitName) -> bool:
         """Whether a unit has to come back from any failure."""
