@@ -48,6 +48,7 @@ def running(booted: Cluster) -> Cluster:
     for name in ("db", "mail"):
         booted.ask("node3", "move", timeout=60, unit=f"{name}.service", node="node2", wait=True)
     booted.wait(lambda: booted.active("app.service"), "app runs again")
+    booted.wait(lambda: all(len(one) == 1 for one in placement(booted).values()), "the old stamps have aged")
     return booted
 
 
