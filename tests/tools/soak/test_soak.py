@@ -11,6 +11,7 @@ from concurrent.futures import Executor, Future
 import pytest
 
 from simtest.core import linearizability
+from simtest.fuzz import make_fuzz_run
 from simtest.log import fuzz
 from soak import soak as tool
 from soak.soak import CHUNK, Played, Progress, chunks, follow, is_same, judge, play_chunk
@@ -69,6 +70,10 @@ def test_an_undecided_seed_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
     # Without the log's own order each answer asks for a search, which may not begin.
     monkeypatch.setattr(fuzz, "_order_by_log", lambda _: ())
     monkeypatch.setattr(linearizability, "CONFIGURATIONS_MAX", 0)
+    # Without faults the cluster of seed 4 takes no lock, so its run of the log is reached.
+    monkeypatch.setattr(
+        "soak.soak.make_fuzz_run", lambda seed, kept: make_fuzz_run(seed, kept if seed == 3 else ())
+    )
     played = play_chunk(range(3, 5))
     assert (played.seeds, played.failed) == (2, None)
     assert [text.partition(" is undecided: ")[0] for text in played.undecided] == ["seed 3", "seed 4"]
@@ -79,6 +84,10 @@ def test_an_undecided_seed_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_a_defect_is_told_with_its_seed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(tool, "play", lambda fuzz_run: {}[fuzz_run.world.seed])
+    # Without faults the cluster of seed 4 takes no lock, so its run of the log is reached.
+    monkeypatch.setattr(
+        "soak.soak.make_fuzz_run", lambda seed, kept: make_fuzz_run(seed, kept if seed == 3 else ())
+    )
     played = play_chunk(range(3, 5))
     assert (played.seeds, played.failed) == (1, 3)
     assert "KeyError: 3" in played.why
