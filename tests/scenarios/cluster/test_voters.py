@@ -115,7 +115,7 @@ def test_a_leader_that_was_shut_down_and_stays_off_is_replaced() -> None:
 
 def test_two_lost_voters_are_replaced_one_by_one_from_different_zones() -> None:
     world = formed("abcdefgh")
-    for name, zone in zip("abcdefgh", "11123223", strict=True):
+    for name, zone in zip("abcdefgh", "11223334", strict=True):
         synodctl(world, "a", AttributeRequest(node=NodeName(name), name="zone", value=zone))
     lose(world, "de")
     assert [len(step) for step in changes_until(world, "abcfh")] == [5, 4, 5, 4, 5]
@@ -256,3 +256,42 @@ def test_a_restore_brings_back_the_roles() -> None:
         world.run(2 * SEC)
         assert len(voters(world)) == 3
     assert voters(world) == "acd"
+
+
+def set_zones(world: CheckedWorld, zones: str) -> None:
+    for name, zone in zip(world.machines, zones, strict=True):
+        assert synodctl(world, "a", AttributeRequest(node=name, name="zone", value=zone)).status == 0
+    world.run(10 * SEC)
+
+
+@pytest.mark.parametrize("zones", ["111222333", "1123"])
+@pytest.mark.parametrize("lost", "123")
+def test_the_quorum_survives_a_zone_although_the_zones_were_set_last(zones: str, lost: str) -> None:
+    names = "abcdefghi"[: len(zones)]
+    world = formed(names, "5min")
+    set_zones(world, zones)
+    for name, zone in zip(names, zones, strict=True):
+        if zone == lost:
+            world[name].power_cut()
+    world.run(10 * SEC)
+    survivor = next(name for name in names if world[name].is_on)
+    assert synodctl(world, survivor, PauseAll(is_paused=True)).status == 0
+
+
+def test_no_vote_moves_for_a_spread_that_protects_nothing() -> None:
+    world = formed("abcdefg", "5min")
+    set_zones(world, "1111222")
+    assert voters(world) == "abcde"
+
+
+@pytest.mark.parametrize("seconds", [0, 10])
+@pytest.mark.parametrize(("nodes", "down"), [("abcdefghi", "acd"), ("abcd", "ac"), ("ab", "a")])
+def test_voters_that_shut_down_pass_their_votes_on(nodes: str, down: str, seconds: int) -> None:
+    world = formed(nodes, "5min")
+    for name in down:
+        world[name].shut_down(is_reboot=False)
+        world.run(seconds * SEC)
+    world.run(20 * SEC)
+    assert not any(world[name].is_on for name in down)
+    assert systemctl(world, "b", "start", "db").status == 0
+    assert helpers.where(world, "db") == "b"

@@ -14,7 +14,7 @@ Every wait has a timeout, so that a machine can shut down without a quorum.
 - ``synodctl poweroff``: a single entry lists all nodes as leaving, and each then begins its own shutdown.
 
 If departures end the quorum, the remaining nodes withdraw their watchdogs, and the departing voter waits for
-those entries (docs/safety.md, 4.8).
+those entries (docs/safety.md, 4.8). A voter that shuts down also waits for an online node to get its vote.
 
 Departures can overlap: a machine may shut down during a leave. A shutdown cannot be undone and an agent
 stop is a single wait, so only the leave needs a state machine.
@@ -29,6 +29,7 @@ from synod.base.ids import NodeName, UnitName
 from synod.base.messages import PRIORITY_ERROR, MessageId
 from synod.base.transitions import Transitions
 from synod.base.usec import USEC_PER_SEC, Usec
+from synod.engine.cluster.voters import replaces_voters
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
 from synod.engine.protocol.effects import Extend, Left, PowerOffMachine, Reply, ShowStatus
@@ -58,6 +59,8 @@ NO_QUORUM_TEXT: Final = (
     "no quorum: this node cannot reach a majority of the voters, and has not left; if it was removed or its "
     "cluster no longer exists, run: synodctl leave --force"
 )
+VOTE_USEC: Final = Usec(10 * USEC_PER_SEC)
+"""How long the end of a shutdown waits for another node to get its vote; enough for several such changes."""
 FOR_EVER: Final = Usec(365 * 86400 * USEC_PER_SEC)
 OUTCOME_UNKNOWN_TEXT: Final = "the change was not committed in time; this node may or may not have left"
 
@@ -200,7 +203,7 @@ class Departure:
         self._leaving_proposal = 0
         """The number of the pending proposal of ``leaving`` for a leave, or 0."""
         self._is_left_proposed = False
-        self._check_at = self._quorate_at = self._stay_until = Usec(0)
+        self._check_at = self._quorate_at = self._stay_until = self._vote_until = Usec(0)
         self._shown = ""
 
     @property
@@ -306,7 +309,7 @@ class Departure:
         """Whether the last wait of a shutdown is repeated, because an exclusive unit has not stopped.
 
         The agent stays while other units stop. They may have the resource, and the watchdog must not cut
-        their stops short. Without a quorum, or with a fence device, the watchdog is of no use.
+        their stops short. The watchdog is of no use without a quorum, or if a device replaces it.
         """
         view = self._view
         is_over = any(until <= view.now for until in self._final_clients.values())
@@ -345,7 +348,7 @@ class Departure:
     def unmanage(self, client: int) -> None:
         """Reply when the agent may exit. Outside a shutdown, first commit ``unmanaged``."""
         view = self._view
-        self._stay_until = Usec(view.now + LEAVE_USEC)
+        self._stay_until, self._vote_until = Usec(view.now + LEAVE_USEC), Usec(view.now + VOTE_USEC)
         if not view.has_log or (view.is_shutting_down and not view.is_current):
             self._reply(client, ExitStatus.SUCCESS, "")
         elif view.is_shutting_down:
@@ -407,7 +410,16 @@ class Departure:
         """
         leaving = (row.name for row in self._peers_that_need_me() if row.state is NodeState.LEAVING)
         is_needed = any(name in self._view.children or name in self._view.grant_holders for name in leaving)
-        return is_needed or self._must_renew()
+        return is_needed or self._must_renew() or self._must_pass_vote()
+
+    def _must_pass_vote(self) -> bool:
+        """Whether the quorum would end with this voter, although a promotion or a demotion can save it."""
+        view, voters = self._view, self._voters()
+        online = [row for row in self._peers_that_need_me() if row.state is NodeState.ONLINE]
+        has_learner = any(row.name not in voters and row.voting_role.may_administer for row in online)
+        is_one_too_many = 2 * sum(row.name in voters for row in online) == len(voters) > 0
+        is_possible = replaces_voters(view.state) and view.now < self._vote_until and self._is_quorate()
+        return (has_learner or is_one_too_many) and is_possible
 
     def _must_renew(self) -> bool:
         """Whether a peer needs this vote to renew a ticket while its units stop (docs/safety.md, 3.15)."""

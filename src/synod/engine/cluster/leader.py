@@ -205,11 +205,17 @@ class LeaderTasks:
         self._check_at = self._choice.next_overdue_at() if is_done else Usec(self._view.now + CHECK_USEC)
 
     def _match_mesh(self, voters: tuple[NodeName, ...]) -> None:
-        """Keep the present and the desired voters in the mesh, if the cluster is large enough for one."""
+        """Keep the present and the desired voters in the mesh, if the cluster is large enough for one.
+
+        A node that shuts down keeps its streams, over which its stops are being ordered.
+        """
         state, mesh = self._view.state, list[NodeName]()
         count = sum(row.state is not NodeState.LEFT for row in state.nodes.values())
         if voters and count > SINGLE_TIER_NODES_MAX:
-            mesh = sorted({self._view.me, *voters, *self.desired_voters(voters)} & state.nodes.keys())
+            rows = (state.nodes[name] for name in state.mesh if name in state.nodes)
+            stopping = {row.name for row in rows if row.is_going_off} & self._view.connected.keys()
+            kept = {self._view.me, *voters, *self.desired_voters(voters), *stopping}
+            mesh = sorted(kept & state.nodes.keys())
         elif count > SINGLE_TIER_NODES_MAX:
             mesh = self._choice.parents()
         if tuple(mesh) != state.mesh and not self._is_setting_mesh:

@@ -6,11 +6,16 @@ is stopped. It is *overdue* once the leader has seen it absent for VoterReplaceS
 replaces it. If there is none, the number of voters falls to the next odd number, but not below VotersMin=.
 The number rises again when nodes return. Each step is a single-server change (Raft dissertation, 4.1).
 
+A voter that shuts down is *departing*. An online node replaces it at once, but it does not lower the number
+of voters before it is overdue. Any other working voter is replaced only for a role, or if the quorum then
+survives the loss of more zones.
+
 If etcd keeps the log, no node votes, and the same choice yields the parents.
 """
 
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from itertools import accumulate
 from typing import Final, NamedTuple
 
 from synod.base.ids import NodeName
@@ -24,6 +29,7 @@ from synod.log.protocol.two_node import PAIR
 from synod.model.attributes import VOTER_REPLACE, ZONE, value_of, voter_replace_usec, voters_min
 from synod.model.commands import NodeState, RequestedRole
 from synod.model.rows import NodeRow
+from synod.model.state import ClusterState
 
 VOTERS_AUTOMATIC_MAX: Final = 5
 """The most voters that are chosen automatically: two may be lost, and commits stay fast."""
@@ -37,6 +43,7 @@ class _Rank(NamedTuple):
     is_unavailable: bool
     """The node is overdue, or is absent and no voter yet."""
     is_new_and_absent: bool
+    is_departing: bool
     is_spare: bool
     """The node is a witness that is not needed for an odd number."""
     is_optional: bool
@@ -46,6 +53,11 @@ class _Rank(NamedTuple):
     is_absent: bool
     is_follower: bool
 
+    @property
+    def without_seniority(self) -> "_Rank":
+        """The reasons that are stronger than the spread over zones."""
+        return self._replace(is_new=False, is_absent=False, is_follower=False)
+
 
 def choose_voters(
     nodes: Mapping[NodeName, NodeRow],
@@ -53,6 +65,7 @@ def choose_voters(
     overdue: Collection[NodeName] = (),
     leader: NodeName | None = None,
     minimum: int = VOTERS_MAX,
+    departing: Collection[NodeName] = (),
 ) -> list[NodeName]:
     """Choose an odd number of voters, at most VOTERS_MAX. The time is linear in the number of nodes.
 
@@ -69,6 +82,7 @@ def choose_voters(
         return _Rank(
             is_absent and (is_new or row.name in overdue),
             is_new and is_absent,
+            row.name in departing,
             is_spare,
             row.voting_role is RequestedRole.AUTOMATIC,
             is_new,
@@ -100,7 +114,19 @@ def choose_voters(
     ranked += [(rank(row, is_spare=place >= count), row) for place, row in enumerate(witnesses, workers)]
     if available_workers:  # otherwise an absent node keeps its vote, and would weigh more among fewer voters
         count = min(count, max(minimum, _odd_at_most(available)))
-    return [row.name for row in _extend(chosen, ranked, count)]
+    choices = (_extend(chosen, ranked, count, is_spreading=is_spreading) for is_spreading in (False, True))
+    return [row.name for row in max(choices, key=_zones_survived)]  # of equal choices, the first
+
+
+def _zones_survived(voters: Sequence[NodeRow]) -> int:
+    """Count the zones that may fail, the largest first. The nodes without a zone count as one zone."""
+    sizes = sorted(Counter(row.attribute(ZONE) for row in voters).values(), reverse=True)
+    return sum(len(voters) - lost >= majority(len(voters)) for lost in accumulate(sizes))
+
+
+def replaces_voters(state: ClusterState) -> bool:
+    """Whether the leader gives the votes of absent and departing voters to other nodes."""
+    return voter_replace_usec(state.properties) is not None and not state.is_paused
 
 
 def _odd_at_least(number: int) -> int:
@@ -123,20 +149,25 @@ def first_voters(nodes: Mapping[NodeName, NodeRow], mesh: Collection[NodeName]) 
     return choose_voters(in_mesh, ()) or choose_voters(nodes, ())
 
 
-def _extend(chosen: list[NodeRow], ranked: list[tuple[_Rank, NodeRow]], count: int) -> list[NodeRow]:
-    """Return ``chosen`` and the best other nodes, up to ``count``. The zone with fewer voters wins a tie."""
+def _extend(
+    chosen: list[NodeRow], ranked: list[tuple[_Rank, NodeRow]], count: int, *, is_spreading: bool = False
+) -> list[NodeRow]:
+    """Return ``chosen`` and the best other nodes, up to ``count``. The zone with fewer voters wins a tie.
+
+    With ``is_spreading``, that zone also wins against a current voter.
+    """
     result = {row.name: row for row in chosen}
     zones = Counter(row.attribute(ZONE) for row in chosen)
-    groups: dict[_Rank, dict[NodeName, NodeRow]] = {}
+    groups: dict[_Rank, dict[NodeName, tuple[_Rank, NodeRow]]] = {}
     for rank, row in ranked:
         if row.name not in result:
-            groups.setdefault(rank, {})[row.name] = row
+            groups.setdefault(rank.without_seniority if is_spreading else rank, {})[row.name] = rank, row
     for rank in sorted(groups):
         group = groups[rank]
         while group and len(result) < count:
-            best = min(group.values(), key=lambda row: (zones[row.attribute(ZONE)], row.name))
-            result[best.name] = group.pop(best.name)
-            zones[best.attribute(ZONE)] += 1
+            *_, name = min((zones[row.attribute(ZONE)], own, row.name) for own, row in group.values())
+            result[name] = group.pop(name)[1]
+            zones[result[name].attribute(ZONE)] += 1
     return list(result.values())
 
 
@@ -151,7 +182,7 @@ class VoterChoice:
         """For each learner that is to be promoted, the last applied entry when it was chosen."""
         self._reported: Sequence[NodeName] = ()
         """The voters at the last report(), and the demoted voters whose replacements do not vote yet."""
-        self._cache: dict[tuple[tuple[NodeName, ...], tuple[NodeName, ...], int], list[NodeName]] = {}
+        self._cache: dict[tuple[object, ...], list[NodeName]] = {}
         """The last choice, by its arguments. It is valid until an entry changes a node."""
         self.note(view.state.nodes)
 
@@ -189,9 +220,12 @@ class VoterChoice:
         if not view.is_leading:
             return choose_voters(view.state.nodes, current, minimum=minimum)
         overdue = self._overdue()
-        key = (tuple(current), tuple(overdue), minimum)
+        rows = filter(None, map(view.state.nodes.get, current if replaces_voters(view.state) else ()))
+        departing = tuple(row.name for row in rows if row.state is NodeState.LEAVING and row.is_going_off)
+        key = (tuple(current), tuple(overdue), minimum, departing)
         if key not in self._cache:
-            self._cache = {key: choose_voters(view.state.nodes, current, overdue, view.me, minimum)}
+            chosen = choose_voters(view.state.nodes, current, overdue, view.me, minimum, departing)
+            self._cache = {key: chosen}
         return list(self._cache[key])
 
     def parents(self) -> list[NodeName]:
