@@ -228,7 +228,7 @@ def test_every_query_that_breaks_off_is_exit_7(
             ("set-property", "Speed=9"),
             "Invalid value for 'NAME=VALUE': 'Speed' is not a cluster property; "
             "use one of: Strategy, VoterReplaceSec, InhibitMaxSec, FenceLostNodes, "
-            "VotersMin; try: synodctl set-property --help",
+            "FenceProof, VotersMin; try: synodctl set-property --help",
         ),
         (
             ("set-property", "VoterReplaceSec=0"),

@@ -164,7 +164,7 @@ async def test_a_node_that_cannot_be_switched_on_again_was_off_all_the_same(agen
     assert said(await operation.result) == f"failed: {WHO}: 'on' of 'node1' exited with 1: broken"
 
 
-@pytest.mark.parametrize(("setting", "action"), [("", Action.FENCE), ("Action=reboot", Action.OFF)])
+@pytest.mark.parametrize(("setting", "action"), [("Action=off", Action.FENCE), ("", Action.OFF)])
 async def test_off_stays_off(agents, rack, setting, action):
     agents.make(HONEST)
     await load(agents, rack, setting)
@@ -174,7 +174,7 @@ async def test_off_stays_off(agents, rack, setting, action):
 
 async def test_an_agent_without_status_is_monitored_and_its_own_reboot_is_never_used(agents, rack):
     agents.make("[ $action != status ]")
-    await load(agents, rack, "Action=reboot\nVerify=no", xml=NO_STATUS)
+    await load(agents, rack, "Verify=no", xml=NO_STATUS)
     assert await rack.problem(NODE1) == ""
     assert (await rack.switch(NODE1, Action.FENCE)).is_confirmed
     assert agents.asked() == ["monitor node1", "off node1", "on node1"]

@@ -30,7 +30,7 @@ def write(root: Path, name: str, text: str = LEAST, mode: int = 0o600) -> Path:
 def test_the_least_that_a_file_must_say():
     device = read(LEAST)
     assert (device.name, device.agent, device.nodes) == ("rack", "fence_apc", ("node1",))
-    assert (device.timeout_usec, device.action, device.is_verified) == (None, FenceAction.OFF, True)
+    assert (device.timeout_usec, device.action, device.is_verified) == (None, None, True)
     assert (dict(device.ports), device.options) == ({}, ())
 
 

@@ -116,8 +116,9 @@ async def test_a_cluster_uses_only_levels_that_have_passed_completely_and_no_del
     assert rack.devices.node(NODE1).timeout_usec == 3 * TIMEOUT_USEC
     assert rack.devices.node(NODE1, passed).timeout_usec == TIMEOUT_USEC
     operation = rack.devices.start(NODE1, Action.FENCE, passed=passed)
-    await until(operation.proof.done)
-    assert (operation.proof.result().level, agents.asked()[4:]) == (2, ["off node1", "status node1"])
+    await until(operation.result.done)
+    assert operation.proof.result().level == 2
+    assert agents.asked()[4:] == ["off node1", "status node1", "on node1", "status node1"]
 
 
 @pytest.mark.parametrize("key", ["DelaySec", "RandomizedDelaySec"])

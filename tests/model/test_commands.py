@@ -169,7 +169,8 @@ GOLDEN: list[tuple[Command, str]] = [
         Fenced(node=A, boot="b1", proof=Proof.DEVICE, by=B, text="off", since=7),
         "970fa161a26231a6646576696365a162a36f666607",
     ),
-    (ReportDevices(node=A, targets=(), auxiliary=(B,), timeout_usec=7), "9510a1619091a16207"),
+    (ReportDevices(node=A, targets=(), auxiliary=(B,), timeout_usec=7, delays=((B, 5),)),
+     "9610a1619091a162079192a16205"),
     (ReportDisks(node=A, disks=(Disk(unit=DB, path="p", size_bytes=7, name="n", identity="i", user="u"),)),
      "93ccaba1619199aa64622e73657276696365a17007a16ea169a175a0c2c2"),
     (NoteJobs(node=A, unit=DB, note=JobNote(timeout_usec=7, is_working=True, refusal="r", check_error="e")),
@@ -226,6 +227,7 @@ GOLDEN: list[tuple[Command, str]] = [
 ]  # fmt: skip
 
 OLDER: list[tuple[Command, str]] = [
+    (ReportDevices(node=A, targets=(), auxiliary=(B,), timeout_usec=7), "9510a1619091a16207"),
     (
         ReportSpecs(node=A, reports=(SpecReport(unit=DB, spec=UnitSpec(unit=DB, after=(X,), instances=None),
                                                 is_running=True),

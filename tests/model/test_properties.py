@@ -24,7 +24,7 @@ def test_the_last_setting_counts_until_it_is_taken_back() -> None:
             "strategy",
             "minimal",
             "'strategy' is not a cluster property; use one of: Strategy, VoterReplaceSec, "
-            "InhibitMaxSec, FenceLostNodes, VotersMin",
+            "InhibitMaxSec, FenceLostNodes, FenceProof, VotersMin",
         ),
         ("VotersMin", "2", "'2' is invalid for VotersMin=; use one of: 3, 1, 5, 7, 9"),
         ("FenceLostNodes", "5s", "'5s' is invalid for FenceLostNodes=; use one of: needed, always"),

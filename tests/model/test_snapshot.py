@@ -220,6 +220,7 @@ anything = st.one_of(
         targets=st.lists(nodes, unique=True).map(tuple),
         auxiliary=st.lists(nodes, unique=True).map(tuple),
         timeout_usec=st.integers(1, 10**9),
+        delays=st.lists(st.tuples(nodes, st.integers(1, 10**9))).map(tuple),
     ),
     builds(
         commands.SetAttribute,

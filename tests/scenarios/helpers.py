@@ -13,7 +13,7 @@ from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
 from synod.config.terms import parse_affinity, parse_condition, parse_preference, parse_use
 from synod.engine.node import Node
 from synod.engine.protocol.events import DevicesLoaded
-from synod.engine.protocol.requests import Request
+from synod.engine.protocol.requests import PropertyRequest, Request
 from synod.model.commands import NodeState
 from synod.model.rows import Row
 from synod.model.spec import UNIT_LISTS, UnitSpec
@@ -188,8 +188,17 @@ def state_of(world: CheckedWorld, node: str) -> NodeState:
     return leader.agent.node.state.nodes[NodeName(node)].state
 
 
+def demand_devices(world: CheckedWorld) -> None:
+    """Set FenceProof=device, so that fence devices replace the watchdogs."""
+    world.run_until(lambda: world.leader() is not None, "there is a leader")
+    assert (
+        synodctl(world, world.leader().name, PropertyRequest(name="FenceProof", value="device")).status == 0
+    )
+
+
 def with_devices(world: CheckedWorld, target: str, behaviour: str, *fencers: str) -> None:
-    """Give the fencers a fence device for ``target``, as if their agents had been restarted with it."""
+    """Give the fencers a fence device for ``target`` that replaces its watchdog."""
+    demand_devices(world)
     for name in fencers:
         world[name].devices[NodeName(target)] = behaviour
         agent = world[name].agent

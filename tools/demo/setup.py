@@ -32,7 +32,7 @@ def found_cluster(testbed: Testbed, console: Console) -> None:
     first, *others = NODES
     set_lease(testbed.cluster)
     console.quote((f"{LEASE_FILE}: LeaseSec={FAST_LEASE_SEC}, for the fastest takeover",))
-    fence.install(testbed.cluster.lab)
+    fence.install(testbed.cluster.lab, "Action=off")
     console.quote((f"/{fence.DEVICE.strip('/')}: a fence device that can power off each node",))
     init = ("synodctl", "init", "--name", "demo", "--address", "10.77.0.1")
     console.command(_succeed(testbed.run(first, init)))

@@ -9,6 +9,7 @@ from synod.engine.context.view import NodeView
 from synod.engine.dependencies.start_check import StartCheck
 from synod.engine.dependencies.stop_cause import StopCauses
 from synod.engine.fencing.failure_detector import FailureDetector
+from synod.engine.fencing.switch_off import SwitchOff, Verdict
 from synod.engine.fencing.unresponsive import UnresponsiveManager
 from synod.engine.units.exclusive import ExclusiveController
 from synod.engine.units.instance_recovery import InstanceRecovery
@@ -49,6 +50,13 @@ def starts_no_provider(patch: Patch) -> None:
 @breaks("takeover")
 def fences_no_lost_node(patch: Patch) -> None:
     patch.setattr(FailureDetector, "_prove", lambda self, name, row: None)
+    patch.setattr(SwitchOff, "verdict", lambda self, row: Verdict.SPARE)
+
+
+@breaks("3.18")
+def fences_without_the_waits(patch: Patch) -> None:
+    patch.setattr(SwitchOff, "_has_failed", lambda self, row, is_partner: True)
+    patch.setattr(SwitchOff, "_not_before", lambda self, name, answer: answer.at)
 
 
 @breaks("takeover")

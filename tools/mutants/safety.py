@@ -342,8 +342,7 @@ def takes_every_stop_for_a_request(patch: Patch) -> None:
 
 @breaks("7.4")
 def continues_alone_before_the_proof(patch: Patch) -> None:
-    is_lost = "self._failure_detector.loss_reason(partner)"
-    edit(patch, TieBreak.reconcile, "self._fencing.is_proved_off(partner)", is_lost)
+    edit(patch, TieBreak.reconcile, "self._fencing.is_proved_off(partner)", "self._fencing.answer(partner)")
 
 
 @breaks("9.1")

@@ -172,6 +172,8 @@ def make_calm_run(seed: int, kept: Sequence[int] | None = None, *, make_node: Ma
                 )
             )
     faults += _draw_change_of_providers(rng.fork("providers"), world, faults[0])
+    if world[workers[0]].devices and rng.fork("proof").chance(0.5):
+        faults.insert(0, replace(faults[0], name="demand device"))
     return FuzzRun(world, faults, SHORT_REST_USEC, kept)
 
 

@@ -26,7 +26,7 @@ from synod.engine.protocol.requests import (
     TicketRequest,
 )
 from synod.log.protocol.two_node import PAIR
-from synod.model.attributes import FENCE_LOST, PROPERTIES, STRATEGY, VOTER_REPLACE, VOTERS_MIN
+from synod.model.attributes import FENCE_LOST, FENCE_PROOF, PROPERTIES, STRATEGY, VOTER_REPLACE, VOTERS_MIN
 from synod.model.commands import RequestedRole, TicketVerb
 from synod.model.locks import LockRequest
 from synod.model.unit_state import AUTO_RESTART
@@ -343,6 +343,10 @@ def _fence(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
         world.synodctl(machine.name, FenceNode(node=fault.other, action=action, is_forced=is_forced))
 
 
+def _demand_device(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    world.synodctl(machine.name, PropertyRequest(name=FENCE_PROOF, value="device"))
+
+
 def _fence_always(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
     world.synodctl(machine.name, PropertyRequest(name=FENCE_LOST, value="always"))
 
@@ -483,6 +487,7 @@ _INJECTORS: Final[dict[str, _Injector]] = {
     "confirm": _confirm_off,
     "fence": _fence,
     "fence always": _fence_always,
+    "demand device": _demand_device,
     "lock": _ask_for_lock,
     "ticket": _set_ticket,
     "pause": _pause,

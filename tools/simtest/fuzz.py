@@ -149,12 +149,13 @@ def with_obstacles(rng: Rng, faults: list[Fault]) -> list[Fault]:
 
 
 def with_fencing(rng: Rng, faults: list[Fault]) -> list[Fault]:
-    """Return the faults of a run with devices, in some runs with ``synodctl fence`` or FenceLostNodes=."""
+    """Return the faults of a run with devices, in some runs with ``synodctl fence`` or a property."""
     found = list(faults)
     for _ in range(rng.pick((0, 0, 2, 5))):
         place = rng.below(rng.pick((4, len(found))))  # often early, because later the quorum is often lost
         found.insert(place, replace(rng.pick(faults), name="fence"))
-    return [replace(faults[0], name="fence always"), *found] if rng.chance(RARELY) else found
+    chances = {"fence always": RARELY, "demand device": 0.5}
+    return [*(replace(faults[0], name=name) for name in chances if rng.chance(chances[name])), *found]
 
 
 def draw_maintenance(rng: Rng, faults: list[Fault]) -> list[Fault]:

@@ -9,6 +9,7 @@ from simtest.checks.base import Checker, CopiesChecker, LogChecker, OrderChecker
 from simtest.checks.binds_to import BindsToChecker
 from simtest.checks.colocation import ColocationChecker
 from simtest.checks.grants import GrantChecker
+from simtest.checks.healthy import HealthyChecker
 from simtest.checks.lease import LeaseChecker
 from simtest.checks.locks import LockChecker
 from simtest.checks.maintenance import MaintenanceChecker
@@ -26,7 +27,7 @@ from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_SEC
 from synod.engine.node import Node
 from synod.engine.protocol import effects, events
-from synod.engine.protocol.requests import Admit, InitRequest, KeepToken, Request, StopUnits
+from synod.engine.protocol.requests import Admit, FenceNode, InitRequest, KeepToken, Request, StopUnits
 from synod.engine.status.cluster import status as describe_cluster
 from synod.model.commands import RequestedRole
 from synod.model.levels import SUPPORTED_LEVEL
@@ -88,6 +89,7 @@ class CheckedWorld(World):
         self.locks = LockChecker(self.grants, self.clock)
         self.floods = RateChecker(self.clock)
         self.maintenance = MaintenanceChecker()
+        self.healthy = HealthyChecker(self.machines, self.clock, self.network)
         self.history = History(self.machines, self.clock, self.network)
         self.tally = Tally()
         self.sick: dict[tuple[NodeName, UnitName], tuple[ServiceManager, int]] = {}
@@ -107,6 +109,7 @@ class CheckedWorld(World):
             self.locks,
             self.floods,
             self.maintenance,
+            self.healthy,
             *checkers,
         )
         for machine in self.machines.values():
@@ -131,6 +134,7 @@ class CheckedWorld(World):
 
     def _switch_off(self, name: NodeName, action: str) -> None:
         machine = self._behind_device(name)
+        self.healthy.fenced(machine)
         machine.power_cut()
         if action != "off":
             machine.power_on_later(machine.rng.between(1, 5) * USEC_PER_SEC)
@@ -271,6 +275,8 @@ class CheckedWorld(World):
         agent = self[node].agent
         if isinstance(request, StopUnits):
             self.grants.desired_states.stopped[request.unit] = None
+        if isinstance(request, FenceNode):
+            self.healthy.requested(request.node)
         if agent is None:
             self._answer(call, 7, "the agent does not answer")
         else:

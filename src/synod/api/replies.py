@@ -231,6 +231,8 @@ class UnitBounds(TypedDict):
     """The part of the bound that waits for recovery inhibitors."""
     hardware_wait_usec: int
     """The part of the bound that waits for a hardware watchdog."""
+    device_usec: NotRequired[int | None]
+    """The bound if a fence device comes before the lease, without the device's own time; else None."""
 
 
 class HealthCheck(TypedDict):

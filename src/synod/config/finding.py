@@ -149,7 +149,7 @@ CODES: Final[dict[str, tuple[Severity, str]]] = {
     ),
     "pausable-node": (
         Severity.WARNING,
-        "An exclusive unit on a virtual machine: no lease covers a pause; the node needs a fence device.",
+        "An exclusive unit on a virtual machine: no lease covers a pause; it needs a device's proof.",
     ),
     "bad-resource": (Severity.ERROR, "An OCF resource has an invalid [X-OCF] section, or has Restart=."),
     "destructive-agent": (Severity.ERROR, "An OCF resource agent would wipe its data without Pacemaker."),

@@ -42,6 +42,7 @@ from synod.engine.fencing.lease_need import LeaseNeed
 from synod.engine.fencing.manual import ManualFencing
 from synod.engine.fencing.pause import PauseControl
 from synod.engine.fencing.stop_failure import StopFailures
+from synod.engine.fencing.switch_off import SwitchOff
 from synod.engine.fencing.two_node import TieBreak
 from synod.engine.fencing.unresponsive import UnresponsiveManager
 from synod.engine.fencing.watchdog import WatchdogControl
@@ -263,7 +264,8 @@ class Components:
             log.offer_to,
             lambda: log_core.voters,
         )
-        self.tiebreak: Final = TieBreak(view, log_core, self.failure_detector, self.fencing, log.peer_off)
+        self.tiebreak: Final = TieBreak(view, log_core, self.fencing, log.peer_off)
+        self.switch_off: Final = SwitchOff(view, self.failure_detector, self.tiebreak, self.fencing)
         self.delays: Final = DelayExpiry(view, self.proposals)
         self.leader_tasks: Final = LeaderTasks(view, self.proposals, log.change_members)
 
@@ -323,7 +325,7 @@ class Components:
             (self.site, None),
             (self.site_clients, None),
             (self.failure_detector, None),
-            (self.tiebreak, None),
+            (self.switch_off, None),
         )
         """Each component with a timer, and what to call at its deadline.
 

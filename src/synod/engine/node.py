@@ -458,8 +458,9 @@ class Node:
         components.agent_stop.reconcile()
         # After agent_stop, which passes its clients on to the departure.
         components.departure.reconcile()
-        # After the departure, which finds out whether the quorum is ending. The watchdog may then be
-        # withdrawn.
+        components.tiebreak.note_voters()
+        # After these two, which find out whether the quorum is ending or depends on two voters. The watchdog
+        # may then be withdrawn.
         components.watchdog.reconcile()
         # After the watchdog: like a gate, a lock is granted and revoked by the state of the lease.
         components.locks.reconcile()
@@ -475,8 +476,9 @@ class Node:
         components.alarms.reconcile()
 
         components.manual_fencing.reconcile()
-        # After manual fencing: these two do not fence a node until a manual request for it has ended.
         components.failure_detector.reconcile()
+        # After manual fencing: no node is switched off until a manual request for it has ended.
+        components.switch_off.reconcile()
         components.tiebreak.reconcile()
 
         components.moves.reconcile()

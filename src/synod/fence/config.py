@@ -93,7 +93,8 @@ class FenceDevice:
     """The device's port for each node whose port differs from its name."""
     timeout_usec: Usec | None = None
     """The total time for switching the node off and verifying its state; None if the file states none."""
-    action: FenceAction = FenceAction.OFF
+    action: FenceAction | None = None
+    """None stands for a reboot if the agent can switch a node on."""
     is_verified: bool = True
     """Whether the device must also report the node as off."""
     options: tuple[tuple[str, str], ...] = field(default=(), repr=False)
@@ -350,7 +351,7 @@ class _Draft:
         self._nodes: list[str] = []
         self._ports: dict[NodeName, str] = {}
         self._timeout: Usec | None = None
-        self._action = FenceAction.OFF
+        self._action: FenceAction | None = None
         self._is_verified = True
         self._options: dict[str, str] = {}
         self._credentials: dict[str, str] = {}
@@ -393,7 +394,7 @@ class _Draft:
             case "TimeoutSec":
                 self._timeout = parse_timeout(value) if value else None
             case "Action":
-                self._action = FenceAction(choice(*FenceAction)(value or FenceAction.OFF))
+                self._action = FenceAction(choice(*FenceAction)(value)) if value else None
             case "Verify":
                 self._is_verified = _boolean(value or "yes")
             case "Requires":

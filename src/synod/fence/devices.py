@@ -5,6 +5,7 @@ Errors of files, agents and devices are returned as findings, problems and resul
 """
 
 import asyncio
+import contextlib
 import itertools
 import os
 import secrets
@@ -33,6 +34,8 @@ from synod.loop.tasks import spawn
 
 METADATA_WAIT_SEC: Final = 2.0
 """How long a new agent may delay the fencing with other agents. A request of synodd expires after 3 s."""
+OTHER_LEVELS_SEC: Final = 0.5
+"""How long a level that hangs may delay the answer of another. It may be the only one to report "off"."""
 _POLL_SEC: Final = 0.1
 
 _Program = tuple[str, Hashable]
@@ -48,7 +51,7 @@ class Operation:
     result: asyncio.Future[Result]
     """The result of "on" if that was due (its ``goal`` is ON); otherwise the same as ``proof``."""
     withdraw: Callable[[], None]
-    """Ends the delay and skips the levels that have not begun. Both futures still get their results."""
+    """Ends the delay and skips the levels that have not switched. Both futures still get their results."""
 
 
 class FenceDevices:
@@ -191,20 +194,48 @@ class FenceDevices:
             power, problem = Power.UNKNOWN, next((port.problem for port in ports if port.problem), lack)
         return Status(node=node, power=power, ports=tuple(ports), problem=problem)
 
-    async def prove_off(self, node: NodeName, passed: Collection[str]) -> str:
-        """Return the proof that a node is off already, or "" (docs/safety.md, 3.16).
+    async def prove_off(
+        self, node: NodeName, passed: Collection[str], *, is_quick: bool = False
+    ) -> tuple[Outcome, str]:
+        """Ask all levels at once whether a node is off already (docs/safety.md, 3.16 and 3.18).
 
-        Only devices with the digests ``passed`` count. Several devices of a level are asked twice: their
-        answers are not simultaneous, and somebody may be switching one power supply after the other.
+        Returns CONFIRMED with the proof, FAILED if a level has answered without one, or UNKNOWN with the
+        reason why none has answered. Only devices with the digests ``passed`` count. With ``is_quick``, the
+        other levels get OTHER_LEVELS_SEC after the first answer.
         """
-        for level in self._registry.plan(node, passed).levels:
-            is_off = level.supports("status") and not level.is_auxiliary
-            for _ in level.devices[:2]:
-                ports = await asyncio.gather(*map(self._ask, level.devices)) if is_off else []
-                is_off = is_off and all(port.power is Power.OFF and not port.problem for port in ports)
-            if is_off:
-                return ", and ".join(f"{device} reports '{node}' as already off" for device in level.devices)
-        return ""
+        plan = self._registry.plan(node, passed)
+        tasks = pending = {spawn(self._ask_level(level)) for level in plan.levels}
+        texts, loop = {Outcome.UNKNOWN: plan.info.problem}, asyncio.get_running_loop()
+        try:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(None) as limit:
+                    while pending and Outcome.CONFIRMED not in texts:
+                        done, pending = await asyncio.wait(pending, return_when=asyncio.FIRST_COMPLETED)
+                        texts.update(task.result() for task in done)
+                        if is_quick and Outcome.FAILED in texts and limit.when() is None:
+                            limit.reschedule(loop.time() + OTHER_LEVELS_SEC)
+        finally:
+            for task in tasks:
+                task.cancel()
+        best = next(one for one in (Outcome.CONFIRMED, Outcome.FAILED, Outcome.UNKNOWN) if one in texts)
+        return best, texts[best]
+
+    async def _ask_level(self, level: Level) -> tuple[Outcome, str]:
+        """Return the result of prove_off() for a level. One without a status query counts as an answer.
+
+        Several devices are asked twice: their answers are not simultaneous, and somebody may be switching
+        one power supply after the other.
+        """
+        is_off = level.supports("status")
+        for _ in level.devices[:2]:
+            ports = await asyncio.gather(*map(self._ask, level.devices)) if is_off else []
+            if problem := next((port.problem for port in ports if port.problem), ""):
+                return Outcome.UNKNOWN, problem
+            is_off = is_off and not level.is_auxiliary and all(port.power is Power.OFF for port in ports)
+        if not is_off:
+            return Outcome.FAILED, "no level of fence devices reports the node as off"
+        proofs = (f"{device} reports '{device.node}' as already off" for device in level.devices)
+        return Outcome.CONFIRMED, ", and ".join(proofs)
 
     async def verify(self, is_unseen: Callable[[Device], bool] = lambda _: False) -> Verification:
         """Ask each accepted device about each of its known nodes. ``is_unseen`` is as in start()."""
@@ -259,8 +290,8 @@ class FenceDevices:
     ) -> Operation:
         """Begin to switch a node. A node that cannot be fenced gets a failed result at once.
 
-        The node's delays apply unless ``is_delayed`` is false or ``passed`` is given: a cluster decides by
-        itself which node fences first (engine/fencing/two_node.py). A device for which ``is_unseen`` is
+        The node's delays apply unless ``is_delayed`` is false or ``passed`` is given: a cluster applies them
+        itself, as the head start of engine/fencing/two_node.py. A device for which ``is_unseen`` is
         true must report the node as on before it may switch it off. The levels of the devices whose queries
         have ``failed`` are skipped.
         """

@@ -114,7 +114,7 @@ class Usage:
             check_action=self.check_action,
             is_auxiliary=self.is_auxiliary,
             digest=_digest(file),
-            reboots=file.action is FenceAction.REBOOT,
+            reboots=file.action is not FenceAction.OFF and "on" in self.actions,
             plugs=file.plugs(node) if target else (),
             mapping=f"{'PortMap=' if target else '[Options]'} in {file.path}",
             options=(*target, *self.options),

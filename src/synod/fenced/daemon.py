@@ -22,7 +22,7 @@ from synod.base.errors import RefusedError, SynodError, UsageError
 from synod.base.ids import NodeName, is_node_name
 from synod.config.finding import Severity
 from synod.fence.agent import without_output
-from synod.fence.core.results import Action, Outcome
+from synod.fence.core.results import Action
 from synod.fence.devices import FenceDevices
 from synod.fenced.files import DeviceFiles
 from synod.fenced.history import History
@@ -155,12 +155,10 @@ class Daemon:
         return [self._instance, self.files.generation]
 
     async def _review(self, caller: Caller, params: _Params) -> object:
-        levels = {
-            info.node: [asdict(level) for level in info.levels if not level.problem]
-            for info in self._devices.nodes()
-            if not info.problem
-        }
-        return {"version": await self._ping(caller, params), "levels": levels}
+        nodes = [info for info in self._devices.nodes() if not info.problem]
+        levels = {info.node: [asdict(level) for level in info.levels if not level.problem] for info in nodes}
+        delays = {info.node: info.delay_usec for info in nodes if info.delay_usec}
+        return {"version": await self._ping(caller, params), "levels": levels, "delays": delays}
 
     async def _check(self, _: Caller, params: _Params) -> object:
         node = _node(params)
@@ -179,9 +177,9 @@ class Daemon:
         return vars(await self._requests.fence(caller, _node(params), _action(params), passed))
 
     async def _is_off(self, _: Caller, params: _Params) -> object:
-        proof = await self._devices.prove_off(_node(params), _field(params, "passed", list))
-        outcome = Outcome.CONFIRMED if proof else Outcome.FAILED
-        return {"outcome": outcome, "text": proof or "no level of fence devices reports the node as off"}
+        passed, is_quick = _field(params, "passed", list), bool(params.get("is_quick"))
+        outcome, text = await self._devices.prove_off(_node(params), passed, is_quick=is_quick)
+        return {"outcome": outcome, "text": text}
 
     async def _switch(self, caller: Caller, params: _Params) -> object:
         record = await self._requests.switch(

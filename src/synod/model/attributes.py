@@ -65,6 +65,8 @@ INHIBIT_MAX: Final = "InhibitMaxSec"
 """The property that sets how long a recovery inhibitor may delay a takeover."""
 FENCE_LOST: Final = "FenceLostNodes"
 """The property that selects whether a device fences a lost node for which no unit or lock waits."""
+FENCE_PROOF: Final = "FenceProof"
+"""The property that selects whether the expiry of a lease is proof for a node that has a fence device."""
 _SPAN_USEC_MAX: Final = parse_span("4w")
 
 PROPERTIES: Final[Mapping[str, tuple[str, ...]]] = {
@@ -72,6 +74,7 @@ PROPERTIES: Final[Mapping[str, tuple[str, ...]]] = {
     VOTER_REPLACE: ("5min", "infinity"),
     INHIBIT_MAX: ("30s", "0"),
     FENCE_LOST: ("needed", "always"),
+    FENCE_PROOF: ("any", "device"),
     VOTERS_MIN: ("3", "1", "5", "7", "9"),
 }
 """The values of each cluster property, the default first. Time spans may also have other values."""

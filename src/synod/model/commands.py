@@ -567,6 +567,7 @@ class ReportDevices:
     targets: tuple[NodeName, ...]
     auxiliary: tuple[NodeName, ...] = ()
     timeout_usec: int = FENCE_TIMEOUT_USEC
+    delays: tuple[tuple[NodeName, int], ...] = field(default=(), metadata={SINCE: 2})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

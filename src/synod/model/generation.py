@@ -86,9 +86,8 @@ def restoring(state: ClusterState, backup: ClusterState) -> list[Command]:
     The list is empty if nothing differs. The desired states come last, so that units are placed by the
     restored attributes. An attribute that is a fact in either state is left as it is.
     """
-    commands: list[Command] = [
-        SetProperty(name=name, value=value) for name, value in _changes(state.properties, backup.properties)
-    ]
+    changes = _changes(state.properties, backup.properties_at(state.level))
+    commands: list[Command] = [SetProperty(name=name, value=value) for name, value in changes]
     commands += _file_changes(state.files.contents, backup.files.contents)
     for node, row in state.nodes.items():
         old = backup.nodes.get(node, row)

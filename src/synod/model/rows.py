@@ -436,7 +436,7 @@ class NodeRow:
     has_watchdog: bool = False
     """Whether this incarnation resets itself when its lease expires."""
     fences: tuple[NodeName, ...] = ()
-    """The nodes that this node can fence with a device that replaces their watchdog."""
+    """The nodes that this node can fence with a device that can replace their watchdog."""
     attributes: dict[str, str] = field(default_factory=dict)
     """The attributes that outlast a reboot. Built-in attributes are not included."""
     lease_usec: int = LEASE_USEC
@@ -483,6 +483,8 @@ class NodeRow:
     """Whether PID 1 of this boot has not answered the agent for long (docs/safety.md, 3.17)."""
     lacks_bus: bool = field(default=False, metadata={SINCE: 2})
     """Whether the agent bypasses the message bus, which does not answer."""
+    fence_delays: tuple[tuple[NodeName, int], ...] = field(default=(), metadata={SINCE: 2})
+    """DelaySec= in this node's files, in microseconds, for each node of ``fences`` that has one."""
     cluster_attributes: dict[str, str] = field(default_factory=dict)
     """Derived by sites/attributes.py, and not part of snapshots. Do not modify the dictionary."""
 
@@ -537,12 +539,17 @@ class NodeRow:
             targets=self.fences,
             auxiliary=self.auxiliary_fences,
             timeout_usec=self.fence_timeout_usec,
+            delays=self.fence_delays,
         )
+
+    def fence_delay(self, target: NodeName) -> int:
+        """Return this node's DelaySec= for another node, in microseconds."""
+        return dict(self.fence_delays).get(target, 0)
 
     def apply_devices(self, command: ReportDevices) -> None:
         """Record the fence devices that the node reports."""
         self.fences, self.auxiliary_fences = command.targets, command.auxiliary
-        self.fence_timeout_usec = command.timeout_usec
+        self.fence_timeout_usec, self.fence_delays = command.timeout_usec, command.delays
 
     def apply_set_node(self, command: SetNode) -> None:
         """Record the incarnation, the watchdog setting, the lease and the level that the node reports."""

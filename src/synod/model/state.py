@@ -23,7 +23,7 @@ from synod.model import adoption, disk_rules, members, parents
 from synod.model.adoption import Annotations
 from synod.model.alarms import ALARM_LENGTH_MAX, apply_alarm_command, uncured
 from synod.model.applications import ApplicationCommand, Applications
-from synod.model.attributes import COPY_PREFIX, CURRENT, STALE
+from synod.model.attributes import COPY_PREFIX, CURRENT, FENCE_PROOF, STALE, value_of
 from synod.model.commands import (
     AcknowledgeAlarms,
     AddToken,
@@ -124,6 +124,8 @@ from synod.model.unit_recovery import (
     shorten_pauses,
 )
 
+FENCE_PROOF_LEVEL = 2
+"""The feature level from which FenceProof= applies, and ReportDevices has the delays."""
 _MOVING = "the cluster's log is being migrated; try again in a moment"
 _MayMakeDue = SetTicket | MirrorTicket | Pause | ResetFailed
 """The commands that let a unit start without a start request."""
@@ -209,8 +211,25 @@ class ClusterState:
         if self.alarms and not change.refusal:
             self.alarms = uncured(self.alarms, self.rows, self.nodes, self.specs)
         if change.nodes and all(level > self.level for level in self._levels()):
-            self.level = min(self._levels(), default=self.level)
+            level = min(self._levels(), default=self.level)
+            self.properties, self.level = self.properties_at(level), level
         return change
+
+    def properties_at(self, level: int) -> dict[str, str]:
+        """Return the properties that keep this cluster's behaviour at a level with other defaults."""
+        is_changed = self.level < FENCE_PROOF_LEVEL <= level and any(
+            row.fences for row in self.nodes.values()
+        )
+        return {FENCE_PROOF: "device"} | self.properties if is_changed else self.properties
+
+    @property
+    def demands_device(self) -> bool:
+        """Whether a fence device replaces the watchdog of its node, instead of being used before it."""
+        return self.level < FENCE_PROOF_LEVEL or value_of(self.properties, FENCE_PROOF) == "device"
+
+    def has_fence_device(self, node: NodeName) -> bool:
+        """Whether any node, online or not, has a fence device for this node that is not auxiliary."""
+        return any(node in row.fences for row in self.nodes.values())
 
     def resource(self, name: str) -> ResourceRules:
         """Return access to an OCF resource, which need not exist. It is valid until the next entry."""

@@ -38,6 +38,9 @@ class Observer:
     def disarmed(self, machine: Machine) -> None:
         """Called when the agent has disarmed the watchdog."""
 
+    def fired(self, machine: Machine) -> None:
+        """Called before the watchdog resets a machine."""
+
 
 class World:
     """The machines of a simulated cluster. They begin switched off, with the annotations ``specs``."""
@@ -163,3 +166,8 @@ class World:
         """Call the observers when a watchdog has been disarmed."""
         for observer in self.observers:
             observer.disarmed(machine)
+
+    def fired(self, machine: Machine) -> None:
+        """Call the observers before a watchdog resets its machine."""
+        for observer in self.observers:
+            observer.fired(machine)

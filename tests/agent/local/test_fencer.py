@@ -15,7 +15,7 @@ from harness.fence_daemon import FenceDaemon
 from synod.agent.local.fencer import Fencer
 from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_SEC, Usec
-from synod.engine.protocol.effects import QUERY_POWER
+from synod.engine.protocol.effects import QUERY_DEVICE, QUERY_POWER
 from synod.engine.protocol.events import DevicesLoaded, Event, FenceReported
 from synod.fenced.protocol import ask
 from synod.host.journal import Journal
@@ -297,22 +297,21 @@ async def test_a_device_that_fails_with_its_node_can_fence_it_later(bench: Bench
 
 
 @pytest.mark.parametrize(
-    ("was_online", "status", "is_proved", "is_next_used"),
-    [(False, 1, False, False), (False, 0, True, False), (True, 1, True, True)],
+    ("is_withdrawn", "status", "is_proved", "is_next_used"),
+    [(True, 1, False, False), (True, 0, True, False), (False, 1, True, True)],
 )
-async def test_no_level_begins_after_a_lost_node_has_returned(
-    bench: Bench, was_online: bool, status: int, is_proved: bool, is_next_used: bool
+async def test_no_level_begins_after_a_withdrawal(
+    bench: Bench, is_withdrawn: bool, status: int, is_proved: bool, is_next_used: bool
 ) -> None:
     held = "for _ in $(seq 600); do [ -e $0.go ] && break; sleep 0.05; done"
     bench.agents.make(f"[ $action = off ] && {held} && [ {status} = 1 ] && exit 1\n{HONEST}", "fence_slow")
     bench.daemon.write("slow.fence", f"[Device]\nAgent={bench.root}/fence_slow\nPortMap=a:9\n")
     bench.daemon.write("a.topology", "[Topology]\nNodes=a\nLevel=slow\nLevel=x\n")
     await bench.look({A: True})
-    bench.members = {A: was_online}
     order = asyncio.ensure_future(bench.fence(A))
     await until(lambda: "off 9" in bench.agents.asked("fence_slow"))
-    bench.members = {A: True}
-    bench.fencer.tick()
+    if is_withdrawn:
+        bench.fencer.withdraw(1)
     await ask(bench.daemon.paths.fence_socket, "List", {})  # it has seen the withdrawal
     (bench.root / "fence_slow.go").touch()
     assert ((await order).is_confirmed, "off a" in bench.agents.asked()) == (is_proved, is_next_used)
@@ -329,22 +328,29 @@ async def test_a_check_that_hangs_does_not_hide_the_loss_of_a_device(bench: Benc
     await looking
 
 
-@pytest.mark.parametrize(("is_online", "was_paused"), [(False, False), (True, False), (False, True)])
-async def test_no_level_begins_after_a_pause(bench: Bench, is_online: bool, was_paused: bool) -> None:
-    """An order that reaches a paused node has overtaken the entry that resumes the cluster."""
-    held = "for _ in $(seq 600); do [ -e $0.go ] && break; sleep 0.05; done"
-    bench.agents.make(f"[ $action = off ] && {held} && exit 1\n{HONEST}", "fence_slow")
-    bench.daemon.write("slow.fence", f"[Device]\nAgent={bench.root}/fence_slow\nPortMap=a:9\n")
+async def test_a_level_that_hangs_does_not_delay_the_answer_of_another(bench: Bench) -> None:
+    held = "[ -e $0.held ] && for _ in $(seq 600); do [ -e $0.held ] && sleep 0.1; done && touch $0.ended"
+    bench.agents.make(f"{held}\n{HONEST}", "fence_slow")
+    device = f"[Device]\nAgent={bench.root}/fence_slow\nPortMap=a:9\nTimeoutSec=90\n[Options]\nip=other\n"
+    bench.daemon.write("slow.fence", device)
     bench.daemon.write("a.topology", "[Topology]\nNodes=a\nLevel=slow\nLevel=x\n")
     await bench.look({A: True})
-    bench.members = {A: is_online}
-    bench.fencer.set_paused(is_paused=was_paused)
-    order = asyncio.ensure_future(bench.fence(A))
-    await until(lambda: "off 9" in bench.agents.asked("fence_slow"))
-    bench.fencer.set_paused(is_paused=True)
-    await ask(bench.daemon.paths.fence_socket, "List", {})  # it has seen the withdrawal
-    (bench.root / "fence_slow.go").touch()
-    assert ((await order).is_confirmed, "off a" in bench.agents.asked()) == (was_paused, was_paused)
+    (bench.root / "fence_slow.held").touch()
+    reported = await bench.fence(A, QUERY_DEVICE)
+    assert (reported.is_confirmed, reported.is_unknown) == (False, False)
+    assert not (bench.root / "fence_slow.ended").exists()
+
+
+async def test_a_query_that_no_device_answers_has_an_unknown_result(bench: Bench) -> None:
+    await bench.look({A: True})
+    bench.agents.make("exit 1")
+    assert (await bench.fence(A, QUERY_DEVICE)).is_unknown
+
+
+async def test_the_delays_are_reported(bench: Bench) -> None:
+    bench.daemon.write("a.topology", "[Topology]\nNodes=a\nDelaySec=15s\n")
+    await bench.look({A: True, B: True})
+    assert bench.told[-1] == DevicesLoaded(targets=(A, B), delays=((A, 15 * USEC_PER_SEC),))
 
 
 async def test_a_query_switches_nothing_and_confirms_only_off(bench: Bench) -> None:

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""No fence device powers a node off for a problem that passes (docs/safety.md, 4.11).
+"""With FenceProof=device, no node is powered off for a problem that passes (docs/safety.md, 4.11).
 
 tests/nodes/cluster/test_agent_errors.py has the same problems on nodes with watchdogs.
 """
@@ -32,10 +32,11 @@ FENCED_SEC = 8.0
 
 @pytest.fixture(scope="module")
 def machines(module_lab: Cluster) -> Cluster:
-    """Three nodes with the default settings that can fence each other."""
+    """Three nodes with the default lease, whose fence devices replace their watchdogs."""
     cluster = module_lab
-    fence.install(cluster.lab)
+    fence.install(cluster.lab, "Action=off")
     join_all(cluster, is_fast=False)
+    cluster.demand_devices()
     cluster.install(db_service=UNIT, late_service=UNIT)
     cluster.ok("node1", "systemctl", "start", DB)
     return cluster

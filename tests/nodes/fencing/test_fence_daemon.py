@@ -42,7 +42,7 @@ def test_two_machines_without_synodd(new_lab: Cluster) -> None:
         assert (refused.returncode, refused.stderr.count("\n")) == (4, 1), refused.stderr
     assert pid(pair, "node1") == "0"
     assert pair.ok("node1", "fencectl", "history", "--json") == "[]"
-    fence.install(pair.lab)
+    fence.install(pair.lab, "Action=off")
     pair.ok("node1", "fencectl", "verify")
     for user, *words in ((BOB, "off", "node2"), (ALICE, "off", "node1"), (ALICE, "reboot", "node2")):
         assert pair.run("node1", *user, "fencectl", *words).returncode == 4
@@ -68,10 +68,11 @@ def test_two_machines_without_synodd(new_lab: Cluster) -> None:
 def test_beside_a_running_agent(new_lab: Cluster) -> None:
     cluster = new_lab
     join_all(cluster)
+    cluster.ok("node1", "synodctl", "set-property", "FenceProof=device")
     cluster.install(db_service=DB)
     cluster.ok("node1", "systemctl", "start", "db.service")
     assert ([pid(cluster, node) for node in NODES], cluster.armed()) == (["0"] * 3, ["node3"])
-    fence.install(cluster.lab)
+    fence.install(cluster.lab, "Action=off")
     cluster.wait(lambda: not cluster.armed(), "the first files replace the watchdog", timeout=30)
     sandbox = ("nsenter", "--mount", f"--target={cluster.agent('node1')}")
     assert cluster.ok("node1", *sandbox, "ls", "/etc/synod/fence.d") == ""

@@ -15,16 +15,17 @@ from tests.nodes.labs import BOTH_RELEASES, OLD_RELEASE, needs
 
 pytestmark = [pytest.mark.system, OLD_RELEASE, needs(on_reset="boot")]
 
-QUICK = "TimeoutSec=6s"
-"""A device that hangs is given up after this."""
+QUICK = "TimeoutSec=6s\nAction=off"
+"""A device that hangs is given up soon. The tests boot a fenced node themselves."""
 
 
 @pytest.fixture(scope="module")
 def booted(module_lab: Cluster) -> Cluster:
-    """Three nodes that can fence each other."""
+    """Three nodes that can fence each other, with FenceProof=device."""
     cluster, lab = module_lab, module_lab.lab
     fence.install(lab, QUICK)
     join_all(cluster)
+    cluster.demand_devices()
     for node in NODES:
         install(lab, node)
     cluster.install(db_service=DB.format(stop=0), web_service=WEB)

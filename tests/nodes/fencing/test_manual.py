@@ -24,7 +24,7 @@ def test_a_request_goes_to_the_node_that_reaches_the_device(new_lab: Cluster) ->
     cluster.install(cache_service=UNIT)
     cluster.ok("node1", "synodctl", "start", "--wait", "cache.service")
     cluster.ok("node1", "synodctl", "move", "--wait", "cache.service", "node3")
-    cluster.wait(lambda: cluster.armed() == [], "the device replaces the watchdog", timeout=40)
+    cluster.demand_devices()
     invocation = cluster.invocation("node3", "cache.service")
 
     assert cluster.run("node1", *command[:-1]).returncode == 12

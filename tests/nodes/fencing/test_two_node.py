@@ -20,7 +20,7 @@ pytestmark = [pytest.mark.system, needs(nodes=2, on_reset="boot")]
 def booted(module_lab: Cluster) -> Iterator[Cluster]:
     """Two machines with one power switch, and a cluster of both."""
     cluster, lab = module_lab, module_lab.lab
-    fence.install(lab, "TimeoutSec=6s")
+    fence.install(lab, "TimeoutSec=6s\nAction=off")
     set_lease(cluster)
     first = cluster.run("node1", "synodctl", "init", "--name", "two", "--address", "10.77.0.1")
     assert "or two nodes with fence devices for each other" in first.stderr

@@ -87,7 +87,7 @@ def drop_large_packets(cluster: Cluster, port: str) -> None:
 @needs(networks=2)
 def test_the_leader_loses_either_link_with_a_short_lease_and_fence_devices(new_lab: Cluster) -> None:
     cluster = new_lab
-    fence.install(cluster.lab)
+    fence.install(cluster.lab, "Action=off")
     set_lease(cluster)
     cluster.ok("node1", "synodctl", "init", "--name", "test", *options(cluster, "node1", 0, 1))
     join(cluster, "node2", *options(cluster, "node2", 0, 1))

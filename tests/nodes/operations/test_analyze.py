@@ -115,8 +115,8 @@ def test_a_oneshot_provider_and_a_crash(booted: Cluster) -> None:
 def test_the_phases_of_a_failover_add_up_to_the_outage(booted: Cluster, proof: str, tmp_path: Path) -> None:
     booted.repair()
     if proof == "device":
-        fence.install(booted.lab)
-        booted.wait(lambda: not booted.armed(), "no watchdog is armed", poll=0.5)
+        fence.install(booted.lab, "Action=off")
+        booted.wait_devices()
     if booted.active("db.service") != ["node1"]:
         booted.ok("node2", "synodctl", "move", "--wait", "db", "node1")
     booted.ok("node2", "synodctl", "start", "--wait", ADDRESS_UNIT)

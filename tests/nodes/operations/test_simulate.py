@@ -102,8 +102,8 @@ def test_power_loss(running: Cluster) -> None:
 
 
 def test_partition_with_fence_devices(running: Cluster) -> None:
-    fence.install(running.lab)
-    running.wait(lambda: not running.armed(), "the devices replace the watchdogs", poll=1)
+    fence.install(running.lab, "Action=off")
+    running.wait_devices()
     report = predict(running, "--partition")
     with running.isolated(["node2"]):
         compare(running, report, time.time())

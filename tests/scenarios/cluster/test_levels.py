@@ -13,12 +13,14 @@ from synod.base.errors import ReplicaError
 from synod.base.exits import ExitStatus
 from synod.base.ids import Index, NodeName, Term
 from synod.engine.node import Node
-from synod.engine.protocol.requests import PauseAll
+from synod.engine.protocol.requests import Commit, PauseAll
 from synod.engine.status import cluster as status
 from synod.log.protocol.effects import Committed, Install
 from synod.log.protocol.entries import ReqId
 from synod.model.commands import Pause, RequestedRole
 from synod.model.encoding import encode_command
+from synod.model.generation import restoring
+from synod.model.snapshot import decode_state, encode_state
 from synod.model.spec import UnitSpec
 from tests.scenarios.helpers import (
     DB,
@@ -31,6 +33,7 @@ from tests.scenarios.helpers import (
     state,
     synodctl,
     systemctl,
+    where,
 )
 
 
@@ -127,3 +130,22 @@ def test_nor_is_a_snapshot_of_an_unknown_format() -> None:
     node = node_of(cluster(DB, nodes="a"), "a")
     with pytest.raises(ReplicaError, match=r"up to entry 99 cannot be read .* it has format 99"):
         node.installed(Install(index=Index(99), term=Term(1), state=b"\x92\x63\x00"))
+
+
+@pytest.mark.parametrize("is_restored", [False, True])
+def test_an_upgraded_cluster_keeps_demanding_the_proof_of_its_devices(is_restored: bool) -> None:
+    versions = Versions()
+    world = versions.world
+    assert systemctl(world, "a", "start", "db").status == 0
+    home = where(world, "db")
+    for name in "abc":
+        world[name].devices = {other: "fails" for other in "abcd" if other != name}
+    versions.install("abc", 1)
+    backup = decode_state(encode_state(state(world)))
+    versions.install("abcd", 2)
+    for command in restoring(state(world), backup) if is_restored else ():
+        assert synodctl(world, "a", Commit(command=command)).status == 0
+    world.run(3 * SEC)
+    world.network.isolate(lambda name: name == home, tuple(world.machines))
+    world.run(30 * SEC)
+    assert where(world, "db") == home

@@ -85,5 +85,6 @@ def test_it_is_shown_and_outlives_the_leader() -> None:
         "VoterReplaceSec": "5min",
         "InhibitMaxSec": "30s",
         "FenceLostNodes": "needed",
+        "FenceProof": "any",
         "VotersMin": "3",
     }

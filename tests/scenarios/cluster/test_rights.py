@@ -356,9 +356,10 @@ def test_a_confirmation_without_a_request_is_no_proof(sender: NodeName) -> None:
 
 def test_a_confirmation_counts_from_the_node_that_got_the_request_however_late() -> None:
     world = formed()
-    with_devices(world, "c", "hangs", "b")
-    done = messages.FenceDone(
-        order=1, target=C, boot=state(world).nodes[C].boot, is_confirmed=True, text="off"
+    with_devices(world, "c", "works", "b")
+    world["b"].fence_usec = 3600 * SEC
+    done = messages.FenceDone(  # the first order is the query
+        order=2, target=C, boot=state(world).nodes[C].boot, is_confirmed=True, text="off"
     )
     world["c"].power_cut()
     world.run(20 * SEC)

@@ -8,7 +8,19 @@ from synod.engine.protocol.events import DevicesLoaded
 from synod.engine.protocol.requests import ConfirmOff, Leave, Remove, StartUnits
 from synod.engine.status import cluster as status
 from synod.model.commands import NodeState, RequestedRole
-from tests.scenarios.helpers import SEC, becomes, node_of, on, said, synodctl, systemctl, u, voters, where
+from tests.scenarios.helpers import (
+    SEC,
+    becomes,
+    demand_devices,
+    node_of,
+    on,
+    said,
+    synodctl,
+    systemctl,
+    u,
+    voters,
+    where,
+)
 
 B = NodeName("b")
 
@@ -97,6 +109,7 @@ def without_any_proof() -> CheckedWorld:
     world = CheckedWorld(0, "abc", [on("db", "b", "c")])
     world.form()
     world.run(3 * SEC)
+    demand_devices(world)
     world["a"].devices[B] = "fails"
     agent = world["a"].agent
     assert agent is not None

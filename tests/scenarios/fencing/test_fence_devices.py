@@ -14,6 +14,7 @@ from tests.scenarios.helpers import (
     SEC,
     behave,
     cluster,
+    demand_devices,
     node_of,
     on,
     said,
@@ -26,6 +27,8 @@ from tests.scenarios.helpers import (
     where,
     with_devices,
 )
+
+UNITS = ("db", "web", "app")
 
 
 def test_with_a_device_units_run_on_without_a_quorum_and_move_when_it_confirms() -> None:
@@ -121,6 +124,7 @@ def report(world: CheckedWorld, fencer: str, behaviour: str, loaded: DevicesLoad
 def test_the_leader_waits_for_a_device_as_long_as_its_timeout_says(seconds: int) -> None:
     world = cluster(on("db", "b", "c"))
     world.run(3 * SEC)
+    demand_devices(world)
     report(world, "c", "hangs", DevicesLoaded(targets=(NodeName("b"),), timeout_usec=Usec(seconds * SEC)))
     systemctl(world, "a", "start", "db")
     world["b"].power_cut()
@@ -147,9 +151,9 @@ def test_an_auxiliary_device_is_used_but_the_node_keeps_its_watchdog(behaviour: 
 
 
 def test_a_power_failure_of_all_nodes_raises_no_alarm_about_devices() -> None:
-    world = cluster(on("db", "a"), on("web", "b"), on("app", "c"))
+    world = cluster(*(spec(unit, prefer=f"{name}:10") for name, unit in zip("abc", UNITS, strict=True)))
     world.run(3 * SEC)
-    for name, unit in zip("abc", ("db", "web", "app"), strict=True):
+    for name, unit in zip("abc", UNITS, strict=True):
         with_devices(world, name, "works", *"abc".replace(name, ""))
         systemctl(world, "a", "start", unit)
     for name in "abc":
@@ -162,7 +166,7 @@ def test_a_power_failure_of_all_nodes_raises_no_alarm_about_devices() -> None:
 
 
 def test_the_alarm_tells_a_device_on_a_lost_node_from_no_device() -> None:
-    world = cluster(on("db", "b"), nodes="abcde")
+    world = cluster(spec("db", prefer="b:10"), nodes="abcde")
     world.run(3 * SEC)
     with_devices(world, "b", "works", "c")
     systemctl(world, "a", "start", "db")

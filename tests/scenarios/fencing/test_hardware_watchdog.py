@@ -84,10 +84,12 @@ def test_the_next_boot_of_the_machine_ends_the_wait() -> None:
 
 def test_a_fence_device_does_not_wait() -> None:
     world = running(600 * SEC)
-    world["c"].devices = {B: "works"}
-    world["c"].kill_agent()
-    world.run(4 * SEC)
-    assert list_bounds(node_of(world, "a"))[0]["hardware_wait_usec"] == 0
+    for machine in world.machines.values():
+        machine.devices = {name: "works" for name in world.machines if name != machine.name}
+        machine.kill_agent()
+        world.run(2 * SEC)
+    (bound,) = list_bounds(node_of(world, "a"))
+    assert bound["device_usec"] < 10 * SEC < bound["hardware_wait_usec"]
     world["b"].hang_kernel(60 * SEC)
     world.run(10 * SEC)
     assert where(world, "db") == "c"

@@ -16,6 +16,7 @@ from tests.scenarios.helpers import (
     MSEC,
     SEC,
     cluster,
+    demand_devices,
     node_of,
     row,
     said,
@@ -30,6 +31,7 @@ from tests.scenarios.helpers import (
 def with_devices(*specs: UnitSpec) -> CheckedWorld:
     """Return a cluster in which every node can be reset by the others, with these units running."""
     world = cluster(*specs)
+    demand_devices(world)
     for machine in world.machines.values():
         machine.devices.update((name, "works") for name in world.machines if name != machine.name)
         machine.kill_agent()  # which tells of its devices when it is back

@@ -24,6 +24,7 @@ from tests.scenarios.helpers import (
     becomes,
     behave,
     cluster,
+    demand_devices,
     node_of,
     on,
     row,
@@ -96,6 +97,7 @@ def test_its_node_is_reset(stuck: dict[str, int], home: str) -> None:
 def without_a_watchdog() -> CheckedWorld:
     """The others have a fence device for the node that db runs on."""
     world = running(on("db", "b", "c", fences_when_stuck=True))
+    demand_devices(world)
     for name in "ac":
         world[name].devices[NodeName("b")] = "works"
         agent = world[name].agent

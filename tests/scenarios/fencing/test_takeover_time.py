@@ -6,7 +6,7 @@ import pytest
 from simtest.world import CheckedWorld
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import Usec
-from synod.engine.fencing.failure_detector import MISSED_USEC
+from synod.engine.fencing.failure_detector import MISSED_USEC, RESET_USEC
 from synod.engine.fencing.fence import REPLY_USEC
 from synod.engine.fencing.lease import LeaseTiming
 from synod.engine.fencing.takeover_time import (
@@ -111,7 +111,7 @@ def test_each_fence_device_may_have_to_be_waited_for() -> None:
     bound = bound_of(state, A, B, C)
     assert bound.slowest == B
     assert bound.worst is not None
-    assert 0 < bound.worst - (20 + 90) * SEC - 2 * REPLY_USEC < 2 * SEC
+    assert 0 < bound.worst - 2 * (20 + 90) * SEC - 4 * REPLY_USEC - 2 * RESET_USEC < 2 * SEC
     # While the node has a watchdog, the lease gives the earlier proof.
     state.nodes[B].has_watchdog = True
     assert bound_of(state, A, B, C).worst == LEASE.takeover + 2 * SHORT_HEARTBEAT_TIMEOUT_USEC + COMMIT_USEC

@@ -9,11 +9,10 @@ from simtest.world import CheckedWorld
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
-from synod.engine.fencing.two_node import FENCING_DELAY_USEC
 from synod.engine.protocol.events import DevicesLoaded
 from synod.engine.protocol.requests import ConfirmOff, PauseAll, StartUnits
 from synod.engine.status import cluster as status
-from synod.model.commands import NodeState
+from synod.model.commands import FENCE_TIMEOUT_USEC, NodeState
 from tests.scenarios.helpers import SEC, becomes, node_of, on, said, synodctl, systemctl, u, voters, where
 
 A, B = NodeName("a"), NodeName("b")
@@ -53,15 +52,13 @@ def test_two_nodes_with_devices_are_reported_as_a_pair(world: CheckedWorld) -> N
     for name in "ab":
         assert status.status(node_of(world, name))["warnings"] == []
     (bound,) = status.list_bounds(node_of(world, "b"))
-    assert bound["lease_of_leader_usec"] > FENCING_DELAY_USEC  # type: ignore[index, call-overload, operator]
+    assert bound["lease_of_leader_usec"] > FENCE_TIMEOUT_USEC  # type: ignore[index, call-overload, operator]
 
 
-def test_the_voter_without_grants_takes_over_after_the_fencing_delay(world: CheckedWorld) -> None:
+def test_the_voter_without_grants_takes_over(world: CheckedWorld) -> None:
     home = where(world, "db")
-    began = world.clock.now
     world[home].power_cut()
     becomes(world, lambda: where(world, "db") == other(home), "the other one takes it over")
-    assert world.clock.now - began > FENCING_DELAY_USEC
     assert voters(world) == (other(home),)
     reunite(world)
 
@@ -71,7 +68,7 @@ def test_the_voter_with_more_grants_continues_at_once(world: CheckedWorld) -> No
     world[other(home)].power_cut()
     began = world.clock.now
     becomes(world, lambda: voters(world) == (home,), "it goes on alone")
-    assert world.clock.now - began - SEC < FENCING_DELAY_USEC
+    assert world.clock.now - began - SEC < 3 * SEC
     assert where(world, "db") == home
     assert systemctl(world, home, "stop", "db").status == 0
     assert systemctl(world, home, "start", "db").status == 0

@@ -13,7 +13,19 @@ from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.model.commands import Desired, NoOp
 from synod.model.encoding import encode_command
 from synod.model.state import Change, ClusterState
-from tests.scenarios.helpers import MSEC, SEC, behave, cluster, on, row, synodctl, systemctl, u, where
+from tests.scenarios.helpers import (
+    MSEC,
+    SEC,
+    behave,
+    cluster,
+    demand_devices,
+    on,
+    row,
+    synodctl,
+    systemctl,
+    u,
+    where,
+)
 
 PAUSES: Final = (100 * MSEC, 3 * SEC)
 """Before a node misses the others, and after."""
@@ -157,6 +169,7 @@ def test_a_later_stop_elsewhere_stands() -> None:
 
 def test_without_a_quorum_a_confirmation_by_the_unit_s_node_is_enough() -> None:
     world = cluster(on("web", "b"), nodes="abcde")
+    demand_devices(world)
     agent = world["c"].agent
     assert agent is not None
     agent.step(DevicesLoaded(targets=(world["b"].name,)))  # else web stops with the lease

@@ -12,6 +12,7 @@ import pytest
 
 from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
+from synod.engine.fencing import switch_off
 from synod.engine.fencing.fence import Fencing
 from synod.engine.protocol.requests import StartUnits
 from synod.log.protocol.two_node import partner
@@ -21,11 +22,11 @@ from tests.scenarios.helpers import MSEC, SEC, behave, spec, state, state_of, u,
 from tests.scenarios.quorum.clusters import formed, quorate, set_property, split, voters
 
 CLUSTERS = ("ab", "abc", "abcd", "abcde")
-FENCING = ("device", "watchdog")
+FENCING = ("device", "watchdog", "both")
 NOTICE_USEC = 1500 * MSEC
 """A node reports a quorum for up to an election timeout after it has lost it."""
 ROUND_USEC = 7 * SEC
-"""Longer than a round of a fence loop: a boot, and then a lease, or the fencing delay and a device."""
+"""Longer than a round of a fence loop: a boot, and then a lease, or the head start and a device."""
 
 
 def partitions(nodes: str) -> Iterator[list[str]]:
@@ -46,12 +47,15 @@ ORDERS = ["".join(order) for nodes in CLUSTERS for order in permutations(nodes)]
 def running(case: str, fencing: str) -> CheckedWorld:
     nodes = "".join(sorted(case.replace("|", "")))
     specs = [spec(name, prefer=f"{name}:10") for name in nodes]
-    world = formed(nodes, *specs, has_devices=fencing == "device", seed=case)
+    world = formed(nodes, *specs, has_devices=fencing != "watchdog", seed=case)
+    if fencing == "device":
+        set_property(world, "FenceProof", "device")
     for name in nodes:
         behave(world, name, has_stop_command=True, stop_usec=900 * SEC)
         world.synodctl("a", StartUnits(unit=u(name), is_waiting=False))
     world.run_until(lambda: all(where(world, name) == name for name in nodes), "each node runs its unit")
-    assert {row.has_watchdog for row in state(world).nodes.values()} == {fencing == "watchdog"}
+    has_watchdog = fencing == "watchdog" or (fencing == "both" and nodes != "ab")
+    assert {row.has_watchdog for row in state(world).nodes.values()} == {has_watchdog}
     return world
 
 
@@ -95,7 +99,7 @@ def play_partition(world: CheckedWorld, case: str, fencing: str) -> None:
     watch(world, NOTICE_USEC)
     watch(world, 2 * ROUND_USEC, sides)
     assert quorate(world) == winner
-    is_fencing = bool(winner) or fencing == "watchdog"
+    is_fencing = bool(winner) or fencing != "device"
     assert reboots(world) == {name: int(is_fencing and name not in winner) for name in world.machines}
     assert not winner or all(where(world, name) in tuple(winner) for name in world.machines)
     world.network.heal_all()
@@ -169,6 +173,7 @@ def test_a_pair_without_wait_for_all_is_caught(monkeypatch: pytest.MonkeyPatch) 
     world = running("a|b", "device")
     even_after_a_boot = property(lambda log: partner(log.name, log.views.open_after(log.commit)))
     monkeypatch.setattr(State, "partner", even_after_a_boot)
+    monkeypatch.setattr(switch_off, "COLD_START_USEC", 0)  # it would only postpone the loop
     monkeypatch.setattr(world, "observers", ())  # they would report the diverging logs first
     with pytest.raises(AssertionError, match="several quorate sides"):
         play_partition(world, "a|b", "device")

@@ -14,6 +14,7 @@ from tests.scenarios.helpers import (
     becomes,
     behave,
     cluster,
+    demand_devices,
     on,
     row,
     spec,
@@ -127,6 +128,7 @@ def test_no_watchdog_is_promised_for_it_before_the_watchdog_is_armed_for_the_lea
     assert leader.agent is not None
     nodes = leader.agent.node.state.nodes
     home, other = (world[name] for name in "abc" if name != leader.name)
+    demand_devices(world)
     other.devices[home.name] = "works"
     report_devices(other)
     for machine in world.machines.values():

@@ -69,9 +69,9 @@ class Ours(System):
             self.cluster.stop(unit)
 
     def enable_fencing(self) -> None:
-        """Install the fence device, and wait until every node has disarmed its watchdog."""
-        fence.install(self.cluster.lab)
-        self.cluster.wait(lambda: not self.cluster.armed(), "no watchdog is armed")
+        """Install the fence device, and wait until every node can use it. The benchmark boots the victim."""
+        fence.install(self.cluster.lab, "Action=off")
+        self.cluster.wait_devices()
 
     def is_whole(self) -> bool:
         """Return whether every node sees all nodes online and voting, and all instances active."""

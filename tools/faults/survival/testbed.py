@@ -72,9 +72,11 @@ class Testbed:
             stamps.install(cluster.lab, node)
             self._add_disk(node)
         if setup is Setup.DEVICES:
-            fence.install(cluster.lab)
+            fence.install(cluster.lab, "Action=off")
         set_lease(cluster, 30 if setup is Setup.LONG_LEASE else None)
         join_all(cluster, is_fast=False)
+        if setup is Setup.DEVICES:
+            cluster.demand_devices()
         units = {SPARE: _UNIT.format(placement="Nodes=node2", unit=SPARE, stop_sec=0)}
         for node, unit in SINGLETONS.items():
             stop_sec = _SLOW_STOP_SEC if node == "node3" else 0

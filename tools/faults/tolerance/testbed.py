@@ -9,6 +9,7 @@ from typing import Final
 from harness.cluster import Cluster, join_all
 from synod.base.errors import SynodError
 from synod.lab import fence
+from synod.log.protocol.two_node import PAIR
 
 AGENT: Final = "synod.service"
 PAUSE_SEC: Final = 2.0
@@ -40,7 +41,7 @@ class Testbed:
         """Form the cluster on nodes that have booted, and start the units."""
         self.cluster, self._setup = cluster, setup
         if setup.has_devices:
-            fence.install(cluster.lab)
+            fence.install(cluster.lab, "Action=off")
         join_all(cluster, is_fast=False)
         nodes, units = cluster.members, {}
         for node, provider in zip(nodes, (*nodes[1:], nodes[0]), strict=True):
@@ -50,7 +51,9 @@ class Testbed:
         cluster.write_units(units, nodes)
         for node in nodes:
             cluster.ok(node, "systemctl", "start", f"web-{node}.service")
-        armed = [] if setup.has_devices else list(nodes)
+        if setup.has_devices:
+            cluster.wait_devices()
+        armed = [] if setup.has_devices and len(nodes) == PAIR else list(nodes)
         cluster.wait(lambda: cluster.armed() == armed, "the watchdogs are armed as needed")
 
     def invocations(self, *, with_agents: bool) -> dict[str, str]:

@@ -17,11 +17,11 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from synod.base.errors import NoAgentError, NotConfiguredError, StorageError, SynodError
+from synod.base.errors import NoAgentError, NotConfiguredError, StorageError, SynodError, UsageError
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.base.usec import USEC_PER_SEC, Usec
-from synod.engine.protocol.effects import QUERY_POWER
+from synod.engine.protocol.effects import QUERY_DEVICE, QUERY_POWER
 from synod.engine.protocol.events import DevicesLoaded, Event, FenceReported
 from synod.fence.core.results import Action, Outcome
 from synod.fence.reports import LevelInfo
@@ -80,6 +80,8 @@ class Fencer:
         self._members: Mapping[NodeName, bool] = {}
         self._levels: dict[NodeName, list[LevelInfo]] = {}
         """The levels that the daemon has accepted, for the members that have any."""
+        self._delays: dict[str, int] = {}
+        """DelaySec= in microseconds, for the nodes that have one."""
         self._version: list[object] = []
         """The daemon's instance and its number of loads, as of ``_levels``; empty before the first reply."""
         self._has_new_members = False
@@ -94,9 +96,8 @@ class Fencer:
         self._background: dict[str, asyncio.Task[None]] = {}
         """The tasks that use no device: the poll of the daemon, and the saving of the checks."""
         self._orders: set[asyncio.Task[None]] = set()
-        self._withdrawals: dict[asyncio.Future[None], NodeName | None] = {}
-        """For each order, a future that withdraws it, and its target if that was offline."""
-        self._is_paused = False
+        self._withdrawals: dict[int, asyncio.Future[None]] = {}
+        """For each order, a future that withdraws it."""
 
     @property
     def tasks(self) -> tuple[asyncio.Task[None], ...]:
@@ -118,9 +119,6 @@ class Fencer:
     def _read_members(self) -> None:
         """Do not wait for a log entry: a node that has lost its quorum with a member applies none."""
         members = self._others()
-        for withdrawn, name in self._withdrawals.items():
-            if name is not None and members.get(name) and not withdrawn.done():
-                withdrawn.set_result(None)
         if members == self._members and self._passed.keys() <= members.keys():
             return
         self._has_new_members |= members.keys() != self._members.keys()
@@ -128,14 +126,6 @@ class Fencer:
         self._passed = {name: digests for name, digests in self._passed.items() if name in members}
         self._levels = {name: levels for name, levels in self._levels.items() if name in members}
         self._start_saving()
-
-    def set_paused(self, *, is_paused: bool) -> None:
-        """Withdraw the open orders when a pause begins. A later order shows that the leader has resumed."""
-        if is_paused and not self._is_paused:
-            for withdrawn in self._withdrawals:
-                if not withdrawn.done():
-                    withdrawn.set_result(None)
-        self._is_paused = is_paused
 
     def tick(self) -> None:
         """Start the work that is due. Call this every few seconds. Without devices, it visits no member."""
@@ -178,6 +168,7 @@ class Fencer:
         if found["version"][:1] != self._version[:1]:  # a new daemon may have other credentials
             self._due = {name: at for name, at in self._due.items() if any(self._problems[name].values())}
         self._version, self._first_due = found["version"], 0
+        self._delays = found.get("delays", {})  # an upgrade may not have restarted the daemon yet
         self._has_new_members = members != sorted(self._members)
         self._levels = {
             name: [LevelInfo(**level) for level in levels]
@@ -249,6 +240,7 @@ class Fencer:
             targets=tuple(name for name in usable if not is_auxiliary[name]),
             auxiliary=tuple(name for name in usable if is_auxiliary[name]),
             timeout_usec=max(map(_timeout, usable.values()), default=FENCE_TIMEOUT_USEC),
+            delays=tuple((name, self._delays[name]) for name in usable if name in self._delays),
         )
         # A member that has lost its device needs its watchdog now. The other checks may take minutes.
         promised = self._reported.targets if self._reported else ()
@@ -262,38 +254,42 @@ class Fencer:
         """Switch a node off, or query it; ``action`` is that of the effect Fence. FenceReported follows."""
         if (check := self._checks.get(target)) is not None:
             check.cancel()  # it would find the node off
-        # A level may take a minute to fail. The next must not switch off a node that has returned meanwhile.
-        withdrawn: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._withdrawals[withdrawn] = None if self._others().get(target) else target
-        task = spawn(self._fence(order, target, action or Action.FENCE, boottime() + BEGIN_SEC, withdrawn))
+        self._withdrawals[order] = asyncio.get_running_loop().create_future()
+        task = spawn(self._fence(order, target, action or Action.FENCE, boottime() + BEGIN_SEC))
         self._orders.add(task)
         task.add_done_callback(self._orders.discard)
 
-    async def _fence(
-        self, order: int, target: NodeName, action: str, expires_at: float, withdrawn: asyncio.Future[None]
-    ) -> None:
+    def withdraw(self, order: int) -> None:
+        """Let an order switch nothing that it has not begun to switch. FenceReported still follows."""
+        if (withdrawn := self._withdrawals.get(order)) is not None and not withdrawn.done():
+            withdrawn.set_result(None)
+
+    async def _fence(self, order: int, target: NodeName, action: str, expires_at: float) -> None:
         # An order may come before the first poll, because the log has the report of the previous agent.
         seconds = _timeout(self._usable(target)) / USEC_PER_SEC or UNKNOWN_DEVICE_SEC
         params = {
             "node": target,
             "action": action,
             "expires_at": expires_at,
+            "is_quick": action == QUERY_DEVICE,
             "passed": self._passed.get(target, []),
             "members": [self._me, *sorted({target, *self._members, *self._passed})],
         }
         try:
             record = await ask(
                 self._socket,
-                "IsOff" if action == QUERY_POWER else "Fence",
+                "IsOff" if action in (QUERY_POWER, QUERY_DEVICE) else "Fence",
                 params,
                 timeout_sec=seconds + BEGIN_SEC,
                 greeting_sec=BEGIN_SEC,
-                withdrawn=withdrawn,
+                withdrawn=self._withdrawals[order],
             )
             outcome, text = record["outcome"], record["text"]
         except SynodError as error:
-            outcome, text = Outcome.FAILED if error.is_definite else Outcome.UNKNOWN, str(error)
-        del self._withdrawals[withdrawn]
+            # The daemon of version 0.1.0 knows no query, which must not keep it from switching.
+            is_known = isinstance(error, UsageError) if action == QUERY_DEVICE else error.is_definite
+            outcome, text = Outcome.FAILED if is_known else Outcome.UNKNOWN, str(error)
+        del self._withdrawals[order]
         is_confirmed, is_unknown = outcome == Outcome.CONFIRMED, outcome == Outcome.UNKNOWN
         self._feed(FenceReported(order=order, is_confirmed=is_confirmed, is_unknown=is_unknown, text=text))
 

@@ -133,6 +133,8 @@ class Executor:
                 self._watchdog.set_ticket_deadline(until)
             case effects.Fence(order=order, target=target, action=action):
                 self._fencer.fence(order, target, action)
+            case effects.WithdrawFence(order=order):
+                self._fencer.withdraw(order)
             case _:
                 self._touch_files(effect)
 

@@ -45,7 +45,6 @@ from synod.base.refusals import Refusals
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.cluster.link_status import is_alive
 from synod.engine.cluster.suspicion import ADDRESS
-from synod.engine.fencing.fence import fencers_of
 from synod.engine.node import Node
 from synod.engine.protocol.effects import Effect
 from synod.engine.protocol.events import ClientGone, Event, Forged, LockClosed, RequestReceived, Tick
@@ -200,7 +199,6 @@ class RunningMember:
         gossip, alive = self._gossip_service, partial(is_alive, self.node.view, self.node.suspicions)
         self._prober = LinkProber(self._streams, gossip.endpoint, alive, gossip.publish)
         self._count_links()
-        self.observe(lambda: self._fencer.set_paused(is_paused=self.node.state.is_paused))
         self.observe(self.sites.notice)
         self._gossip_service.start("", self.membership.port, datagrams)
         self._streams.start("", self.membership.port, streams)
@@ -270,7 +268,7 @@ class RunningMember:
         return self._registered.is_set()
 
     async def avoid_fencing(self) -> None:
-        """Commit ``unmanaged`` if a fence device would otherwise power this node off when the agent stops.
+        """Commit ``unmanaged`` if this node relies on a fence device, which would otherwise power it off.
 
         Also commit it if no watchdog is announced, because the expiry of the lease then permits no takeover.
         Gives up without a quorum, and leaves at least half of an armed watchdog's time for stopping units.
@@ -282,7 +280,7 @@ class RunningMember:
             async with asyncio.timeout(seconds):
                 await self._registered.wait()
                 state, me = self.node.state, self.membership.node
-                if fencers_of(state, me) or not state.nodes[me].has_watchdog:
+                if self.node.view.relies_on_device or not state.nodes[me].has_watchdog:
                     await self.ask(Unmanage())
 
     async def require_ready_to_move(self) -> str:

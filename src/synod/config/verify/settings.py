@@ -57,7 +57,8 @@ def pausable(view: View, virtualization: str) -> Iterator[Finding]:
     annotation = view.annotation(exclusive) if exclusive is not None else None
     if virtualization not in ("", "none") and annotation is not None:
         message = f"this node is a virtual machine ({virtualization}), and a lease does not cover its pauses"
-        yield at_annotation(annotation, "pausable-node", message, hint="give the node a fence device")
+        hint = "give the node a fence device, and run: synodctl set-property FenceProof=device"
+        yield at_annotation(annotation, "pausable-node", message, hint=hint)
 
 
 def _accepting_socket(view: View, unit: LoadedUnit) -> str:

@@ -61,7 +61,7 @@ def slow_stop(unit: LoadedUnit, stop_usec: Usec) -> Iterator[Finding]:
     if span is None or span > stop_usec:
         seconds = stop_usec / USEC_PER_SEC
         message = f"without the quorum, this node kills the unit or resets itself after {seconds:.1f}s"
-        hint = "if the stop can take longer, raise LeaseSec= in synod.conf(5) or add a fence device"
+        hint = "if the stop can take longer, raise LeaseSec= in synod.conf(5), or use FenceProof=device"
         yield at_assignment(unit, "slow-stop", "Service", found[1].key, message, hint=hint)
 
 

@@ -70,6 +70,7 @@ class NodeView:
         """Whether this node belongs to a cluster, so that a log will deliver the state."""
         self.is_leading = False
         """Whether this node is the leader of a log that has not been closed."""
+        self._is_pair = False
         self.is_booting = is_booting
         self.specs: Mapping[UnitName, UnitSpec] = {}
         """This node's own annotations, adopted or not."""
@@ -196,6 +197,12 @@ class NodeView:
     def share_stop_failed(self, units: Mapping[UnitName, None]) -> None:
         """Publish the units that recently kept running after a stop job; their next stop is delayed."""
         self.stop_failed = units
+
+    # Owned by fencing/two_node.py
+
+    def set_pair(self, *, is_pair: bool) -> None:
+        """Record whether the log has two voters, and is not about to get a third."""
+        self._is_pair = is_pair
 
     # Owned by fencing/unresponsive.py
 
@@ -365,16 +372,24 @@ class NodeView:
         return self.lease_state is LeaseState.EXPIRING_MUST_STOP
 
     @property
+    def relies_on_device(self) -> bool:
+        """Whether another online node has a fence device for this node, and that replaces the watchdog.
+
+        It does with FenceProof=device, and with two voters: they have no quorum, and so no leases, from the
+        loss of either until its fencing (docs/safety.md, 3.4).
+        """
+        return bool(self._fencers) and (self._is_pair or self.state.demands_device)
+
+    @property
     def may_withdraw_watchdog(self) -> bool:
         """Whether this node should run its exclusive units without a watchdog, once the log records that.
 
-        Either another online node has a fence device for it, or no node would take over: the quorum is about
-        to end as planned, or the cluster is paused (docs/safety.md, 3.4, 3.9 and 4.8). This is evaluated in
-        every step.
+        Either it relies on a fence device, or no node would take over: the quorum is about to end as
+        planned, or the cluster is paused (docs/safety.md, 3.4, 3.9 and 4.8). Every step asks this.
         """
         if self.is_self_fencing:
             return False
-        return self.is_quorum_ending or self.state.is_paused or bool(self._fencers)
+        return self.is_quorum_ending or self.state.is_paused or self.relies_on_device
 
     @property
     def is_departure_committed(self) -> bool:

@@ -4,7 +4,7 @@
 Declaring a node lost proves nothing, and only ends the renewal of its lease. Its grants move only after
 proof (docs/safety.md, sections 1 and 2): a fence device has confirmed that the node is off, or the node has
 a watchdog and its lease has expired. A node is also lost when a new incarnation has to wait for that proof
-(docs/safety.md, 2.3). That node may be the leader itself.
+(docs/safety.md, 2.3). That node may be the leader itself. switch_off.py decides when a device is used.
 
 A *stream* is the TLS connection between two agents. In this module, a *reset* is any end of a stream other
 than a heartbeat timeout; it is not a reset of the machine. The leader declares a node lost in three cases:
@@ -52,12 +52,12 @@ from synod.engine.cluster.suspicion import Event as GossipEvent
 from synod.engine.cluster.suspicion import Suspicions
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
-from synod.engine.fencing.fence import Fencing, fencers_of
+from synod.engine.fencing.fence import Fencing
+from synod.engine.fencing.fence_need import blocks_a_start
 from synod.engine.fencing.lease import Lease
 from synod.engine.protocol.events import NodeStalled
 from synod.engine.protocol.messages import Reachability, RouteLost
 from synod.log.protocol.quorum import majority
-from synod.model.attributes import FENCE_LOST, value_of
 from synod.model.commands import NodeState, Proof, SetNode
 from synod.model.rows import NodeRow
 
@@ -138,6 +138,12 @@ class FailureDetector:
         """The nodes to which each peer is connected. A peer that has not reported yet has no entry."""
         self._proposed: dict[NodeName, int] = {}
         """The nodes that are proposed as lost, each with the number of the proposal."""
+        self._declared: dict[NodeName, None] = {}
+        """The nodes that this node has declared lost, and has not reached since."""
+        self._reached: dict[NodeName, None] = {}
+        """The nodes with which this agent has been in contact."""
+        self._has_device: tuple[int, dict[NodeName, bool]] = 0, {}
+        """Whether another node has a fence device for a node, as of a log index."""
         self._scan: _Scan | None = None
         self._isolated_until = Usec(-RESET_USEC)
         """When this node last got a stream while it had none, or had none to a majority of the voters."""
@@ -149,14 +155,19 @@ class FailureDetector:
             return None
         deadlines, nodes = [self._current_scan().until, *self._fencing.deadline], self._view.state.nodes
         for name in self._losses:
-            if name in nodes and nodes[name].state in (NodeState.ONLINE, NodeState.LEAVING):
-                deadlines += [*self.deadlines(name), self._reconnected_by(name)]
+            if name in nodes and nodes[name].state is NodeState.ONLINE:
+                deadlines += self.deadlines(name)
         deadlines += [Usec(since + TRANSFER_USEC) for since in self._offered.values()]
         first: Usec | None = None
         for moment in deadlines:
             if moment is not None and moment > self._view.now:
                 first = sooner(first, moment)
         return first
+
+    @property
+    def missing(self) -> list[NodeName]:
+        """The nodes that may have to be declared lost or fenced; empty unless this node is the leader."""
+        return [*self._current_scan().nodes, *self._losses] if self._view.is_leading else []
 
     def _current_scan(self) -> _Scan:
         view, scan = self._view, self._scan
@@ -175,21 +186,26 @@ class FailureDetector:
         return self._scan
 
     def deadlines(self, name: NodeName) -> list[Usec]:
-        """Return the times at which loss_reason() may change its result for a disconnected node."""
+        """Return the times at which loss_reason() or is_gone() may change for a disconnected node."""
         loss = self._loss(name)
         deadlines = [loss.reported_at, loss.missed_at, self._waited_at(name, loss)]
-        deadlines.append(self._lost_not_before(name, loss))
+        deadlines += [self.lost_not_before(name), self._reconnected_by(name)]
         return deadlines if self._suspicions.deadline is None else [*deadlines, self._suspicions.deadline]
 
-    def lost_at(self, name: NodeName) -> Usec:
-        """Return when the stream to a node ended."""
-        return self._loss(name).since
+    def was_reached(self, name: NodeName) -> bool:
+        """Return whether this agent has ever been in contact with a node."""
+        return name in self._reached or name == self._view.me
 
     def grace(self, name: NodeName) -> Usec:
         """Return by how much a node's lease lengthens the wait for its stream."""
-        row = self._view.state.nodes.get(name)
-        has_watchdog = row is not None and row.has_watchdog and self._view.needs_lease(name)
-        return self._lease.usual.of(row).grace(has_watchdog=has_watchdog)
+        state = self._view.state
+        if self._has_device[0] != state.applied:
+            self._has_device = state.applied, {}
+        row, known = state.nodes.get(name), self._has_device[1]
+        if name not in known:
+            known[name] = state.has_fence_device(name)
+        needs_lease = row is not None and row.has_watchdog and self._view.needs_lease(name)
+        return self._lease.usual.of(row).grace(awaits_lease=needs_lease and not known[name])
 
     def _loss(self, name: NodeName) -> _Loss:
         """Return how a node's stream ended. A node that was never connected is treated as reset now."""
@@ -205,10 +221,11 @@ class FailureDetector:
         if self._view.is_leading and is_silent:
             self._lease.renew_now()  # the confirmation round shows whether a majority is left
 
-    def child_attached(self, name: NodeName) -> None:
-        """Record that a child has a parent that this node reaches."""
-        self._losses.pop(name, None)
-        self._offered.pop(name, None)
+    def note_contact(self, name: NodeName) -> None:
+        """Record that a node has connected, or that a child has a parent that this node reaches."""
+        self._reached[name] = None
+        for table in (self._losses, self._offered, self._declared):
+            table.pop(name, None)
         self._fencing.forget(name)
 
     def child_detached(self, name: NodeName, report: RouteLost | None) -> None:
@@ -236,9 +253,7 @@ class FailureDetector:
         """Record a new stream. Report this node's connections to the peer, and the peer to the others."""
         if len(self._view.connected) == 1 or self.restores_majority(peer):
             self._isolated_until = self._view.now
-        self._losses.pop(peer, None)
-        self._offered.pop(peer, None)
-        self._fencing.forget(peer)
+        self.note_contact(peer)
         self._peers_of.pop(peer, None)
         for node in self._view.connected:
             if node != peer:
@@ -284,25 +299,22 @@ class FailureDetector:
     def step_down(self) -> None:
         """Withdraw the proposals that declare nodes lost: this former leader may have been isolated."""
         self._scan = None
+        self._declared.clear()
         for number in list(self._proposed.values()):
             self._proposals.withdraw(number)
 
     def reconcile(self) -> None:
-        """On the leader: declare nodes lost, and obtain proof for lost nodes that may run units."""
-        if not self._view.is_leading:
-            return
-        for name in dict.fromkeys([*self._current_scan().nodes, *self._losses]):
+        """On the leader: declare nodes lost, and propose the proofs that need no switching."""
+        for name in dict.fromkeys(self.missing):
             row = self._view.state.nodes.get(name)
             if row is None or (name == self._view.me and row.newcomer is None):
                 continue
             if row.state is NodeState.ONLINE:
                 self._check_online(name, row)
-            elif row.state in (NodeState.LOST, NodeState.LEAVING) and self._may_run_something(name, row):
+            elif row.state is NodeState.LOST and self._may_run_something(name, row):
                 self._prove(name, row)
             elif row.state is NodeState.UNMANAGED and row.boot:
-                self._fencing.query(name, row)
-            elif self._must_be_off(name, row):
-                self._fencing.fence(name, row)
+                self._fencing.poll_power(row)
 
     def _check_online(self, name: NodeName, row: NodeRow) -> None:
         reason = self._reason(name, row)
@@ -313,6 +325,8 @@ class FailureDetector:
         # entry in that case. A second entry would change NodeRow.since, and the log would then refuse a
         # Fenced entry that refers to the first.
         command = SetNode(node=name, state=NodeState.LOST, since=row.since)
+        if not self._view.is_in_contact(name):
+            self._declared[name] = None
         self._proposed[name] = self._proposals.put(command, lambda _: self._proposed.pop(name, None))
 
     @property
@@ -339,6 +353,10 @@ class FailureDetector:
         """Return why a node is considered lost, or an empty string."""
         if row.has_watchdog and self._view.needs_lease(name) and self._lease.has_expired(name):
             return "its lease has expired"
+        return self._silence_reason(name)
+
+    def _silence_reason(self, name: NodeName) -> str:
+        """Return why the leader takes a node's lack of contact for its loss, or an empty string."""
         if self._view.is_in_contact(name):
             return ""
         if self._is_connected_to_others(name) and self._is_only_out_of_reach(name):
@@ -370,7 +388,7 @@ class FailureDetector:
         loss = self._loss(name)
         if self._is_connected_to_others(name):
             return ""
-        if self._suspicions.is_unreliable or self._lost_not_before(name, loss) > self._view.now:
+        if self._suspicions.is_unreliable or self.lost_not_before(name) > self._view.now:
             return ""
         if self._lacks_reports(name) and loss.reported_at > self._view.now:
             return ""
@@ -382,12 +400,13 @@ class FailureDetector:
         """Whether a node is a child that its parent and gossip have not both found to be unreachable."""
         return self._view.state.is_child(name) and not (loss.is_reported and self._suspicions.accusers(name))
 
-    def _lost_not_before(self, name: NodeName, loss: _Loss) -> Usec:
+    def lost_not_before(self, name: NodeName) -> Usec:
         """Return the earliest time at which a disconnected node may be declared lost.
 
         A node that answers probes gets the length of its lease to reconnect. It gets no more, because a node
         without a stream is of no use to the cluster.
         """
+        loss = self._loss(name)
         if self._suspicions.has_answered_probe(name, loss.since) or self._may_seek_parent(name, loss):
             timing = self._lease.usual.of(self._view.state.nodes.get(name))
             return max(self._waited_at(name, loss), Usec(loss.since + timing.lease))
@@ -418,45 +437,20 @@ class FailureDetector:
         """Whether any unit or lock waits for proof that a node runs nothing."""
         if name in self._view.grant_holders and self._view.state.may_run_exclusive(name):
             return True
-        return not node.has_watchdog and self._blocks_a_start(name)
-
-    def _must_be_off(self, name: NodeName, row: NodeRow) -> bool:
-        """Whether FenceLostNodes=always asks for a device's proof, even after a proof by lease."""
-        state = self._view.state
-        if value_of(state.properties, FENCE_LOST) != "always" or row.is_proved_off or row.is_present:
-            return False
-        is_lost = row.state in (NodeState.LOST, NodeState.FENCED) and not self._view.is_reachable(name)
-        return is_lost and bool(fencers_of(state, name))
-
-    def _blocks_a_start(self, name: NodeName) -> bool:
-        """Whether a unit that should run conflicts with a per-node unit that may still run on the node.
-
-        The expiry of a lease does not stop a per-node unit, but a fence device does.
-        """
-        for unit, others in self._view.state.edges.conflicts.items():
-            row = self._view.row(unit)
-            is_left = name in row.observed and not row.is_wanted and not row.has_ended_on(name)
-            if is_left and any(self._view.row(other).is_wanted for other in others):
-                return True
-        return False
+        return not node.has_watchdog and blocks_a_start(self._view, name)
 
     def _prove(self, name: NodeName, row: NodeRow) -> None:
         end = self._lease.proved_at(row)
-        has_yielded = row.is_hung and row.state is NodeState.LOST  # see unresponsive.py
-        if row.ends_with_lease and row.state is NodeState.LOST and end is not None and end <= self._view.now:
+        if row.ends_with_lease and end is not None and end <= self._view.now:
             reason = "its lease has expired, so it has stopped its exclusive units or was reset"
             if row.newcomer is not None:
                 reason = "it has booted again, and the lease of its previous boot has expired"
             self._fencing.proved(name, row, Proof.LEASE, reason)
-        elif row.has_copy or has_yielded or self._is_gone(name, row):
-            self._fencing.fence(name, row)
 
-    def _is_gone(self, name: NodeName, row: NodeRow) -> bool:
-        """Whether a node is out of contact, and has had the waits that precede a loss.
+    def is_gone(self, name: NodeName) -> bool:
+        """Whether a node is out of contact, and has had the waits that precede a loss from this leader.
 
-        A leaving node is never declared lost, so it gets those waits here. They include a confirmation
-        round, without which a new leader may not have applied the node's last release.
+        The waits include a confirmation round, without which a new leader may not have applied the last
+        release of a node that has shut down.
         """
-        if name == self._view.me or self._view.is_in_contact(name):
-            return False
-        return row.state is NodeState.LOST or bool(self._reason(name, row))
+        return name in self._declared or bool(self._silence_reason(name))

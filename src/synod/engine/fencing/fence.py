@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Fence requests: the leader tries one fence device after another, and the node with the device runs it.
+"""Fence requests: finds a node whose fence device answers, and has that node run the device.
+
+switch_off.py decides when. This module first *queries* the devices, so that one that hangs delays no other.
 
 A device's confirmation is proof, however late it arrives, if it comes from the node that got the request. A
 failure or a timeout proves nothing (docs/safety.md, 3.4). Each request names an incarnation, so that a
@@ -18,14 +20,17 @@ from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.cluster.authorization import Authorization
 from synod.engine.context.proposals import Proposals, alarm
 from synod.engine.context.view import NodeView
-from synod.engine.protocol.effects import QUERY_POWER, Fence
+from synod.engine.fencing.fence_need import fencers_of, is_back, is_device_needed
+from synod.engine.protocol.effects import QUERY_DEVICE, QUERY_POWER, Fence, WithdrawFence
 from synod.engine.protocol.messages import FenceDone, FenceOrder
 from synod.model.commands import AlarmKind, Fenced, NodeState, Proof
 from synod.model.rows import NodeRow
-from synod.model.state import ClusterState
 
 RETRY_USEC: Final = Usec(5 * USEC_PER_SEC)
-"""The pause after every device has failed."""
+"""The pause before a node is asked again to query or run its device."""
+NEXT_DEVICE_USEC: Final = Usec(1 * USEC_PER_SEC)
+"""How long a query is open before the next node is asked too. Few devices accept many sessions."""
+AT_ONCE: Final = Usec(0)
 REPLY_USEC: Final = Usec(3 * USEC_PER_SEC)
 """After a device's TimeoutSec=: the time to kill its fence agent and to deliver the result."""
 
@@ -52,17 +57,45 @@ class OpenOrder:
     until: Usec
 
 
-@dataclass(slots=True)
-class _Attempts:
-    """The attempts to fence one node."""
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DeviceAnswer:
+    """A device of ``fencer`` has answered at the time ``at``, and every query since."""
 
-    order: int = 0
-    fencer: NodeName | None = None
-    until: Usec | None = None
-    """While a request is open, its timeout. Otherwise the time of the next attempt."""
-    tried: dict[NodeName, None] = field(default_factory=dict)
+    fencer: NodeName
+    at: Usec
+    took: Usec
+    """The time from the first query of any device until ``at``."""
+    is_off: bool
+    """Whether the last answer proves that the node is off."""
+
+
+@dataclass(slots=True)
+class _Attempt:
+    """The queries and requests for one node."""
+
+    order: OpenOrder | None = None
+    """The request that switches."""
+    queries: dict[NodeName, OpenOrder] = field(default_factory=dict)
+    """The open queries, by the node that runs them."""
+    asked_since: Usec | None = None
+    next_at: Usec = AT_ONCE
+    """When a further node may be queried."""
+    retry_at: dict[NodeName, Usec] = field(default_factory=dict)
+    """When each node that has answered or failed may be queried again."""
+    answer: DeviceAnswer | None = None
+    problem: str = ""
+    """Why the last query has failed, if that was not reported yet."""
     alarmed: str = ""
     """The reason given in the last alarm."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Running:
+    """A request that this node executes for ``peer``. ``pause_index`` is that of its arrival."""
+
+    peer: NodeName
+    order: FenceOrder
+    pause_index: int
 
 
 class Fencing:
@@ -72,126 +105,177 @@ class Fencing:
         self._view = view
         self._authorization = authorization
         self._proposals = proposals
-        self._attempts: dict[NodeName, _Attempts] = {}
-        self._unanswered: dict[FenceOrder, NodeName] = {}
-        """The node that got each request which has no result yet, even if the request has timed out."""
-        self._running: dict[int, tuple[NodeName, FenceOrder]] = {}
+        self._attempts: dict[NodeName, _Attempt] = {}
+        self._unanswered: dict[FenceOrder, tuple[NodeName, str]] = {}
+        """The receiver and the action of each request that has no result yet, even if it has timed out."""
+        self._running: dict[int, _Running] = {}
+        self._withdrawn: dict[int, None] = {}
         self._proposed: dict[NodeName, None] = {}
         """The nodes for which a proof is proposed."""
         self._proved_off: dict[NodeName, str] = {}
         """The nodes that were proved to be off and have not connected since; a device's proof has a boot."""
         self._manual: dict[NodeName, Callable[[NodeName, FenceDone], None]] = {}
         """The nodes that manual.py is fencing, each with the receiver of the results."""
-        self._queries: dict[NodeName, _Attempts] = {}
+        self._polls: dict[NodeName, _Attempt] = {}
         """The queries of the power of unmanaged nodes."""
         self._count = 0
 
     @property
     def deadline(self) -> list[Usec]:
         """The times at which a request times out or is retried."""
-        every = (*self._attempts.values(), *self._queries.values())
-        return [attempts.until for attempts in every if attempts.until is not None]
+        moments = [poll.next_at for poll in self._polls.values()]
+        for attempt in self._attempts.values():
+            moments += [attempt.next_at, *attempt.retry_at.values()]
+            moments += [order.until for order in (attempt.order, *attempt.queries.values()) if order]
+        return moments
 
-    # The leader's side
+    # The side of the node that decides
 
-    def fence(self, name: NodeName, row: NodeRow) -> None:
-        """Send a fence request for a node, unless a request is open or a proof is proposed.
+    def answer(self, name: NodeName) -> DeviceAnswer | None:
+        """Return the answer of a device for a node, unless that device is being queried again."""
+        attempt = self._attempts.get(name)
+        if attempt is None or attempt.answer is None or attempt.answer.fencer in attempt.queries:
+            return None
+        return attempt.answer if self._reaches(attempt.answer.fencer) else None
 
-        No node is fenced while the cluster is paused, because an administrator may be working on the
-        network.
+    def query_devices(self, row: NodeRow, *, is_due: bool) -> None:
+        """Query the devices of a node until one answers, and that one again after each RETRY_USEC.
+
+        Failures, and the lack of a device, are reported only with ``is_due``.
         """
-        if self._view.state.is_paused:
-            self._attempts.pop(name, None)
+        view, name = self._view, row.name
+        if (attempt := self._idle_attempt(name)) is None:
             return
-        if name in self._proposed or name in self._manual:
-            return
-        view, attempts = self._view, self._attempts.setdefault(name, _Attempts())
-        if attempts.fencer is not None:
-            is_reachable = attempts.fencer == view.me or view.is_in_contact(attempts.fencer)
-            if is_reachable and attempts.until is not None and attempts.until > view.now:
-                return
-            problem = "did not reply in time" if is_reachable else "is unreachable"
-            self._failed(name, attempts, f"'{attempts.fencer}', which runs the fence device, {problem}")
-        if attempts.until is not None and attempts.until > view.now:
-            return
-        fencers = fencers_of(view.state, name)
-        reachable = [node for node in fencers if node == view.me or view.is_in_contact(node)]
-        untried = [node for node in reachable if node not in attempts.tried]
-        if untried:
-            self._send(row, view.me if view.me in untried else untried[0])
-        elif attempts.tried:
-            attempts.tried.clear()
-            attempts.until = Usec(view.now + RETRY_USEC)
-        elif not row.ends_with_lease:
-            self._report_lack(name, attempts)
+        for fencer, query in list(attempt.queries.items()):
+            if problem := self._overdue(query):
+                self._query_failed(attempt, fencer, problem)
+        if attempt.answer is not None and not self._reaches(attempt.answer.fencer):
+            attempt.answer = None
+        if is_due and attempt.problem:
+            self._report_failure(name, attempt, attempt.problem)
+            attempt.problem = ""
+        fencers = [attempt.answer.fencer] if attempt.answer else fencers_of(view.state, name)
+        fencers = list(filter(self._reaches, fencers))
+        if is_due and not fencers and not row.ends_with_lease and row.state is not NodeState.FENCED:
+            self._report_lack(name, attempt)
+        waits = [(attempt.retry_at.get(one, 0), one != view.me, one) for one in fencers]
+        ready = [wait for wait in waits if wait[0] <= view.now and wait[2] not in attempt.queries]
+        if ready and attempt.next_at <= view.now:
+            attempt.next_at = Usec(view.now + NEXT_DEVICE_USEC)
+            attempt.asked_since = view.now if attempt.asked_since is None else attempt.asked_since
+            self._send(attempt, row, min(ready)[2], QUERY_DEVICE)
 
-    def query(self, name: NodeName, row: NodeRow) -> None:
-        """Ask the devices of a node in turn whether it is off, with RETRY_USEC before each query."""
-        view = self._view
+    def switch_off(self, row: NodeRow) -> None:
+        """Have the device that has answered switch a node off, unless a request is open."""
+        attempt = self._idle_attempt(row.name)
+        if attempt is not None and attempt.answer is not None:
+            self._send(attempt, row, attempt.answer.fencer)
+
+    def end_attempt(self, name: NodeName) -> None:
+        """Forget the answers about a node. A confirmation of an open request is still proposed."""
+        if name not in self._manual:
+            self._attempts.pop(name, None)
+
+    def _idle_attempt(self, name: NodeName) -> _Attempt | None:
+        """Return the attempt for a node; None while a request is open, or manual.py is fencing it."""
+        if name in self._manual:
+            return None
+        attempt = self._attempts.setdefault(name, _Attempt())
+        if attempt.order is not None and (problem := self._overdue(attempt.order)):
+            self._request_failed(name, attempt, attempt.order.fencer, problem)
+        return attempt if attempt.order is None else None
+
+    def _reaches(self, node: NodeName) -> bool:
+        return node == self._view.me or self._view.is_in_contact(node)
+
+    def _overdue(self, order: OpenOrder) -> str:
+        """Return why the result of a request is no longer expected, or ""."""
+        is_reachable = self._reaches(order.fencer)
+        if is_reachable and order.until > self._view.now:
+            return ""
+        problem = "did not reply in time" if is_reachable else "is unreachable"
+        return f"'{order.fencer}', which runs the fence device, {problem}"
+
+    def poll_power(self, row: NodeRow) -> None:
+        """Ask the devices of an unmanaged node in turn whether it is off, with RETRY_USEC before each."""
+        view, name = self._view, row.name
         if view.state.is_paused or view.is_in_contact(name) or name in self._proposed:
             return
-        queries = self._queries.setdefault(name, _Attempts(until=Usec(view.now + RETRY_USEC)))
-        if queries.until is not None and queries.until > view.now:
+        poll = self._polls.setdefault(name, _Attempt(next_at=Usec(view.now + RETRY_USEC)))
+        if poll.next_at > view.now:
             return
         owners = (node for node in fencers_of(view.state, name) if name in view.state.nodes[node].fences)
-        reachable = [node for node in owners if node == view.me or view.is_in_contact(node)]
-        if all(node in queries.tried for node in reachable):
-            queries.tried.clear()
-        if untried := [node for node in reachable if node not in queries.tried]:
-            self._send(row, untried[0], QUERY_POWER)
+        if reachable := list(filter(self._reaches, owners)):
+            fencer = min(reachable, key=lambda node: poll.retry_at.get(node, 0))
+            poll.next_at = poll.retry_at[fencer] = Usec(view.now + request_timeout(view.state.nodes[fencer]))
+            self._send(poll, row, fencer, QUERY_POWER)
 
-    def _report_lack(self, name: NodeName, attempts: _Attempts) -> None:
+    def _report_lack(self, name: NodeName, attempt: _Attempt) -> None:
         """Raise an alarm, unless a node with a device is connected again and has yet to register."""
         view = self._view
         owners = [row for row in view.state.nodes.values() if name in row.fences + row.auxiliary_fences]
-        connected = [row for row in owners if row.name == view.me or view.is_in_contact(row.name)]
+        connected = [row for row in owners if self._reaches(row.name)]
         if any(row.is_present or row.state is NodeState.FENCED for row in connected):
             return
         lack = "no reachable node has a fence device for it" if owners else "it has no fence device"
-        self._alarm(name, attempts, f"{lack}, and its watchdog is not armed")
+        self._alarm(name, attempt, f"{lack}, and its watchdog is not armed")
 
     def open_order(self, name: NodeName) -> OpenOrder | None:
-        """Return the request for a node whose result is still expected, if there is one."""
-        attempts = self._attempts.get(name, _Attempts())
-        if attempts.fencer is None or attempts.until is None or attempts.until <= self._view.now:
-            return None
-        return OpenOrder(attempts.order, attempts.fencer, attempts.until)
+        """Return the request that switches a node, if its result is still expected."""
+        order = self._attempts[name].order if name in self._attempts else None
+        return order if order is not None and order.until > self._view.now else None
 
     def begin_manual(self, name: NodeName, receive: Callable[[NodeName, FenceDone], None]) -> None:
-        """Suspend fence() for a node until end_manual(). ``receive`` gets each result, with its sender."""
+        """Send no request for a node until end_manual(). ``receive`` gets each result, with its sender."""
         self._manual[name] = receive
 
     def send_manual(self, row: NodeRow, fencer: NodeName, action: str) -> OpenOrder:
         """Send an administrator's request, which ``fencer`` executes even if the target is connected."""
-        return self._send(row, fencer, action, is_manual=True)
+        attempt = self._attempts.setdefault(row.name, _Attempt())
+        return self._send(attempt, row, fencer, action, is_manual=True)
 
     def end_manual(self, name: NodeName) -> None:
-        """Let fence() act again. It begins anew, so that these attempts delay no later takeover."""
+        """Send requests again. They begin anew, so that these attempts delay no later takeover."""
         del self._manual[name]
         self._attempts.pop(name, None)
 
     def _send(
-        self, row: NodeRow, fencer: NodeName, action: str = "", *, is_manual: bool = False
+        self, attempt: _Attempt, row: NodeRow, fencer: NodeName, action: str = "", *, is_manual: bool = False
     ) -> OpenOrder:
         self._count += 1
-        table = self._queries if action == QUERY_POWER else self._attempts
-        name, attempts = row.name, table.setdefault(row.name, _Attempts())
         until = Usec(self._view.now + request_timeout(self._view.state.nodes[fencer]))
-        attempts.order, attempts.fencer, attempts.until = self._count, fencer, until
-        attempts.tried[fencer] = None
-        order = FenceOrder(order=attempts.order, target=name, boot=row.boot)
+        sent = OpenOrder(self._count, fencer, until)
+        if action == QUERY_DEVICE:
+            attempt.queries[fencer] = sent
+        else:
+            attempt.order = sent
+        order = FenceOrder(order=sent.number, target=row.name, boot=row.boot)
         self._unanswered = {
-            old: node for old, node in self._unanswered.items() if old.target != name or old.boot == row.boot
-        } | {order: fencer}
+            old: receiver
+            for old, receiver in self._unanswered.items()
+            if old.target != row.name or old.boot == row.boot
+        } | {order: (fencer, action)}
         order = replace(order, is_manual=is_manual, action=action)
         if fencer == self._view.me:
             self.receive_request(fencer, order)
         else:
             self._view.outbox.send(fencer, order)
-        return OpenOrder(order.order, fencer, until)
+        return sent
 
-    def _failed(self, name: NodeName, attempts: _Attempts, text: str) -> None:
-        attempts.fencer = attempts.until = None
+    def _query_failed(self, attempt: _Attempt, fencer: NodeName, text: str) -> None:
+        """Pause this node's device, and let the next node be asked at once."""
+        attempt.queries.pop(fencer, None)
+        attempt.retry_at[fencer], attempt.next_at = Usec(self._view.now + RETRY_USEC), self._view.now
+        if attempt.answer is None or attempt.answer.fencer == fencer:
+            attempt.answer, attempt.problem = None, text
+
+    def _request_failed(self, name: NodeName, attempt: _Attempt, fencer: NodeName, text: str) -> None:
+        """Begin again with the queries, so that the waits apply to the next request too."""
+        self._query_failed(attempt, fencer, text)
+        attempt.order, attempt.asked_since, attempt.problem = None, None, ""
+        self._report_failure(name, attempt, text)
+
+    def _report_failure(self, name: NodeName, attempt: _Attempt, text: str) -> None:
         self._view.outbox.report(
             MessageId.FENCING_FAILED, PRIORITY_ERROR, f"Fencing '{name}' failed, retrying: {text}."
         )
@@ -199,38 +283,60 @@ class Fencing:
         if row is not None and row.state is NodeState.FENCED:
             return  # by its lease, so its units do not wait for the device
         if row is None or not row.has_watchdog or row.state is not NodeState.LOST:
-            self._alarm(name, attempts, text)  # otherwise the expiry of the lease will be the proof
+            self._alarm(name, attempt, text)  # otherwise the expiry of the lease will be the proof
 
-    def _alarm(self, name: NodeName, attempts: _Attempts, text: str) -> None:
+    def _alarm(self, name: NodeName, attempt: _Attempt, text: str) -> None:
         """Raise an alarm that explains why a node's units stay down; once for each reason."""
-        if attempts.alarmed == text:
+        if attempt.alarmed == text:
             return
-        attempts.alarmed = text
+        attempt.alarmed = text
         message = f"'{name}' cannot be fenced: {text}. {hint(name)}"
         kind = AlarmKind.FENCING_FAILED
         alarm(self._view, self._proposals, MessageId.FENCING_FAILED, message, kind=kind, node=name)
 
     def receive_result(self, peer: NodeName, message: FenceDone) -> None:
         """Handle the result of a fence request, unless that peer has no such request to answer."""
-        order = FenceOrder(order=message.order, target=message.target, boot=message.boot)
-        if self._unanswered.get(order) != peer:
+        order, name = (
+            FenceOrder(order=message.order, target=message.target, boot=message.boot),
+            message.target,
+        )
+        receiver, action = self._unanswered.get(order, (None, ""))
+        if receiver != peer:
             self._authorization.report(peer, "FenceDone", "this agent has sent it no such request")
             return
         del self._unanswered[order]
-        row = self._view.state.nodes.get(message.target)
-        attempts = self._attempts.get(message.target)
+        row, attempt = self._view.state.nodes.get(name), self._attempts.get(name, _Attempt())
+        if action == QUERY_DEVICE:
+            self._answered(attempt, peer, message)
+            return
         if message.is_confirmed and row is not None and row.boot == message.boot:
             self.proved_by_device(row, message.text)
-        if (queries := self._queries.get(message.target)) is not None and queries.order == message.order:
-            queries.until = Usec(self._view.now + RETRY_USEC)
-        if attempts is not None and attempts.fencer is not None and attempts.order == message.order:
+        if (poll := self._polls.get(name)) and poll.order and poll.order.number == message.order:
+            poll.next_at = Usec(self._view.now + RETRY_USEC)
+        if attempt.order is not None and attempt.order.number == message.order:
             if message.is_confirmed:
-                attempts.fencer = attempts.until = None
-                self._proved_off[message.target] = message.boot
-            elif message.target not in self._manual:
-                self._failed(message.target, attempts, message.text)
-        if message.target in self._manual:
-            self._manual[message.target](peer, message)
+                del self._attempts[name]
+                self._proved_off[name] = message.boot
+            elif name not in self._manual:
+                self._request_failed(name, attempt, peer, message.text)
+        if name in self._manual:
+            self._manual[name](peer, message)
+
+    def _answered(self, attempt: _Attempt, fencer: NodeName, message: FenceDone) -> None:
+        """Record the result of a query. Even "off" is followed by a request, which powers the node on."""
+        now, query = self._view.now, attempt.queries.get(fencer)
+        if query is None or query.number != message.order:
+            return
+        if message.is_unknown:
+            self._query_failed(attempt, fencer, message.text)
+            return
+        del attempt.queries[fencer]
+        attempt.retry_at[fencer], attempt.problem = Usec(now + RETRY_USEC), ""
+        if attempt.answer is None:
+            took = Usec(0 if attempt.asked_since is None else now - attempt.asked_since)
+            attempt.answer = DeviceAnswer(fencer=fencer, at=now, took=took, is_off=message.is_confirmed)
+        elif attempt.answer.fencer == fencer:
+            attempt.answer = replace(attempt.answer, is_off=message.is_confirmed)
 
     def proved_by_device(self, row: NodeRow, text: str) -> None:
         """Propose a device's confirmation as the proof. ``text`` is the device's result."""
@@ -245,10 +351,14 @@ class Fencing:
         fenced = Fenced(node=name, boot=row.boot, proof=proof, by=self._view.me, text=text, since=row.since)
         self._proposals.put(fenced, lambda _: self._proposed.pop(name, None))
 
+    def is_proposed(self, name: NodeName) -> bool:
+        """Whether a proof for a node waits for its commit."""
+        return name in self._proposed
+
     def forget(self, name: NodeName) -> None:
         """Stop fencing a node that has connected again."""
         self._attempts.pop(name, None)
-        self._queries.pop(name, None)
+        self._polls.pop(name, None)
         self._proved_off.pop(name, None)
 
     def confirm_off(self, name: NodeName) -> None:
@@ -268,20 +378,42 @@ class Fencing:
 
     def receive_request(self, peer: NodeName, order: FenceOrder) -> None:
         """Run this node's fence device, unless the target is a new incarnation, or was lost and is back."""
-        row = self._view.state.nodes.get(order.target)
-        is_back = self._view.is_in_contact(order.target) and not (row and (row.has_copy or row.is_hung))
-        if row is None or row.boot != order.boot or (is_back and not order.is_manual):
+        if self._has_returned(order):
             self._send_result(peer, order, is_confirmed=False, text="the node has returned")
             return
         self._count += 1
-        self._running[self._count] = (peer, order)
+        self._running[self._count] = _Running(peer, order, self._view.state.pause_index)
         self._view.outbox.put(Fence(order=self._count, target=order.target, action=order.action))
+
+    def _has_returned(self, order: FenceOrder) -> bool:
+        """Whether a request has become void. A query may come before this node has missed the target."""
+        row = self._view.state.nodes.get(order.target)
+        if row is None or row.boot != order.boot:
+            return True
+        return is_back(self._view, row) and not order.is_manual and order.action != QUERY_DEVICE
+
+    def withdraw_needless(self) -> None:
+        """End the requests of this node's devices whose verdict has become SPARE, before their next level.
+
+        A pause that is older than a request does not count: the request has overtaken the end of that pause.
+        """
+        view, state = self._view, self._view.state
+        for number, running in self._running.items():
+            order, row = running.order, state.nodes.get(running.order.target)
+            if number in self._withdrawn:
+                continue
+            is_paused = state.is_paused and state.pause_index != running.pause_index
+            is_freed = row is not None and row.state is NodeState.FENCED and not is_device_needed(view, row)
+            if is_paused or self._has_returned(order) or (is_freed and not order.is_manual):
+                self._withdrawn[number] = None
+                view.outbox.put(WithdrawFence(order=number))
 
     def reported(self, number: int, *, is_confirmed: bool, text: str, is_unknown: bool) -> None:
         """Send the device's result to the node that requested the fencing."""
-        running = self._running.pop(number, None)
-        if running is not None:
-            self._send_result(*running, is_confirmed=is_confirmed, text=text, is_unknown=is_unknown)
+        self._withdrawn.pop(number, None)
+        if (running := self._running.pop(number, None)) is not None:
+            peer, order = running.peer, running.order
+            self._send_result(peer, order, is_confirmed=is_confirmed, text=text, is_unknown=is_unknown)
 
     def _send_result(
         self, peer: NodeName, order: FenceOrder, *, is_confirmed: bool, text: str, is_unknown: bool = False
@@ -298,12 +430,3 @@ class Fencing:
             self.receive_result(peer, done)
         else:
             self._view.outbox.send(peer, done)
-
-
-def fencers_of(state: ClusterState, target: NodeName) -> list[NodeName]:
-    """List the other online nodes that have a fence device for the target, sorted by name."""
-    return sorted(
-        name
-        for name, row in state.nodes.items()
-        if target in row.fences + row.auxiliary_fences and name != target and row.state is NodeState.ONLINE
-    )

@@ -142,13 +142,13 @@ class LeaseTiming:
     def _extra(self) -> int:
         return max(self.lease - LEASE_USEC, 0)
 
-    def grace(self, *, has_watchdog: bool) -> Usec:
+    def grace(self, *, awaits_lease: bool) -> Usec:
         """Return by how much the failure detector waits longer for this node than with the shortest lease.
 
-        The wait delays a takeover by fence device. It does not delay a takeover from a node with a watchdog,
+        The wait delays a takeover by fence device. It does not delay a takeover that ``awaits_lease``,
         so such a node is declared lost only shortly before it stops its units.
         """
-        return Usec(self._extra * (STOP_AGE_PERCENT * 10 if has_watchdog else GRACE_PERMILLE) // 1000)
+        return Usec(self._extra * (STOP_AGE_PERCENT * 10 if awaits_lease else GRACE_PERMILLE) // 1000)
 
     @property
     def restarts_hung_agent(self) -> bool:
@@ -160,7 +160,7 @@ class LeaseTiming:
         """The time after which PID 1 restarts a hung agent. It grows with the pause that peers tolerate."""
         if not self.restarts_hung_agent:
             return HANG_USEC_MAX
-        return Usec(min(max(self.grace(has_watchdog=False) * 4 // 3, HANG_USEC_MIN), HANG_USEC_MAX))
+        return Usec(min(max(self.grace(awaits_lease=False) * 4 // 3, HANG_USEC_MIN), HANG_USEC_MAX))
 
     @property
     def takeover(self) -> Usec:

@@ -19,7 +19,8 @@ from synod.engine.cluster.log_adapter import LogAdapter
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.rights import Right, denial
 from synod.engine.context.view import NodeView
-from synod.engine.fencing.fence import Fencing, OpenOrder, fencers_of, request_timeout
+from synod.engine.fencing.fence import Fencing, OpenOrder, request_timeout
+from synod.engine.fencing.fence_need import fencers_of
 from synod.engine.protocol.effects import Reply, ShowStatus
 from synod.engine.protocol.messages import FenceDone, ManualFence, ManualFenceDone
 from synod.engine.protocol.requests import FENCE_ACTIONS, FenceNode

@@ -9,7 +9,8 @@ The bound is computed from the configuration. It excludes the start of the unit 
 - The present recovery inhibitors add their longest delay.
 - The loss of the leader adds an election, during which the leases keep aging.
 - If the other voters have no quorum without the node, there is no takeover.
-- Of two voters with fence devices, the survivor may wait for the fencing delay before it uses its device.
+- Of two voters with fence devices, the survivor may wait for the other's head start.
+- A fence device that works is faster than the bound. ``Bound.by_device`` leaves out the device's own time.
 - A child is fenced by a device once gossip suspects it. Gossip has no deadline, so the bound allows for the
   whole lease without a parent. The children of a lost parent attach elsewhere before they can take over.
 - An etcd that keeps the log is assumed to have its default timeouts and to keep its majority. Its members
@@ -21,16 +22,16 @@ its node declared lost, reset or fenced. It assumes that machines run and reconn
 """
 
 from collections import Counter
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from synod.base.batching import PAUSE_USEC_MAX
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC, Usec
-from synod.engine.fencing.failure_detector import SILENT_USEC
-from synod.engine.fencing.fence import request_timeout
+from synod.engine.fencing.failure_detector import RESET_USEC, SILENT_USEC
+from synod.engine.fencing.fence import RETRY_USEC, request_timeout
 from synod.engine.fencing.lease import PING_USEC, LeaseTiming, hardware_wait
-from synod.engine.fencing.two_node import FENCING_DELAY_USEC
+from synod.engine.fencing.two_node import head_start
 from synod.log.protocol.quorum import majority
 from synod.log.protocol.timing import Timing
 from synod.log.protocol.two_node import PAIR
@@ -74,6 +75,8 @@ class Bound:
     slowest: NodeName | None
     """The node whose loss has the bound ``worst``."""
     why_never: str = ""
+    by_device: Usec | None = None
+    """The bound if the lease is the last level and a device answers, apart from that device's own time."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -90,23 +93,29 @@ def tolerances(
     state: ClusterState, lease: LeaseTiming, voters: tuple[NodeName, ...]
 ) -> dict[UnitName, Tolerance]:
     """Compute the tolerance of each exclusive unit, from the node that tolerates least."""
-    kinds = {name: (node.lease_usec, node.has_watchdog) for name, node in state.nodes.items()}
+    fenced = {name for row in state.nodes.values() for name in row.fences}
+    kinds = {name: (row.lease_usec, row.has_watchdog, name in fenced) for name, row in state.nodes.items()}
     found = {}
     for unit, hosts in eligible_hosts(state).items():
         if (spec := state.rows[unit].spec) is not None and spec.is_exclusive:
             distinct = {kinds[name]: name for name in hosts or state.nodes}.values()
-            each = [_tolerance_on(state, name, spec, lease, voters) for name in distinct]
+            each = [_tolerance_on(state, name, spec, lease, voters, name in fenced) for name in distinct]
             outages = [one.outage for one in each if one.outage is not None]
             found[unit] = Tolerance(pause=min(one.pause for one in each), outage=min(outages, default=None))
     return found
 
 
 def _tolerance_on(
-    state: ClusterState, name: NodeName, spec: UnitSpec, lease: LeaseTiming, voters: tuple[NodeName, ...]
+    state: ClusterState,
+    name: NodeName,
+    spec: UnitSpec,
+    lease: LeaseTiming,
+    voters: tuple[NodeName, ...],
+    has_device: bool,
 ) -> Tolerance:
     node = state.nodes[name]
     timing = lease.of(node)
-    silence = Usec(timing.grace(has_watchdog=node.has_watchdog) + SILENCE_USEC)
+    silence = Usec(timing.grace(awaits_lease=node.has_watchdog and not has_device) + SILENCE_USEC)
     limits: list[Usec] = []
     if node.has_watchdog or spec.stops_without_quorum:
         limits.append(Usec(timing.stop_at - timing.renew - RECOVERY_USEC))
@@ -136,7 +145,7 @@ def bounds(
         for election in (NONE, leadership)
     )
     needed = [name for name in sorted(voters or state.mesh) if not is_survived(state, name, voters)]
-    hosts = possible_hosts(state)
+    hosts, early = possible_hosts(state), _first_uses_of_devices(state, lease)
     lacking = lost_providers(state, hosts)
     found = []
     for unit, row in sorted(state.rows.items()):
@@ -163,7 +172,10 @@ def bounds(
             )
         else:
             worst_of_leader = max(proofs_of_leader[name] for name in eligible)
-            found.append(Bound(unit=unit, worst=worst, worst_of_leader=worst_of_leader, slowest=slowest))
+            bound = Bound(unit=unit, worst=worst, worst_of_leader=worst_of_leader, slowest=slowest)
+            if all(name in early for name in eligible):
+                bound = replace(bound, by_device=Usec(max(early[name] + rests[name] for name in eligible)))
+            found.append(bound)
     return found
 
 
@@ -200,15 +212,30 @@ def _why_never(state: ClusterState, row: Row, hosts: list[NodeName], lacking: La
 
 
 def _tie(state: ClusterState, node: NodeName, lease: LeaseTiming, pair: tuple[NodeName, ...]) -> Usec:
-    """Return by how much the fencing delay of the surviving voter of a pair can exceed the node's grace."""
-    if node not in pair:
+    """Return by how much the wait of the surviving voter of a pair can exceed the node's grace."""
+    if node not in pair or not all(name in state.nodes for name in pair):
         return NONE
-    graces = {name: lease.of(state.nodes.get(name)).grace(has_watchdog=False) for name in pair}
-    return Usec(FENCING_DELAY_USEC + max(graces.values()) - graces[node])
+    (survivor,) = (state.nodes[name] for name in pair if name != node)
+    graces = {name: lease.of(state.nodes.get(name)).grace(awaits_lease=False) for name in pair}
+    return Usec(head_start(state.nodes[node], survivor) + RETRY_USEC + max(graces.values()) - graces[node])
+
+
+def _first_uses_of_devices(state: ClusterState, lease: LeaseTiming) -> dict[NodeName, int]:
+    """Return when each node that has both a watchdog and a device is declared lost, at the latest."""
+    fenced = {name for row in state.nodes.values() for name in row.fences}
+    rows = (row for row in state.nodes.values() if row.has_watchdog and row.name in fenced)
+    missed = 2 * _heartbeat_timeout(state)
+    return {row.name: missed + _wait(state, row, lease) + SILENT_USEC for row in rows}
+
+
+def _wait(state: ClusterState, node: NodeRow, lease: LeaseTiming) -> Usec:
+    """Return the longest time from the end of a node's stream until its device may be used."""
+    timing = lease.of(node)
+    return timing.lease if state.is_child(node.name) else timing.grace(awaits_lease=False)
 
 
 def _proofs(state: ClusterState, lease: LeaseTiming, leadership: Usec) -> dict[NodeName, int]:
-    """Return the longest time until each node is proved to be off. Each of its devices may time out.
+    """Return the longest time until each node is proved to be off. Each query and device may time out.
 
     A node that can send but not receive keeps sending until its own heartbeat timeout, so its peers notice
     after two timeouts. Until then the leadership may move to a voter that has not noticed yet, and that
@@ -216,7 +243,8 @@ def _proofs(state: ClusterState, lease: LeaseTiming, leadership: Usec) -> dict[N
     """
     requests = Counter[NodeName]()
     for row in state.nodes.values():
-        requests.update(dict.fromkeys(row.fences + row.auxiliary_fences, request_timeout(row)))
+        span = 2 * request_timeout(row) + RESET_USEC
+        requests.update(dict.fromkeys(row.fences + row.auxiliary_fences, span))
     missed = 2 * _heartbeat_timeout(state)
     earliest = max(leadership, IDLE_HEARTBEAT_TIMEOUT_USEC + FAILOVER_USEC if state.mesh else NONE)
 
@@ -224,8 +252,7 @@ def _proofs(state: ClusterState, lease: LeaseTiming, leadership: Usec) -> dict[N
         timing = lease.of(node)
         if node.has_watchdog or node.name not in requests:
             return max(earliest, missed + timing.takeover + hardware_wait(node))
-        wait = timing.lease if state.is_child(node.name) else timing.grace(has_watchdog=False)
-        return max(earliest, missed + wait) + SILENT_USEC + requests[node.name]
+        return max(earliest, missed + _wait(state, node, lease)) + SILENT_USEC + requests[node.name]
 
     return {name: proof(row) for name, row in state.nodes.items()}
 

@@ -17,7 +17,7 @@ from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.cluster.departure import Departure
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
-from synod.engine.fencing.fence import fencers_of
+from synod.engine.fencing.fence_need import fencers_of
 from synod.engine.protocol.events import ManagerChecked
 from synod.model.commands import Command, NodeState, ReportManager, SetNode
 from synod.planner.whatif.operations import taken_over
@@ -112,7 +112,9 @@ class UnresponsiveManager:
         if view.ends_with_lease:
             return
         self._report("This node will be reset or fenced, so that other nodes can take over its units.")
-        if view.is_shutting_down and not any(map(view.is_in_contact, fencers_of(view.state, view.me))):
+        has_device = any(map(view.is_in_contact, fencers_of(view.state, view.me)))
+        has_lease = bool(view.is_watchdog_running) and not view.relies_on_device
+        if view.is_shutting_down and (has_lease or not has_device):
             self._departure.end_with_lease()
         else:
             since = view.state.nodes[view.me].since

@@ -17,8 +17,8 @@ Invariants:
 
 1. The gate of an exclusive unit opens only while the lease is fresh (see lease.py) and, if the watchdog is
    *required*, while the watchdog covers the lease. The watchdog is required while it is announced, and
-   unless another node has a fence device for this node, the quorum is ending (cluster/departure.py) or the
-   cluster is paused (pause.py).
+   unless this node relies on a fence device, the quorum is ending (cluster/departure.py) or the cluster is
+   paused (pause.py).
 2. A required watchdog is disarmed only when no exclusive unit can be running here, or after the log has
    recorded that this node is leaving or unmanaged (cluster/departure.py).
 3. A node that must fence itself (stop_failure.py) keeps the watchdog armed and stops renewing its lease.

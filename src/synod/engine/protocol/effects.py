@@ -313,6 +313,8 @@ class WriteIncarnation:
 
 QUERY_POWER: Final = "status"
 """The action of a Fence that switches nothing, and is confirmed only if the node is off already."""
+QUERY_DEVICE: Final = "monitor"
+"""Like QUERY_POWER, but it does not wait for the slower levels. The result is unknown unless one answers."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -322,7 +324,14 @@ class Fence:
     order: int
     target: NodeName
     action: str = ""
-    """Either "off" or "reboot", as an administrator has requested, or QUERY_POWER; empty for Action=."""
+    """Either "off" or "reboot", as an administrator has requested, or a query; empty for Action=."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class WithdrawFence:
+    """Let a Fence switch nothing that it has not begun to switch. Its FenceReported still follows."""
+
+    order: int
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -408,6 +417,7 @@ Effect = (
     | SetTicketWatchdog
     | WriteIncarnation
     | Fence
+    | WithdrawFence
     | PowerOffMachine
     | Left
     | LogClosed

@@ -285,6 +285,8 @@ class DevicesLoaded:
     """Further nodes, whose device does not replace their watchdog."""
     timeout_usec: Usec = FENCE_TIMEOUT_USEC
     """The longest time for which a Fence effect may run."""
+    delays: tuple[tuple[NodeName, int], ...] = ()
+    """DelaySec= in microseconds, for each target that has one."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

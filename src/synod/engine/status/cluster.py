@@ -449,6 +449,7 @@ def list_bounds(node: Node) -> list[UnitBounds]:
             "outage_usec": _within_tickets(node, bound.unit, tolerated[bound.unit].outage),
             "inhibit_usec": delay,
             "hardware_wait_usec": hardware_part(node.state, bound),
+            "device_usec": bound.by_device,
         }
         for bound in found
     ]

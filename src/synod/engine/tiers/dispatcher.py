@@ -159,7 +159,7 @@ class Tiers:
         view, components = self._view, self._components
         self.children.route_changed(node)
         if node in view.relayed:
-            components.failure_detector.child_attached(node)
+            components.failure_detector.note_contact(node)
             return
         if not view.is_child and node not in view.connected:
             components.failure_detector.child_detached(node, report)

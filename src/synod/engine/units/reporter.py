@@ -40,7 +40,7 @@ from synod.model.encoding import encode_command
 from synod.model.rows import Row
 from synod.model.spec import UnitSpec
 from synod.model.spec_index import PIECE_UNITS, first_piece
-from synod.model.state import Change
+from synod.model.state import FENCE_PROOF_LEVEL, Change
 from synod.model.unit_state import AUTO_RESTART, DOWN_STATES, UP_STATES, is_mount
 
 OBSERVE_USEC: Final = Usec(100 * USEC_PER_MSEC)
@@ -106,6 +106,7 @@ class Reporter:
             targets=loaded.targets,
             auxiliary=loaded.auxiliary,
             timeout_usec=loaded.timeout_usec,
+            delays=loaded.delays,
         )
 
     def set_hardware_watchdog(self, timeout: Usec) -> None:
@@ -305,15 +306,17 @@ class Reporter:
         return is_known and not view.observed(unit).is_still
 
     def _report_devices(self) -> None:
-        view = self._view
-        if self._devices is None or self._is_reporting or view.state.nodes[view.me].devices == self._devices:
+        view, devices = self._view, self._devices
+        if devices is not None and view.state.level < FENCE_PROOF_LEVEL:
+            devices = replace(devices, delays=())
+        if devices is None or self._is_reporting or view.state.nodes[view.me].devices == devices:
             return
         self._is_reporting = True
 
         def settled(_: Change | None) -> None:
             self._is_reporting = False
 
-        self._proposals.put(self._devices, settled)
+        self._proposals.put(devices, settled)
 
     def unit_seen(self, unit: UnitName) -> None:
         """Queue a unit's state for the next report, unless the state could not be read from PID 1."""

@@ -65,12 +65,13 @@ class Target:
         )
 
     def withdraw(self, number: int) -> None:
-        """Let a request for "off" end with the level that has begun, or at once if none has."""
+        """Let a request for "off" end with the level that has begun to switch, or at once if none has."""
         for request in self._wanting(Power.OFF):
             if request.asked.number != number:
                 continue
-            if self.attempt is not None and request in self._sharing(self.attempt):
-                request.levels = [self.attempt.level]
+            attempt = self.attempt
+            if attempt is not None and attempt.may_have_switched and request in self._sharing(attempt):
+                request.levels = [attempt.level]
             else:
                 self._give_up(request, Outcome.FAILED, "the request was withdrawn")
 

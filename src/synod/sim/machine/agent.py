@@ -42,7 +42,9 @@ from synod.sim.machine.unit_files import GRANT, LEASE, STOP, UP, UnitFiles, put_
 from synod.sim.machine.watchdog import Watchdog
 
 FENCE_USEC: Final = 1500 * USEC_PER_MSEC
-"""The longest time that a fence device takes."""
+"""The longest time that a fence device takes to switch."""
+QUERY_USEC: Final = 200 * USEC_PER_MSEC
+"""The longest time that it takes to answer a query."""
 
 _FileEffect = (
     effects.WriteGrant
@@ -107,6 +109,7 @@ class Machine(Protocol):
     has_power: Callable[[NodeName], bool]
     read_timer: Callable[[UnitName], events.TimerRead]
     fence_usec: int
+    fence_delays: dict[NodeName, int]
     incarnation: str
     is_reexecuting: bool
     """Whether PID 1 is re-executing, so that it accepts no calls and sends no signals."""
@@ -174,7 +177,8 @@ class Agent:
         """Start the agent: listen on the network, start the log and gossip, and read the units."""
         self._network.attach(self.machine.name, self)
         timeout = Usec(max(FENCE_TIMEOUT_USEC, self.machine.fence_usec))
-        self.step(events.DevicesLoaded(targets=tuple(self.machine.devices), timeout_usec=timeout))
+        targets, delays = tuple(self.machine.devices), tuple(self.machine.fence_delays.items())
+        self.step(events.DevicesLoaded(targets=targets, timeout_usec=timeout, delays=delays))
         self.step(events.HardwareWatchdogRead(timeout_usec=self.machine.hardware_watchdog_usec))
         self.step(events.WatchdogChecked(is_running=self.machine.watchdog.is_running))
         self.step(events.Tick())
@@ -220,6 +224,11 @@ class Agent:
             self._network.unmute(self.machine.name)
         for action in backlog:
             self._do(action)
+
+    @property
+    def is_relaying(self) -> bool:
+        """Whether the agent's children get its messages."""
+        return self._withheld is None
 
     def set_relaying(self, *, is_relaying: bool) -> None:
         """Let this node send its children nothing but its status, or send what it has withheld."""
@@ -422,6 +431,8 @@ class Agent:
                 machine.ticket_watchdog.set_deadline(until)
             case effects.Fence(order=order, target=target, action=action):
                 self._fence(order, target, action)
+            case effects.WithdrawFence():
+                pass  # a simulated device has a single level, and a fence agent is never interrupted
             case effects.WriteIncarnation(boot=boot):
                 machine.incarnation = boot
             case effects.Reply() | effects.ShowStatus() | effects.Extend():
@@ -456,21 +467,33 @@ class Agent:
 
     def _fence(self, order: int, target: NodeName, action: str) -> None:
         """Use the fence device for a target, if there is one. The device acts even if the agent dies."""
-        behaviour = self.machine.devices.get(target, "fails")
+        machine, is_query = self.machine, action in (effects.QUERY_POWER, effects.QUERY_DEVICE)
+        behaviour, until = machine.devices.get(target, "fails"), self._clock.now + FENCE_TIMEOUT_USEC
 
         def report() -> None:
-            is_off = behaviour == "works"
-            if is_off and action == effects.QUERY_POWER:
-                is_off = not self.machine.has_power(target)
-            elif is_off:
-                self.machine.switch_off(target, action)
+            is_off = works = behaviour == "works"
+            if works and is_query:
+                is_off = not machine.has_power(target)
+            elif works:
+                machine.switch_off(target, action)
             if self.is_alive:
-                text = "off" if is_off else "the device failed"
-                self.step(events.FenceReported(order=order, is_confirmed=is_off, text=text))
+                text = "the device failed" if not works else "off" if is_off else "on"
+                is_unknown = is_query and not works
+                self.step(
+                    events.FenceReported(order=order, is_confirmed=is_off, is_unknown=is_unknown, text=text)
+                )
 
-        if behaviour != "hangs":
-            span = self.machine.fence_usec or self._rng.between(50 * USEC_PER_MSEC, FENCE_USEC)
-            self._clock.after(span, report)
+        def connect() -> None:
+            nonlocal behaviour
+            behaviour = machine.devices.get(target, "fails")
+            if behaviour == "unreachable" and self._clock.now < until:
+                self._clock.after(QUERY_USEC, connect)
+            elif behaviour != "hangs":
+                longest = QUERY_USEC if is_query else FENCE_USEC
+                span = self._rng.between(50 * USEC_PER_MSEC, longest)
+                self._clock.after(span if is_query else machine.fence_usec or span, report)
+
+        connect()
 
     def _put_file(  # noqa: C901 (a table, one line per kind)
         self, effect: _FileEffect

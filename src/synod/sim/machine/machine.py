@@ -74,6 +74,9 @@ class Watch(Protocol):
     def disarmed(self, machine: "Machine") -> None:
         """Check the invariants when the watchdog has been disarmed."""
 
+    def fired(self, machine: "Machine") -> None:
+        """Check the invariants before the watchdog resets the machine."""
+
 
 class Machine:
     """The hardware and operating system of a node."""
@@ -127,9 +130,14 @@ class Machine:
         self.is_forged = False
         """Whether a test forges the agent's files. The checkers then ignore this machine's processes."""
         self.devices: dict[NodeName, str] = {}
-        """The fence devices that this machine can use: each works, fails or hangs."""
+        """The fence devices that this machine can use: each works, fails, hangs or is unreachable.
+
+        A fence agent keeps trying to reach an unreachable device, until its timeout.
+        """
+        self.fence_delays: dict[NodeName, int] = {}
+        """DelaySec= for the targets that have one, in microseconds."""
         self.fence_usec = 0
-        """The time that these devices take; 0 for a random time."""
+        """The time that these devices take to switch; 0 for a random time."""
         self.switch_off: Callable[[NodeName, str], None] = lambda _, __: None
         """Powers off the target of a working fence device."""
         self.has_power: Callable[[NodeName], bool] = lambda _: True
@@ -186,7 +194,13 @@ class Machine:
 
     def _new_watchdog(self) -> Watchdog:
         boot = self.boots
-        return Watchdog(self.clock, self.rng, lambda: self.reset() if self.boots == boot else None)
+
+        def fire() -> None:
+            if self.boots == boot and self.is_on:
+                self._watch.fired(self)
+                self.reset()
+
+        return Watchdog(self.clock, self.rng, fire)
 
     def _boot_units(self, services: ServiceManager) -> None:
         if services is self.services and self.is_on:

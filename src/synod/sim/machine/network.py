@@ -197,6 +197,11 @@ class Network:
         """Send a datagram."""
         self.datagrams.send(source, target, data, self.delay_usec)
 
+    @property
+    def has_cuts(self) -> bool:
+        """Whether any link is cut, in either direction."""
+        return bool(self._cut)
+
     def is_cut(self, source: NodeName, target: NodeName) -> bool:
         """Whether the link from ``source`` to ``target`` is cut."""
         return (source, target) in self._cut

@@ -21,6 +21,7 @@ from synod.model.commands import (
     SpecReport,
     TicketVerb,
 )
+from synod.model.levels import SUPPORTED_LEVEL
 from synod.model.rows import NodeRow
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
@@ -73,7 +74,8 @@ def new_cluster(nodes: Iterable[NodeRow], specs: Sequence[UnitSpec]) -> ClusterM
     The nodes must be online, and not only witnesses. The tickets that the units need are granted. A unit
     in OnFailure= or OnSuccess= of another unit gets no start request.
     """
-    state = ClusterState(cluster="simulated", cluster_id="simulated", nodes={row.name: row for row in nodes})
+    rows = {row.name: row for row in nodes}
+    state = ClusterState(cluster="simulated", cluster_id="simulated", nodes=rows, level=SUPPORTED_LEVEL)
     voters = choose_voters(state.nodes, ())
     reports = tuple(SpecReport(unit=spec.unit, spec=spec) for spec in specs)
     handlers = {unit for spec in specs for unit in (*spec.on_failure, *spec.on_success)}

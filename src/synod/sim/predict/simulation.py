@@ -13,12 +13,13 @@ from synod.base.errors import SynodError
 from synod.base.ids import Index, NodeName, Term, UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec, format_span
 from synod.engine.fencing.lease import LeaseTiming, hardware_wait
-from synod.engine.fencing.two_node import FENCING_DELAY_USEC
+from synod.engine.fencing.two_node import head_start
 from synod.engine.node import Node
 from synod.log.protocol.entries import Durable, HardState
 from synod.log.protocol.membership import Configuration
 from synod.log.protocol.snapshot import Snapshot
 from synod.log.protocol.stored import Stored
+from synod.log.protocol.two_node import PAIR
 from synod.log.raft.machine import Raft
 from synod.model.applications import Applications
 from synod.model.attributes import SITE
@@ -145,6 +146,8 @@ class Simulation:
         machine.leases = (node.lease_usec,)
         machine.hardware_watchdog_usec = Usec(node.hardware_watchdog_usec)
         machine.devices, machine.fence_usec = dict.fromkeys(node.fences, "works"), model.fence_usec
+        machine.fence_delays = dict(node.fence_delays)
+        machine.has_power = lambda target: self.world[target].is_on
         machine.switch_off = lambda target, _: self.world[target].power_cut()
         specs = model.state.specs
         machine.files.load({row.unit: specs.get(row.reports[name]) for row in rows if name in row.reports})
@@ -177,11 +180,15 @@ class Simulation:
     def reaction_usec(self) -> int:
         """The time after a failure by which every lease has expired and every fence device has acted."""
         model = self._model
-        return model.timing.election_max + max(
-            LeaseTiming().of(row).takeover
-            + hardware_wait(row)
-            + (FENCING_DELAY_USEC + model.fence_usec if row.fences else 0)
-            for row in model.state.nodes.values()
+        pair = [model.state.nodes[name] for name in model.voters if len(model.voters) == PAIR]
+        tie = max(head_start(*pair), head_start(*reversed(pair)), model.fence_usec) if pair else 0
+        return (
+            model.timing.election_max
+            + tie
+            + max(
+                LeaseTiming().of(row).takeover + hardware_wait(row) + (model.fence_usec if row.fences else 0)
+                for row in model.state.nodes.values()
+            )
         )
 
     @property

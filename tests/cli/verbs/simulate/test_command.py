@@ -69,7 +69,7 @@ def test_a_pair_with_fence_devices(synodctl: Synodctl, tmp_path: Path) -> None:
     assert report["single_points_of_failure"] == []
     assert [one["fenced"] for one in report["failures"]] == [[], ["b"], [], ["b"]]
     (slow,) = simulate(synodctl, f"--partition a --fence-time 5s --nodes a,b {tmp_path}")["failures"]
-    assert slow["fenced"] == ["a", "b"]  # the device takes longer than the fencing delay
+    assert slow["fenced"] == ["b"]
 
 
 def test_start_times_add_up_also_for_an_address(synodctl: Synodctl, tmp_path: Path) -> None:

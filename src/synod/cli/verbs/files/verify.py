@@ -29,6 +29,8 @@ from synod.fence.registry import FenceRegistry
 from synod.fence.reports import NodeInfo
 from synod.host.paths import Paths
 from synod.host.virtualization import virtualization
+from synod.log.protocol.two_node import PAIR
+from synod.model.attributes import FENCE_PROOF
 from synod.ocf.metadata import MetadataCheck
 
 
@@ -52,6 +54,7 @@ def verify(session: Session, files: tuple[Path, ...]) -> int:
         # The agent runs this verb in its sandbox, where the directory of the devices looks empty.
         is_hidden = installed == FenceConfig() and paths.fence_configured.exists()
         needs_watchdog = not is_hidden and _needs_watchdog(installed, registry.plan(node).info)
+        needs_watchdog = needs_watchdog or _accepts_leases(paths)
         stop_usec = _stop_usec(paths) if needs_watchdog else None
         findings += find(
             root,
@@ -82,6 +85,19 @@ def _members(paths: Paths) -> list[str]:
         return [row["name"] for row in query(methods.LIST_NODES, NoParams())]
     except SynodError:
         return []
+
+
+def _accepts_leases(paths: Paths) -> bool:
+    """Return whether this node's agent shows that the cluster uses watchdogs in spite of fence devices."""
+    if not (paths.member.exists() and paths.fence_configured.exists()):
+        return False
+    try:
+        status = query(methods.STATUS, NoParams())
+    except SynodError:
+        return False
+    if not status["member"]:
+        return False
+    return status["properties"].get(FENCE_PROOF) == "any" and len(status["voters"]) != PAIR
 
 
 def _judged(config: FenceConfig, node: NodeName) -> FenceRegistry:

@@ -1,0 +1,153 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Decides whether a node may be switched off now (docs/safety.md, 3.18).
+
+Switching a node off is always safe, but ends whatever still works on it. So every request that no
+administrator has made passes ``SwitchOff.verdict``, on the leader and on each of two voters, for every state
+of the node. The verdict is taken again in each step. The first row that applies decides:
+
+====================================================================  ==========
+The cluster is paused, or the node is back.                           SPARE
+Nothing waits for the proof that the node is off.                     SPARE
+The node has not had the waits that precede a loss.                   QUERY
+No device has answered a query since the node's stream ended.         DUE
+The device reports the node as off.                                   SWITCH_OFF
+The device has just returned, and the node may be reconnecting.       DUE
+The other of two voters has the head start (two_node.py).             DUE
+All machines have lost power, and the node may still be booting.      DUE
+Otherwise                                                             SWITCH_OFF
+====================================================================  ==========
+
+The query runs during the waits, so a prompt device adds no time. It comes first because a fence agent keeps
+trying: one that is told to switch during an outage of the network succeeds when that outage ends.
+"""
+
+from enum import Enum, auto
+from typing import Final
+
+from synod.base.ids import NodeName
+from synod.base.usec import USEC_PER_SEC, Usec
+from synod.engine.context.view import NodeView
+from synod.engine.fencing.failure_detector import RESET_USEC, FailureDetector
+from synod.engine.fencing.fence import RETRY_USEC, DeviceAnswer, Fencing
+from synod.engine.fencing.fence_need import is_back, is_device_needed
+from synod.engine.fencing.two_node import TieBreak, wait_for_partner
+from synod.model.commands import NodeState
+from synod.model.rows import NodeRow
+
+COLD_START_USEC: Final = Usec(180 * USEC_PER_SEC)
+"""By how much the boots of servers may differ. It counts from this node's first registration."""
+
+
+class Verdict(Enum):
+    """What may be done with a node's fence devices."""
+
+    SPARE = auto()
+    """Nothing. The attempt ends."""
+    QUERY = auto()
+    """Query them. The node may only be restarting its agent, so a failure is not reported yet."""
+    DUE = auto()
+    """Query them, and report a failure."""
+    SWITCH_OFF = auto()
+
+
+class SwitchOff:
+    """Takes the verdict on each node that is missing, and has ``Fencing`` carry it out."""
+
+    def __init__(
+        self, view: NodeView, detector: FailureDetector, tiebreak: TieBreak, fencing: Fencing
+    ) -> None:
+        self._view = view
+        self._detector = detector
+        self._tiebreak = tiebreak
+        self._fencing = fencing
+        self._has_booted: Final = view.is_booting
+        self._registered_at: Usec | None = None
+        self._watched: dict[NodeName, None] = {}
+        """The nodes whose last verdict was not SPARE."""
+
+    @property
+    def deadline(self) -> Usec | None:
+        """The next time at which a verdict may change, or a request times out; None if there is none."""
+        if not self._watched:
+            return None
+        moments = [*self._fencing.deadline]
+        for name in self._watched:
+            if not self._view.is_in_contact(name) and name != self._view.me:
+                moments += self._detector.deadlines(name)
+            if (answer := self._fencing.answer(name)) is not None:
+                moments.append(self._not_before(name, answer))
+        return min((moment for moment in moments if moment > self._view.now), default=None)
+
+    def reconcile(self) -> None:
+        """Query the devices of the missing nodes, and switch off those whose waits have ended."""
+        view, partner = self._view, self._tiebreak.partner
+        if self._registered_at is None and view.is_registered:
+            self._registered_at = view.now
+        self._fencing.withdraw_needless()
+        before, self._watched = self._watched, {}
+        for name in dict.fromkeys([*self._detector.missing, *([partner] if partner else ())]):
+            row = view.state.nodes.get(name)
+            if row is None or (verdict := self.verdict(row)) is Verdict.SPARE:
+                continue
+            self._watched[name] = None
+            if verdict is Verdict.SWITCH_OFF:
+                self._fencing.switch_off(row)
+            else:
+                self._fencing.query_devices(row, is_due=verdict is Verdict.DUE)
+        for name in before:
+            if name not in self._watched:
+                self._fencing.end_attempt(name)
+
+    def verdict(self, row: NodeRow) -> Verdict:
+        """Return what may be done about a node now; see the table above."""
+        view, name = self._view, row.name
+        is_partner = name == self._tiebreak.partner
+        if view.state.is_paused or is_back(view, row):
+            return Verdict.SPARE
+        if not (self._tiebreak.needs_proof(row) if is_partner else self._needs_proof(row)):
+            return Verdict.SPARE
+        if not self._has_failed(row, is_partner=is_partner):
+            return Verdict.QUERY
+        answer = self._fencing.answer(name)
+        if answer is None or (not answer.is_off and view.now < self._not_before(name, answer)):
+            return Verdict.DUE
+        return Verdict.SWITCH_OFF
+
+    def _needs_proof(self, row: NodeRow) -> bool:
+        """Whether the leader waits for a device's proof, or will if the node is declared lost.
+
+        A child gets no early query, because all children of a parent lose their contact together.
+        """
+        view = self._view
+        is_own = row.name == view.me and not row.has_copy  # a leader that hangs transfers the leadership
+        is_early = row.state is NodeState.ONLINE and view.state.is_child(row.name)
+        return not (is_own or is_early or self._fencing.is_proposed(row.name)) and is_device_needed(
+            view, row
+        )
+
+    def _has_failed(self, row: NodeRow, *, is_partner: bool) -> bool:
+        """Whether a node has had its waits. A pair has no majority that could declare it lost."""
+        if is_partner:
+            return bool(self._detector.loss_reason(row.name))
+        if row.has_copy or (row.is_hung and row.state is NodeState.LOST):
+            return True
+        return row.state is not NodeState.ONLINE and self._detector.is_gone(row.name)
+
+    def _not_before(self, name: NodeName, answer: DeviceAnswer) -> Usec:
+        """Return the time until which a node that has power is spared.
+
+        A device that was slow to answer may have been cut off with the node. The node then gets as long
+        again to reconnect, but no longer than after a reset of its stream.
+        """
+        view, detector = self._view, self._detector
+        moment = answer.at + min(answer.took, RESET_USEC)
+        if name == self._tiebreak.partner and (wait := wait_for_partner(view.state, view.me, name)):
+            # The partner first waits as this node does, but with this node's grace. It also pauses after
+            # a query that has failed.
+            longer = max(detector.grace(view.me) - detector.grace(name), 0)
+            moment = max(moment, detector.lost_not_before(name) + longer)
+            moment += wait + (RETRY_USEC if answer.took > RESET_USEC else 0)
+        if self._has_booted and not detector.was_reached(name):
+            registered_at = answer.at if self._registered_at is None else self._registered_at
+            moment = max(moment, registered_at + COLD_START_USEC)
+        return Usec(moment)
