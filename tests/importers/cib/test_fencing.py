@@ -16,13 +16,38 @@ LEVELS = """<fencing-topology><fencing-level id="two" target-pattern="1$" index=
 def test_levels_and_two_power_supplies(root: Path) -> None:
     second = primitive("b", "fence_apc", ip="c", pcmk_host_list="n1", port="7")
     found = Imported(root, cib(BMC + PDU_A + second, more=LEVELS))
-    assert found.lines("n1.topology") == ["[Topology]", "Nodes=n1", "Level=bmc", "Level=a b"]
-    assert found.lines("bmc.fence")[1:] == ["Agent=fence_ipmilan", "Nodes=n1", "[Options]", "ipaddr=b"]
+    assert found.lines("n1.topology") == ["[Topology]", "Nodes=n1", "Level=bmc", "Level=a b", "DelaySec=5s"]
+    assert found.lines("bmc.fence")[2:] == ["Action=off", "Nodes=n1", "[Options]", "ipaddr=b"]
     assert found.lines("a.fence")[2:6] == ["Action=reboot", "TimeoutSec=60", "PortMap=n1:1", "Requires=b"]
     assert found.lines("b.fence", "PortMap", "Requires") == ["PortMap=n1:7", "Requires=a"]
     assert found.lines("a-2.fence", "PortMap", "Requires") == ["PortMap=n2:2,3"]
-    assert list(found.remarks("dropped")) == ["bmc: delay"]
-    assert list(found.remarks("changed")) == ["no fence device for n3"]
+    assert sorted(found.remarks("changed")) == ["bmc: delay", "no fence device for n3"]
+
+
+@pytest.mark.parametrize(
+    ("parameters", "lines"),
+    [
+        ({"pcmk_delay_base": "15s"}, ["DelaySec=15s"]),
+        ({"pcmk_delay_base": "n2:0;N1:8s"}, ["DelaySec=8s"]),
+        ({"pcmk_delay_base": "5", "pcmk_delay_max": "30"}, ["DelaySec=5s", "RandomizedDelaySec=25s"]),
+        ({"pcmk_delay_max": "15"}, ["RandomizedDelaySec=15s"]),
+    ],
+)
+def test_delays(root: Path, parameters: dict[str, str], lines: list[str]) -> None:
+    found = Imported(root, cib(primitive("pdu", "fence_apc", ip="a", **parameters)))
+    assert found.lines("n1.topology")[2:] == lines
+
+
+@pytest.mark.parametrize(
+    ("timeout", "is_demanded"), [("", True), ("0", True), ("10s", False), ("-1", False)]
+)
+def test_the_proof_of_a_device_is_demanded_unless_pacemaker_used_the_watchdog(
+    root: Path, timeout: str, is_demanded: bool
+) -> None:
+    pair = f'<nvpair id="t" name="stonith-watchdog-timeout" value="{timeout}"/>' if timeout else ""
+    options = f'<crm_config><cluster_property_set id="s">{pair}</cluster_property_set></crm_config>'
+    found = Imported(root, cib(primitive("pdu", "fence_apc", ip="a"), more=options))
+    assert ("synodctl set-property FenceProof=device" in found.commands) == is_demanded
 
 
 def test_one_of_two_power_supplies_is_never_used_alone(root: Path) -> None:

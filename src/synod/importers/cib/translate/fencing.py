@@ -12,6 +12,7 @@ from itertools import count
 from pathlib import Path
 from typing import Final
 
+from synod.base.usec import USEC_PER_MSEC, Usec, format_span
 from synod.fence.config import DIRECTORY, RESERVED, SUFFIX, TOPOLOGY_SUFFIX, DeviceError, parse_device
 from synod.fence.metadata import Metadata
 from synod.fence.rules import PORT_OPTIONS, Usage, judge
@@ -23,6 +24,7 @@ from synod.importers.cib.translate import ocf
 from synod.importers.cib.translate.machine import Machine
 from synod.importers.cib.translate.nodes import Nodes
 from synod.importers.cib.translate.translation import Translation, file_text
+from synod.model.attributes import FENCE_PROOF
 from synod.planner.core.facts import Role
 from synod.planner.core.scores import read_integer
 
@@ -39,6 +41,7 @@ _TRANSLATED: Final = (
     "plug",
 )
 _DELAYS: Final = ("delay", "pcmk_delay_base", "pcmk_delay_max")
+_WATCHDOG_TIMEOUTS: Final = ("stonith-watchdog-timeout", "fencing-watchdog-timeout")
 _NO_OPTIONS: Final = (*RESERVED, *_DELAYS, "priority", "provides", "stonith-timeout")
 """Parameters that are not passed to the fence agent, like those that begin with "pcmk_"."""
 _Level = tuple[str, ...]
@@ -53,6 +56,8 @@ class _Device:
     ports: Mapping[str, str]
     """The name of a node in Synod -> its port."""
     options: Mapping[str, str]
+    delays: Mapping[str, tuple[int, int]]
+    """The name of a node in Synod -> the fixed and the longest delay of its fencing, in milliseconds."""
 
     def text(self, nodes: Sequence[str], requires: Sequence[str] = ()) -> str:
         """Return the device's file for some of its nodes."""
@@ -81,9 +86,20 @@ def translate_fencing(loaded: Loaded, machine: Machine, nodes: Nodes, result: Tr
             result.leave(one.element, f"fence device {name} has no file", f"{error}; see synod.fence(5)")
     levels = {node: _levels(loaded, host, node, devices, result) for host, node in nodes.names.items()}
     _write(devices, levels, result)
+    if any(levels.values()):
+        _translate_proof(loaded, result)
     if loaded.options.tunables.fences and (unfenced := [node for node in levels if not levels[node]]):
         what = f"no fence device for {' '.join(unfenced)}"
         result.change(loaded.configuration, what, "such a node relies on its watchdog, see synod(7)")
+
+
+def _translate_proof(loaded: Loaded, result: Translation) -> None:
+    """Demand the proof of a device, as Pacemaker does unless it has a timeout for watchdog fencing."""
+    section = loaded.configuration.first("crm_config")
+    pairs = [one for one in (section.walk() if section else ()) if one.get("name") in _WATCHDOG_TIMEOUTS]
+    result.tick(*pairs)
+    if not any(re.match(r"\s*-?0*[1-9]", pair.get("value") or "") for pair in pairs):
+        result.commands.append(f"synodctl set-property {FENCE_PROOF}=device")
 
 
 def _read(loaded: Loaded, one: Configured, machine: Machine, nodes: Nodes, result: Translation) -> _Device:
@@ -103,8 +119,9 @@ def _read(loaded: Loaded, one: Configured, machine: Machine, nodes: Nodes, resul
         if not name.startswith("pcmk_") and name not in (*_NO_OPTIONS, *port_names)
     }
     ports = _ports(given, next(filter(None, map(given.get, port_names)), ""), nodes)
+    delays = {node: _delay(given, host) for host, node in nodes.names.items()}
     settings = [f"Agent={agent}", *_settings(loaded, given, metadata)]
-    device = _Device(element=one.element, settings=settings, ports=ports, options=options)
+    device = _Device(element=one.element, settings=settings, ports=ports, options=options, delays=delays)
     unmapped = replace(device, ports={node: node for node in ports})
     if not _judge(unmapped, metadata).node_option:  # the agent controls a single machine
         device = unmapped
@@ -113,10 +130,22 @@ def _read(loaded: Loaded, one: Configured, machine: Machine, nodes: Nodes, resul
     for pair in (pair for block in ocf.parameter_blocks(one) for pair in block.children):
         name = pair.get("name")
         if name in _DELAYS:
-            result.drop(pair, f"{one.facts.name}: {name}", "of two nodes, the one with fewer units waits")
+            hint = "only one of two voters waits, the one with fewer units; see Two nodes in synod.fence(5)"
+            result.change(pair, f"{one.facts.name}: {name}", hint)
         elif name in (*options, *_TRANSLATED, *port_names):
             result.tick(pair)
     return device
+
+
+def _delay(given: Mapping[str, str], host: str) -> tuple[int, int]:
+    """Return the fixed and the longest delay for a node, in milliseconds (pacemaker-fenced(7))."""
+    base = given.get("pcmk_delay_base", "")
+    if ":" in base:  # a value for each node, as in "node1:5s;node2:0"
+        base = dict(re.findall(r"([^;\s:]+):([^;\s]+)", base.lower())).get(host.lower(), "")
+    own, fixed, longest = (
+        max(read_msec(text), 0) for text in (given.get("delay"), base, given.get("pcmk_delay_max"))
+    )
+    return own + min(fixed, longest or fixed), own + (longest or fixed)
 
 
 def _ports(given: Mapping[str, str], fixed: str, nodes: Nodes) -> dict[str, str]:
@@ -139,7 +168,7 @@ def _settings(loaded: Loaded, given: Mapping[str, str], metadata: Metadata) -> l
     action = given.get(f"pcmk_{asked}_action") or (given.get("action") if asked == "reboot" else "") or asked
     if action not in ("off", "reboot"):
         raise ValueError("its action is neither off nor reboot")
-    lines = ["Action=reboot"] if action == "reboot" and "on" in metadata.actions else []
+    lines = [f"Action={action}"] if "on" in metadata.actions else []
     if seconds := read_msec(given.get(f"pcmk_{asked}_timeout")) // 1000:
         lines.append(f"TimeoutSec={seconds}")
     return lines if "status" in metadata.actions else [*lines, "Verify=no"]
@@ -211,8 +240,15 @@ def _write(devices: Mapping[str, _Device], levels: Mapping[str, list[_Level]], r
         partners = [stems[level, other] for other in level if other != name]
         result.add_private(f"{DIRECTORY}/{stem}{SUFFIX}", devices[name].text(nodes, partners))
     for node, ones in levels.items():
-        if len(ones) > 1:
-            lines = [f"Level={' '.join(stems[level, name] for name in level)}" for level in ones]
+        lines = [
+            f"Level={' '.join(stems[level, name] for name in level)}" for level in ones if len(ones) > 1
+        ]
+        fixed, longest = max(
+            (devices[name].delays[node] for level in ones for name in level), default=(0, 0)
+        )
+        spans = {"DelaySec": fixed, "RandomizedDelaySec": longest - fixed}
+        lines += [f"{key}={format_span(Usec(msec * USEC_PER_MSEC))}" for key, msec in spans.items() if msec]
+        if lines:
             text = file_text(["[Topology]", f"Nodes={node}", *lines])
             result.files[f"{DIRECTORY}/{node}{TOPOLOGY_SUFFIX}"] = text
     for name in sorted(devices.keys() - {name for _, name in stems}):
