@@ -192,3 +192,12 @@ def test_the_head_start_follows_the_wait_for_a_node_that_answers_probes() -> Non
     rack.world.network.dial_usec = 3600 * SEC
     rack.world.run(60 * SEC)
     assert (rack.switched, where(rack.world, "db")) == (["a"], "b")
+
+
+def test_a_node_whose_watchdog_does_not_run_relies_on_its_device() -> None:
+    rack = Rack(db=on("db", "b"))
+    rack.world["b"].set_watchdog_running(is_running=False)
+    rack.world.run(SEC)
+    rack.world["b"].services.crash(u("db"))
+    rack.world.run(10 * SEC)
+    assert where(rack.world, "db") == "b"

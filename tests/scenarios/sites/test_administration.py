@@ -75,6 +75,17 @@ def test_the_voters_stay_for_a_stop_that_outlasts_the_expiry(
     assert {(one.boots, one.is_on) for one in machines} == {(1, how != "shutdown")}
 
 
+def test_a_node_with_a_per_node_unit_of_a_manual_ticket_is_fenced_for_the_next_move() -> None:
+    idle = spec("idle", instances=None, tickets=("t",))
+    world = three_nodes_hold(MANUAL, on("db", "b", "d", tickets=("t",)), idle)
+    with_devices(world["north"], "c", "works", "b")
+    world["north"]["b"].switch_off = lambda *_: None  # c is not powered on again
+    world["north"]["c"].power_cut()
+    world.run(20 * SEC)
+    require(world.ask("south", MOVE))
+    runs_at(world, "south")
+
+
 def test_a_move_that_would_wait_for_an_absent_node_stops_nothing() -> None:
     idle = spec("idle", instances=None, tickets=("t",))
     world = three_nodes_hold(MANUAL, on("db", "b", "d", tickets=("t",)), idle)

@@ -375,10 +375,13 @@ class NodeView:
     def relies_on_device(self) -> bool:
         """Whether another online node has a fence device for this node, and that replaces the watchdog.
 
-        It does with FenceProof=device, and with two voters: they have no quorum, and so no leases, from the
-        loss of either until its fencing (docs/safety.md, 3.4).
+        It does with FenceProof=device, and while the watchdog's process does not run. It also does with two
+        voters, which have no quorum, and so no leases, from the loss of either until its fencing
+        (docs/safety.md, 3.4).
         """
-        return bool(self._fencers) and (self._is_pair or self.state.demands_device)
+        if not self._fencers:
+            return False
+        return self._is_pair or self.is_watchdog_running is False or self.state.demands_device
 
     @property
     def may_withdraw_watchdog(self) -> bool:

@@ -10,6 +10,7 @@ from synod.model.attributes import FENCE_LOST, value_of
 from synod.model.commands import NodeState
 from synod.model.rows import NodeRow, Row
 from synod.model.state import ClusterState
+from synod.model.tickets import rows_of
 from synod.model.transaction import is_meant_to_run
 from synod.model.unit_recovery import eligible_nodes
 
@@ -29,13 +30,15 @@ def is_back(view: NodeView, row: NodeRow) -> bool:
 
 
 def is_device_needed(view: NodeView, row: NodeRow) -> bool:
-    """Whether a device's proof for a missing node would free a unit or a lock, or is always demanded."""
+    """Whether a device's proof for a missing node would free something, or is always demanded."""
     state, name = view.state, row.name
     if row.is_proved_off or row.state in (NodeState.UNMANAGED, NodeState.LEFT):
         return False
     if row.state is NodeState.ONLINE and view.is_in_contact(name):
         return False  # an unresponsive node decides itself whether to yield (unresponsive.py)
     if name in view.grant_holders and (row.has_copy or _holds_back(state, name)):
+        return True
+    if _holds_manual_ticket(state, name) and fencers_of(state, name):
         return True
     if value_of(state.properties, FENCE_LOST) == "always" and row.state is not NodeState.LEAVING:
         is_absent = row.newcomer != row.hardware and not view.is_reachable(name)
@@ -55,6 +58,12 @@ def blocks_a_start(view: NodeView, name: NodeName) -> bool:
         if is_left and any(view.row(other).is_wanted for other in others):
             return True
     return False
+
+
+def _holds_manual_ticket(state: ClusterState, name: NodeName) -> bool:
+    """Whether a node may run a per-node unit of a ticket that never expires, which then cannot move."""
+    used = (ticket for ticket, one in state.tickets.items() if name in one.users and not one.expiry_usec)
+    return any(row.is_per_node for ticket in used for row in rows_of(ticket, state.rows))
 
 
 def _holds_back(state: ClusterState, name: NodeName) -> bool:
