@@ -203,9 +203,12 @@ class History(Checker):
         return answered
 
     def _is_whole(self) -> bool:
-        """Whether all agents run and reach each other."""
+        """Whether all agents run, can write their logs, and reach each other."""
         names = self._machines
-        are_running = all(one.agent is not None and not one.agent.is_frozen for one in names.values())
+        are_running = all(
+            one.agent is not None and not (one.agent.is_frozen or one.disk.is_broken)
+            for one in names.values()
+        )
         return are_running and not any(self._network.is_cut(one, other) for one in names for other in names)
 
     def _start_job(self, machine: Machine, spec: UnitSpec, verb: str) -> tuple[list[Write], list[Write]]:
