@@ -501,3 +501,21 @@ def test_a_new_agent_recovers_no_instance_before_the_end_of_a_pause() -> None:
     assert runs(world) == 1
     synodctl(world, "a", PauseAll(is_paused=False))
     becomes(world, lambda: where(world, "db") == "b", "db is back")
+
+
+@pytest.mark.parametrize("is_stopped", [False, True])
+def test_an_automatic_restart_that_times_out_at_the_gate_is_made_later(is_stopped: bool) -> None:
+    web = spec("web", instances=None, requires="db", after="db", dependency_timeout_usec=5 * SEC)
+    world = cluster(on("db", "a"), web)
+    behave(world, "web", restart_usec=SEC)
+    world.run(3 * SEC)
+    assert synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=True)).status == 0
+    behave(world, "db", start_usec=20 * SEC)
+    world["a"].services.crash(u("db"))
+    world.run(SEC)
+    world["c"].services.crash(u("web"))
+    world.run(3 * SEC)
+    if is_stopped:
+        systemctl(world, "c", "stop", "web")
+    world.run(60 * SEC)
+    assert where(world, "web") == ("ab" if is_stopped else "abc")

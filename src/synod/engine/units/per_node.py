@@ -258,6 +258,8 @@ class PerNodeController:
     def note_stop(self, unit: UnitName, *, is_by_hand: bool) -> None:
         """Record whether the latest stop of an instance is an administrator's."""
         self._stopped_revisions[unit] = self._view.row(unit).revision if is_by_hand else 0
+        if is_by_hand:
+            self.recovery.note_stop(unit)
         self._view.outbox.enqueue([unit])
 
     def stopped_revision(self, unit: UnitName) -> int:
