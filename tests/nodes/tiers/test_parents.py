@@ -54,6 +54,7 @@ def formed(module_lab: Cluster) -> Cluster:
 def seven(formed: Cluster) -> Cluster:
     """All nodes are online, the children have the PARENTS, and both units run."""
     formed.repair()
+    formed.wait(lambda: formed.state("node1").mesh == VOTERS, "a voter that was shut down has its vote back")
     for child, parent in PARENTS.items():
         assert formed.ask("node1", "set-parent", nodes=[child], parent=parent)[0] == 0
     formed.wait(lambda: parents(formed) == PARENTS, "the children have their parents", poll=0.2)
