@@ -44,6 +44,7 @@ def formed(module_lab: Cluster) -> Cluster:
     cluster.ok("node1", "synodctl", "init", "--name", "tiers", "--address", "10.77.0.1")
     at_once(join, VOTERS[1:])
     cluster.wait(lambda: len(cluster.status("node1")["voters"]) == len(VOTERS), "three nodes vote")
+    cluster.ok("node1", "synodctl", "set-role", "node1", "voter")
     at_once(join, CHILDREN)
     cluster.wait(lambda: tuple(parents(cluster)) == CHILDREN, "all children have parents", poll=0.2)
     cluster.place(UNITS, CHILDREN)
