@@ -9,7 +9,7 @@ from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.engine.cluster.departure import Departure
-from synod.engine.protocol.requests import MoveTo, StartUnits
+from synod.engine.protocol.requests import MoveTo, StartUnits, StopUnits
 from synod.model.commands import Desired
 from synod.model.unit_state import DRAIN
 from tests.scenarios.helpers import (
@@ -120,3 +120,17 @@ def test_a_start_request_during_the_recheck_brings_the_unit_back() -> None:
     world.run(4 * SEC)
     assert (where(world, "web"), row(world, "web").desired) == ("c", Desired.STARTED)
     assert said(world["c"], MessageId.REQUEST_DROPPED, "web")
+
+
+def test_an_automatic_restart_does_not_undo_a_stop_that_has_failed() -> None:
+    world = cluster(on("db", "b"))
+    behave(world, "db", restart_usec=100 * MSEC, stuck=1)
+    assert systemctl(world, "b", "start", "db").status == 0
+    assert synodctl(world, "a", StopUnits(unit=u("db"), is_waiting=False)).status == 0
+    world.run(SEC)
+    assert where(world, "db") == "b"
+    world["b"].services.crash(u("db"))
+    world.run(20 * SEC)
+    assert where(world, "db") == ""
+    assert systemctl(world, "b", "start", "db").status == 0
+    assert where(world, "db") == "b"

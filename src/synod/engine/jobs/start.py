@@ -215,9 +215,8 @@ class StartRequests:
         controller repeats it later.
         """
         unit = request.unit
-        return request.job in NO_START or (
-            self._exclusive.is_starting(unit) and not self._exclusive.is_open(unit)
-        )
+        is_postponed = self._exclusive.is_starting(unit) and not self._exclusive.is_open(unit)
+        return request.job in NO_START or is_postponed or self.restarts.would_undo_stop(unit)
 
     def _dismiss(self, client: int, request: GateRequest) -> None:
         """Reply to an obsolete gate, after a delay if its start job is gone.
