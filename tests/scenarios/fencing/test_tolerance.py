@@ -21,6 +21,7 @@ from tests.scenarios.helpers import (
     MSEC,
     SEC,
     becomes,
+    demand_devices,
     node_of,
     on,
     said,
@@ -140,11 +141,14 @@ def test_a_hung_agent_is_restarted_in_time(setup: str, who: str) -> None:
     survives(world, hang, trials=4)
 
 
-@pytest.mark.parametrize("setup", SETUPS)
+@pytest.mark.parametrize("setup", [*SETUPS, "demanded"])
 def test_the_tolerances_that_bounds_reports_hold(setup: str) -> None:
-    world = running(*SETUPS[setup])
+    world = running(*SETUPS.get(setup, SETUPS["devices"]))
+    if setup == "demanded":
+        demand_devices(world)
+        world.run(SEC)
     row = next(row for row in list_bounds(node_of(world, "a")) if row["unit"] == u("spare"))
-    expected = {"watchdogs": 4100 * MSEC, "devices": None, "pair": 2500 * MSEC}[setup]
+    expected = {"demanded": None, "pair": 2500 * MSEC}.get(setup, 4100 * MSEC)
     assert (row["pause_usec"], row["outage_usec"]) == (2500 * MSEC, expected)
     survives(world, lambda: outage(world, expected or 60 * SEC), trials=4)
     survives(world, lambda: pause(world, "b", 2500 * MSEC), trials=4)
