@@ -6,13 +6,14 @@ from typing import Any
 import pytest
 
 from simtest.world import CheckedWorld
+from synod.engine.fencing.failure_detector import RESET_USEC
 from synod.engine.fencing.fence import request_timeout
 from synod.engine.status.cluster import list_bounds
 from synod.model.rows import DEFAULT_LEASE_USEC, LEASE_USEC
 from synod.sim.machine.machine import Machine
 from tests.scenarios.fencing.test_takeover_time import failover
 from tests.scenarios.fencing.test_tolerance import outage, pause, survives
-from tests.scenarios.helpers import MSEC, SEC, node_of, on, systemctl, where
+from tests.scenarios.helpers import MSEC, SEC, demand_devices, node_of, on, systemctl, where
 from tests.scenarios.tiers.clusters import A, B, C, X, Y, parent_of, tiered
 from tests.scenarios.tiers.test_set_parent import set_parent
 
@@ -33,6 +34,8 @@ def running(setup: str, home: str) -> tuple[CheckedWorld, Any]:
         machine.devices = dict.fromkeys(targets, "works")
 
     world = tiered(on("db", home, "y", prefer=f"name={home}:10"), prepare=prepare)
+    if has_device:
+        demand_devices(world)
     set_parent(world, "x", "b")
     set_parent(world, "y", "a")
     systemctl(world, "b", "start", "db")
@@ -48,7 +51,7 @@ def test_an_idle_child_takes_over_within_the_bound(setup: str, victim: str) -> N
     world, row = running(setup, victim)
     most = row["lease_of_leader_usec" if victim == "a" else "lease_usec"]
     if setup == "device":  # it confirms much sooner than the bound allows
-        most -= request_timeout(node_of(world, "c").state.nodes[C]) - SEC
+        most -= 2 * request_timeout(node_of(world, "c").state.nodes[C]) + RESET_USEC - 2 * SEC
     if victim == "x":  # its parent reports nothing, so gossip's suspicion does not shorten the wait
         world["b"].kill_agent()
     assert failover(world, victim, "db") <= most

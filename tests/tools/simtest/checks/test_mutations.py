@@ -151,9 +151,17 @@ def test_an_engine_that_judges_before_it_knows_loses_a_stop(monkeypatch: Patch) 
 
 
 def test_an_engine_that_acts_on_the_replay_is_caught(monkeypatch: Patch) -> None:
+    def play_all() -> None:
+        for seed in range(200):
+            try:
+                fuzz_runs(seed)()
+            except AssertionError as error:
+                if "the log wrongly lists" not in str(error):  # a harmless effect of the same defect
+                    raise
+
     acts_on_the_replay(monkeypatch)
     with pytest.raises(AssertionError, match=r"^I\d|runs on .* granted to"):
-        fuzz_runs(*range(200))()
+        play_all()
 
 
 def test_a_stop_cannot_wait_for_the_news_of_an_instance_that_has_just_lost_its_power() -> None:
