@@ -137,7 +137,7 @@ def keeps_the_watchdog_in_a_pause(patch: Patch) -> None:
 
 @breaks("4.8")
 def keeps_the_watchdog_when_the_quorum_ends(patch: Patch) -> None:
-    edit(patch, NodeView.may_withdraw_watchdog, "self.is_quorum_ending or ", "")
+    edit(patch, NodeView.is_lease_useless, "self.is_quorum_ending or ", "")
 
 
 @breaks("10.4", Scope.SITES)

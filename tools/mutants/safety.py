@@ -28,6 +28,7 @@ from synod.engine.sites.confirmation import Confirmation
 from synod.engine.sites.deadman import Deadman
 from synod.engine.sites.holding import Holding
 from synod.engine.tiers.lease_batches import LeaseBatches
+from synod.engine.units.exclusive import ExclusiveController
 from synod.engine.units.gates import StartLocks
 from synod.log.protocol.effects import Persist
 from synod.log.raft.replication import Replication
@@ -410,3 +411,8 @@ def syncs_nothing(patch: Patch) -> None:
 @breaks("log")
 def commits_alone(patch: Patch) -> None:
     patch.setattr(Replication, "committable", lambda self: self._state.log.stable)
+
+
+@breaks("3.19")
+def restarts_what_it_has_released(patch: Patch) -> None:
+    patch.setattr(ExclusiveController, "_may_be_released", lambda self, unit, run: False)

@@ -120,7 +120,7 @@ def draw_behaviour(rng: Rng, spec: UnitSpec) -> Behaviour:
 
 
 def draw_world(rng: Rng, seed: int, make_node: MakeNode) -> CheckedWorld:
-    """Draw a cluster that outlasts the loss of a node: with three voters, a witness, or fence devices."""
+    """Draw a cluster with three voters or a witness, or a pair with or without fence devices."""
     has_tiers = seed % (2 * TWO_TIERS_EVERY) == 2 * TWO_TIERS_EVERY - 1
     count = 6 if has_tiers else rng.pick((2, 3, 3, 3, 3, 3, 4, 5))
     names = tuple(NodeName(f"n{number}") for number in range(1, count + 1))
@@ -130,7 +130,8 @@ def draw_world(rng: Rng, seed: int, make_node: MakeNode) -> CheckedWorld:
         specs.append(draw_spec(rng.fork("unit", number), UnitName(f"u{number}.service"), specs, workers))
     world = CheckedWorld(seed, names, specs, make_node=make_node)
     world.roles = dict.fromkeys(names[len(workers) :], RequestedRole.WITNESS)
-    has_devices, has_default_lease = count == PAIR or rng.chance(0.2), rng.chance(0.5)
+    has_devices = rng.fork("pair").chance(0.5) if count == PAIR else rng.chance(0.2)
+    has_default_lease = rng.chance(0.5)
     for machine in world.machines.values():
         machine.behaviours.update(
             {one.unit: draw_behaviour(rng.fork("how", one.unit), one) for one in specs}

@@ -133,7 +133,7 @@ SET_ATTRIBUTE: Final = Method(
 SET_ROLE: Final = Method("set-role", parameters.RoleParams, None, record="set-role {node} {role}")
 SET_PARENT: Final = Method("set-parent", parameters.ParentParams, None, record="set-parent {nodes} {parent}")
 FENCE: Final = Method("fence", parameters.FenceParams, None, record="fence {node}")
-CONFIRM_OFF: Final = Method("confirm-off", parameters.NodeParams, None, record="confirm-off {node}")
+CONFIRM_OFF: Final = Method("confirm-off", parameters.ConfirmOffParams, None, record="confirm-off {node}")
 
 # The cluster as a whole
 

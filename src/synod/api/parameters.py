@@ -139,6 +139,10 @@ class NodeParams(TypedDict):
     node: Node
 
 
+class ConfirmOffParams(NodeParams, ForceParams):
+    """``force`` says that whatever answers at the node's address is not the node."""
+
+
 class DrainParams(NodeParams):
     """With ``wait``, the reply comes when the node's units have moved."""
 

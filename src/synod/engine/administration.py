@@ -196,8 +196,9 @@ class Administration:
         row = view.state.nodes.get(name)
         if row is None:
             self._reply(client, ExitStatus.NO_SUCH_UNIT, f"'{name}' is not a node of this cluster")
-        elif (name == view.me or view.is_in_contact(name)) and not row.has_copy:
-            self._reply(client, ExitStatus.REFUSED, f"'{name}' is not off: this node is connected to it")
+        elif view.is_reachable(name) and not row.has_copy:
+            text = f"'{name}' is not off: it is connected; to move its units, run: synodctl drain {name}"
+            self._reply(client, ExitStatus.REFUSED, text)
         else:
             text = f"an administrator ran synodctl confirm-off on {view.me}"
             command = Fenced(

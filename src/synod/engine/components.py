@@ -264,7 +264,7 @@ class Components:
             log.offer_to,
             lambda: log_core.voters,
         )
-        self.tiebreak: Final = TieBreak(view, log_core, self.fencing, log.peer_off)
+        self.tiebreak: Final = TieBreak(view, log, self.proposals, self.lease, self.fencing)
         self.switch_off: Final = SwitchOff(view, self.failure_detector, self.tiebreak, self.fencing)
         self.delays: Final = DelayExpiry(view, self.proposals)
         self.leader_tasks: Final = LeaderTasks(view, self.proposals, log.change_members)
@@ -305,6 +305,7 @@ class Components:
             (self.stop_failures.proofs, self.stop_failures.proofs.tick),
             (self.disks, self.disks.tick),
             (self.per_node.recovery, self.per_node.recovery.tick),
+            (self.exclusive.in_place, self.exclusive.in_place.tick),
             (self.missed_runs, self.missed_runs.tick),
             (self.lease, self.lease.tick),
             (self.pending_starts, self.pending_starts.tick),

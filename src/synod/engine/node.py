@@ -199,6 +199,11 @@ class Node:
         return "" if self.log_core.quorate else f"no quorum: {cause}"
 
     @property
+    def tie(self) -> str:
+        """Why this voter waits for the other of two voters, and what to do; empty if it does not wait."""
+        return self._components.tiebreak.advice
+
+    @property
     def suspicions(self) -> Suspicions:
         """The results of gossip about the peers."""
         return self._components.suspicions
@@ -471,6 +476,10 @@ class Node:
             self._peer_router.greet_again()
         # After both: the reporter announces the watchdog once that is safe, and registers the incarnation.
         components.reporter.reconcile()
+        # After the reporter, whose registration stays pending.
+        if not self.view.is_registered and components.tiebreak.has_final_state:
+            components.reporter.end_replay()
+            components.peers.replayed()
         # After the watchdog, which must be disarmed before a pause is confirmed.
         components.pause.reconcile()
         components.alarms.reconcile()

@@ -91,7 +91,9 @@ def route_request(  # noqa: C901 (a table, one case per kind)
 
         # All others need a quorum. A refusal is definite, while a proposal would have an unknown outcome.
         case _ if not is_quorate:
-            text = f"{quorum_problem}; nothing was changed"
+            text = "; ".join(
+                filter(None, (quorum_problem, "nothing was changed", components.tiebreak.advice))
+            )
             view.outbox.put(Reply(client=client, status=ExitStatus.NOT_QUORATE, text=text))
 
         # Units

@@ -40,6 +40,8 @@ class SavedExclusiveRun:
     """The grant under which the unit may run, although this node's annotation does not make it exclusive."""
     served_request: int = 0
     """The last ``Grant.requested`` for which the unit was started, or was running already."""
+    released_epoch: Epoch = _NO_EPOCH
+    """In a cluster of two machines, the grant whose release was proposed."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

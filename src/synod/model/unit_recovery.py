@@ -90,6 +90,12 @@ def after_pause(fail_count: FailCount) -> FailCount:
     return replace(fail_count, retries=fail_count.retries + 1, may_retry=True)
 
 
+def is_loss(release: Release) -> bool:
+    """Whether a release reports the end of a unit that should have stayed active."""
+    is_batch = release.is_batch or release.has_worked or release.is_failed_oneshot
+    return not (is_batch or release.had_stop_job or release.ending is StopReason.STOPPED)
+
+
 def note_failure(
     row: Row,
     nodes: Mapping[NodeName, NodeRow],
@@ -104,8 +110,7 @@ def note_failure(
     An upheld unit (Upholds=) is also started again after a successful exit.
     """
     spec, has_failed, has_retries = row.spec, release.ending is StopReason.FAILED, level >= RETRY_LEVEL
-    is_batch = release.is_batch or release.has_worked or release.is_failed_oneshot
-    must_stay_active = has_retries and not (is_batch or release.had_stop_job)
+    must_stay_active = has_retries and is_loss(release)
     is_first_start = not (row.has_been_up or is_upheld)
     is_final = is_first_start and (release.is_failed_oneshot or row.is_left_alone) and not must_stay_active
     is_counted = spec is not None and spec.failure_limit > 0 and not is_final

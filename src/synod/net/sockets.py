@@ -95,6 +95,16 @@ async def connect_repeatedly(host: str, port: int, user_timeout: Usec, interval:
                 attempt.result().close()
 
 
+async def has_kernel(host: str, port: int, seconds: float) -> bool:
+    """Whether a machine accepts or refuses a TCP connection within ``seconds``, and so is on."""
+    try:
+        async with asyncio.timeout(seconds):
+            (await connect(host, port, Usec(0))).close()
+    except OSError as error:  # includes TimeoutError
+        return isinstance(error, ConnectionRefusedError)
+    return True
+
+
 def tune(connection: socket.socket, user_timeout: Usec) -> None:
     """Set TCP_NODELAY against delays, and TCP_USER_TIMEOUT against vanished peers; see tcp(7)."""
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)

@@ -131,7 +131,7 @@ def test_an_administrator_confirms_what_no_device_can(pair: Cluster) -> None:
     other = next(node for node in NODES if node != victim)
     refused = pair.run(other, "synodctl", "confirm-off", victim, "--yes")
     assert (refused.returncode, refused.stderr.count("\n")) == (12, 1)
-    assert "this node is connected to it" in refused.stderr
+    assert "is not off: it is connected" in refused.stderr
     fence.set_fault(pair.lab.name, fence.Fault.FAIL)
     pair.lab.kill(victim)
     pair.wait(lambda: tells_why(pair, other, victim), "the status says why", timeout=30)

@@ -146,7 +146,8 @@ def test_confirm_off_of_a_live_node_is_refused() -> None:
     world.run(3 * SEC)
     systemctl(world, "a", "start", "db")
     call = synodctl(world, "a", ConfirmOff(node=B))
-    assert (call.status, call.answer) == (12, "'b' is not off: this node is connected to it")
+    assert call.status == 12
+    assert call.answer == "'b' is not off: it is connected; to move its units, run: synodctl drain b"
     assert synodctl(world, "a", ConfirmOff(node=NodeName("z"))).status == 5
     world.network.cut(NodeName("a"), B)
     world.run(2 * SEC)

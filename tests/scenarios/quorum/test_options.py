@@ -49,7 +49,7 @@ def test_each_equivalent_on_the_page_has_a_test() -> None:
 
 
 def test_expected_votes_follow_the_members() -> None:
-    assert [len(voters(formed("abcdef"[:count]))) for count in range(1, 7)] == [1, 1, 3, 3, 5, 5]
+    assert [len(voters(formed("abcdef"[:count]))) for count in range(1, 7)] == [1, 2, 3, 3, 5, 5]
 
 
 def test_quorum_votes_are_one_or_none() -> None:

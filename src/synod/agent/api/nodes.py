@@ -1,11 +1,16 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The methods that concern single nodes."""
 
+import asyncio
+from itertools import compress
+from typing import Final
+
 from synod.agent.api.calls import Call, Pending, serves
 from synod.agent.local.callers import is_program
 from synod.api import methods
 from synod.api.parameters import (
     AttributeParams,
+    ConfirmOffParams,
     DrainParams,
     FenceParams,
     NodeParams,
@@ -14,11 +19,16 @@ from synod.api.parameters import (
     RoleParams,
 )
 from synod.api.replies import NodeInfo
-from synod.base.errors import UsageError
+from synod.base.errors import RefusedError, UsageError
 from synod.base.ids import NodeName
+from synod.base.links import split_addresses
 from synod.engine.protocol import requests
 from synod.engine.status import cluster as views
 from synod.model.commands import PreferParent, RequestedRole
+from synod.net.sockets import has_kernel
+
+PROBE_SEC: Final = 1.5
+"""How long confirm-off waits for an answer of the node. TCP repeats a lost SYN after a second."""
 
 
 @serves(methods.LIST_NODES)
@@ -78,9 +88,22 @@ async def fence(call: Call, params: FenceParams) -> Pending[None]:
 
 
 @serves(methods.CONFIRM_OFF)
-async def confirm_off(call: Call, params: NodeParams) -> Pending[None]:
-    """Accept the administrator's word that a node is off."""
-    return call.submit(requests.ConfirmOff(node=NodeName(params["node"])))
+async def confirm_off(call: Call, params: ConfirmOffParams) -> Pending[None]:
+    """Accept the administrator's word that a node is off, unless its kernel answers.
+
+    The engine knows only whether the node's agent answers. Units keep running without one.
+    """
+    view, name = call.member.node.view, NodeName(params["node"])
+    row = view.state.nodes.get(name)
+    if row is not None and not (row.has_copy or view.is_reachable(name) or params.get("force", False)):
+        addresses = split_addresses(row.address)
+        answers = await asyncio.gather(*(has_kernel(one, row.port, PROBE_SEC) for one in addresses))
+        if address := next(compress(addresses, answers), None):
+            raise RefusedError(
+                f"'{name}' is not off: it answers at {address}, and may run units; power it off, or run "
+                "'systemctl start synod' there; if another machine or a firewall answers, add --force"
+            )
+    return call.submit(requests.ConfirmOff(node=name))
 
 
 def parse_role(role: str) -> RequestedRole:

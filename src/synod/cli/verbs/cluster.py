@@ -11,6 +11,7 @@ import click
 from synod.api import methods
 from synod.api.parameters import (
     AttributeParams,
+    ConfirmOffParams,
     DrainParams,
     FenceParams,
     ForceParams,
@@ -202,17 +203,19 @@ def _as_date(seconds: re.Match[str]) -> str:
 
 @click.command("confirm-off")
 @click.argument("node", type=Node())
+@click.option("--force", is_flag=True, help="Another machine or a firewall answers at the node's address.")
 @click.option("--yes", is_flag=True, help="The machine is powered off; Synod cannot verify this.")
 @request_options
 @pass_session
-def confirm_off(session: Session, node: str, yes: bool) -> None:
+def confirm_off(session: Session, node: str, force: bool, yes: bool) -> None:
     """Confirm that a lost node is powered off, so that its units can start elsewhere."""
     if not yes:
         raise RefusedError(
             f"if '{node}' is still running, its units will run twice; make sure that it is powered off, "
             "then repeat this command with --yes"
         )
-    session.change(methods.CONFIRM_OFF, NodeParams(node=node))
+    params = ConfirmOffParams(node=node, force=True) if force else ConfirmOffParams(node=node)
+    session.change(methods.CONFIRM_OFF, params)
 
 
 @click.command()

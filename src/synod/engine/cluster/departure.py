@@ -317,7 +317,11 @@ class Departure:
             return False
         if self._has_other_jobs and view.now < self._stay_until:
             return True
-        if view.is_watchdog_running and self._is_quorate() and not view.may_withdraw_watchdog:
+        if (
+            view.is_watchdog_running
+            and self._is_quorate()
+            and (view.is_self_fencing or not view.is_lease_useless)
+        ):
             view.set_ends_with_lease()
         return view.ends_with_lease
 
@@ -379,7 +383,9 @@ class Departure:
             is_releasing = is_releasing and (self._is_quorate() or not view.is_quorum_ending)
             return not (self._is_awaited() or self._must_renew() or is_releasing)
         # With an expiring lease, a disarmed watchdog means that all exclusive units have stopped.
-        return view.must_stop_exclusive or (view.is_quorum_ending and not self._is_quorate())
+        if view.must_stop_exclusive or (view.is_alone and view.keeps_grants):
+            return True
+        return view.is_quorum_ending and not self._is_quorate()
 
     def _is_voter(self) -> bool:
         return self._view.me in self._voters()

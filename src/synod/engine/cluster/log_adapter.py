@@ -107,6 +107,10 @@ class LogAdapter:
         """Report to the log that a peer is proved to be off."""
         self.post(events.PeerOff(peer=peer))
 
+    def same_boot(self) -> None:
+        """Report to the log that an earlier agent has registered since this machine booted."""
+        self.post(events.SameBoot())
+
     @property
     def is_needed(self) -> bool:
         """Whether this node is one of two voters, and the other is online and has no majority alone."""

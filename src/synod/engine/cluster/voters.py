@@ -15,7 +15,7 @@ If etcd keeps the log, no node votes, and the same choice yields the parents.
 
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from itertools import accumulate
+from itertools import accumulate, islice
 from typing import Final, NamedTuple
 
 from synod.base.ids import NodeName
@@ -35,6 +35,8 @@ VOTERS_AUTOMATIC_MAX: Final = 5
 """The most voters that are chosen automatically: two may be lost, and commits stay fast."""
 CATCH_UP_ENTRIES: Final = 64
 """The number of entries by which a learner may lag when it is promoted (Raft dissertation, 4.2.1)."""
+PAIR_LEVEL: Final = 2
+"""The feature level from which two machines both vote. An older agent would stop its units when alone."""
 
 
 class _Rank(NamedTuple):
@@ -69,12 +71,12 @@ def choose_voters(
 ) -> list[NodeName]:
     """Choose an odd number of voters, at most VOTERS_MAX. The time is linear in the number of nodes.
 
-    A cluster of two nodes has a single voter, because with two voters the loss of either would end the
-    quorum. The exception is a pair that can fence each other (fencing/two_node.py). The voters are never
-    only witnesses. The result is empty if only witnesses and nodes that joined as satellites remain.
+    There are two voters only in a cluster of two machines, and if the only two candidates can fence each
+    other (fencing/two_node.py). The voters are never only witnesses. The result is empty if only witnesses
+    and nodes that joined as satellites remain.
 
     Unavailable nodes reduce the number, down to the odd number ``minimum``; by default they do not. With a
-    minimum of 1, the last two nodes vote as a cluster of two nodes does.
+    minimum of 1, the last two nodes count as the only candidates.
     """
 
     def rank(row: NodeRow, *, is_spare: bool = False) -> _Rank:
@@ -104,7 +106,7 @@ def choose_voters(
     is_reduced_to_pair = minimum < PAIR and available == available_workers == PAIR
     if (len(ranked) == PAIR and not witnesses) or is_reduced_to_pair:
         pair = _extend([], ranked, PAIR)
-        if can_fence_each_other(pair):
+        if can_fence_each_other(pair) or two_machines(nodes):
             return [row.name for row in pair if row.is_present] or [pair[0].name]
     requested = sum(row.voting_role is RequestedRole.VOTER for _, row in ranked)
     workers = min(len(ranked), max(VOTERS_AUTOMATIC_MAX, _odd_at_least(requested)))
@@ -141,6 +143,13 @@ def can_fence_each_other(rows: Sequence[NodeRow]) -> bool:
     """Whether each of these nodes has a fence device for all the others."""
     names = {row.name for row in rows}
     return all(names <= {row.name, *row.fences} for row in rows)
+
+
+def two_machines(nodes: Mapping[NodeName, NodeRow]) -> list[NodeName]:
+    """List the members if there are exactly two, and both may vote; otherwise return an empty list."""
+    members = list(islice((row for row in nodes.values() if row.state is not NodeState.LEFT), PAIR + 1))
+    may_vote = all(row.voting_role.may_administer and row.level >= PAIR_LEVEL for row in members)
+    return [row.name for row in members] if len(members) == PAIR and may_vote else []
 
 
 def first_voters(nodes: Mapping[NodeName, NodeRow], mesh: Collection[NodeName]) -> list[NodeName]:

@@ -10,6 +10,9 @@ component which proposes it again does not loop.
 
 A command for which this node lacks the right (rights.py) is settled as refused. A command that only the
 leader may propose is sent only while this node leads.
+
+While one of two machines is alone, it holds its changes of the desired state back. A stop that was never
+sent can be canceled, with a definite outcome.
 """
 
 from collections.abc import Callable
@@ -50,6 +53,7 @@ class _Pending:
     proposed_at: Usec
     refusal: Change | None = None
     """The outcome at the deadline, if this node lacks the right."""
+    was_sent: bool = False
 
 
 class Proposals:
@@ -116,6 +120,12 @@ class Proposals:
         """Stop retrying a pending proposal and settle it as unknown. It may be in the log already."""
         self._pending.pop(number).settled(None)
 
+    def cancel_stop(self, unit: UnitName) -> None:
+        """Settle the last proposal of a unit's desired state as refused, if it is an unsent stop."""
+        number, desired = self._desired.get(unit, (0, None))
+        if desired is Desired.STOPPED and number in self._pending and not self._pending[number].was_sent:
+            self._pending.pop(number).settled(Change(refusal="the unit was started again"))
+
     def settle(self, req: ReqId | None, change: Change | None) -> None:
         """Settle the proposal of an applied entry, if it is this node's. ``change`` is None if unknown."""
         if req is not None and (req.client, req.boot) == (self._client, self._boot):
@@ -147,10 +157,13 @@ class Proposals:
 
     def _send(self, sequence: int, proposal: _Pending) -> None:
         view, right = self._view, required(proposal.command, self._client)
+        if view.is_alone and isinstance(proposal.command, SetDesired):
+            return
         row = view.state.nodes.get(view.me)
         role = row.role if row is not None else RequestedRole.AUTOMATIC  # the founder has no row yet
         reason = denial(right, view.me, role, is_leader=view.is_leading)
         if not reason:
+            proposal.was_sent = True
             self._propose(ReqId(client=self._client, boot=self._boot, seq=sequence), proposal.payload)
         elif right is not Right.LEADER and view.is_registered:
             # During a replay, the row may still be that of an earlier member with the same name.

@@ -70,7 +70,7 @@ class NodeView:
         """Whether this node belongs to a cluster, so that a log will deliver the state."""
         self.is_leading = False
         """Whether this node is the leader of a log that has not been closed."""
-        self._is_pair = False
+        self._is_pair = self.has_partner = self.is_alone = self.keeps_grants = False
         self.is_booting = is_booting
         self.specs: Mapping[UnitName, UnitSpec] = {}
         """This node's own annotations, adopted or not."""
@@ -177,6 +177,10 @@ class NodeView:
         """Record whether the lease lets exclusive units start, or requires them to stop."""
         self.lease_state = state
 
+    def set_keeps_grants(self, *, keeps_grants: bool) -> None:
+        """Record whether this node has a partner, and the end of its lease would end none of its grants."""
+        self.keeps_grants = keeps_grants
+
     def set_watchdog_running(self, *, is_running: bool) -> None:
         """Record whether the watchdog's process runs. The field is None until the host has checked that."""
         self.is_watchdog_running = is_running
@@ -203,6 +207,10 @@ class NodeView:
     def set_pair(self, *, is_pair: bool) -> None:
         """Record whether the log has two voters, and is not about to get a third."""
         self._is_pair = is_pair
+
+    def set_partner(self, *, has_partner: bool, is_alone: bool) -> None:
+        """Record whether the cluster is two machines that may vote, and if so, whether it has no quorum."""
+        self.has_partner, self.is_alone = has_partner, is_alone
 
     # Owned by fencing/unresponsive.py
 
@@ -384,15 +392,24 @@ class NodeView:
         return self._is_pair or self.is_watchdog_running is False or self.state.demands_device
 
     @property
+    def is_lease_useless(self) -> bool:
+        """Whether the end of this node's lease would lead to no takeover, even if the node wanted that.
+
+        Either it relies on a fence device, or the quorum is about to end as planned, or the cluster is
+        paused (docs/safety.md, 3.4, 3.9 and 4.8).
+        """
+        return self.is_quorum_ending or self.state.is_paused or self.relies_on_device
+
+    @property
     def may_withdraw_watchdog(self) -> bool:
         """Whether this node should run its exclusive units without a watchdog, once the log records that.
 
-        Either it relies on a fence device, or no node would take over: the quorum is about to end as
-        planned, or the cluster is paused (docs/safety.md, 3.4, 3.9 and 4.8). Every step asks this.
+        Each of two machines needs it only to give its units up while the other still answers
+        (docs/safety.md, 3.19). Every step asks this.
         """
         if self.is_self_fencing:
             return False
-        return self.is_quorum_ending or self.state.is_paused or self.relies_on_device
+        return self.is_lease_useless or (self.has_partner and not self.is_yielding)
 
     @property
     def is_departure_committed(self) -> bool:

@@ -198,9 +198,10 @@ class StopFailures:
 
     @property
     def have_others_quorum(self) -> bool:
-        """Whether the log has a quorum without this node. Of two voters, the other needs a fence device."""
+        """Whether the log has a quorum without this node. One of two voters must resign or be fenced."""
         view, voters = self._view, self._voters()
         others = [name for name in voters if name != view.me and view.is_in_contact(name)]
         if len(voters) == PAIR and view.me in voters:
-            return any(view.me in view.state.nodes[name].fences for name in others)
+            can_resign = view.has_partner and not view.is_alone
+            return any(can_resign or view.me in view.state.nodes[name].fences for name in others)
         return len(others) >= majority(len(voters)) if voters else view.state.mesh != (view.me,)

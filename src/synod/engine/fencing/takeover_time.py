@@ -119,7 +119,7 @@ def _tolerance_on(
     limits: list[Usec] = []
     if node.has_watchdog or spec.stops_without_quorum:
         limits.append(Usec(timing.stop_at - timing.renew - RECOVERY_USEC))
-    if len(voters) <= PAIR:
+    if len(voters) <= PAIR and (has_device or node.has_watchdog):
         limits.append(silence)  # a node can then declare another lost without reaching any peer
     outage = None if state.is_paused and not node.has_watchdog else min(limits, default=None)
     return Tolerance(pause=min(silence, Usec(timing.hang - PING_USEC), *limits), outage=outage)
@@ -160,6 +160,10 @@ def bounds(
         worst = proofs[slowest]
         if stuck:
             text = f"if {' or '.join(stuck)} fails, the cluster loses its quorum; add a node or a witness"
+            if pair:
+                text = (
+                    f"a takeover from {' or '.join(stuck)} needs confirm-off; add fence devices or a witness"
+                )
             is_unsatisfiable = len(stuck) == len(eligible)
             found.append(
                 Bound(

@@ -9,21 +9,26 @@ the requirements; this module obtains the proof.
 Both voters may be alive and have a fence device. To avoid a fence race, the voter with more grants has a
 *head start*: the other waits for longer than a device takes to act, unless its device reports the partner as
 off (switch_off.py). An orderly departure causes no tie: the voter becomes a learner first
-(cluster/leader.py, cluster/departure.py).
+(cluster/leader.py, cluster/departure.py). So does a voter that has to fence itself.
+
+In a cluster of two machines, a node that has lost its partner is *alone* until it has the proof. The end of
+a lease could never be committed there. So the nodes use no watchdogs, and each keeps running and recovering
+the units for which it has grants (docs/safety.md, 3.19; units/in_place.py).
 """
 
-from collections.abc import Callable
 from typing import Final
 
 from synod.base.ids import NodeName
 from synod.base.usec import Usec
-from synod.engine.cluster.voters import choose_voters
+from synod.engine.cluster.log_adapter import LogAdapter
+from synod.engine.cluster.voters import choose_voters, two_machines
+from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
 from synod.engine.fencing.fence import Fencing
-from synod.log.protocol.interface import LogCore
+from synod.engine.fencing.lease import Lease
 from synod.log.protocol.two_node import PAIR
 from synod.model.attributes import voters_min
-from synod.model.commands import NodeState
+from synod.model.commands import NodeState, SetNode
 from synod.model.rows import NodeRow
 from synod.model.state import ClusterState
 
@@ -54,12 +59,15 @@ class TieBreak:
     """Lets the log continue without the other of two voters, once that is proved to be off."""
 
     def __init__(
-        self, view: NodeView, log_core: LogCore, fencing: Fencing, peer_off: Callable[[NodeName], None]
+        self, view: NodeView, log: LogAdapter, proposals: Proposals, lease: Lease, fencing: Fencing
     ) -> None:
         self._view = view
-        self._log_core = log_core
+        self._log = log
+        self._log_core = log.core
+        self._proposals = proposals
+        self._lease = lease
         self._fencing = fencing
-        self._peer_off = peer_off
+        self._has_partner = self._is_boot_reported = self._is_resigning = False
         self._noted: tuple[int, tuple[NodeName, ...]] = 0, ()
         self._reported: NodeName | None = None
         """The partner that was reported to the log as off. The log needs no further input."""
@@ -70,16 +78,54 @@ class TieBreak:
         partner = self._log_core.partner
         return None if partner is None or partner in self._view.connected else partner
 
+    @property
+    def advice(self) -> str:
+        """Why this voter waits for the other of two voters, and what to do; empty if it does not wait."""
+        electors, view = self._log_core.electors, self._view
+        others = [name for name in electors if name != view.me and name not in view.connected]
+        if len(electors) != PAIR or view.me not in electors or not others:
+            return ""
+        (other,) = others
+        if self.partner is None:
+            return (
+                f"waiting for '{other}' to return: it may have continued alone while this node was off; "
+                "start it, or if it is lost for good, see: synodctl recover"
+            )
+        return (
+            f"'{other}' is unreachable, and may still be running; if you are sure that it is powered off, "
+            f"run: synodctl confirm-off {other} --yes"
+        )
+
     def note_voters(self) -> None:
         """Publish whether the voters are a pair. They also number two while one of three is replaced."""
-        state, voters = self._view.state, self._log_core.voters
+        view, state, voters = self._view, self._view.state, self._log_core.voters
         if self._noted != (state.revision, voters):
             self._noted = state.revision, voters
             minimum = voters_min(state.properties)
             is_pair = (
                 len(voters) == PAIR and len(choose_voters(state.nodes, voters, minimum=minimum)) <= PAIR
             )
-            self._view.set_pair(is_pair=is_pair)
+            view.set_pair(is_pair=is_pair)
+            self._has_partner = 0 < len(voters) <= PAIR and view.me in two_machines(state.nodes)
+            row = state.nodes.get(view.me)
+            if is_pair and row is not None and row.boot == view.boot and not self._is_boot_reported:
+                self._is_boot_reported = True
+                self._log.same_boot()
+        is_alone = self._has_partner and not self._log_core.quorate
+        if is_alone != view.is_alone:
+            view.outbox.enqueue(view.specs)
+            self._proposals.retry_all()
+        view.set_partner(has_partner=self._has_partner, is_alone=is_alone)
+
+    @property
+    def has_final_state(self) -> bool:
+        """Whether a new agent that cannot register may act on the state that it has replayed.
+
+        Its partner has committed nothing without it, and no entry that it lacks can have ended a grant which
+        it has not released. The agent first has the time to reach a partner that works.
+        """
+        view = self._view
+        return view.is_alone and view.keeps_grants and self._lease.is_expiring and self.partner is not None
 
     def needs_proof(self, partner: NodeRow) -> bool:
         """Whether this node waits for the proof that its partner is off, and may obtain it."""
@@ -94,4 +140,19 @@ class TieBreak:
             self._reported = None
         if partner is not None and self._reported is None and self._fencing.is_proved_off(partner):
             self._reported = partner
-            self._peer_off(partner)
+            self._log.peer_off(partner)
+        if self._view.is_self_fencing:
+            self._resign()
+
+    def _resign(self) -> None:
+        """Declare this node lost before its reset, so that the partner becomes the only voter."""
+        view = self._view
+
+        def settled(_: object) -> None:
+            self._is_resigning = False
+
+        if view.has_partner and view.is_current and self._lease.is_abandoned and not self._is_resigning:
+            self._is_resigning, since = True, view.state.nodes[view.me].since
+            self._proposals.put(
+                SetNode(node=view.me, state=NodeState.LOST, boot=view.boot, since=since), settled
+            )

@@ -96,7 +96,8 @@ class UnresponsiveManager:
         if row.has_watchdog:
             return bool(view.is_watchdog_running)
         has_device = any(map(view.is_in_contact, fencers_of(view.state, view.me)))
-        return has_device or (view.is_shutting_down and bool(view.is_watchdog_running))
+        can_arm = view.is_shutting_down or (view.has_partner and not view.is_alone)
+        return has_device or (can_arm and bool(view.is_watchdog_running))
 
     def _is_useful(self) -> bool:
         """Whether yielding would bring a unit to another node, and end no unit that is left alone."""
@@ -109,10 +110,11 @@ class UnresponsiveManager:
 
     def _yield(self) -> None:
         view = self._view
-        if view.ends_with_lease:
+        has_device = any(map(view.is_in_contact, fencers_of(view.state, view.me)))
+        has_proof = has_device or view.is_shutting_down or view.state.nodes[view.me].has_watchdog
+        if view.ends_with_lease or not has_proof:  # one of two machines announces its watchdog first
             return
         self._report("This node will be reset or fenced, so that other nodes can take over its units.")
-        has_device = any(map(view.is_in_contact, fencers_of(view.state, view.me)))
         has_lease = bool(view.is_watchdog_running) and not view.relies_on_device
         if view.is_shutting_down and (has_lease or not has_device):
             self._departure.end_with_lease()

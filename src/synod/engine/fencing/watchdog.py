@@ -17,8 +17,8 @@ Invariants:
 
 1. The gate of an exclusive unit opens only while the lease is fresh (see lease.py) and, if the watchdog is
    *required*, while the watchdog covers the lease. The watchdog is required while it is announced, and
-   unless this node relies on a fence device, the quorum is ending (cluster/departure.py) or the cluster is
-   paused (pause.py).
+   unless this node relies on a fence device, the quorum is ending (cluster/departure.py), the cluster is
+   paused (pause.py) or it has only two machines. The last case needs no fresh lease either (two_node.py).
 2. A required watchdog is disarmed only when no exclusive unit can be running here, or after the log has
    recorded that this node is leaving or unmanaged (cluster/departure.py).
 3. A node that must fence itself (stop_failure.py) keeps the watchdog armed and stops renewing its lease.
@@ -75,6 +75,7 @@ class WatchdogControl:
         self.forced_stops: Final = ForcedStops(view, lease, units.granted, lambda: self._until)
         self._has_lease_file: bool | None = None
         """None until the first reconcile(): an earlier agent may have left the file behind."""
+        self._was_fresh = False
 
     @property
     def may_fire(self) -> bool:
@@ -104,8 +105,9 @@ class WatchdogControl:
         self.forced_stops.reconcile()
         is_fresh = self._lease.is_fresh
         may_run_any = self._units.may_run_any or self.forced_stops.is_reset_needed
-        if self._has_lease_file and not is_fresh and self._lease.age is not None:
+        if self._was_fresh and not is_fresh and self._lease.age is not None:
             self._report_lease_lost()
+        self._was_fresh = is_fresh
         # Until this agent has read its units from PID 1, an exclusive unit may be running without the agent
         # knowing of it.
         if view.are_units_read or not self._needs_lease:
@@ -114,7 +116,7 @@ class WatchdogControl:
             self._set_deadline(max(self._until, self._lease.watchdog_deadline))
         # The lease file is a start condition of every exclusive unit, so its removal also blocks Restart=.
         # A child that needs no lease keeps the file, so that its per-node units skip their gates as usual.
-        needs_file = is_fresh or self._lease.is_suspended
+        needs_file = is_fresh or self._lease.is_suspended or view.keeps_grants
         if needs_file != self._has_lease_file:
             self._has_lease_file = needs_file
             view.outbox.put(WriteLease() if needs_file else RemoveLease())
@@ -129,8 +131,9 @@ class WatchdogControl:
         if not self._is_in_use:
             is_paused = self._view.state.is_paused
             clause = "because the cluster is paused" if is_paused else "except those with OnQuorumLoss=stop"
+            which = "no further exclusive unit can" if self._view.keeps_grants else "exclusive units cannot"
             text = (
-                "The lease could not be renewed: exclusive units cannot start on this node. Running units "
+                f"The lease could not be renewed: {which} start on this node. Running units "
                 f"continue, {clause}."
             )
         self._view.outbox.report(MessageId.LEASE_LOST, PRIORITY_ERROR, text)
@@ -168,6 +171,8 @@ class WatchdogControl:
     def refresh(self) -> None:
         """Update ``view.lease_state`` from the clock and the log. Call this before acting on any unit."""
         view = self._view
+        if view.has_partner or view.keeps_grants:
+            self._refresh_keeps_grants()
         before = state = view.lease_state
         while (cause := self._lease_input(state)) is not None:
             state = LEASE_TRANSITIONS.next(state, cause)
@@ -180,6 +185,14 @@ class WatchdogControl:
         if LeaseState.EXPIRING_MUST_STOP in (before, state):
             view.outbox.enqueue([*view.specs, *view.state.rows])
         elif LeaseState.VALID in (before, state):  # a granted unit may wait for a valid lease
+            view.outbox.enqueue(self._units.granted())
+
+    def _refresh_keeps_grants(self) -> None:
+        view, row = self._view, self._view.state.nodes.get(self._view.me)
+        is_online = row is not None and row.boot == view.boot and row.state is NodeState.ONLINE
+        keeps_grants = view.has_partner and is_online and not (self._needs_watchdog or self.may_fire)
+        if keeps_grants != view.keeps_grants:
+            view.set_keeps_grants(keeps_grants=keeps_grants)
             view.outbox.enqueue(self._units.granted())
 
     def _lease_input(self, state: LeaseState) -> LeaseInput | None:

@@ -265,6 +265,9 @@ class DesiredStateProposer:
 
     def _submit(self, request: PendingRequest) -> None:
         spec, known = self._view.spec(request.unit), self._view.row(request.unit).spec
+        if self._view.is_alone and known is not None and not isinstance(request, PendingCommand):
+            for name in pulled_in(self._view.state.rows, request.unit):
+                self._proposals.cancel_stop(name)  # the start then needs no entry, and so no quorum
         # For a per-node unit synodctl always proposes an entry, because a node whose agent is down may also
         # lack its instance.
         is_for_all = known is not None and not known.is_exclusive

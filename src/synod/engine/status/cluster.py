@@ -370,15 +370,14 @@ def _warnings(node: Node) -> list[str]:
     nodes = node.state.nodes
     if node.log_obstacle:
         return [node.log_obstacle]
-    if not node.log_core.quorate and (tie := _tie(node)):
-        return [tie]
+    if not node.log_core.quorate and node.tie:
+        return [node.tie]
     if not node.log_core.quorate and node.view.is_quorum_ending:
         return ["no quorum, because voters were shut down or their agents were stopped; start them again"]
     if not node.log_core.quorate and not (node.view.connected or node.view.parent) and len(nodes) > 1:
         return [
-            "no other member can be reached; check the network and this node's address, or, if this "
-            "machine is a copy of a member or was removed from the cluster while it was off, delete its "
-            "membership with: synodctl leave --force"
+            "no other member can be reached; check that they run, the network and this node's address; "
+            "if they are lost for good or have removed this node, see 'recover' and 'leave' in synodctl(1)"
         ]
     running = sorted(
         name
@@ -394,6 +393,8 @@ def _warnings(node: Node) -> list[str]:
             "add a third node or a witness (synodctl join --role witness), or give each node a fence "
             "device for the other (see synod.fence(5))"
         )
+        if node.view.has_partner:
+            text = f"if {' or '.join(stuck)} fails, its units wait for 'synodctl confirm-off'"
         text = f"{' and '.join(running)} are not a failover pair: {text}; {hint}"
     return [text]
 
@@ -415,21 +416,6 @@ def _version_warnings(node: Node) -> list[str]:
         f"the nodes run different versions of Synod, at feature level {node.state.level}: {listed}",
         *(f"the annotation of '{unit}' {obstacle}" for unit, obstacle in obstacles if obstacle),
     ]
-
-
-def _tie(node: Node) -> str:
-    """Return why this voter waits for the other of two voters; empty if it does not."""
-    electors = node.log_core.electors
-    others = [name for name in electors if name != node.view.me and name not in node.view.connected]
-    if len(electors) != PAIR or node.view.me not in electors or not others:
-        return ""
-    (other,) = others
-    if node.log_core.partner is None:
-        return f"waiting for '{other}' to return: it may have continued alone while this node was off"
-    return (
-        f"'{other}' is unreachable and must be fenced before this node can continue alone; if you are sure "
-        f"that it is powered off, run: synodctl confirm-off {other} --yes"
-    )
 
 
 def list_bounds(node: Node) -> list[UnitBounds]:

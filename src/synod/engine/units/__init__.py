@@ -7,6 +7,7 @@ open or close its gate, request a job, or propose a log entry. Start reading at 
 - controllers: passes each unit to the controller of its kind.
 - exclusive, exclusive_state: the controller of units that need a grant, and their state machine.
 - losses: the end of a unit that must stay active, which nobody has requested.
+- in_place: recovers the exclusive units of one of two machines while the other is lost.
 - per_node: the controller of units with Instances=all.
 - elections: stops the instance of a drained node that keeps a role from moving.
 - gates: the files in /run/synod/grant that let PID 1 start a unit, and start locks.

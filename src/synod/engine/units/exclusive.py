@@ -14,7 +14,8 @@ The controller keeps three invariants:
   A part of the unit that is not down counts as such a process (docs/safety.md, 2.6), and so does a resource
   that is not proved to be free (fencing/stop_proof.py).
 - If a unit has failed or finished by itself, or an administrator has stopped it, the controller does not
-  start it again on its own. It releases the grant and reports the reason to the log.
+  start it again on its own. It releases the grant and reports the reason to the log. The exception is one
+  of two machines whose partner does not answer (in_place.py).
 
 After a failed teardown the grant cannot be released. Each start request then starts the unit once more on
 this node, because the stop of that run is the only way to repeat the stop commands of a oneshot.
@@ -37,6 +38,7 @@ from synod.engine.units import losses
 from synod.engine.units.exclusive_state import ExclusiveRun, RunState, restore_runs
 from synod.engine.units.fail_counts import FailCounts
 from synod.engine.units.gates import Gates, StartLocks
+from synod.engine.units.in_place import InPlaceRecovery
 from synod.engine.units.per_node import PerNodeController
 from synod.engine.units.rogue import RogueInstances
 from synod.model import adoption, disk_rules
@@ -87,6 +89,7 @@ class ExclusiveController:
         self._start_locks = start_locks
         self._saved = saved
         self._fail_counts = fail_counts
+        self.in_place: Final = InPlaceRecovery(view, proposals)
         self._runs = restore_runs(view.me, tried, saved.runs)
         self._replaced: Container[UnitName] = ()
         self._deferred: Final[list[Container[UnitName]]] = []
@@ -158,7 +161,13 @@ class ExclusiveController:
         last = known if isinstance(known, SavedExclusiveRun) else _NO_RUN
         saved = known.stopped_by, known.is_start_pending, last.begun_epoch, last.release
         served = max(run.served_request, last.served_request) if run is not None else 0
-        is_same = (unannotated, served) == (last.unannotated_epoch, last.served_request)
+        is_marked = run is not None and self._view.has_partner and self._may_be_released(unit, run)
+        released = run.epoch if run is not None and is_marked else EPOCH_NONE
+        is_same = (unannotated, served, released) == (
+            last.unannotated_epoch,
+            last.served_request,
+            last.released_epoch,
+        )
         if (stopped_by, is_pending, begun, release) != saved or not is_same:
             record = SavedExclusiveRun(
                 handled_revision=known.handled_revision,
@@ -168,8 +177,20 @@ class ExclusiveController:
                 release=release,
                 unannotated_epoch=unannotated,
                 served_request=served,
+                released_epoch=released,
             )
             self._saved.save(unit, record)
+
+    def _may_be_released(self, unit: UnitName, run: ExclusiveRun) -> bool:
+        """Whether this agent or an earlier one has proposed to release the grant of a run."""
+        saved = self._saved.run(unit)
+        return run.may_be_released or (
+            isinstance(saved, SavedExclusiveRun) and saved.released_epoch == run.epoch
+        )
+
+    def _set_gate(self, unit: UnitName, grant: Grant, run: ExclusiveRun, *, is_open: bool) -> None:
+        self.in_place.forget(unit)
+        self._gates.set(unit, grant, is_open=is_open, may_be_released=self._may_be_released(unit, run))
 
     def _reconcile_unannotated(self, unit: UnitName) -> None:
         """Release the grant of a unit that is masked or no longer annotated here, once it is down.
@@ -318,7 +339,7 @@ class ExclusiveController:
         has_old_traces = self._view.observed(hold_of(unit)).is_up or self._view.observed(unit).has_failed
         run.attempt.note_unsure(is_unsure=has_old_traces)
         self._save(unit)  # before the gate opens
-        self._gates.set(unit, grant, is_open=True)
+        self._set_gate(unit, grant, run, is_open=True)
         if unit not in self._view.open_gates:
             return
         self._barriers.forget_stopped_by(unit)
@@ -369,7 +390,7 @@ class ExclusiveController:
                 unit
             )
             is_open = is_open and (is_running or seen.is_up or self._start_locks.try_acquire(unit, grant))
-            self._gates.set(unit, grant, is_open=is_open)
+            self._set_gate(unit, grant, run, is_open=is_open)
             is_open = unit in self._view.open_gates  # Gates may have refused
             run.attempt.note_gate(seen, was_open=is_running, is_open=is_open)
             if seen.is_up or is_open:
@@ -591,7 +612,10 @@ class ExclusiveController:
             return  # if it were released now, the leader would grant it to this node again
         if self._view.jobs.is_stale(unit):
             return  # the unit is reconciled again when PID 1 has replied
+        if self._stays_granted(run, release):
+            return
         run.release()
+        self._save(unit)  # before the proposal is sent
         self._barriers.forget_stopped_by(unit)
         reason = "systemd has refused its start" if release.reason == run.attempt.refusal else release.reason
         text = f"Releasing the grant of '{unit}' ({release.ending}): {reason}."
@@ -603,6 +627,20 @@ class ExclusiveController:
                 self._view.outbox.enqueue([unit])
 
         self._proposals.put(release, settled)
+
+    def _stays_granted(self, run: ExclusiveRun, release: Release) -> bool:
+        """Whether to put off a release that might not be committed. If it is time, begin a new attempt."""
+        view, unit = self._view, release.unit
+        grant = view.grant(unit) if view.keeps_grants else None
+        if grant is None or self._is_unwanted(unit, grant, run) or self._may_be_released(unit, run):
+            return False
+        if not view.is_alone:
+            return not self.in_place.has_partner_answered(unit)
+        if self.in_place.is_restart_due(release):
+            self._runs[unit] = ExclusiveRun(run.epoch, handled_revision=run.handled_revision)
+            self._barriers.forget_stopped_by(unit)
+            view.outbox.enqueue([unit])
+        return True
 
     # Queries and notifications from other components
 

@@ -291,6 +291,8 @@ class ExclusiveRun:
     """The last ``Grant.requested`` for which the unit was started, or was running already."""
     defers_revocation: bool = False
     """A start job began under a revoked grant, so that a failed stop is repeated after it."""
+    may_be_released: bool = False
+    """The release was proposed. The log may have it, also after the proposal has timed out."""
 
     @property
     def is_starting(self) -> bool:
@@ -358,6 +360,7 @@ class ExclusiveRun:
         if self.state is not RunState.EXITED:
             self.origin = self.state
         self._advance(RunInput.RELEASE)
+        self.may_be_released = True
 
     def release_unknown(self) -> None:
         """Return to the state before release(), so that the controller decides again."""

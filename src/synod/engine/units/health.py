@@ -52,7 +52,9 @@ class HealthFailures:
         if spec is None or spec.when_failed is Reaction.IGNORE or view.row(unit).is_left_alone:
             return
         has_job = view.jobs.is_being_started(unit) or view.jobs.is_being_stopped(unit)
-        if has_job or not (is_quorate and view.is_current and view.observed(unit).is_up):
+        if has_job or not (
+            (is_quorate or view.keeps_grants) and view.is_current and view.observed(unit).is_up
+        ):
             return
         if not spec.is_exclusive:
             self._recover_instance(spec, reason)

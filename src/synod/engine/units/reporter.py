@@ -113,6 +113,13 @@ class Reporter:
         """Record the timeout of this machine's hardware watchdog, or 0 if none is in use."""
         self._hardware_watchdog = timeout
 
+    def end_replay(self) -> None:
+        """Let this agent act on the state: its registration is applied, or it is alone (two_node.py)."""
+        view = self._view
+        view.set_registered(is_registered=True)
+        view.outbox.enqueue([*view.specs, *view.state.rows])
+        self._report_again()
+
     def register_again(self) -> None:
         """Treat the state as a replay until a new registration of this agent is applied."""
         self._view.set_registered(is_registered=False)
@@ -149,7 +156,8 @@ class Reporter:
 
     def _register(self, *, has_watchdog: bool | None = None) -> None:
         view = self._view
-        if self._is_registering or (view.is_yielding and view.state.nodes[view.me].state is NodeState.LOST):
+        stays_lost = view.is_yielding or (view.is_self_fencing and view.has_partner)
+        if self._is_registering or (stays_lost and view.state.nodes[view.me].state is NodeState.LOST):
             return  # a yielding node registers when PID 1 answers again (fencing/unresponsive.py)
         self._is_registering = True
         view.set_announcing_watchdog(is_announcing=bool(has_watchdog))
@@ -158,9 +166,7 @@ class Reporter:
             self._is_registering = False
             view.set_announcing_watchdog(is_announcing=False)
             if change is not None and not change.refusal and view.state.nodes[view.me].boot == view.boot:
-                view.set_registered(is_registered=True)
-                view.outbox.enqueue([*view.specs, *view.state.rows])
-                self._report_again()
+                self.end_replay()
 
         row = view.state.nodes[view.me]
         command = SetNode(

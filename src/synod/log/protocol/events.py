@@ -58,6 +58,14 @@ class PeerOff:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class SameBoot:
+    """A committed entry was proposed by this node since its machine has booted, by an earlier process.
+
+    The machine has not been off since, so the other of two voters has not continued alone (see two_node.py).
+    """
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Persisted:
     """Every Persist up to and including ``seq`` is durable, except for its snapshot."""
 
@@ -217,4 +225,5 @@ Event = (
     | Learn
     | SetTier
     | SetLevel
+    | SameBoot
 )

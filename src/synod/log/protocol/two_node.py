@@ -13,7 +13,8 @@ conditions. The tests have a mutation that removes each of them.
    Otherwise the partner may have continued alone while this node was off, or may still do so on a proof that
    is in transit. Messages from the partner show only that it was running, not that it knows of this node's
    restart. After that commit, the partner can continue alone only with a new proof that this node is off,
-   which ends this run of the node.
+   which ends this run of the node. So a new process on a machine that has not been off inherits this
+   condition (the event SameBoot).
 3. The proof is newer than the last message from the partner. It does not apply to a partner that has
    restarted since.
 4. The device or the administrator reports the truth. A quorum could not check that, and none is required.

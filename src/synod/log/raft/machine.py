@@ -54,6 +54,7 @@ from synod.log.protocol.events import (
     Propose,
     ReadIndexRequest,
     Receive,
+    SameBoot,
     Several,
     SnapshotPersisted,
     Tick,
@@ -332,6 +333,8 @@ class Raft:
         match event:
             case PeerOff(peer=peer) if peer == self._state.partner:
                 self._election.go_on_alone(peer)
+            case SameBoot():
+                self._state.note_same_boot()
             case Receive(peer=peer, message=message):
                 if peer == self._state.absent:
                     self._state.absent = None

@@ -200,6 +200,10 @@ class State:
         if self.absent is not None and self.absent not in self.electors:
             self.absent = None  # the proof has been used; continuing alone again needs a newer proof
 
+    def note_same_boot(self) -> None:
+        """Record that an earlier process has met condition 2 of protocol/two_node.py in this boot."""
+        self._is_current = True
+
     def commit_relayed(self, index: Index) -> None:
         """Commit a parent's entries up to ``index``. A parent may lag, so this node may not be current."""
         self._inherited = max(self._inherited, index)
@@ -240,6 +244,11 @@ class State:
         """Whether a restart from the written commit index would need the votes of an outdated pair."""
         return voter_sets(self.views.open_after(self._written.commit)) != self.voter_sets
 
+    @property
+    def _is_commit_of_pair_unsaved(self) -> bool:
+        """Whether the next process could not learn the commit index, because the partner may be gone."""
+        return self.leader is None and self._written.commit < self.commit and self.partner is not None
+
     def send(self, peer: NodeName, message: Message, *, can_wait: bool = False) -> None:
         """Send a message now, or as soon as the current term and vote are durable."""
         effect = Send(peer=peer, message=message, can_wait=can_wait)
@@ -257,7 +266,7 @@ class State:
 
         The commit index and the horizon are included, because the horizon must be durable no later than the
         entries that came with it. They cause a write of their own only when a change away from a pair is
-        committed.
+        committed, and when a pair has lost its leader.
         """
         is_vote_unsaved = self._is_vote_unsaved
         if not (
@@ -265,6 +274,7 @@ class State:
             or self.log.has_unsaved
             or self._unsaved_snapshot is not None
             or self._is_end_of_pair_unsaved
+            or self._is_commit_of_pair_unsaved
         ):
             return
         self._seq += 1
