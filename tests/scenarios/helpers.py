@@ -13,8 +13,8 @@ from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
 from synod.config.terms import parse_affinity, parse_condition, parse_preference, parse_use
 from synod.engine.node import Node
 from synod.engine.protocol.events import DevicesLoaded
-from synod.engine.protocol.requests import PropertyRequest, Request
-from synod.model.commands import NodeState
+from synod.engine.protocol.requests import PropertyRequest, Request, RoleRequest
+from synod.model.commands import NodeState, RequestedRole
 from synod.model.rows import Row
 from synod.model.spec import UNIT_LISTS, UnitSpec
 from synod.model.state import ClusterState
@@ -186,6 +186,13 @@ def state_of(world: CheckedWorld, node: str) -> NodeState:
     assert leader is not None
     assert leader.agent is not None
     return leader.agent.node.state.nodes[NodeName(node)].state
+
+
+def with_one_voter(world: CheckedWorld) -> None:
+    """Let only a vote in a cluster of a and b, so that b depends on its lease."""
+    assert synodctl(world, "a", RoleRequest(node=NodeName("b"), role=RequestedRole.SATELLITE)).status == 0
+    world.run(2 * SEC)
+    assert voters(world) == ("a",)
 
 
 def demand_devices(world: CheckedWorld) -> None:

@@ -20,7 +20,7 @@ from synod.engine.protocol.requests import AttributeRequest
 from synod.engine.status import cluster as status
 from synod.model.commands import RequestedRole
 from synod.model.rows import Row
-from tests.scenarios.helpers import DB, SEC, cluster, node_of, said, synodctl, u, voters
+from tests.scenarios.helpers import DB, SEC, cluster, node_of, said, synodctl, u
 
 
 def damage(world: CheckedWorld, name: str) -> None:
@@ -74,7 +74,7 @@ def test_the_node_that_differs_sends_its_checksum_before_it_gives_up() -> None:
 
 def test_of_two_nodes_the_follower_gives_up() -> None:
     world = settled("ab")
-    assert voters(world) == ("a",)
+    assert leader(world) == "a"
     damage(world, "a")
     append(world)
     with pytest.raises(ViolationError, match=r"on b: .* differs from that of a$"):

@@ -44,9 +44,8 @@ def test_two_nodes_are_reported_as_no_failover_pair() -> None:
     world = CheckedWorld(0, "ab", [on("db", "a", "b")])
     world.form()
     world.run(3 * SEC)
-    assert voters(world) == ("a",)
     (warning,) = status.status(node_of(world, "b"))["warnings"]  # type: ignore[misc, union-attr]
-    expected = "a and b are not a failover pair: if a fails, the cluster loses its quorum"
+    expected = "a and b are not a failover pair: if a or b fails, its units wait for 'synodctl confirm-off'"
     assert str(warning).startswith(expected)
     assert "--role witness" in str(warning)
     (bound,) = status.list_bounds(node_of(world, "b"))

@@ -22,8 +22,8 @@ from tests.scenarios.helpers import (
     state_of,
     synodctl,
     systemctl,
-    voters,
     where,
+    with_one_voter,
 )
 
 ALWAYS = PropertyRequest(name="FenceLostNodes", value="always")
@@ -161,7 +161,7 @@ def test_the_quorum_is_given_up_only_by_force() -> None:
 
 def test_the_only_voter_is_rebooted_once_by_force() -> None:
     world = formed("a", "ab", fencers="b")
-    assert voters(world) == ("a",)
+    with_one_voter(world)
     assert fence(world, "b", "a").status == ExitStatus.REFUSED
     assert fence(world, "b", "a", is_forced=True).status == ExitStatus.OUTCOME_UNKNOWN
     world.run(30 * SEC)

@@ -29,6 +29,7 @@ from tests.scenarios.helpers import (
     web_on_b_and_db_on_a,
     where,
     with_devices,
+    with_one_voter,
 )
 
 
@@ -256,7 +257,7 @@ def test_a_link_that_is_cut_one_way_changes_the_leader_only(source: str, target:
 def test_the_last_report_of_an_unreachable_provider_starts_nothing() -> None:
     """Its node gives it up for the want of a lease; this one's own link is down, so it concludes nothing."""
     world = cluster(on("db", "b"), spec("all", instances=None, requires="db", after="db"), nodes="ab")
-    world.run(3 * SEC)
+    with_one_voter(world)
     systemctl(world, "a", "start", "db")
     assert where(world, "db") == "b"
     world.network.unplug(NodeName("a"), tuple(world.machines))
@@ -408,7 +409,7 @@ def test_a_watchdog_announcement_does_not_outlive_its_agent() -> None:
 
 def test_an_agent_that_reads_an_old_log_disarms_only_after_the_stops() -> None:
     world = cluster(on("db", "b"), nodes="ab")
-    world.run(3 * SEC)
+    with_one_voter(world)
     with_devices(world, "b", "works", "a")
     systemctl(world, "a", "start", "db")
     # The learner's disk is slow: the log goes on without it.

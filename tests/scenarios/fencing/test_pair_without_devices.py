@@ -200,6 +200,16 @@ def test_a_new_agent_recovers_the_unit_too(
     returns_quietly(world, home)
 
 
+@EITHER
+def test_a_broken_disk_of_the_idle_node_stops_nothing(home: str) -> None:
+    world = pair(home)
+    world[other(home)].disk.is_broken = True
+    world[home].services.crash(u("db"))
+    world.run(20 * SEC)
+    assert (where(world, "db"), runs(world, home)) == (home, 2)
+    assert f"'{other(home)}' is connected but does not vote" in advice(world, home)
+
+
 def test_a_unit_that_demands_a_quorum_stops() -> None:
     assert where(alone("a", stops_without_quorum=True), "db") == ""
 

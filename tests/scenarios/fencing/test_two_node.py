@@ -154,10 +154,18 @@ def test_confirm_off_is_void_when_the_node_comes_back(world: CheckedWorld) -> No
 
 
 @pytest.mark.parametrize("auxiliary", [(), (A,)])
-def test_without_its_device_a_pair_has_one_voter_again(auxiliary: tuple[NodeName, ...]) -> None:
+def test_without_a_device_for_it_a_node_is_taken_over_only_after_a_confirmation(
+    auxiliary: tuple[NodeName, ...],
+) -> None:
     world = pair()
     agent = world[B].agent
     assert agent is not None
     world[B].devices.clear()
     agent.step(DevicesLoaded(targets=(), auxiliary=auxiliary))
-    becomes(world, lambda: len(voters(world)) == 1, "one vote is enough")
+    assert synodctl(world, "a", StartUnits(unit=u("db"), is_waiting=True)).status == 0
+    assert where(world, "db") == "a"
+    world[A].power_cut()
+    world.run(60 * SEC)
+    assert where(world, "db") == ""
+    assert synodctl(world, "b", ConfirmOff(node=A)).status == 0
+    becomes(world, lambda: where(world, "db") == "b", "b takes over")

@@ -82,10 +82,13 @@ class TieBreak:
     def advice(self) -> str:
         """Why this voter waits for the other of two voters, and what to do; empty if it does not wait."""
         electors, view = self._log_core.electors, self._view
-        others = [name for name in electors if name != view.me and name not in view.connected]
-        if len(electors) != PAIR or view.me not in electors or not others:
+        if len(electors) != PAIR or view.me not in electors:
             return ""
-        (other,) = others
+        (other,) = (name for name in electors if name != view.me)
+        if other in view.connected:
+            is_lasting = self._lease.is_expiring and not self._lease.is_abandoned
+            text = f"'{other}' is connected but does not vote; see 'synodctl status' there"
+            return text if is_lasting else ""
         if self.partner is None:
             return (
                 f"waiting for '{other}' to return: it may have continued alone while this node was off; "
