@@ -2,8 +2,8 @@
 """Saved state: facts that an agent passes to the next agent of the same boot, through files in /run.
 
 Neither the log nor PID 1 knows these facts. An annotated unit may have a file for itself, its gate, its
-hold, its bound target, its pending target and its tickets. Each kind of file has its own record type. A
-record whose fields all have their defaults is equivalent to no file.
+hold, its bound target, its pending target, its restart and its tickets. Each kind of file has its own record
+type. A record whose fields all have their defaults is equivalent to no file.
 """
 
 from collections.abc import Callable, Mapping
@@ -114,6 +114,15 @@ class SavedPendingTarget:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class SavedRestart:
+    """A restart that has not started a process yet."""
+
+    has_begun: bool = False
+    is_automatic: bool = False
+    """Whether PID 1 has begun it for Restart=."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class SavedDeadline:
     """When a unit must end unless its ticket leases are renewed, on CLOCK_BOOTTIME."""
 
@@ -127,7 +136,9 @@ class SavedDeadline:
 
 
 SavedRun = SavedExclusiveRun | SavedPerNodeRun
-SavedState = SavedRun | SavedGate | SavedHold | SavedBoundTarget | SavedPendingTarget | SavedDeadline
+SavedState = (
+    SavedRun | SavedGate | SavedHold | SavedBoundTarget | SavedPendingTarget | SavedRestart | SavedDeadline
+)
 
 _KINDS: Final[dict[str, type[SavedState]]] = {
     "exclusive-run": SavedExclusiveRun,
@@ -136,6 +147,7 @@ _KINDS: Final[dict[str, type[SavedState]]] = {
     "hold": SavedHold,
     "bound-target": SavedBoundTarget,
     "pending-target": SavedPendingTarget,
+    "restart": SavedRestart,
     "deadline": SavedDeadline,
 }
 _KIND_NAMES: Final = {kind: name for name, kind in _KINDS.items()}

@@ -34,6 +34,7 @@ _TEMPLATES: Final = (
     "synod-gate@",
     "synod-await@",
     "synod-pending@",
+    "synod-restart@",
     "synod-ticket@",
 )
 
@@ -223,6 +224,11 @@ def hold_of(unit: UnitName) -> UnitName:
 def pending_of(unit: UnitName) -> UnitName:
     """Return the name of the pending target, which reveals a stop job while the unit's start is pending."""
     return UnitName(f"synod-pending@{unit}.target")
+
+
+def restart_of(unit: UnitName) -> UnitName:
+    """Return the name of the saved state of a unit's restart. PID 1 has no such unit."""
+    return UnitName(f"synod-restart@{unit}.target")
 
 
 def deadline_of(unit: UnitName) -> UnitName:

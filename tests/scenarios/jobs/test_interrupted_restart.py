@@ -122,7 +122,8 @@ def test_a_start_request_during_the_recheck_brings_the_unit_back() -> None:
     assert said(world["c"], MessageId.REQUEST_DROPPED, "web")
 
 
-def test_an_automatic_restart_does_not_undo_a_stop_that_has_failed() -> None:
+@pytest.mark.parametrize("has_new_agent", [False, True])
+def test_an_automatic_restart_does_not_undo_a_stop_that_has_failed(*, has_new_agent: bool) -> None:
     world = cluster(on("db", "b"))
     behave(world, "db", restart_usec=100 * MSEC, stuck=1)
     assert systemctl(world, "b", "start", "db").status == 0
@@ -130,6 +131,9 @@ def test_an_automatic_restart_does_not_undo_a_stop_that_has_failed() -> None:
     world.run(SEC)
     assert where(world, "db") == "b"
     world["b"].services.crash(u("db"))
+    world.run(80 * MSEC)
+    if has_new_agent:
+        world["b"].kill_agent()
     world.run(20 * SEC)
     assert where(world, "db") == ""
     assert systemctl(world, "b", "start", "db").status == 0

@@ -503,8 +503,9 @@ def test_a_new_agent_recovers_no_instance_before_the_end_of_a_pause() -> None:
     becomes(world, lambda: where(world, "db") == "b", "db is back")
 
 
-@pytest.mark.parametrize("is_stopped", [False, True])
-def test_an_automatic_restart_that_times_out_at_the_gate_is_made_later(is_stopped: bool) -> None:
+@pytest.mark.parametrize("origin", ["Restart=", "systemctl"])
+@pytest.mark.parametrize("then", ["nothing", "stop", "new agent"])
+def test_a_restart_that_times_out_at_the_gate_is_made_later(origin: str, then: str) -> None:
     web = spec("web", instances=None, requires="db", after="db", dependency_timeout_usec=5 * SEC)
     world = cluster(on("db", "a"), web)
     behave(world, "web", restart_usec=SEC)
@@ -513,9 +514,14 @@ def test_an_automatic_restart_that_times_out_at_the_gate_is_made_later(is_stoppe
     behave(world, "db", start_usec=20 * SEC)
     world["a"].services.crash(u("db"))
     world.run(SEC)
-    world["c"].services.crash(u("web"))
+    if origin == "systemctl":
+        world.systemctl("c", "restart", u("web"))
+    else:
+        world["c"].services.crash(u("web"))
     world.run(3 * SEC)
-    if is_stopped:
+    if then == "stop":
         systemctl(world, "c", "stop", "web")
-    world.run(60 * SEC)
-    assert where(world, "web") == ("ab" if is_stopped else "abc")
+    elif then == "new agent":
+        world["c"].kill_agent()
+    world.run(30 * SEC)
+    assert where(world, "web") == ("ab" if then == "stop" else "abc")

@@ -19,18 +19,28 @@ from synod.model.saved_state import (
     SavedHold,
     SavedPendingTarget,
     SavedPerNodeRun,
+    SavedRestart,
     SavedRun,
     SavedState,
     deadlines_in,
     non_default_fields,
 )
-from synod.model.unit_state import bound_of, deadline_of, gate_of, hold_of, pending_of, subject_of
+from synod.model.unit_state import (
+    bound_of,
+    deadline_of,
+    gate_of,
+    hold_of,
+    pending_of,
+    restart_of,
+    subject_of,
+)
 
 NO_GATE: Final = SavedGate()
 NO_DEADLINE: Final = SavedDeadline()
 NO_HOLD: Final = SavedHold()
 NO_BOUND_TARGET: Final = SavedBoundTarget()
 NO_PENDING_TARGET: Final = SavedPendingTarget()
+NO_RESTART: Final = SavedRestart()
 _NO_PER_NODE_RUN: Final = SavedPerNodeRun()
 
 
@@ -90,6 +100,11 @@ class SavedStates:
         record = self._records.get(pending_of(unit))
         return record if isinstance(record, SavedPendingTarget) else NO_PENDING_TARGET
 
+    def restart(self, unit: UnitName) -> SavedRestart:
+        """Return the record of a unit's restart."""
+        record = self._records.get(restart_of(unit))
+        return record if isinstance(record, SavedRestart) else NO_RESTART
+
     def save(self, unit: UnitName, record: SavedState) -> None:
         """Replace the unit's record of the same type. The file is written only if a value changes."""
         name, known = self._slot(unit, record)
@@ -110,6 +125,8 @@ class SavedStates:
             return bound_of(unit), self.bound_target(unit)
         if isinstance(record, SavedPendingTarget):
             return pending_of(unit), self.pending_target(unit)
+        if isinstance(record, SavedRestart):
+            return restart_of(unit), self.restart(unit)
         if isinstance(record, SavedDeadline):
             return deadline_of(unit), self._records.get(deadline_of(unit), NO_DEADLINE)
         return unit, self.run(unit)

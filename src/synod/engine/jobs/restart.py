@@ -6,7 +6,6 @@ following cases, so the agent watches the job itself:
 
 - The gate of the start half calls the agent long after the user's command. That call is usually not a new
   start request.
-- The gate of an automatic restart (Restart=) is no request that could undo a stop.
 - A stop job that replaces a restart causes no call, because the hold has already called for the restart.
 - A stop job that replaces a start causes no call either, because the hold starts only after its unit.
 """
@@ -19,9 +18,10 @@ from synod.engine.dependencies.start_check import StartCheck
 from synod.engine.dependencies.stop_cause import Phase, StopCause, StopCauses
 from synod.engine.jobs.request_state import PendingGate
 from synod.engine.units.exclusive import ExclusiveController
+from synod.engine.units.unfinished_restarts import UnfinishedRestarts
 from synod.model.commands import Desired
 from synod.model.transaction import is_stopped_since
-from synod.model.unit_state import AUTO_RESTART, RESTART_JOBS, LocalUnit, hold_of
+from synod.model.unit_state import RESTART_JOBS, LocalUnit, hold_of
 
 
 class Restarts:
@@ -34,15 +34,15 @@ class Restarts:
         exclusive: ExclusiveController,
         causes: StopCauses,
         proposals: Proposals,
+        unfinished: UnfinishedRestarts,
     ) -> None:
         self._view = view
         self._start_check = start_check
         self._exclusive = exclusive
         self._causes = causes
         self._proposals = proposals
+        self._unfinished = unfinished
         self._begun: dict[UnitName, Usec] = {}
-        self._automatic: dict[UnitName, None] = {}
-        """Units that PID 1 restarts by itself, until the start half of that restart has ended."""
         self._pulling: dict[UnitName, int] = {}
         """Restarts that began while a required unit was down, with the applied log index at that time."""
         self._unchecked: dict[UnitName, None] = {}
@@ -60,10 +60,7 @@ class Restarts:
     def reconcile(self, unit: UnitName) -> None:
         """Record the beginning or the end of a unit's restart job."""
         view, seen = self._view, self._view.observed(unit)
-        if seen.sub.startswith(AUTO_RESTART):
-            self._automatic[unit] = None
-        elif not seen.is_called or seen.is_populated:
-            self._automatic.pop(unit, None)
+        self._unfinished.follow(unit)
         if seen.job in RESTART_JOBS and not seen.is_down and unit not in self._begun:
             self._begun[unit] = view.now
             if not view.is_current:
@@ -110,24 +107,13 @@ class Restarts:
         """Whether the call of the unit's gate belongs to a restart that needs no log entry.
 
         That is so if the unit should still run here, and its required units were up when the restart began
-        or have been stopped since.
+        or have been stopped since. If the unit should not run here, only an automatic restart needs none.
         """
-        view = self._view
-        if self.pulls(unit):
-            return False
+        view, is_automatic = self._view, self._unfinished.is_automatic_at_gate(unit)
         may_stay = not view.is_exclusive(unit) or (view.row(unit).is_wanted and view.grant(unit) is not None)
-        return (
-            unit in self._begun and may_stay and self._proposals.proposed_state(unit) is not Desired.STOPPED
-        )
-
-    def would_undo_stop(self, unit: UnitName) -> bool:
-        """Whether the gate of a stopped exclusive unit calls for an automatic restart.
-
-        A user's start during RestartSec= pulls in the gate while the unit still waits, and is a request.
-        """
-        view = self._view
-        is_automatic = unit in self._automatic and view.observed(unit).sub != AUTO_RESTART
-        return is_automatic and view.is_exclusive(unit) and view.row(unit).desired is Desired.STOPPED
+        if not may_stay or self._proposals.proposed_state(unit) is Desired.STOPPED:
+            return is_automatic
+        return (is_automatic or unit in self._begun) and not self.pulls(unit)
 
     def pulls(self, unit: UnitName) -> bool:
         """Whether a restart must request the units that it requires, and would undo no later stop."""

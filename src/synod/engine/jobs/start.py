@@ -91,7 +91,9 @@ class StartRequests:
         self._boot = BootRequests(view, proposals, per_node.pending)
         self.cancellations: Final = Cancellations(view, stop_causes, exclusive, proposals)
         self.stale_awaits: Final = StaleAwaits(view, mirrors)
-        self.restarts: Final = Restarts(view, start_check, exclusive, stop_causes, proposals)
+        self.restarts: Final = Restarts(
+            view, start_check, exclusive, stop_causes, proposals, per_node.restarts
+        )
         self._resumption = Resumption(view, saved, exclusive, self.cancellations, self.stale_awaits)
         self.waiters: Final = Waiters(view, mirrors, self._resumption)
         self._proposer = DesiredStateProposer(
@@ -215,8 +217,9 @@ class StartRequests:
         controller repeats it later.
         """
         unit = request.unit
-        is_postponed = self._exclusive.is_starting(unit) and not self._exclusive.is_open(unit)
-        return request.job in NO_START or is_postponed or self.restarts.would_undo_stop(unit)
+        return request.job in NO_START or (
+            self._exclusive.is_starting(unit) and not self._exclusive.is_open(unit)
+        )
 
     def _dismiss(self, client: int, request: GateRequest) -> None:
         """Reply to an obsolete gate, after a delay if its start job is gone.

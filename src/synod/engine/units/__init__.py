@@ -9,6 +9,7 @@ open or close its gate, request a job, or propose a log entry. Start reading at 
 - losses: the end of a unit that must stay active, which nobody has requested.
 - in_place: recovers the exclusive units of one of two machines while the other is lost.
 - per_node: the controller of units with Instances=all.
+- instance_recovery, unfinished_restarts: when an instance is started again; restarts in progress.
 - elections: stops the instance of a drained node that keeps a role from moving.
 - gates: the files in /run/synod/grant that let PID 1 start a unit, and start locks.
 - reporter: reports this node, its annotations and the states of its units.

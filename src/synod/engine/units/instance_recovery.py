@@ -6,8 +6,8 @@ agent begins again with the count 0.
 
 The hold shows how an instance has ended, even to a new agent. It becomes active after every start that has
 passed the gate, also after a start that failed or was skipped, and only a stop job ends it. So an instance
-that is down while its hold is active has ended by itself. The exception is a restart by Restart=, which ends
-the hold, and whose start may then fail at the gate.
+that is down while its hold is active has ended by itself. So has one that a restart has left down, although
+the restart has ended the hold (unfinished_restarts.py).
 """
 
 from collections.abc import Iterable
@@ -19,11 +19,12 @@ from synod.base.usec import Usec, format_span
 from synod.engine.context.view import NodeView
 from synod.engine.units import losses
 from synod.engine.units.fail_counts import FailCounts
+from synod.engine.units.unfinished_restarts import UnfinishedRestarts
 from synod.model.commands import Desired
 from synod.model.rows import FailCount, Row
 from synod.model.transaction import Transaction
 from synod.model.unit_recovery import after_pause, counted, pause_usec
-from synod.model.unit_state import AUTO_RESTART, LocalUnit, hold_of
+from synod.model.unit_state import LocalUnit, hold_of
 
 
 @dataclass(slots=True)
@@ -39,8 +40,6 @@ class _Record:
     """Whether the instance was seen with a process or a job since its last end."""
     is_stopped: bool = False
     """Whether that run has had a stop job."""
-    is_restarting: bool = False
-    """Whether PID 1 has begun an automatic restart that has not started a process yet."""
     is_judged: bool = False
     """Whether the end that the active hold stands for was dealt with."""
     is_hold_read: bool = False
@@ -53,8 +52,9 @@ class _Record:
 class InstanceRecovery:
     """Follows the ends of this node's per-node instances."""
 
-    def __init__(self, view: NodeView, fail_counts: FailCounts) -> None:
+    def __init__(self, view: NodeView, fail_counts: FailCounts, restarts: UnfinishedRestarts) -> None:
         self._view = view
+        self._restarts = restarts
         self._fail_counts = fail_counts
         self._records: dict[UnitName, _Record] = {}
         self._pauses: dict[UnitName, Usec] = {}
@@ -94,12 +94,8 @@ class InstanceRecovery:
     def lose(self, unit: UnitName, reason: str, *, rules_out_node: bool) -> None:
         """Have the end of the present run count as a failure, even if a stop job ends it."""
         record = self._record(self._view.row(unit))
-        record.loss, record.rules_out_node, record.is_restarting = reason, rules_out_node, False
+        record.loss, record.rules_out_node = reason, rules_out_node
         self._view.outbox.enqueue([unit])
-
-    def note_stop(self, unit: UnitName) -> None:
-        """Record an administrator's stop, whose job may end before it is observed."""
-        self._record(self._view.row(unit)).is_restarting = False
 
     def _record(self, row: Row) -> _Record:
         record = self._records.setdefault(row.unit, _Record(row.revision))
@@ -118,25 +114,23 @@ class InstanceRecovery:
         restarts, reason = self._fail_counts.take_restarts(unit)
         if restarts:
             self._fail_counts.add(unit, restarts, reason)
-        is_waiting = not (seen.is_up or seen.is_populated or seen.job == "stop")
-        record.is_restarting = is_waiting and (record.is_restarting or seen.sub == AUTO_RESTART)
         if not seen.is_gone or view.jobs.is_being_started(unit):
             self._follow_run(record, seen)
             return False
         is_held = view.observed(hold).is_up
         record.is_judged = record.is_judged and is_held
-        if is_held and not record.is_judged and is_wanted and self.covers(unit) and not record.loss:
+        is_unrequested = (is_held and not record.is_judged) or self._restarts.has_begun(unit)
+        if is_unrequested and is_wanted and self.covers(unit) and not record.loss:
             if not record.is_hold_read:
                 record.is_hold_read = True
                 view.jobs.invalidate(hold)
             if view.jobs.is_stale(hold):
                 return False
-            record.loss = losses.end_reason(seen)
-        is_unstarted = record.is_restarting and not is_held and self.covers(unit)
-        loss = record.loss or ("its automatic restart has not started it" if is_unstarted else "")
-        has_ended, is_stopped = record.has_run and not seen.was_skipped, record.is_stopped
+            record.loss = losses.end_reason(seen) if is_held else "its restart has not started it"
+        self._restarts.forget(unit)
+        loss, has_ended, is_stopped = record.loss, record.has_run and not seen.was_skipped, record.is_stopped
         record.is_judged, record.loss = is_held, ""
-        record.has_run = record.is_stopped = record.is_hold_read = record.is_restarting = False
+        record.has_run = record.is_stopped = record.is_hold_read = False
         if not is_wanted:
             return False
         if loss and row.is_recovered:

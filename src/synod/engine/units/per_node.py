@@ -25,6 +25,7 @@ from synod.engine.protocol.events import JobDone
 from synod.engine.units.fail_counts import FailCounts
 from synod.engine.units.gates import Gates
 from synod.engine.units.instance_recovery import InstanceRecovery
+from synod.engine.units.unfinished_restarts import UnfinishedRestarts
 from synod.model import adoption
 from synod.model.commands import Desired, OneshotResult
 from synod.model.rows import Grant, barred
@@ -98,7 +99,8 @@ class PerNodeController:
         self._causes = causes
         self._start_check = start_check
         self._saved = saved
-        self.recovery: Final = InstanceRecovery(view, fail_counts)
+        self.restarts: Final = UnfinishedRestarts(view, saved)
+        self.recovery: Final = InstanceRecovery(view, fail_counts, self.restarts)
         self.oneshot_results: Final = OneshotResults(view)
         self._handled: dict[UnitName, int] = {}
         """For each unit, the revision of the last request that was carried out."""
@@ -259,7 +261,7 @@ class PerNodeController:
         """Record whether the latest stop of an instance is an administrator's."""
         self._stopped_revisions[unit] = self._view.row(unit).revision if is_by_hand else 0
         if is_by_hand:
-            self.recovery.note_stop(unit)
+            self.restarts.forget(unit)  # the stop job may end before it is observed
         self._view.outbox.enqueue([unit])
 
     def stopped_revision(self, unit: UnitName) -> int:
