@@ -89,14 +89,25 @@ def test_the_stop_of_a_provider(key: str, instances: int | None) -> None:
 
 
 @KINDS
-def test_a_stop_while_a_local_dependency_hangs(db: UnitSpec) -> None:
+@pytest.mark.parametrize("origin", ["agent", "systemctl", "earlier agent", "restart"])
+def test_a_stop_while_a_local_dependency_hangs(db: UnitSpec, origin: str) -> None:
     world = cluster(db)
     files = world["b"].files
     files.plain[u("engine")] = None
     files.local.append(UnitFile(unit=u("db"), requires=(u("engine"),), after=(u("engine"),)))
     files.load(world["b"].specs)
+    if origin == "restart":
+        succeeds(world, StartUnits(unit=u("db"), is_waiting=True))
     behave(world, "engine", start_usec=NEVER)
-    succeeds(world, StartUnits(unit=u("db"), is_waiting=False))
+    if origin == "restart":
+        world.systemctl("b", "restart", u("engine"))
+    elif origin == "systemctl":
+        world.systemctl("b", "start", u("db"))
+    else:
+        succeeds(world, StartUnits(unit=u("db"), is_waiting=False))
+    if origin == "earlier agent":
+        world["b"].kill_agent()
+    world.run(3 * SEC)
     assert world["b"].services.job_of(u("db")) == "start"
     succeeds(world, StopUnits(unit=u("db"), is_waiting=True))
     assert world["b"].services.show(u("db")).is_gone

@@ -232,7 +232,7 @@ class ExclusiveController:
         if run.state is RunState.RELEASING:
             return
         self._release_start_lock(unit, grant, seen)
-        run.note_job(seen)
+        run.note_job(seen, is_open=self.is_open(unit))
         if restarts and not (run.attempt.loss or self._is_unwanted(unit, grant, run)):
             self._count_restarts(unit, run, restarts, reason)
         if self._serve_request(unit, grant, run, seen):
@@ -471,7 +471,7 @@ class ExclusiveController:
             self._request_stop_job(unit, run)
 
     def _may_cancel_start(self, unit: UnitName, run: ExclusiveRun, seen: LocalUnit) -> bool:
-        """Whether a stop job may replace the controller's own start job, which might never end.
+        """Whether a stop job may replace a start job that makes no request, and might never end.
 
         The start of a oneshot without RemainAfterExit= is its work. If that unit is still wanted, it may
         finish, so that no work is left half done. So may a start that is merely unneeded, as in systemd.
@@ -480,7 +480,9 @@ class ExclusiveController:
         is_unrequested_stop = row.desired is Desired.STOPPED and row.may_be_pulled_in
         is_unneeded = is_unrequested_stop and row.spec is not None and row.spec.stops_when_unneeded
         is_working = not seen.is_down and (is_unneeded or (seen.is_batch and row.is_due))
-        has_start_job = run.is_starting and seen.job == "start"
+        has_start_job = (
+            seen.job == "start" if run.is_starting else run.is_start_admitted and not row.is_wanted
+        )
         return has_start_job and not (is_working or view.jobs.is_being_stopped(unit))
 
     def _request_stop_job(self, unit: UnitName, run: ExclusiveRun) -> None:

@@ -293,6 +293,8 @@ class ExclusiveRun:
     """A start job began under a revoked grant, so that a failed stop is repeated after it."""
     may_be_released: bool = False
     """The release was proposed. The log may have it, also after the proposal has timed out."""
+    is_start_admitted: bool = False
+    """The unit's start job has found the gate open, so it will make no request, whoever has enqueued it."""
 
     @property
     def is_starting(self) -> bool:
@@ -376,8 +378,10 @@ class ExclusiveRun:
         self.served_request = request
         self.defers_revocation = self.defers_revocation or defers_revocation
 
-    def note_job(self, seen: LocalUnit) -> None:
-        """Let a revocation take effect when the start job that has deferred it is over."""
+    def note_job(self, seen: LocalUnit, *, is_open: bool) -> None:
+        """Follow the unit's start job. A revocation that it has deferred takes effect when it is over."""
+        if not seen.is_unclear:
+            self.is_start_admitted = seen.job == "start" and (self.is_start_admitted or is_open)
         if not (self.has_job or seen.job == "start" or seen.is_unclear):
             self.defers_revocation = False
 
