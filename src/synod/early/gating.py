@@ -1,34 +1,11 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Which units get a gate: the facts about [X-Synod] on which the generator and the agent must agree."""
 
-from synod.early.unit_names import UNIT_NAME_LENGTH_MAX
+from synod.early.unit_names import OWN_UNITS, UNIT_NAME_LENGTH_MAX
 from synod.early.unit_search import is_type_wide
 from synod.early.unit_syntax import IniFile
 
 SECTION = "X-Synod"
-
-OWN_UNITS = (
-    "synod.service",
-    "synod.target",
-    "synod-mirror@",
-    "synod-bound@",
-    "synod-await@",
-    "synod-gate@",
-    "synod-hold@",
-    "synod-pending@",
-    "synod-drain.",
-    "synod-isolate.",
-    "synod-watchdog.",
-    "synod-skip-initrd.",
-    "synod-pre.target",
-    "synod-disks.",
-    "synod-health@",
-    "synod-mount-users@",
-    "synod-ocf-stop@",
-    "synod-proof@",
-    "synod-lock-holders.",
-)
-"""The name prefixes of Synod's own units. synod-address@ is not listed: it is placed like any other unit."""
 
 NAME_LENGTH_MAX = UNIT_NAME_LENGTH_MAX - len("synod-pending@.target")
 """The longest unit name that still fits into the names of its helper units, such as its gate and mirror."""

@@ -17,6 +17,29 @@ UNIT_TYPES = (
 UNIT_NAME_LENGTH_MAX = 255
 NAME_CHARACTERS = "abcdefghijklmnopqrstuvwxyz-.@0123456789:_\\ABCDEFGHIJKLMNOPQRSTUVWXYZ"
 
+OWN_UNITS = (
+    "synod.service",
+    "synod.target",
+    "synod-mirror@",
+    "synod-bound@",
+    "synod-await@",
+    "synod-gate@",
+    "synod-hold@",
+    "synod-pending@",
+    "synod-drain.",
+    "synod-isolate.",
+    "synod-watchdog.",
+    "synod-skip-initrd.",
+    "synod-pre.target",
+    "synod-disks.",
+    "synod-health@",
+    "synod-mount-users@",
+    "synod-ocf-stop@",
+    "synod-proof@",
+    "synod-lock-holders.",
+)
+"""The name prefixes of Synod's own units. synod-address@ is not listed: it is placed like any other unit."""
+
 _ALIASABLE = ("service", "socket", "target", "device", "timer", "path")
 _HEX_DIGITS = "0123456789abcdefABCDEF"
 

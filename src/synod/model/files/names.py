@@ -9,18 +9,23 @@ import re
 from typing import Final
 
 from synod.base.ids import is_unit_name
+from synod.early.unit_names import OWN_UNITS
 
 QUADLET_TYPES: Final = ("container", "pod", "kube", "volume", "network", "image", "build")
 SITE_VARIABLES: Final = "site.env"
 """The only distributed file that belongs to no unit: a site's own variables (synod-sites(7))."""
 
 _DROPIN: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.:@+-]{0,200}\.conf")
-_OWN: Final = re.compile(
-    r"synod(?:-|-(?:mirror|bound|await|gate|hold|pending|disks|drain|watchdog|pre|health"
-    r"|bus|fence-|fence-bus|fenced|groups|hooks|kubernetes|lock-|lock-holders|mount-|mount-users"
-    r"|ocf-stop|proof|skip-|skip-initrd|isolate))?[.@]"
+_DAEMONS: Final = (
+    "synod-bus.",
+    "synod-fence-bus.",
+    "synod-fenced.",
+    "synod-groups.",
+    "synod-hooks.",
+    "synod-kubernetes.",
 )
-"""Synod's units except those that users configure, and the prefixes whose drop-ins apply to them."""
+"""Synod's other daemons. Unlike OWN_UNITS, they may be named in an annotation."""
+_STEMS: Final = frozenset(re.split("[.@]", prefix)[0] for prefix in (*OWN_UNITS, *_DAEMONS))
 
 
 def stem_of(name: str) -> str:
@@ -40,6 +45,13 @@ def is_site_file(name: str) -> bool:
     return name == SITE_VARIABLES or name.endswith(("/site.conf", "-site.conf"))
 
 
+def _changes_own_units(name: str) -> bool:
+    """Whether a file belongs to one of Synod's units, or to a prefix such as ``synod-.service``."""
+    stem = re.split("[.@]", name)[0]
+    is_prefix = stem.endswith("-") and stem != "synod-ocf-"  # which also configures the OCF roles
+    return stem in _STEMS or (is_prefix and any(own.startswith(stem) for own in _STEMS))
+
+
 def name_problem(name: str) -> str:
     """Return why no file may be installed under a name, as one line; "" if the name is valid."""
     if name == SITE_VARIABLES:
@@ -50,7 +62,7 @@ def name_problem(name: str) -> str:
         return f"{name[:300]!r} is not the name of a unit file, a Quadlet file or a drop-in UNIT.d/NAME.conf"
     if dropin.startswith("zzzz-synod"):
         return f"the name '{name}' is reserved for the drop-ins that Synod writes; rename the file"
-    if _OWN.match(name):
+    if _changes_own_units(name):
         # A mistake in such a file could stop every agent, and with them the means to undo it.
         return f"'{name}' changes Synod's own units; install it by hand, on one node at a time"
     return ""
