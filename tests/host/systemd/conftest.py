@@ -104,6 +104,8 @@ class FakeSystemd:
     unanswered: list[Message] = field(default_factory=list)
     errors: dict[str, str] = field(default_factory=dict)
     """Methods that are refused, with the name of the error."""
+    answers_only_ping: bool = False
+    """All other methods are refused, as by a wrong policy of the bus."""
     is_crowded: bool = False
     """The message bus takes no more calls that keep units loaded."""
     removes_first: bool = False
@@ -198,6 +200,8 @@ class FakeSystemd:
             return None
         member, body = message.member, list(message.body)
         self.calls.append((member, body))
+        if self.answers_only_ping and member != "Ping":
+            return self.refuse(message, "org.freedesktop.DBus.Error.AccessDenied", "Rejected send message.")
         if member in self.errors:
             return self.refuse(message, self.errors[member], "it failed")
         if member in self.silent:

@@ -241,7 +241,7 @@ async def test_small_calls(manager, systemd):
 
 
 async def test_a_silent_manager_fails_a_ping(manager, systemd):
-    systemd.silent.add("Ping")
+    systemd.silent.add("ListUnitsByNames")
     with pytest.raises(TimedOutError):
         await manager.ping(Usec(100_000))
 

@@ -62,14 +62,15 @@ async def test_a_refused_search_for_parts_is_repeated(runner, systemd, events):
 
 
 async def test_calls_that_have_timed_out_do_not_exhaust_the_limit_of_the_bus(runner, manager, systemd):
-    systemd.silent.add("Ping")
+    systemd.silent.add("ListUnitsByNames")
     for _ in range(2 * REPLIES_MAX):
         with pytest.raises(SynodError):
             await manager.ping(Usec(2 * USEC_PER_MSEC))
-    assert 0 < systemd.count("Ping") < REPLIES_MAX
+    assert 0 < len(systemd.unanswered) < REPLIES_MAX
+    systemd.silent.clear()
     read = asyncio.ensure_future(runner.read("db.service"))
     for message in systemd.unanswered:
-        systemd.connection.send(Message.new_method_return(message))
+        systemd.connection.send(Message.new_method_return(message, "a(ssssssouso)", [[]]))
     assert (await read).is_up
 
 
@@ -95,11 +96,11 @@ async def test_a_failed_read_that_is_reported_late_is_repeated_again(runner, sys
 
 
 @pytest.mark.slow
-async def test_a_pid_1_that_only_refuses_does_not_count_as_answering(manager, systemd, events):
+async def test_a_pid_1_that_refuses_all_but_ping_does_not_count_as_answering(manager, systemd, events):
     checks = asyncio.create_task(ManagerMonitor(manager._bus, manager, events.put_nowait)._keep_checked())
     try:
         assert (await events.get()).is_answering
-        systemd.errors["Ping"] = ERROR + "NoMemory"
+        systemd.answers_only_ping = True
         assert not (await events.get()).is_answering
     finally:
         checks.cancel()

@@ -17,7 +17,7 @@ from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.protocol.events import Event, ManagerChecked
 from synod.host.systemd.bus import Bus, Peer
 from synod.host.systemd.manager import Manager
-from synod.host.systemd.names import NAME, PATH, PRIVATE_SOCKET, SYSTEM_BUS_SOCKET
+from synod.host.systemd.names import NAME, PRIVATE_SOCKET, SYSTEM_BUS_SOCKET
 
 CHECK_SEC: Final = 5.0
 """The interval between two checks. A restart of the message bus takes less time."""
@@ -68,18 +68,18 @@ class ManagerMonitor:
                 continue
             _logger.warning("PID 1 does not answer through the message bus, using its private socket.")
             self._bus.connect_to(Peer(name=NAME, path=PRIVATE_SOCKET))
-            while not await _answers_through_bus():  # noqa: ASYNC110 (there is no signal)
+            while not await _answers_through_bus(self._manager):  # noqa: ASYNC110 (there is no signal)
                 await asyncio.sleep(CHECK_SEC)
             _logger.info("The message bus works again.")
             self._is_silent.clear()
             self._bus.connect_to(None)
 
 
-async def _answers_through_bus() -> bool:
+async def _answers_through_bus(manager: Manager) -> bool:
     await _greeting(SYSTEM_BUS_SOCKET)
     try:
         async with Bus(timeout_usec=PING_USEC).passing() as bus:
-            await bus.call(destination=NAME, path=PATH, interface="org.freedesktop.DBus.Peer", member="Ping")
+            await manager.ping(bus=bus)
     except SynodError:
         return False
     return True

@@ -255,15 +255,12 @@ class Manager:
         conditions = await self._property(path_of(unit), UNIT, "Conditions")
         return tuple(one[3] for one in conditions if tuple(one[:3]) == ("ConditionPathExists", False, False))
 
-    async def ping(self, timeout_usec: Usec | None = None) -> None:
-        """Return when PID 1 itself has replied to a ping."""
-        await self._bus.call(
-            destination=NAME,
-            path=PATH,
-            interface="org.freedesktop.DBus.Peer",
-            member="Ping",
-            timeout_usec=timeout_usec,
-        )
+    async def ping(self, timeout_usec: Usec | None = None, bus: Bus | None = None) -> None:
+        """Return when PID 1 has answered a query that costs it nothing.
+
+        org.freedesktop.DBus.Peer.Ping would not do: a policy of the bus may pass it and refuse all else.
+        """
+        await self._call("ListUnitsByNames", "as", [], timeout_usec=timeout_usec, bus=bus)
 
     async def daemon_reload(self) -> None:
         """Reload all unit files and run the generators; blocks PID 1 meanwhile."""
