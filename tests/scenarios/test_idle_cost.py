@@ -61,7 +61,7 @@ def test_the_leader_checks_a_node_only_when_it_is_missing(nodes: str) -> None:
     def is_any_checked() -> bool:
         with cProfile.Profile() as calls:
             world.run(SECONDS * SEC)
-        return any(one.code is FailureDetector._check_online.__code__ for one in calls.getstats())
+        return any(one.code is FailureDetector._check_alive.__code__ for one in calls.getstats())
 
     def is_balanced() -> bool:
         parents = [parent for name in nodes if (parent := node_of(world, name).view.parent)]

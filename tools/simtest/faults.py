@@ -7,6 +7,7 @@ from typing import Final
 
 from simtest import obstacles
 from simtest.checks.base import is_active
+from simtest.history import value_of
 from simtest.world import CheckedWorld
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
@@ -60,7 +61,8 @@ def do(world: CheckedWorld, fault: Fault) -> None:
             fault = replace(fault, node=NodeName(holders[0]), unit=unit)
             break
     machine = world.machines[fault.node]
-    departing = [one.name for one in world.machines.values() if one.is_on and _is_departing(one)]
+    departing = [one.name for one in world.machines.values() if one.is_on and _may_lack_lease(world, one)]
+    world.history.faults += 1
     _INJECTORS[fault.name](world, machine, fault)
     for name, one in world.machines.items():
         is_gone = not one.is_on or any(world.network.is_cut(name, other) for other in world.machines)
@@ -68,8 +70,12 @@ def do(world: CheckedWorld, fault: Fault) -> None:
             world.history.vanished[name] = one.is_going_down
 
 
-def _is_departing(machine: Machine) -> bool:
-    return machine.is_going_down or not machine.is_agent_wanted
+def _may_lack_lease(world: CheckedWorld, machine: Machine) -> bool:
+    """Whether a machine's agent was stopped, or it shuts down while the quorum may be ending as planned."""
+    history = world.history
+    is_alone = bool(history.rests) and history.faults == 1 and len(world.machines) > PAIR
+    keeps_lease = is_alone and machine.is_going_down and value_of(history.pauses) is False
+    return (machine.is_going_down or not machine.is_agent_wanted) and not keeps_lease
 
 
 _Injector = Callable[[CheckedWorld, Machine, Fault], None]

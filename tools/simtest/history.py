@@ -118,6 +118,8 @@ class History(Checker):
         """When a machine last booted, or lost a process with its power."""
         self.vanished: dict[NodeName, bool] = {}
         """The machines that a fault has hit in a shutdown (True) or without an agent, since a rest."""
+        self.faults = 0
+        """The number of faults and operations that were injected since a rest."""
         self._doubtful: dict[UnitName, None] = {}
         self._ever_doubtful: dict[UnitName, None] = {}
         self.is_undisturbed = False
@@ -306,7 +308,7 @@ class History(Checker):
         self.rests.append(then)
         for write in self._open:
             write.until = min(write.until, then - 1)
-        self._open, self._doubtful, self.vanished = [], {}, {}
+        self._open, self._doubtful, self.vanished, self.faults = [], {}, {}, 0
         for unit, spec in self.specs.items():
             running = [name for name, one in self._machines.items() if is_active(one, unit)]
             for name in running:

@@ -45,6 +45,8 @@ LEASE_USEC: Final = Usec(5 * USEC_PER_SEC)
 DEFAULT_LEASE_USEC: Final = Usec(11 * USEC_PER_SEC)
 """The default of LeaseSec=: the shortest lease in whole seconds that outlasts an outage of 3 s, a pause of
 2 s and the restart of a hung agent, each with a margin (engine/fencing/lease.py)."""
+LEASED_SHUTDOWN_LEVEL: Final = 2
+"""The feature level from which a node keeps its lease and its watchdog while it shuts down."""
 _ADDRESS: Final = re.compile(r"(\d{1,3}\.){3}\d{1,3}|[0-9a-f:]{2,39}(%[\w-]{1,15}(\.\d{1,4})?)?", re.ASCII)
 
 
@@ -614,6 +616,11 @@ class NodeRow:
     def ends_with_lease(self) -> bool:
         """Whether the expiry of the lease is proof that this incarnation runs no exclusive unit."""
         return self.has_watchdog or self.newcomer == self.hardware
+
+    @property
+    def is_leaving_with_lease(self) -> bool:
+        """Whether the node shuts down, and is lost if its lease expires meanwhile (docs/safety.md, 4.2)."""
+        return self.state is NodeState.LEAVING and self.has_watchdog
 
     @property
     def is_present(self) -> bool:

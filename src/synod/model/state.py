@@ -104,7 +104,7 @@ from synod.model.node_events import NodeEvent
 from synod.model.ocf import OcfCommand, SetOcfAttribute
 from synod.model.ocf_rules import ResourceRules
 from synod.model.providers import Occasion, Providers
-from synod.model.rows import NodeRow, Row, barred
+from synod.model.rows import LEASED_SHUTDOWN_LEVEL, NodeRow, Row, barred
 from synod.model.sites.attributes import spread_attributes, with_nodes
 from synod.model.sites.table import SiteTable
 from synod.model.spec_index import Edges, SpecIndex
@@ -490,7 +490,9 @@ class ClusterState:
 
     def _set_node(self, command: SetNode, index: int) -> Change:
         row = self.nodes[command.node]
-        if not command.boot and row.state in (NodeState.LEFT, NodeState.LEAVING, NodeState.UNMANAGED):
+        is_leased = row.is_leaving_with_lease and self.level >= LEASED_SHUTDOWN_LEVEL
+        has_departed = row.state in (NodeState.LEFT, NodeState.LEAVING, NodeState.UNMANAGED)
+        if not command.boot and has_departed and not is_leased:
             return Change(refusal=f"'{command.node}' has declared itself {row.state}")
         if command.since is not None and command.since != row.since:
             return Change(refusal=f"'{command.node}' became {row.state} by a later log entry")

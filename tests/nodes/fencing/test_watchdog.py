@@ -21,6 +21,7 @@ ONESHOT = "Type=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true\n"
 UNITS = {
     "db": f"{COPY} 0\n",
     "deaf": f"{COPY} 60\nRestart=always\nExecStopPost=/bin/touch /run/cleaned\n",
+    "slow": f"{COPY} {3 * FAST_LEASE_SEC}\nExecStopPost=/bin/touch /var/lib/slow-has-stopped\n",
     "asked": f"{COPY} 60\nExecStop=-/bin/sleep 60\n",
     "volume": f"{ONESHOT}ExecStop=/bin/true\n[Unit]\nBefore=deaf.service\n",
     "hanging": f"{ONESHOT}ExecStop=/bin/sleep 60\n",
@@ -140,6 +141,23 @@ def test_a_shutdown_after_a_stop_of_the_agent_moves_the_units(booted: Cluster, v
     booted.run(HOME, "sh", "-c", f"systemctl stop synod.service && systemctl {verb}")
     await_takeover(booted, "db", since)
     drop(booted, "db")
+
+
+@pytest.mark.parametrize("loses_power", [False, True])
+def test_a_shutdown_keeps_the_lease_for_a_slow_stop(booted: Cluster, loses_power: bool) -> None:
+    start(booted, "slow")
+    since = time.time()
+    booted.run(HOME, "systemctl", "poweroff")
+    end = since + 1.5 * FAST_LEASE_SEC
+    booted.wait(lambda: copies(booted.lab, "slow")[-1].until > end, "the stop outlasts the lease")
+    assert copies(booted.lab, "slow")[-1].node == HOME
+    if loses_power:
+        booted.lab.kill(HOME)
+    await_takeover(booted, "slow", since)
+    booted.wait(lambda: not booted.lab.is_on(HOME), "the node is off")
+    booted.power_on([HOME])
+    assert (booted.run(HOME, "rm", "/var/lib/slow-has-stopped").returncode != 0) == loses_power
+    drop(booted, "slow")
 
 
 def test_the_deadline_outlasts_the_process(booted: Cluster) -> None:

@@ -55,11 +55,8 @@ def test_a_node_that_is_off_is_removed_and_then_starts_nothing(world: CheckedWor
     assert synodctl(world, B, Leave()).status == ExitStatus.NOT_QUORATE
 
 
-@pytest.mark.parametrize("slow", ["db", "each"])
-def test_a_node_that_disappears_during_its_shutdown_is_not_known_to_be_off(
-    world: CheckedWorld, slow: str
-) -> None:
-    behave(world, slow, stop_usec=60 * SEC)
+def test_a_node_that_disappears_during_its_shutdown_is_not_known_to_be_off(world: CheckedWorld) -> None:
+    behave(world, "each", stop_usec=60 * SEC)
     world[B].shut_down(is_reboot=False)
     world.run(2 * SEC)
     cut_off(world)

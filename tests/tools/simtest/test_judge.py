@@ -115,20 +115,23 @@ def test_a_recovery_that_starts_a_stopped_provider_is_caught(monkeypatch: Patch)
         converge(world, rest_usec=SEC)
 
 
-@pytest.mark.parametrize("has_devices", [False, True])
-def test_a_power_loss_in_a_shutdown_is_excused_only_without_a_device(
-    monkeypatch: Patch, *, has_devices: bool
+@pytest.mark.parametrize("case", ["alone", "after a fault", "with devices"])
+def test_a_power_loss_in_a_shutdown_is_excused_only_if_no_proof_is_certain(
+    monkeypatch: Patch, case: str
 ) -> None:
     world = started()
+    world.history.rest()
     home = NodeName(where(world, "db"))
     behave(world, "db", stop_usec=5 * SEC)
-    if has_devices:
+    if case != "alone":
+        do(world, Fault(0, "reload", home, DB.unit, home, 0))
+    if case == "with devices":
         with_devices(world, home, "works", *"abc".replace(home, ""))
     fences_no_lost_node(monkeypatch)
     for name in ("reboot", "power"):
         do(world, Fault(0, name, home, DB.unit, home, 999))
         world.run(SEC)
-    with pytest.raises(ViolationError, match="L1 down") if has_devices else nullcontext():
+    with nullcontext() if case == "after a fault" else pytest.raises(ViolationError, match="L1 down"):
         outlast(world, 0)
 
 

@@ -113,7 +113,7 @@ class Scene:
         devices = [one.devices.get(name) for one in self._machines.values() if one is not machine]
         was_managed = machine.is_agent_wanted or machine.is_going_down
         is_gone = not machine.is_on or name in self.cut_off or machine.bus_error is not None
-        if name in self._history.vanished:  # it had given up its lease (docs/safety.md, 4.1 and 4.2)
+        if name in self._history.vanished:  # it may have had no lease (docs/safety.md, 4.1 and 4.2)
             was_managed = self._history.vanished[name] and set(devices) == {"works"}
         return is_gone and was_managed and set(devices) in ({None}, {"works"})
 

@@ -6,8 +6,8 @@ state to the log, and only then lets units stop or the watchdog be disarmed (doc
 Every wait has a timeout, so that a machine can shut down without a quorum.
 
 - Shutdown: commit ``leaving``, let PID 1 stop the units, and keep the agent running until the log has
-  recorded that they are down. If a stop has failed, the log would wait for ever for a machine that is off.
-  So the node arms its watchdog again and declares itself lost: the expiry of its lease is then the proof.
+  recorded that they are down. The node keeps its lease and its watchdog meanwhile, in case it fails. If a
+  stop has failed, the node declares itself lost: the expiry of its lease is then the proof.
 - Agent stop: commit ``unmanaged`` and wait until the watchdog is disarmed. The units keep running. Without
   that commit the watchdog stays armed, and the exclusive units stop when the lease expires.
 - ``synodctl leave``: see DepartureState, which docs/state-machines.md draws.
@@ -391,8 +391,14 @@ class Departure:
         return self._view.me in self._voters()
 
     def _is_quorum_ending(self) -> bool:
-        """Whether a voter has announced its departure, and the online voters are no majority."""
+        """Whether a voter has announced its departure, and the online voters are no majority.
+
+        The members of etcd may run on the nodes. So with etcd, a shutdown counts each node as a voter.
+        """
         nodes, voters = self._view.state.nodes, self._voters()
+        if not voters and self._view.is_leased_shutdown:
+            rows = (row for row in nodes.values() if row.state is not NodeState.LEFT)
+            voters = tuple(row.name for row in rows if row.role is not RequestedRole.SATELLITE)
         states = [nodes[name].state for name in voters if name in nodes]
         is_planned = NodeState.LEAVING in states or NodeState.UNMANAGED in states
         return is_planned and states.count(NodeState.ONLINE) < majority(len(voters))
@@ -407,7 +413,8 @@ class Departure:
     def _is_awaited(self) -> bool:
         """Whether this node's vote is needed to make it a learner, or to withdraw a peer's watchdog."""
         peers = self._peers_that_need_me() if self._is_quorate() else ()
-        return self._is_needed() or any(row.state is NodeState.ONLINE and row.has_watchdog for row in peers)
+        states = [row.state for row in peers if row.has_watchdog]
+        return self._is_needed() or NodeState.ONLINE in states or NodeState.LEAVING in states
 
     def _must_stay(self) -> bool:
         """Whether a peer that shuts down needs this node as its parent, or its vote to release its grants.
@@ -652,17 +659,16 @@ class Departure:
     def _propose(
         self, state: NodeState, timeout_usec: Usec, settled: Callable[[Change | None], None] | None = None
     ) -> int:
-        """Propose this node's new state, and withdraw the announcement of its watchdog.
+        """Propose this node's new state, and withdraw the announcement of its watchdog unless it shuts down.
 
-        A departing node disarms the watchdog. A node that stays must arm it before announcing it again.
-        Returns the proposal's number.
+        A node that stays must arm the watchdog before announcing it again. Returns the proposal's number.
         """
         view = self._view
         command = SetNode(
             node=view.me,
             state=state,
             boot=view.boot,
-            has_watchdog=False,
+            has_watchdog=None if view.is_leased_shutdown and state is NodeState.LEAVING else False,
             origin=view.origin,
             is_shutdown=view.is_shutting_down and state is NodeState.LEAVING,
         )

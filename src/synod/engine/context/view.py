@@ -20,7 +20,7 @@ from synod.engine.context.outbox import Outbox
 from synod.engine.protocol.messages import NodeRoute
 from synod.model.commands import NodeState, Origin, RequestedRole
 from synod.model.levels import SUPPORTED_LEVEL, level_of, upgrade_hint
-from synod.model.rows import Grant, Row
+from synod.model.rows import LEASED_SHUTDOWN_LEVEL, Grant, Row
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.model.transaction import stopping_cause
@@ -410,6 +410,11 @@ class NodeView:
         if self.is_self_fencing:
             return False
         return self.is_lease_useless or (self.has_partner and not self.is_yielding)
+
+    @property
+    def is_leased_shutdown(self) -> bool:
+        """Whether this node shuts down, and uses its watchdog like an online node (docs/safety.md, 4.2)."""
+        return self.is_shutting_down and self.state.level >= LEASED_SHUTDOWN_LEVEL
 
     @property
     def is_departure_committed(self) -> bool:

@@ -14,7 +14,7 @@ than a heartbeat timeout; it is not a reset of the machine. The leader declares 
    agent is probably restarting.
 3. The node has a watchdog and its lease has expired. Its exclusive units have then stopped, even if peers
    are still connected to it. To avoid this case, a leader that cannot reach a node transfers the leadership
-   to a voter that can.
+   to a voter that can. Only this case applies to a node that shuts down and still has exclusive units.
 
 In the first two cases, the leader waits:
 
@@ -309,14 +309,16 @@ class FailureDetector:
             row = self._view.state.nodes.get(name)
             if row is None or (name == self._view.me and row.newcomer is None):
                 continue
-            if row.state is NodeState.ONLINE:
-                self._check_online(name, row)
+            if row.state is NodeState.ONLINE or (
+                row.is_leaving_with_lease and self._may_run_something(name, row)
+            ):
+                self._check_alive(name, row)
             elif row.state is NodeState.LOST and self._may_run_something(name, row):
                 self._prove(name, row)
             elif row.state is NodeState.UNMANAGED and row.boot:
                 self._fencing.poll_power(row)
 
-    def _check_online(self, name: NodeName, row: NodeRow) -> None:
+    def _check_alive(self, name: NodeName, row: NodeRow) -> None:
         reason = self._reason(name, row)
         if not reason or name in self._proposed or (self._reaches_few and self._offer(name)):
             return
@@ -353,7 +355,7 @@ class FailureDetector:
         """Return why a node is considered lost, or an empty string."""
         if row.has_watchdog and self._view.needs_lease(name) and self._lease.has_expired(name):
             return "its lease has expired"
-        return self._silence_reason(name)
+        return self._silence_reason(name) if row.state is NodeState.ONLINE else ""
 
     def _silence_reason(self, name: NodeName) -> str:
         """Return why the leader takes a node's lack of contact for its loss, or an empty string."""

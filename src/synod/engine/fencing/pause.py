@@ -33,7 +33,11 @@ def unconfirmed(state: ClusterState) -> list[NodeName]:
         name
         for name, row in sorted(state.nodes.items())
         if (row.state is NodeState.ONLINE and row.confirmed_pause != state.pause_index)
-        or (row.state is NodeState.LOST and row.has_watchdog and state.may_run_exclusive(name))
+        or (
+            row.state in (NodeState.LOST, NodeState.LEAVING)
+            and row.has_watchdog
+            and state.may_run_exclusive(name)
+        )
     ]
 
 

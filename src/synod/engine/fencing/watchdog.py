@@ -20,7 +20,7 @@ Invariants:
    unless this node relies on a fence device, the quorum is ending (cluster/departure.py), the cluster is
    paused (pause.py) or it has only two machines. The last case needs no fresh lease either (two_node.py).
 2. A required watchdog is disarmed only when no exclusive unit can be running here, or after the log has
-   recorded that this node is leaving or unmanaged (cluster/departure.py).
+   recorded that this node leaves the cluster or is unmanaged (cluster/departure.py).
 3. A node that must fence itself (stop_failure.py) keeps the watchdog armed and stops renewing its lease.
    So does a node that shuts down with a failed stop (cluster/departure.py).
 4. A fenced node returns as a new incarnation, and only after it has observed that no exclusive unit of the
@@ -43,7 +43,7 @@ from synod.engine.protocol.events import WatchdogChecked
 from synod.model.commands import NodeState
 
 LEASED_STATES: Final = (NodeState.ONLINE, NodeState.LOST, NodeState.FENCED)
-"""The states in which a node needs a lease. In the others, the expiry of its lease permits no takeover."""
+"""The states in which a node needs a lease. A shutdown needs one while it uses the watchdog."""
 
 
 class ExclusiveUnits(Protocol):
@@ -143,6 +143,8 @@ class WatchdogControl:
     @property
     def _needs_lease(self) -> bool:
         row = self._view.state.nodes.get(self._view.me)
+        if row is not None and row.state is NodeState.LEAVING:
+            return row.has_watchdog or (self._view.is_leased_shutdown and self._needs_watchdog)
         return row is not None and row.state in LEASED_STATES
 
     @property

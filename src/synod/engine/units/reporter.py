@@ -37,7 +37,7 @@ from synod.model.commands import (
     SpecReport,
 )
 from synod.model.encoding import encode_command
-from synod.model.rows import Row
+from synod.model.rows import NodeRow, Row
 from synod.model.spec import UnitSpec
 from synod.model.spec_index import PIECE_UNITS, first_piece
 from synod.model.state import FENCE_PROOF_LEVEL, Change
@@ -129,6 +129,7 @@ class Reporter:
         view = self._view
         row = view.state.nodes.get(view.me)
         if row is None or view.is_leaving or (view.is_shutting_down and view.is_registered):
+            self._report_in_shutdown()
             return
         if row.state is NodeState.FENCED and row.boot == view.boot:
             return  # it registers as a new incarnation when its units are down (fencing/watchdog.py)
@@ -140,19 +141,35 @@ class Reporter:
             self.register_again()
             self._register()
         elif view.are_units_read and view.is_current:
-            # The units of a node without a watchdog keep running without a quorum.
-            # Announce the watchdog only while it is armed or no unit needs it; withdraw it at any time.
-            has_watchdog = not view.may_withdraw_watchdog and view.is_watchdog_running is not False
-            has_new_timeout = self._hardware_watchdog not in (None, row.hardware_watchdog_usec)
-            has_changed = row.has_watchdog != has_watchdog or has_new_timeout
-            if has_changed and (view.may_announce_watchdog or not has_watchdog):
-                self._register(has_watchdog=has_watchdog)
+            self._report_watchdog(row)
             self._report_specs()
             if not view.is_satellite:
                 self._report_devices()
             for unit in self._per_node.pending_claims:
                 self.unit_seen(unit)
             self._per_node.claims_reported()
+
+    def _report_in_shutdown(self) -> None:
+        view = self._view
+        if (
+            view.is_leased_shutdown
+            and view.is_current
+            and view.are_units_read
+            and view.is_departure_committed
+        ):
+            self._report_watchdog(view.state.nodes[view.me])
+
+    def _report_watchdog(self, row: NodeRow) -> None:
+        """Announce the watchdog only while it is armed or no unit needs it; withdraw it at any time.
+
+        The units of a node without a watchdog keep running without a quorum.
+        """
+        view = self._view
+        has_watchdog = not view.may_withdraw_watchdog and view.is_watchdog_running is not False
+        has_new_timeout = self._hardware_watchdog not in (None, row.hardware_watchdog_usec)
+        has_changed = row.has_watchdog != has_watchdog or has_new_timeout
+        if has_changed and (view.may_announce_watchdog or not has_watchdog) and not view.ends_with_lease:
+            self._register(has_watchdog=has_watchdog)
 
     def _register(self, *, has_watchdog: bool | None = None) -> None:
         view = self._view
@@ -173,7 +190,7 @@ class Reporter:
             node=view.me,
             state=NodeState.LEAVING if view.is_shutting_down else NodeState.ONLINE,
             boot=view.boot,
-            has_watchdog=False if view.is_shutting_down else has_watchdog,
+            has_watchdog=False if view.is_shutting_down and not view.is_leased_shutdown else has_watchdog,
             # The announcement is valid only for this agent, which may die before it is committed.
             since=row.since if has_watchdog is not None else None,
             lease_usec=self._lease,
