@@ -1,16 +1,20 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Mutants that keep a wanted unit down, cause an outage, or hide one."""
 
+from collections.abc import Iterable
+from weakref import WeakKeyDictionary
+
 from mutants.mutant import Patch, Scope, breaks, edit
 from synod.api import problems
-from synod.base.ids import Index
+from synod.base.ids import Index, UnitName
 from synod.engine.cluster.leader import LeaderTasks
 from synod.engine.context.view import NodeView
-from synod.engine.dependencies.start_check import StartCheck
+from synod.engine.dependencies.start_check import CheckResult, StartCheck
 from synod.engine.dependencies.stop_cause import StopCauses
 from synod.engine.fencing.failure_detector import FailureDetector
 from synod.engine.fencing.switch_off import SwitchOff, Verdict
 from synod.engine.fencing.unresponsive import UnresponsiveManager
+from synod.engine.jobs.stop import StopRequests
 from synod.engine.units.exclusive import ExclusiveController
 from synod.engine.units.instance_recovery import InstanceRecovery
 from synod.engine.units.outages import Outages
@@ -104,6 +108,11 @@ def ignores_failed_health_checks(patch: Patch) -> None:
     patch.setattr(ExclusiveController, "fail", lambda self, unit, reason: None)
 
 
+@breaks("6.1")
+def takes_no_stop_for_a_request(patch: Patch) -> None:
+    patch.setattr(StopRequests, "_may_request_stop", lambda self, unit: False)
+
+
 @breaks("6.4")
 def takes_a_local_stop_for_a_request(patch: Patch) -> None:
     patch.setattr(StopCauses, "is_local", lambda self, unit, origin: False)
@@ -112,6 +121,23 @@ def takes_a_local_stop_for_a_request(patch: Patch) -> None:
 @breaks("health")
 def reports_no_outage(patch: Patch) -> None:
     patch.setattr(Outages, "is_overdue", lambda self, row, result: False)
+
+
+@breaks("health")
+def overlooks_outages_from_before_its_start(patch: Patch) -> None:
+    note, is_overdue = Outages.note, Outages.is_overdue
+    old: WeakKeyDictionary[Outages, list[UnitName]] = WeakKeyDictionary()
+
+    def note_old(self: Outages, units: Iterable[UnitName]) -> None:
+        note(self, units)
+        if self._has_looked:
+            old[self] = [unit for unit in old.get(self, self.units) if unit in self._outages]
+
+    def is_new_and_overdue(self: Outages, row: Row, result: CheckResult) -> bool:
+        return row.unit not in old.get(self, ()) and is_overdue(self, row, result)
+
+    patch.setattr(Outages, "note", note_old)
+    patch.setattr(Outages, "is_overdue", is_new_and_overdue)
 
 
 @breaks("health")

@@ -5,9 +5,11 @@ from collections.abc import Callable
 
 import pytest
 
+from simtest.convergence import outlast
 from simtest.faults import Fault
 from simtest.fuzz import make_fuzz_run, play
 from simtest.maintenance import depart_in_turn, maintain_network
+from simtest.obstacles import prevent_starts
 from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.engine.protocol.events import DevicesLoaded
@@ -314,3 +316,31 @@ def parent_and_child_are_cut_off() -> None:
     side = "f", agent.node.view.parent
     world.network.isolate(lambda name: name in side, tuple(world.machines))
     world.run(4 * SEC)
+
+
+def a_node_returns_during_an_outage() -> None:
+    """The judge gives the health its time again when the nodes change, but only once for each change."""
+    world = cluster(on("db", "a"))
+    world.run(3 * SEC)
+    assert systemctl(world, "a", "start", "db").status == 0
+    behave(world, "db")
+    prevent_starts(world, world["a"], u("db"), 2)
+    outlast(world, 0)
+    world["c"].shut_down(is_reboot=True)
+    outlast(world, 0)
+
+
+def stop_after_a_disk_was_broken() -> None:
+    """The judge takes no stop for committed while a disk is broken, but does after the repair."""
+    world = cluster(on("db", "a"))
+    world.run(3 * SEC)
+    for is_broken in (True, False):
+        assert systemctl(world, "a", "start", "db").status == 0
+        world.run(3 * SEC)
+        world.history.rest()
+        world["c"].disk.is_broken = is_broken
+        assert systemctl(world, "a", "stop", "db").status == 0
+        world["c"].disk.is_broken = False
+        world["c"].kill_agent()  # the next agent reads the log anew
+        world.run(15 * SEC)
+    outlast(world, 0)

@@ -9,7 +9,9 @@ from mutants.liveness import (
     gives_turns_back_unused,
     keeps_the_watchdog_in_a_pause,
     keeps_the_watchdog_when_the_quorum_ends,
+    overlooks_outages_from_before_its_start,
     starts_nothing,
+    takes_no_stop_for_a_request,
 )
 from mutants.safety import (
     acts_on_the_replay,
@@ -52,6 +54,7 @@ from tests.scenarios.helpers import MSEC, SEC, Order, behave, cluster, on, syste
 from tests.tools.simtest.checks.scenarios import (
     Patch,
     a_holder_whose_agent_is_frozen,
+    a_node_returns_during_an_outage,
     all_but_the_holder_shut_down,
     boot_after_a_stop,
     confirmed_power_loss_of_an_unmanaged_provider,
@@ -74,6 +77,7 @@ from tests.tools.simtest.checks.scenarios import (
     start_that_needs_two_instances,
     start_while_an_earlier_one_starts,
     start_without_a_provider_that_it_requires,
+    stop_after_a_disk_was_broken,
     stop_command_fails_on_a_node_that_is_cut_off,
     stop_of_what_moves_by_starting_first,
     stop_while_a_later_one_restarts,
@@ -133,6 +137,8 @@ pytestmark = [pytest.mark.slow, pytest.mark.sweep(keep=0), pytest.mark.usefixtur
         (syncs_nothing, start_and_stop, "I7 minority"),
         (commits_alone, request_in_a_minority, "I7 minority"),
         (takes_suspicion_for_a_proof, a_holder_whose_agent_is_frozen, "I[12] "),
+        (overlooks_outages_from_before_its_start, a_node_returns_during_an_outage, "L3 health: c reports"),
+        (takes_no_stop_for_a_request, stop_after_a_disk_was_broken, "L2 stopped"),
     ],
 )
 def test_a_wrong_engine_is_caught(
