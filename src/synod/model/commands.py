@@ -34,6 +34,8 @@ FINISHED_NORMALLY: Final = "it finished normally"
 
 This text is a format: the log and snapshots store it, and the planner compares it.
 """
+SKIPPED: Final = "its start was skipped because of an unmet condition"
+"""The reason of a failure that is no failure for systemd. It is a format too: the status compares it."""
 
 
 class Desired(StrEnum):

@@ -20,13 +20,14 @@ Invariant 6: with OnNodeShutdown=wait, a unit stays down while the node on which
     is removed or is drained.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
 from typing import Final
 
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.model.commands import (
+    SKIPPED,
     CountFailures,
     ForgetFailures,
     NodeState,
@@ -36,7 +37,7 @@ from synod.model.commands import (
     StopReason,
 )
 from synod.model.rows import FailCount, Failure, Grant, NodeRow, Row, barred
-from synod.model.spec import Reaction
+from synod.model.spec import FAILURE_EXPIRE_DEFAULT, Reaction
 from synod.model.spec_index import SpecIndex
 
 RETRY_LEVEL: Final = 2
@@ -56,11 +57,11 @@ def long_pause_usec(retries: int, expire_usec: int) -> Usec:
     """Return the pause before a retry that moves running units, in microseconds, after so many of those.
 
     It begins with a minute and triples, because each such retry is a short outage of healthy units. It stops
-    growing at ``expire_usec``, the unit's FailureExpireSec=.
+    growing at ``expire_usec``, the unit's FailureExpireSec=, but not below that key's default.
     """
-    pause = first = PAUSE_MAX_SEC * USEC_PER_SEC
+    pause = PAUSE_MAX_SEC * USEC_PER_SEC
     for _ in range(retries):
-        pause = min(3 * pause, max(first, expire_usec))
+        pause = min(3 * pause, max(FAILURE_EXPIRE_DEFAULT, expire_usec))
     return Usec(pause)
 
 
@@ -83,6 +84,12 @@ def counted(
         rules_out_node=rules_out_node or before.may_retry,
         retries=before.retries,
     )
+
+
+def skips(row: Row, nodes: Collection[NodeName]) -> str:
+    """Return a phrase to follow the unit's name if the last failure on each node was a skip; else ""."""
+    are_skips = all(node in row.fail_counts and row.fail_counts[node].reason == SKIPPED for node in nodes)
+    return f"was skipped on {', '.join(nodes)} because of an unmet condition" if nodes and are_skips else ""
 
 
 def after_pause(fail_count: FailCount) -> FailCount:

@@ -98,10 +98,12 @@ class Expiry:
         self._proposed[command] = None
         self._proposals.put(command, settled)
 
-    def _retries(self, row: Row, expire_usec: int) -> Iterator[tuple[TimedCommand, int]]:
-        soon, later = retry_nodes(self._view.state, row)
+    def _retries(
+        self, row: Row, soon: list[NodeName], later: list[NodeName], expire_usec: int
+    ) -> Iterator[tuple[TimedCommand, int]]:
         if soon:
-            yield _retry(row, soon), pause_usec(min(row.fail_counts[node].retries for node in soon))
+            pause = pause_usec(min(row.fail_counts[node].retries for node in soon))
+            yield _retry(row, soon), min(pause, expire_usec)
         if later:
             command, key = _retry(row, later), (row.unit, row.revision)
             self._long_pauses[command] = key
@@ -112,14 +114,18 @@ class Expiry:
         spec = row.spec
         if spec is None:
             return
-        # Otherwise a unit that fails slowly would alternate between two nodes, and never reach a third.
-        is_being_tried = any(row.observed.get(node) not in UP_STATES for node in row.hosts())
+        has_retries = row.fail_counts and self._view.state.level >= RETRY_LEVEL
+        soon, later = retry_nodes(self._view.state, row) if has_retries else ([], [])
+        are_up = [row.observed.get(node) in UP_STATES for node in row.hosts()]
+        # While an instance is down, only a retry opens a node. An expiry would cut a long pause short.
+        retried = (*soon, *later) if sum(are_up) < (spec.instances or 0) else ()
         for node, fail_count in row.fail_counts.items():
-            if not (is_being_tried and row.is_given_up_on(node) and row.grant_on(node) is None):
+            # Otherwise a unit that fails slowly would alternate between two nodes, and never reach a third.
+            awaits_others = not all(are_up) and row.is_given_up_on(node) and row.grant_on(node) is None
+            if not awaits_others and node not in retried:
                 command = ForgetFailures(unit=row.unit, node=node, count=fail_count.count)
                 yield command, spec.failure_expire_usec
-        if row.fail_counts and self._view.state.level >= RETRY_LEVEL:
-            yield from self._retries(row, spec.failure_expire_usec)
+        yield from self._retries(row, soon, later, spec.failure_expire_usec)
         if row.awaited is not None and spec.shutdown_wait_usec is not None:
             yield GiveUpWaiting(unit=row.unit, node=row.awaited), spec.shutdown_wait_usec
         has_been_up = row.is_seen_up or (spec.is_exclusive and row.has_been_up)
