@@ -6,7 +6,6 @@ import pytest
 from simtest.world import Call, CheckedWorld
 from synod.base.exits import ExitStatus
 from synod.engine.protocol.requests import StartUnits
-from synod.engine.units.losses import SKIPPED
 from tests.scenarios.helpers import SEC, behave, cluster, on, synodctl, systemctl, u, where
 
 
@@ -25,7 +24,10 @@ def start(world: CheckedWorld) -> Call:
         (
             "b",
             {"is_skipped": True},
-            (ExitStatus.FAILURE, f"db.service has failed on b: {SKIPPED}; see the journal there"),
+            (
+                ExitStatus.FAILURE,
+                "db.service was skipped on b because of an unmet condition; see the journal there",
+            ),
         ),
         (
             "b",

@@ -13,6 +13,7 @@ from synod.api.problems import worst
 from synod.base.health import Health
 from synod.base.ids import NodeName, UnitName
 from synod.engine.protocol.requests import Drain, MoveTo, PauseAll, StartUnits, StopUnits
+from synod.engine.status.cluster import why
 from synod.model.spec import Reaction, UnitSpec
 from tests.scenarios.helpers import (
     MSEC,
@@ -20,6 +21,7 @@ from tests.scenarios.helpers import (
     becomes,
     behave,
     cluster,
+    node_of,
     on,
     spec,
     synodctl,
@@ -525,3 +527,31 @@ def test_a_restart_that_times_out_at_the_gate_is_made_later(origin: str, then: s
         world["c"].kill_agent()
     world.run(30 * SEC)
     assert where(world, "web") == ("ab" if then == "stop" else "abc")
+
+
+@pytest.mark.sweep(keep=0)
+def test_a_short_expiry_moves_a_healthy_colocated_unit_no_more_often() -> None:
+    """synod-address@.service has FailureExpireSec=20."""
+    world = started(spec("ip"), spec("db", colocate_with="ip", failure_expire_usec=20 * SEC))
+    break_db(world, 10 * SEC)
+    for seconds, expected in (45, 3), (20, 5), (150, 5), (40, 7):
+        world.run(seconds * SEC)
+        assert runs(world, "ip") == expected
+    behave(world, "db", failures=0)
+    becomes(world, lambda: where(world, "db") == where(world, "ip"), "db runs", 23 * SEC)
+
+
+@KINDS
+def test_a_skipped_start_is_not_called_a_crash_or_a_failure(*, is_per_node: bool) -> None:
+    world = cluster(on("db", "a", "b", instances=None if is_per_node else 1))
+    behave(world, "db", is_skipped=True)
+    texts = [synodctl(world, "a", StartUnits(unit=DB, is_waiting=True)).answer]
+    for _ in range(2):  # down everywhere, and then up on b
+        world.run(10 * SEC)
+        texts += [problem.line for problem in world.problems(NodeName("c"))]
+        texts.append(str(why(node_of(world, "c"), DB)))
+        behave(world, "db", "b", is_skipped=False)
+    assert where(world, "db") == "b"
+    assert all("unmet condition" in text for text in texts)
+    texts += [text for _, text, _, _ in world["a"].journal]
+    assert not [text for text in texts if "crash" in text or "failed" in text]

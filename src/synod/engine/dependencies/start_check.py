@@ -33,7 +33,7 @@ from synod.model.rows import Row, file_errors
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.model.tickets import is_replaced_by
-from synod.model.unit_recovery import RETRY_LEVEL
+from synod.model.unit_recovery import RETRY_LEVEL, skips
 from synod.model.unit_state import AUTO_RESTART, MOVING_STATES
 from synod.planner.units.constraints import awaited, stands_in_the_way
 
@@ -575,7 +575,8 @@ class StartCheck:
         if failed:
             causes = ", ".join(sorted({row.fail_counts[node].reason for node in failed}))
             rest = f"; no other node may run it ({others})" if others else ""
-            text = f"{row.unit} failed on {', '.join(failed)}: {causes}{rest}{_KEEPS_TRYING}"
+            what = skips(row, failed) or f"failed on {', '.join(failed)}: {causes}"
+            text = f"{row.unit} {what}{rest}{_KEEPS_TRYING}"
         outlook = Outlook.WAITING if self.eligibility.awaits_score(row) else Outlook.UNSATISFIABLE
         return CheckResult(outlook, text, has_no_node=True)
 
@@ -611,4 +612,5 @@ class StartCheck:
         cause = f": {fail_count.reason}" if fail_count is not None else " (see its journal)"
         is_retried = fail_count is not None and row.is_recovered and not row.is_left_alone
         outcome = _KEEPS_TRYING if is_retried else f"; start it with: systemctl start {unit}"
-        return CheckResult(outlook, f"{unit} has failed on {failed[0]}{cause}{outcome}")
+        what = skips(row, failed) or f"has failed on {failed[0]}{cause}"
+        return CheckResult(outlook, f"{unit} {what}{outcome}")

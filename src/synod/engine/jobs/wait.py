@@ -27,6 +27,7 @@ from synod.model.alarms import START_AGAIN
 from synod.model.commands import AlarmKind, Desired, NodeState
 from synod.model.grants import REQUEST_LEVEL
 from synod.model.rows import Row, barred
+from synod.model.unit_recovery import skips
 
 REPORT_USEC: Final = Usec(500 * USEC_PER_MSEC)
 """How long to wait for the log to show that an instance is up.
@@ -184,7 +185,8 @@ class StartWait:
         if failed := [name for name in row.failed_instances if name in missing]:
             reasons = sorted({row.fail_counts[name].reason for name in failed if name in row.fail_counts})
             cause = f": {', '.join(reasons)}" if reasons else ""
-            text = f"{command.unit} has failed on {', '.join(failed)}{cause}; see the journal there"
+            what = skips(row, failed) or f"has failed on {', '.join(failed)}{cause}"
+            text = f"{command.unit} {what}; see the journal there"
             self._waiters.end(command, ExitStatus.FAILURE, text)
         else:
             hint = "check in the journal there whether it ran"

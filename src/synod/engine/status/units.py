@@ -10,11 +10,12 @@ from synod.engine.dependencies.start_check import CheckResult, Outlook
 from synod.engine.node import Node
 from synod.engine.status.failover import failover_obstacle
 from synod.model import adoption, disk_rules
-from synod.model.commands import AlarmKind, Desired, NodeState
+from synod.model.commands import SKIPPED, AlarmKind, Desired, NodeState
 from synod.model.failures import has_failures, is_batch, is_failed
 from synod.model.node_names import unknown_nodes
 from synod.model.rows import Row, barred, file_errors, is_stopped_by_hand
 from synod.model.tickets import lack
+from synod.model.unit_recovery import skips
 
 States = dict[NodeName, str]
 
@@ -126,15 +127,19 @@ def _with_failures(summary: str, row: Row, states: States) -> str:
     failed = _failed_nodes(row, states)
     if not failed or is_failed(row) or (row.is_left_down and row.is_wanted):
         return summary
+    skipped = skips(row, failed)
     if row.lacks or row.desired is Desired.STOPPED:  # the summary ends with a command to copy
-        return f"{row.unit} has failed on {', '.join(failed)}; {summary.replace(row.unit, 'it', 1)}"
+        what = skipped or f"has failed on {', '.join(failed)}"
+        return f"{row.unit} {what}; {summary.replace(row.unit, 'it', 1)}"
+    if skipped:
+        return summary if skipped in summary else f"{summary}; it {skipped}"
     where = "there before" if states == dict.fromkeys(failed, "active") else f"on {', '.join(failed)}"
     # systemd shows no failure after a failed health check, so the cause is known only here.
     causes = ", ".join(sorted({fail_count.reason for fail_count in row.fail_counts.values()}))
     repeated = [
         f"{one.count} times on {name}"
         for name, one in sorted(row.fail_counts.items())
-        if one.count > 1 and not one.is_first_start
+        if one.count > 1 and not one.is_first_start and one.reason != SKIPPED
     ]
     if repeated and len(repeated) == len(failed) and summary.startswith(f"{row.unit} "):
         return (

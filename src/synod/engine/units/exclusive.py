@@ -42,7 +42,7 @@ from synod.engine.units.in_place import InPlaceRecovery
 from synod.engine.units.per_node import PerNodeController
 from synod.engine.units.rogue import RogueInstances
 from synod.model import adoption, disk_rules
-from synod.model.commands import FINISHED_NORMALLY, AlarmKind, Desired, Release, StopReason
+from synod.model.commands import FINISHED_NORMALLY, SKIPPED, AlarmKind, Desired, Release, StopReason
 from synod.model.rows import Grant
 from synod.model.saved_state import SavedExclusiveRun
 from synod.model.tickets import declining
@@ -539,7 +539,7 @@ class ExclusiveController:
         if view.state.level < RETRY_LEVEL or release.is_batch or not view.row(unit).is_recovered:
             return release
         if release.was_skipped:
-            return replace(release, reason=losses.SKIPPED, rules_out_node=True)
+            return replace(release, reason=SKIPPED, rules_out_node=True)
         if run.attempt.was_canceled:
             return replace(release, reason="its start was canceled", had_stop_job=True)
         hold = view.observed(hold_of(unit))  # it outlives a unit that ends by itself

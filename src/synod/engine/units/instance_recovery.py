@@ -20,7 +20,7 @@ from synod.engine.context.view import NodeView
 from synod.engine.units import losses
 from synod.engine.units.fail_counts import FailCounts
 from synod.engine.units.unfinished_restarts import UnfinishedRestarts
-from synod.model.commands import Desired
+from synod.model.commands import SKIPPED, Desired
 from synod.model.rows import FailCount, Row
 from synod.model.transaction import Transaction
 from synod.model.unit_recovery import after_pause, counted, pause_usec
@@ -182,5 +182,6 @@ class InstanceRecovery:
         record.fail_count, record.failed_at, record.rules_out_node = fail_count, view.now, False
         self._fail_counts.add(unit, 1, reason)
         when = " when the cluster manages it again" if row.is_left_alone else when
-        text = f"'{unit}' has failed: {reason}. Starting it again{when}."
+        what = "is down" if reason == SKIPPED else "has failed"
+        text = f"'{unit}' {what}: {reason}. Starting it again{when}."
         view.outbox.report(MessageId.UNIT_UNHEALTHY, PRIORITY_WARNING, text, unit)

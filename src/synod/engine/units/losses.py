@@ -18,11 +18,11 @@ from typing import Final
 from synod.base.ids import UnitName
 from synod.engine.context.view import NodeView
 from synod.engine.units.exclusive_state import ExclusiveRun, RunState
+from synod.model.commands import SKIPPED
 from synod.model.failures import is_handler, namesake_triggers
 from synod.model.spec import Reaction
 from synod.model.unit_state import LocalUnit, hold_of, is_mount, watched_mounts
 
-SKIPPED: Final = "its start was skipped because of an unmet condition"
 EXITED: Final = "it exited without a stop request"
 _UNMOUNTED: Final = "was unmounted without a stop request"
 

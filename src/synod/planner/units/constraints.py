@@ -12,7 +12,7 @@ from typing import Final
 from synod.base.ids import NodeName, UnitName
 from synod.model import adoption, disk_rules
 from synod.model.attributes import INFINITY, format_score, is_number
-from synod.model.commands import FINISHED_NORMALLY, Desired, NodeState, StopReason
+from synod.model.commands import FINISHED_NORMALLY, SKIPPED, Desired, NodeState, StopReason
 from synod.model.rows import NodeRow, Row, barred
 from synod.model.spec import Reaction, UnitSpec
 from synod.model.state import ClusterState
@@ -141,6 +141,8 @@ def _given_up(row: Row, spec: UnitSpec, node: NodeName) -> str:
     if not row.is_given_up_on(node):
         return ""
     fail_count = row.fail_counts[node]
+    if fail_count.reason == SKIPPED:
+        return SKIPPED
     if fail_count.is_first_start:
         return f"its start failed there: {fail_count.reason}"
     times = "once" if fail_count.count == 1 else f"{fail_count.count} times"
