@@ -8,7 +8,7 @@ from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.engine.node import Node
 from synod.engine.protocol.effects import LogClosed
-from synod.engine.protocol.requests import Drain, MoveLog
+from synod.engine.protocol.requests import Drain, MoveLog, PowerOffAll
 from synod.engine.status.cluster import list_bounds
 from synod.log.etcd.keys import Anchor, Keys, encode_value
 from synod.log.etcd.requests import TXN, put, txn
@@ -22,6 +22,7 @@ from tests.scenarios.helpers import (
     MSEC,
     SEC,
     becomes,
+    behave,
     node_of,
     on,
     said,
@@ -135,6 +136,26 @@ def test_children_stay_attached_while_etcd_is_down() -> None:
     assert [site.clients() for _ in range(5)] == [MESH] * 5
     site.assert_undisturbed()
     assert not any(node_of(site.world, name).tiers.attachment.unresponsive for name in NAMES)
+
+
+def test_a_child_that_loses_its_power_in_a_shutdown_is_taken_over() -> None:
+    world = Site().world
+    behave(world, "db", stop_usec=60 * SEC)
+    world["h"].shut_down(is_reboot=False)
+    world.run(2 * SEC)
+    world["h"].power_cut()
+    becomes(world, lambda: where(world, "db") == "g", "db is taken over")
+
+
+def test_a_slow_stop_outlasts_an_etcd_that_is_powered_off_with_the_cluster() -> None:
+    site = Site()
+    world = site.world
+    behave(world, "db", stop_usec=60 * SEC)
+    assert synodctl(world, "a", PowerOffAll()).status == 0
+    world.run(SEC)
+    site.service.cut = dict.fromkeys(NAMES, world.clock.now + 60 * SEC)
+    world.run(20 * SEC)
+    assert world["h"].services.is_populated(u("db"))
 
 
 def test_a_child_gets_a_snapshot_from_its_parent_and_later_continues_in_etcd() -> None:
