@@ -87,6 +87,7 @@ def test_all_pages_are_there() -> None:
         "synod-event@.service.8.rst",
         "synod-events.7.rst",
         "synod-exporter.8.rst",
+        "synod-fence-disk.8.rst",
         "synod-fenced.8.rst",
         "synod-from-keepalived.7.rst",
         "synod-from-pacemaker.7.rst",

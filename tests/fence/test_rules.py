@@ -28,7 +28,7 @@ def usage(agent: str, settings: str = "", options: str = "") -> Usage:
 @pytest.mark.parametrize(
     ("agent", "settings", "options", "expected"),
     [
-        ("scsi", "", "", "2: [Device] Agent=: fence_scsi isolates a node but leaves it running; use a"),
+        ("scsi", "", "", "2: [Device] Agent=: fence_scsi isolates a node but leaves it running; use Agent="),
         ("mpath", "", "", "2: [Device] Agent=: fence_mpath isolates"),
         ("brocade", "", "", "2: [Device] Agent=: fence_brocade isolates"),
         ("sbd", "", "", "2: [Device] Agent=: fence_sbd reports a node as off once a message is on the"),

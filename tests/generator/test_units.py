@@ -40,6 +40,7 @@ def test_the_set_is_complete():
         "synod-exporter.service",
         "synod-exporter.socket",
         "synod-fence-bus.service",
+        "synod-fence-disk.service",
         "synod-fenced.path",
         "synod-fenced.service",
         "synod-fenced.socket",

@@ -342,6 +342,9 @@ class Node:
                 components.missed_runs.handle(event)
             case events.WatchdogChecked():
                 components.watchdog.checked(event)
+            case events.UnfencingChecked():
+                self.view.set_awaits_unfencing(is_pending=event.is_pending)
+                self.view.outbox.enqueue(self.view.specs)
             case events.HardwareWatchdogRead():
                 components.reporter.set_hardware_watchdog(event.timeout_usec)
             case events.ManagerChecked():

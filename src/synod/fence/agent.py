@@ -27,6 +27,7 @@ from synod.base.usec import USEC_PER_SEC, Usec, format_span
 from synod.fence.config import AGENT_NAME, plain_plug
 from synod.fence.core.protocol import Answer, Device, Run
 from synod.fence.core.results import Power
+from synod.fence.disk import agents as disk_agents
 from synod.fence.metadata import Metadata, parse_metadata
 from synod.loop.process import Ended, Killed, run
 
@@ -86,6 +87,8 @@ class Catalog:
 
     async def read(self, agent: str) -> Metadata | str:
         """Return the metadata of an agent within METADATA_USEC, or why it gives none."""
+        if agent in disk_agents.SUMMARIES:  # they are a part of this package
+            return parse_metadata(disk_agents.metadata(agent))
         deadline = time.monotonic() + METADATA_USEC / USEC_PER_SEC
         outcome = await _run(agent, self._path, [("action", "metadata")], deadline)
         if isinstance(outcome, str):

@@ -58,7 +58,8 @@ class FenceDevices:
     """Everything that switches. It has no device before the first load().
 
     A cluster passes ``passed`` to node() and start(): the digests of the devices that have passed check()
-    for that node. Only the levels that consist of such devices are then used.
+    for that node. Only the levels that consist of such devices are then used. It also passes the node's
+    ``boot``, for the fence agents that ask for it.
     """
 
     def __init__(self, root: Path = Path("/"), *, path: str = agent.PATH, credentials: Path | None = None):
@@ -173,12 +174,13 @@ class FenceDevices:
 
     # Queries. They switch nothing. A request interrupts them, and they are repeated after it.
 
-    async def check(self, node: NodeName) -> list[PortReport]:
+    async def check(self, node: NodeName, boot: str = "") -> list[PortReport]:
         """Check each device of the levels of a node that is known to run.
 
         A device that reports a running node as off would confirm a fencing without switching anything.
         """
-        return await asyncio.gather(*map(self._check, _devices_of(self._registry.plan(node).levels)))
+        levels = self._registry.plan(node, boot=boot).levels
+        return await asyncio.gather(*map(self._check, _devices_of(levels)))
 
     async def status(self, node: NodeName) -> Status:
         """Ask all devices of a node for its power state."""
@@ -195,7 +197,7 @@ class FenceDevices:
         return Status(node=node, power=power, ports=tuple(ports), problem=problem)
 
     async def prove_off(
-        self, node: NodeName, passed: Collection[str], *, is_quick: bool = False
+        self, node: NodeName, passed: Collection[str], *, is_quick: bool = False, boot: str = ""
     ) -> tuple[Outcome, str]:
         """Ask all levels at once whether a node is off already (docs/safety.md, 3.16 and 3.18).
 
@@ -203,7 +205,7 @@ class FenceDevices:
         reason why none has answered. Only devices with the digests ``passed`` count. With ``is_quick``, the
         other levels get OTHER_LEVELS_SEC after the first answer.
         """
-        plan = self._registry.plan(node, passed)
+        plan = self._registry.plan(node, passed, boot)
         tasks = pending = {spawn(self._ask_level(level)) for level in plan.levels}
         texts, loop = {Outcome.UNKNOWN: plan.info.problem}, asyncio.get_running_loop()
         try:
@@ -284,6 +286,7 @@ class FenceDevices:
         action: Action,
         *,
         passed: Collection[str] | None = None,
+        boot: str = "",
         is_delayed: bool = True,
         is_unseen: Callable[[Device], bool] = lambda _: False,
         failed: Sequence[PortReport] = (),
@@ -299,7 +302,7 @@ class FenceDevices:
         withdraw = partial(self._step, protocol.Withdrawn(number=number, node=node))
         operation = Operation(proof=loop.create_future(), result=loop.create_future(), withdraw=withdraw)
         self._operations[number] = operation
-        plan = self._registry.plan(node, passed)
+        plan = self._registry.plan(node, passed, boot)
         levels = _power_on_order(plan.levels) if action is Action.ON else plan.levels
         skipped = {port.device for port in failed}
         levels = tuple(level for level in levels if skipped.isdisjoint(one.name for one in level.devices))

@@ -92,7 +92,7 @@ class FenceRegistry:
         """Return each accepted device once for each of its known nodes."""
         return [usage.for_node(node) for node, usage in self._pairs()]
 
-    def plan(self, node: NodeName, passed: Collection[str] | None = None) -> Plan:
+    def plan(self, node: NodeName, passed: Collection[str] | None = None, boot: str = "") -> Plan:
         """Return the levels of any node. With ``passed``, only devices with these digests may be used."""
         topology = self._config.topology_of(node)
         findings = [topology.error] if topology.error else []
@@ -105,7 +105,8 @@ class FenceRegistry:
                 findings.append(error)
                 infos.append(LevelInfo(number=number, devices=names, problem=str(error)))
                 continue
-            level = Level(number=number, devices=tuple(self._usages[name].for_node(node) for name in names))
+            devices = tuple(self._usages[name].for_node(node, boot) for name in names)
+            level = Level(number=number, devices=devices)
             infos.append(self._describe(level, passed))
             if not infos[-1].problem:
                 levels.append(level)

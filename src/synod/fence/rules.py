@@ -18,6 +18,7 @@ from synod.config.finding import Finding, finding
 from synod.early.unit_syntax import parse_boolean
 from synod.fence.config import RESERVED, DeviceError, FenceAction, FenceDevice
 from synod.fence.core.protocol import Device
+from synod.fence.disk.agents import BOOT_OPTION, SBD, SCSI, TIMEOUT_OPTION
 from synod.fence.metadata import Metadata
 
 REFUSED_AGENTS: Final = {
@@ -56,6 +57,9 @@ REFUSED_FLAGS: Final = {
     "missing_as_off": "a machine that the device does not find may run elsewhere",
     "network_fencing": "the node would count as off once its network is blocked",
 }
+OWN_OPTIONS: Final = (BOOT_OPTION, TIMEOUT_OPTION)
+DISK_AGENTS: Final = {"fence_sbd": SBD, "fence_scsi": SCSI}
+"""Refused agents, and those that use the same disks and give a proof."""
 DUMMY_AGENT: Final = "fence_dummy"
 WAIT_OPTIONS: Final = {"fence_kdump": "timeout"}
 """Agents that wait for a message from the node, and the option that says for how many seconds."""
@@ -83,6 +87,8 @@ class Usage:
     """The values that must not appear in a message."""
     node_option: str
     """The option that selects the node: "port", "plug" or "nodename"; empty if the agent ignores those."""
+    own_options: tuple[str, ...]
+    """Those of OWN_OPTIONS that the agent has."""
     actions: tuple[str, ...]
     check_action: str
     """The harmless action that shows whether the device works."""
@@ -98,10 +104,11 @@ class Usage:
         """Return what is switched off to fence a node. No two nodes may have an outlet in common."""
         return [(self.address, plug) for plug in (self.device.plugs(node) if self.node_option else ("",))]
 
-    def for_node(self, node: NodeName) -> Device:
+    def for_node(self, node: NodeName, boot: str = "") -> Device:
         """Return all that is needed to switch one of the device's nodes."""
         file = self.device
         target = ((self.node_option, file.port(node)),) if self.node_option else ()
+        own = {BOOT_OPTION: boot, TIMEOUT_OPTION: str(self.timeout_usec // USEC_PER_SEC)}
         return Device(
             name=file.name,
             agent=file.agent,
@@ -117,7 +124,7 @@ class Usage:
             reboots=file.action is not FenceAction.OFF and "on" in self.actions,
             plugs=file.plugs(node) if target else (),
             mapping=f"{'PortMap=' if target else '[Options]'} in {file.path}",
-            options=(*target, *self.options),
+            options=(*target, *self.options, *((name, own[name]) for name in self.own_options)),
             secrets=self.secrets,
         )
 
@@ -145,6 +152,7 @@ def judge(device: FenceDevice, metadata: Metadata | str) -> Usage:
         secrets=tuple(text for key, text in device.options if _is_secret(key) or key in device.credentials),
         actions=metadata.actions,
         node_option=node_option,
+        own_options=tuple(name for name in OWN_OPTIONS if name in metadata.parameters),
         check_action=_harmless_action(metadata),
         timeout_usec=_timeout(options),
         is_auxiliary=bool(weakness),
@@ -251,6 +259,8 @@ def _refusal(metadata: Metadata) -> str:
 def _check_agent(device: FenceDevice, metadata: Metadata) -> None:
     if reason := _refusal(metadata):
         hint = "use a device that powers the node off, or remove the file and rely on the watchdog"
+        if metadata.name in DISK_AGENTS:
+            hint = f"use Agent={DISK_AGENTS[metadata.name]}; see synod-fence-disk(8)"
         raise _error(device, "Device.Agent", f"{device.agent} {reason}", hint)
 
 
@@ -273,6 +283,9 @@ def _check_options(options: _Options) -> None:
     for name in (*RESERVED, PORT_OPTIONS.get(agent, "")):
         if name in options:
             raise _error(device, options.setting(name), "this would override the port", "use PortMap=")
+    for name in OWN_OPTIONS:
+        if name in options:
+            raise _error(device, options.setting(name), "Synod sets this option", "remove this line")
     for name, reason in REFUSED_FLAGS.items():
         if options.is_on(name):
             raise _error(device, options.setting(name), reason, "remove this line")

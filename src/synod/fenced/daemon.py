@@ -162,7 +162,7 @@ class Daemon:
 
     async def _check(self, _: Caller, params: _Params) -> object:
         node = _node(params)
-        reports = await self._devices.check(node)
+        reports = await self._devices.check(node, _boot(params))
         problems = [report.problem for report in reports if report.problem]
         for problem in problems:
             if problem not in self._problems.get(node, ()):
@@ -174,11 +174,13 @@ class Daemon:
         if boottime() > _field(params, "expires_at", float):
             raise RefusedError("the request expired before synod-fenced could begin it")
         passed = _field(params, "passed", list)
-        return vars(await self._requests.fence(caller, _node(params), _action(params), passed))
+        node, action = _node(params), _action(params)
+        return vars(await self._requests.fence(caller, node, action, passed, _boot(params)))
 
     async def _is_off(self, _: Caller, params: _Params) -> object:
         passed, is_quick = _field(params, "passed", list), bool(params.get("is_quick"))
-        outcome, text = await self._devices.prove_off(_node(params), passed, is_quick=is_quick)
+        node, boot = _node(params), _boot(params)
+        outcome, text = await self._devices.prove_off(node, passed, is_quick=is_quick, boot=boot)
         return {"outcome": outcome, "text": text}
 
     async def _switch(self, caller: Caller, params: _Params) -> object:
@@ -228,6 +230,11 @@ def _node(params: _Params) -> NodeName:
     if not is_node_name(name := _field(params, "node", str)):
         raise UsageError(f"{name[:80]!r} is not a valid node name")
     return NodeName(name)
+
+
+def _boot(params: _Params) -> str:
+    """Return the boot that synodd asks about. That of version 0.1.0 names none."""
+    return "".join(_field(params, "boot", str).split()) if "boot" in params else ""
 
 
 def _action(params: _Params) -> Action:

@@ -57,10 +57,12 @@ class Requests:
         self.switching: set[asyncio.Future[Result]] = set()
         """The results for which devices are working."""
 
-    async def fence(self, caller: Caller, node: NodeName, action: Action, passed: Collection[str]) -> Record:
+    async def fence(
+        self, caller: Caller, node: NodeName, action: Action, passed: Collection[str], boot: str
+    ) -> Record:
         """Fence for the cluster. Return at the proof, before a reboot has switched the node on."""
         record = self._open(caller, node, action)
-        operation = self._follow(self._devices.start(node, action, passed=passed))
+        operation = self._follow(self._devices.start(node, action, passed=passed, boot=boot))
         await _first(operation.proof, caller.gone)
         operation.withdraw()
         self._close(record, await operation.proof, operation)

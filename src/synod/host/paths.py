@@ -191,6 +191,31 @@ class Paths:
         return self.root / "run/synod-fence/configured"
 
     @property
+    def fence_disk(self) -> Path:
+        """Exists while synod-fence-disk.service runs."""
+        return self.root / "run/synod-fence-disk"
+
+    @property
+    def fence_disk_socket(self) -> Path:
+        """The socket on which that service answers its fence agents."""
+        return self.fence_disk / "socket"
+
+    @property
+    def fence_disk_settled(self) -> Path:
+        """Exists once that service has unfenced this node, or has given up waiting for its disks."""
+        return self.fence_disk / "settled"
+
+    @property
+    def fence_disk_armed(self) -> Path:
+        """The boot for which that service has started a watchdog. It outlasts the service."""
+        return self.root / "run/synod-fence/disk-armed"
+
+    @property
+    def admitted(self) -> Path:
+        """This node's name and boot, for that service, once the cluster has registered them."""
+        return self.runtime / "admitted"
+
+    @property
     def fence_seen_on(self) -> Path:
         """Lists the devices that have reported their nodes as on, for the next fence daemon."""
         return self.root / "var/lib/synod-fence/seen-on.json"

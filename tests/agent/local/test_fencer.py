@@ -37,6 +37,7 @@ class Bench:
         self.agents = Agents(root)
         self.agents.make(HONEST)
         self.logged: list[str] = []
+        self.boots: dict[NodeName, str] = {}
         self._journal = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
         self._journal.bind(str(root / "journal"))
         self._file = root / "etc/synod/fence.d/x.fence"
@@ -66,6 +67,7 @@ class Bench:
             self.root,
             recheck_sec=0,
             absence_sec=absence_sec,
+            boot=lambda name: self.boots.get(name, ""),
         )
 
     async def look(self, members: dict[NodeName, bool]) -> None:
@@ -101,6 +103,24 @@ async def test_a_device_counts_once_it_has_answered(bench: Bench) -> None:
     await bench.look({A: True, B: True})
     assert (bench.told, bench.logged) == ([DevicesLoaded(targets=(A, B))], [])
     assert (await bench.fence(A)).is_confirmed
+
+
+async def test_an_agent_that_asks_for_the_boot_gets_it_and_is_checked_after_each_return(
+    bench: Bench,
+) -> None:
+    own = "".join(f'<parameter name="{name}"/>' for name in ("synod_boot", "synod_timeout"))
+    bench.agents.make(HONEST, xml=metadata().replace("<parameters>", f"<parameters>{own}"))
+    assert bench.daemon.fencectl("verify").returncode == 0
+    before = len(bench.agents.told())
+    for boot, is_online in (("first", True), ("first", False), ("second", True)):
+        bench.boots[A] = boot
+        await bench.look({A: is_online})
+    bench.boots[A] = "third"
+    await bench.fence(A, QUERY_DEVICE)
+    bench.boots[A] = "fourth"
+    await bench.fence(A)
+    told = dict.fromkeys(line for line in bench.agents.told()[before:] if line.startswith("synod_"))
+    assert [line.partition("=")[2] for line in told] == ["first", "20", "second", "third", "fourth"]
 
 
 async def test_no_work_is_due_once_all_devices_have_passed(bench: Bench) -> None:

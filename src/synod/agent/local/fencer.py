@@ -60,8 +60,14 @@ class Fencer:
         *,
         recheck_sec: float = RECHECK_SEC,
         absence_sec: float = ABSENCE_SEC,
+        boot: Callable[[NodeName], str] = lambda _: "",
     ) -> None:
-        """Load the saved checks. ``others`` maps each other member to whether it is online and connected."""
+        """Load the saved checks. ``others`` maps each other member to whether it is online and connected.
+
+        ``boot`` returns a member's boot in the log. A device that needs the node's help, as a disk does, may
+        work for one boot and not for the next.
+        """
+        self._boot = boot
         self._me = me
         self._others = others
         self._feed = feed
@@ -122,6 +128,9 @@ class Fencer:
         if members == self._members and self._passed.keys() <= members.keys():
             return
         self._has_new_members |= members.keys() != self._members.keys()
+        for name in self._due:
+            if members.get(name) and not self._members.get(name):  # it may have booted
+                self._due[name] = min(self._due[name], _now() + self._recheck_sec)
         self._members, self._first_due = members, 0
         self._passed = {name: digests for name, digests in self._passed.items() if name in members}
         self._levels = {name: levels for name, levels in self._levels.items() if name in members}
@@ -198,7 +207,8 @@ class Fencer:
 
     async def _check(self, name: NodeName) -> None:
         try:
-            problems: dict[str, str] = dict(await self._ask("Check", UNKNOWN_DEVICE_SEC, node=name))
+            reply = await self._ask("Check", UNKNOWN_DEVICE_SEC, node=name, boot=self._boot(name))
+            problems: dict[str, str] = dict(reply)
         except NoAgentError:
             return  # the next poll repeats the check, or finds the daemon absent
         except SynodError as error:
@@ -255,7 +265,8 @@ class Fencer:
         if (check := self._checks.get(target)) is not None:
             check.cancel()  # it would find the node off
         self._withdrawals[order] = asyncio.get_running_loop().create_future()
-        task = spawn(self._fence(order, target, action or Action.FENCE, boottime() + BEGIN_SEC))
+        expires_at = boottime() + BEGIN_SEC
+        task = spawn(self._fence(order, target, self._boot(target), action or Action.FENCE, expires_at))
         self._orders.add(task)
         task.add_done_callback(self._orders.discard)
 
@@ -264,11 +275,12 @@ class Fencer:
         if (withdrawn := self._withdrawals.get(order)) is not None and not withdrawn.done():
             withdrawn.set_result(None)
 
-    async def _fence(self, order: int, target: NodeName, action: str, expires_at: float) -> None:
+    async def _fence(self, order: int, target: NodeName, boot: str, action: str, expires_at: float) -> None:
         # An order may come before the first poll, because the log has the report of the previous agent.
         seconds = _timeout(self._usable(target)) / USEC_PER_SEC or UNKNOWN_DEVICE_SEC
         params = {
             "node": target,
+            "boot": boot,
             "action": action,
             "expires_at": expires_at,
             "is_quick": action == QUERY_DEVICE,

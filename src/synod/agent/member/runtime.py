@@ -13,6 +13,7 @@ from typing import Final
 from synod.agent.local.clock import CoalescedTimer, hardware_id, wall_clock
 from synod.agent.local.fencer import Fencer
 from synod.agent.local.installer import Installer, failures
+from synod.agent.local.unfencing import UnfencingMonitor
 from synod.agent.local.unit_monitor import UnitMonitor
 from synod.agent.local.watchdog import HardwareMonitor, WatchdogMonitor
 from synod.agent.member.calls import Calls
@@ -50,6 +51,7 @@ from synod.engine.protocol.effects import Effect
 from synod.engine.protocol.events import ClientGone, Event, Forged, LockClosed, RequestReceived, Tick
 from synod.engine.protocol.requests import Admit, Request, Unmanage
 from synod.host.journal import Journal
+from synod.host.paths import Paths
 from synod.host.runtime_files import GateFiles
 from synod.host.systemd.logind import SleepInhibitor
 from synod.host.watchdog import HardwareWatchdog, WatchdogFiles
@@ -57,6 +59,7 @@ from synod.loop.clock import now
 from synod.loop.host import Host
 from synod.loop.tasks import spawn
 from synod.model.commands import NodeState, Origin
+from synod.model.rows import boot_of
 from synod.net.join import Issuer, JoinService
 from synod.net.keys import load_identity
 
@@ -111,7 +114,7 @@ class RunningMember:
         self.keys = KeyService(files.keys, membership, node, self._streams)
         self.sites = SiteService(node, identity, self._streams.pool, authorizer.greet, self.feed, self.ask)
         self._streams.watch = self._gossip_service = self._make_gossip(journal)
-        self._fencer = Fencer(membership.node, self._others, self.feed, journal)
+        self._fencer = Fencer(membership.node, self._others, self.feed, journal, boot=self._boot_of)
         executor = Executor(
             node=membership.node,
             boot=boot,
@@ -373,6 +376,10 @@ class RunningMember:
             if name != view.me
         }
 
+    def _boot_of(self, name: NodeName) -> str:
+        row = self.node.state.nodes.get(name)
+        return boot_of(row.boot) if row is not None else ""
+
     async def _keep_files(self) -> None:
         """Undo other processes' changes to the gate files. A unit that started through them is rogue.
 
@@ -380,7 +387,9 @@ class RunningMember:
         """
         trouble, watchdog = "", WatchdogMonitor(self._watchdog, self.feed)
         hardware = HardwareMonitor(self.hardware_watchdog, self.feed)
+        unfencing = UnfencingMonitor(Paths(), self.node.view, self.feed)
         while True:
+            unfencing.check()
             hardware.check(now())
             watchdog.check(now())
             await self._files_timer.take()

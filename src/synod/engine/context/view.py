@@ -96,6 +96,7 @@ class NodeView:
         self.lease_state = LeaseState.NONE
         self.may_announce_watchdog = True
         self.is_watchdog_running: bool | None = None
+        self.awaits_unfencing = False
         self.is_self_fencing = self.is_shutting_down = self.is_leaving = self.is_quorum_ending = False
         self.ends_with_lease = self.is_yielding = False
         self.connected: Mapping[NodeName, None] = {}
@@ -191,6 +192,12 @@ class NodeView:
         Only then may this node announce a watchdog in the log.
         """
         self.may_announce_watchdog = is_safe
+
+    # Owned by node.py
+
+    def set_awaits_unfencing(self, *, is_pending: bool) -> None:
+        """Record whether exclusive units must wait before their first start (docs/safety.md, 3.20)."""
+        self.awaits_unfencing = is_pending
 
     # Owned by fencing/stop_failure.py
 

@@ -297,6 +297,13 @@ class WatchdogChecked:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class UnfencingChecked:
+    """Whether this node has yet to make itself known to the disks through which it is fenced."""
+
+    is_pending: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ManagerChecked:
     """Whether PID 1 has answered the agent since the previous check."""
 
@@ -448,6 +455,7 @@ Event = (
     | TimeoutRead
     | TimerRead
     | StopFollowed
+    | UnfencingChecked
 )
 
 

@@ -1,0 +1,38 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The agent's side of synod-fence-disk.service (docs/safety.md, 3.20).
+
+That service may touch its disks only after the cluster has registered this boot. Exclusive units wait until
+it has done so, or has given up: a disk may reject their writes, and no other node could fence this one.
+"""
+
+from collections.abc import Callable
+from contextlib import suppress
+
+from synod.base.errors import StorageError
+from synod.engine.context.view import NodeView
+from synod.engine.protocol.events import Event, UnfencingChecked
+from synod.host.paths import Paths
+from synod.model.rows import boot_of
+from synod.net.files import write_file
+
+
+class UnfencingMonitor:
+    """Feeds UnfencingChecked whenever the result changes."""
+
+    def __init__(self, paths: Paths, view: NodeView, feed: Callable[[Event], None]) -> None:
+        self._paths = paths
+        self._view = view
+        self._feed = feed
+        self._is_admitted = False
+
+    def check(self) -> None:
+        """Call this at the start, and then about twice a second."""
+        view, paths = self._view, self._paths
+        is_running = paths.fence_disk.exists()
+        if is_running and view.is_registered and not self._is_admitted:
+            with suppress(StorageError):  # the next call tries again
+                write_file(paths.admitted, f"{view.me} {boot_of(view.boot)}\n".encode())
+                self._is_admitted = True
+        is_pending = is_running and not paths.fence_disk_settled.exists()
+        if is_pending != view.awaits_unfencing:
+            self._feed(UnfencingChecked(is_pending=is_pending))

@@ -1,0 +1,145 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""What the methods of fencing through a disk have in common.
+
+A disk cannot switch a node off. The node *watches* the disk instead: a watchdog device resets it unless it
+keeps reading there that it is not fenced. To fence it, another node changes the disk, and waits until that
+watchdog must have fired. The wait proves nothing about a node that does not watch. Hence:
+
+1. A node puts a *mark* with its boot on the disk, and only after its watchdog runs.
+2. It then watches until it is reset, or until its shutdown has stopped all exclusive units.
+3. A request names a boot, and fails unless the disk has had the mark of that boot.
+4. A node first touches the disk after the cluster has registered its boot. So a fenced node that boots into
+   a partition stays fenced, and does not replace the mark that another node still needs.
+5. A node that is fenced itself gives no proof.
+"""
+
+import hashlib
+import os
+import subprocess
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final, Protocol
+
+from synod.base.errors import ConfigError, NoSuchObjectError, RefusedError, TimedOutError
+
+UNIT: Final = "synod-fence-disk.service"
+WATCHDOG: Final = "/dev/watchdog"
+WATCHDOG_SEC: Final = 5
+"""The default of the option watchdog_timeout, as in sbd."""
+WATCHDOG_SEC_RANGE: Final = range(3, 256)
+"""A node reads once a second, and a key has one byte for this time."""
+COMMAND_SEC: Final = 10.0
+"""The limit on one command for a disk."""
+MARGIN_SEC: Final = 5
+"""The time that TimeoutSec= must leave for the commands before and after the wait."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Settings:
+    """The [Options] of a device."""
+
+    disks: tuple[str, ...]
+    watchdog: str
+    watchdog_sec: int
+    """Only for SCSI reservations. An sbd disk has this time in its header."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Boot:
+    """A boot of a node."""
+
+    node: str
+    """The device's port for the node."""
+    id: str
+    """Empty in a query from outside a cluster, for which any boot counts."""
+
+
+class Method(Protocol):
+    """A way to use the disks. A failure is a SynodError whose line says what to do."""
+
+    def check(self, settings: Settings) -> None:
+        """Require that the disks are fit for this method. It writes nothing."""
+
+    def arm(self, settings: Settings, me: Boot) -> None:
+        """Start the watchdog for this node. After a failure, no peer can have seen a mark."""
+
+    def watch(self) -> bool:
+        """Call this once a second after arm(). Returns False if this node must be reset."""
+
+    def reset(self) -> None:
+        """Let the watchdog fire as soon as it can."""
+
+    def disarm(self) -> None:
+        """Stop the watchdog. The mark stays, so the machine must be going down."""
+
+    def locate(self, settings: Settings, target: Boot, limit_sec: int) -> None:
+        """Require the target's mark, and a wait that fits into TimeoutSec=. It writes nothing."""
+
+    def fence(self, settings: Settings, target: Boot) -> None:
+        """Return when the target's boot has ended. Call locate() first."""
+
+
+def read_settings(options: Mapping[str, str]) -> Settings:
+    """Raises ConfigError for an invalid option."""
+    disks = tuple(dict.fromkeys(filter(None, map(str.strip, options.get("devices", "").split(",")))))
+    if not disks or not all(disk.startswith("/") for disk in disks):
+        raise ConfigError("the option devices= needs the paths of the disks, separated by commas")
+    text, valid = options.get("watchdog_timeout", str(WATCHDOG_SEC)), WATCHDOG_SEC_RANGE
+    if not text.isdecimal() or int(text) not in valid:
+        raise ConfigError(f"the option watchdog_timeout= takes {valid[0]} to {valid[-1]} seconds")
+    return Settings(disks=disks, watchdog=options.get("watchdog", WATCHDOG), watchdog_sec=int(text))
+
+
+def digest(text: str, digits: int) -> str:
+    """Return a short form of a name or a boot id, in hexadecimal digits."""
+    return hashlib.sha256(text.encode()).hexdigest()[:digits]
+
+
+def require_disk(disk: str) -> None:
+    """Raises NoSuchObjectError unless a path is a block device."""
+    if not Path(disk).is_block_device():
+        raise NoSuchObjectError(f"{disk} is missing, or is no block device; check the option devices=")
+
+
+def require_time(wait_sec: int, limit_sec: int) -> None:
+    """Raises ConfigError unless a wait fits into TimeoutSec=."""
+    if limit_sec < wait_sec + MARGIN_SEC:
+        raise ConfigError(f"a proof takes {wait_sec} s; set TimeoutSec={wait_sec + MARGIN_SEC} or more")
+
+
+def not_watching(node: str) -> RefusedError:
+    """Return the error for a node without a mark."""
+    return RefusedError(f"'{node}' does not watch these disks; run there: systemctl enable --now {UNIT}")
+
+
+def fenced_itself() -> RefusedError:
+    """Return the error for rule 5."""
+    return RefusedError("another node has fenced this one first")
+
+
+def begin(argv: Sequence[str], package: str, environment: Mapping[str, str] = {}) -> subprocess.Popen[str]:
+    """Start a program in a process group of its own. Raises NoSuchObjectError if it is not installed."""
+    try:
+        return subprocess.Popen(
+            argv,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            errors="replace",
+            env={"PATH": os.environ["PATH"], "LANG": "C.UTF-8", **environment},
+            process_group=0,
+        )
+    except FileNotFoundError:
+        raise NoSuchObjectError(f"{argv[0]} is not installed; try: apt install {package}") from None
+
+
+def finish(child: subprocess.Popen[str], disk: str) -> tuple[int, str]:
+    """Return a program's exit status and output. Raises TimedOutError after COMMAND_SEC."""
+    try:
+        output, _ = child.communicate(timeout=COMMAND_SEC)
+    except subprocess.TimeoutExpired:
+        child.kill()  # no wait: it may be stuck in the kernel
+        raise TimedOutError(f"{disk} does not answer; check the path to the disk") from None
+    return child.returncode, output

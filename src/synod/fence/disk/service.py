@@ -1,0 +1,206 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""synod-fence-disk.service: watches the disks for this node, and answers the fence agents (agents.py).
+
+The main thread watches, and each request has a thread of its own, because any command may hang with its
+disk. If the process ends for any other reason than a complete shutdown, the watchdog resets the machine.
+"""
+
+import json
+import logging
+import os
+import signal
+import socket
+import subprocess
+import sys
+import threading
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from synod.base.errors import ConfigError, RefusedError, SynodError, UsageError
+from synod.base.exits import ExitStatus
+from synod.base.ids import NodeName
+from synod.early.standard_streams import ensure_standard_streams
+from synod.fence.config import FenceDevice, load_fence
+from synod.fence.disk.agents import BOOT_OPTION, SBD, SCSI, STATUS_OFF, TIMEOUT_OPTION, read_options
+from synod.fence.disk.method import UNIT, Boot, Method, Settings, read_settings
+from synod.fence.disk.sbd import Sbd
+from synod.fence.disk.scsi import Scsi
+from synod.host.journal import Journal, JournalHandler
+from synod.host.notify import Notifier
+from synod.host.paths import Paths
+from synod.host.priority import lock_memory, share_nice_value
+
+WATCH_SEC: Final = 1.0
+ADMISSION_SEC: Final = 0.25
+"""The interval between two looks at the agent's files. The node's exclusive units wait meanwhile."""
+RETRY_SEC: Final = 2.0
+UNFENCING_SEC: Final = 30.0
+"""How long exclusive units wait for a disk that is missing. The node then runs without this device."""
+
+_logger: Final = logging.getLogger(__name__)
+
+
+class Service:
+    """The state of this node, and the proofs that it has obtained."""
+
+    def __init__(self, paths: Paths) -> None:
+        self._paths = paths
+        self._methods: Mapping[str, Method] = {SBD: Sbd(paths.fence_disk / "sbd.pid"), SCSI: Scsi()}
+        self._notifier = Notifier()
+        self._watching: Method | None = None
+        self._problem = "this node has not joined its cluster since its boot; see: synodctl status"
+        """Why this node does not watch."""
+        self._ended: set[tuple[Method, Settings, Boot]] = set()
+        """The boots that were fenced from here."""
+        self._give_up = threading.Timer(UNFENCING_SEC, self._settle)
+        self.stopped: Final = threading.Event()
+
+    # This node
+
+    def run(self) -> None:
+        """Watch until the service is stopped, or this node is fenced."""
+        self._notifier.status(self._problem)
+        pause = 0.0
+        while self._watching is None:
+            if self.stopped.wait(pause):
+                return
+            pause = ADMISSION_SEC
+            if (admitted := self._admitted()) is not None:
+                pause = self._try_arming(*admitted)
+        while self._watching.watch():
+            self._settle()
+            if self.stopped.wait(WATCH_SEC):
+                self._stop(self._watching)
+                return
+        _logger.critical("This node is fenced, or can no longer watch its disks. Resetting the machine.")
+        self._watching.reset()
+        self.stopped.wait()  # some drivers stop when their device is closed
+
+    def _admitted(self) -> tuple[NodeName, str] | None:
+        """Return this node's name and boot, if the cluster has registered them and may run units here."""
+        with suppress(OSError, ValueError):
+            node, boot = self._paths.admitted.read_text(encoding="utf-8").split()
+            return (NodeName(node), boot) if self._paths.lease.exists() else None
+        return None
+
+    def _try_arming(self, node: NodeName, boot: str) -> float:
+        """Return the pause before the next try."""
+        if self._give_up.ident is None:
+            self._give_up.start()
+        try:
+            self._arm(node, boot)
+        except SynodError as error:
+            if isinstance(error, ConfigError | RefusedError):
+                self._settle()  # waiting will not help
+            if str(error) != self._problem:
+                _logger.warning("Other nodes cannot fence this one through a disk, retrying: %s", error)
+                self._notifier.status(str(error))
+            self._problem = str(error)
+        return RETRY_SEC
+
+    def _arm(self, node: NodeName, boot: str) -> None:
+        device = self._device(node)
+        method, settings = (
+            self._methods[Path(device.agent).name],
+            read_settings(read_options(device.options)),
+        )
+        method.check(settings)
+        with suppress(FileNotFoundError):
+            if self._paths.fence_disk_armed.read_text(encoding="utf-8") == boot:
+                raise RefusedError(f"{UNIT} has ended while it watched the disks; reboot this node")
+        if self._admitted() is None:  # the check may have taken long
+            return
+        method.arm(settings, Boot(node=device.port(node), id=boot))
+        with suppress(OSError):
+            self._paths.fence_disk_armed.write_text(boot, encoding="utf-8")
+        self._watching = method
+        text = f"Watching {' '.join(settings.disks)} with {settings.watchdog}."
+        _logger.info("%s", text)
+        self._notifier.status(text)
+
+    def _device(self, node: NodeName) -> FenceDevice:
+        devices = load_fence(self._paths.root).devices
+        found = [one for one in devices if Path(one.agent).name in self._methods and one.covers(node)]
+        if not found:
+            raise ConfigError(f"no valid file of {SBD} or {SCSI} names '{node}'; see synod-fence-disk(8)")
+        first, *others = found
+        for other in others:
+            if (other.agent, other.options) != (first.agent, first.options):
+                raise ConfigError(f"{first.path} and {other.path} both name '{node}'; keep one of them")
+        return first
+
+    def _settle(self) -> None:
+        """Let the agent start exclusive units."""
+        with suppress(OSError):
+            self._paths.fence_disk_settled.touch()
+
+    def _stop(self, method: Method) -> None:
+        """Disarm only if that keeps every later proof true."""
+        argv = ("systemctl", "is-system-running")
+        state = subprocess.run(argv, capture_output=True, text=True, check=False).stdout.strip()
+        if state == "stopping" and not self._paths.may_run_units.exists():
+            method.disarm()
+        else:
+            _logger.critical("Exclusive units may still run, so the watchdog will reset the machine.")
+
+    # Other nodes
+
+    def serve(self, listener: socket.socket) -> None:
+        """Answer the fence agents for ever."""
+        while True:
+            threading.Thread(target=self._serve, args=(listener.accept()[0],)).start()
+
+    def _serve(self, connection: socket.socket) -> None:
+        with connection, suppress(OSError, ValueError), connection.makefile("rb") as reader:
+            request = json.loads(reader.readline())
+            try:
+                status, text = self.answer(request["agent"], request["options"]), ""
+            except SynodError as error:
+                status, text = ExitStatus.FAILURE, str(error)
+            connection.sendall(json.dumps({"status": status, "text": text}).encode() + b"\n")
+
+    def answer(self, agent: str, options: Mapping[str, str]) -> int:
+        """Return a fence agent's exit status. A node is "on" until this service has ended its boot."""
+        method, settings, action = self._methods[agent], read_settings(options), options.get("action")
+        target = Boot(node=options.get("plug", ""), id=options.get(BOOT_OPTION, ""))
+        if action not in ("status", "off"):
+            raise UsageError(f"{agent} has only the actions off, status and metadata")
+        if action == "off" and not target.id:
+            raise UsageError(f"only a cluster can fence through a disk; try: synodctl fence {target.node}")
+        if method is not self._watching:
+            method.check(settings)
+            raise RefusedError(self._problem if self._watching is None else "this node watches other disks")
+        method.locate(settings, target, int(options.get(TIMEOUT_OPTION, sys.maxsize)))
+        if (method, settings, target) in self._ended:
+            return STATUS_OFF if action == "status" else ExitStatus.SUCCESS
+        if action == "off":
+            method.fence(settings, target)
+            self._ended.add((method, settings, target))
+        return ExitStatus.SUCCESS
+
+
+def main() -> None:
+    """Run the service."""
+    ensure_standard_streams()
+    if sys.argv[1:] or "INVOCATION_ID" not in os.environ:
+        sys.exit(f"synod-fence-disk: this program is run only by {UNIT}; see synod-fence-disk(8)")
+    paths = Paths.from_environment()
+    journal = Journal(paths.root / "run/systemd/journal/socket", identifier="synod-fence-disk")
+    logging.basicConfig(level=logging.INFO, format="%(message)s", handlers=[JournalHandler(journal)])
+    share_nice_value()
+    lock_memory()
+    service = Service(paths)
+    signal.signal(signal.SIGTERM, lambda *_: service.stopped.set())
+    listener = socket.socket(socket.AF_UNIX)
+    listener.bind(str(paths.fence_disk_socket))
+    listener.listen()
+    threading.Thread(target=service.serve, args=(listener,), daemon=True).start()
+    status = ExitStatus.FAILURE
+    try:
+        service.run()
+        status = ExitStatus.SUCCESS
+    except Exception:
+        _logger.exception("Exiting after an internal error.")
+    os._exit(status)  # an ordinary exit would wait for a thread that a disk blocks
