@@ -65,6 +65,8 @@ STORAGE: Final = (
     "psmisc",
     "redis-server",
     "resource-agents",
+    "sbd",
+    "sg3-utils",
     "xfsprogs",
 )
 """For nodes with their own kernel: file systems, block devices, and services that use them."""
