@@ -1,0 +1,56 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""A pair that fences by SCSI reservations, with softdog and an iSCSI target."""
+
+from collections.abc import Iterator
+
+import pytest
+
+from harness import shared_disk
+from harness.cluster import Cluster, clock
+from tests.nodes.fencing.disk_pair import *  # noqa: F403
+from tests.nodes.fencing.disk_pair import REDIS, Bed, is_fenced_on_disk, serving
+from tests.nodes.labs import needs
+
+pytestmark = [pytest.mark.system, needs(kernel=True, image="storage", in_order=True)]
+
+
+@pytest.fixture(scope="module")
+def bed(module_lab: Cluster) -> Iterator[Bed]:
+    with serving(shared_disk.form_pair(module_lab, "scsi"), "scsi") as made:
+        yield made
+
+
+def test_the_disk_rejects_a_paused_node_that_nothing_resets(bed: Bed) -> None:
+    """The lab's clocks count a pause, unlike those of many guests. So this node's watchdog only logs."""
+    (first, node), pair = bed.roles(), bed.pair
+    options = "/etc/modprobe.d/softdog-test.conf"
+    pair.lab.write(node, options, "options softdog soft_noboot=1\n")
+    pair.cut_power(node)
+    bed.roles()
+    pair.ok(node, "sh", "-ec", f"rm {options}; sync")
+    pair.ok(first, "synodctl", "move", "--wait", REDIS, node)
+    assert bed.roles() == (node, first)
+    with bed.paused(node):
+        bed.wait_served(first, clock())
+        pair.lab.cut(node, first)
+    assert is_fenced_on_disk(bed, node)
+    written = pair.run(node, "redis-cli", "--no-auth-warning", "-a", "secret", "set", "stale", "1")
+    assert written.stdout.strip() != "OK"
+    refusal = "another node has fenced this one first"
+    pair.ok(node, "sh", "-c", f"fencectl status {first} 2>&1 | grep -F '{refusal}'")
+    pair.cut_power(node)
+    bed.wait_served(first, clock())
+    bed.roles()
+
+
+def test_with_a_quorum_the_key_of_a_paused_node_is_gone_when_its_lease_ends(bed: Bed) -> None:
+    (active, idle), pair = bed.roles(), bed.pair
+    token = pair.ok(active, "synodctl", "token", "--role", "witness")
+    pair.ok(shared_disk.ARRAY, "synodctl", "join", active, "--token", token)
+    pair.wait(lambda: len(pair.status(idle)["voters"]) == 3 and pair.armed() == [active], "a lease is used")
+    with bed.paused(active):
+        since = clock()
+        pair.wait(lambda: bed.has_disk(idle), f"{idle} has mounted the disk")
+        keys = pair.ok(idle, "sg_persist", "--no-inquiry", "--read-keys", shared_disk.disk(pair))
+        assert "1 registered reservation key" in keys
+        bed.wait_served(idle, since)
