@@ -67,7 +67,9 @@ def test_devices_without_levels_are_alternatives_and_get_the_full_host_name(root
 @pytest.mark.parametrize(
     ("agent", "parameters", "reason"),
     [
-        ("fence_scsi", {}, "leaves it running"),
+        ("fence_mpath", {}, "leaves it running"),
+        ("fence_scsi", {}, "no parameter devices"),
+        ("fence_sbd", {}, "nor SBD_DEVICE"),
         ("fence_ipmilan", {"ip": "a"}, "the same machine"),
         ("fence_none", {}, "not installed"),
         ("/tmp/fence_x", {}, "replace"),
@@ -80,3 +82,32 @@ def test_a_device_without_a_file(root: Path, agent: str, parameters: dict[str, s
     assert reason in found.remarks("incomplete")["fence device d has no file"]
     assert not found.files
     assert "hunter2" not in found.printed
+
+
+@pytest.mark.parametrize("agent", ["fence_sbd", "external/sbd"])
+def test_sbd_gets_its_disks_from_its_environment_file(root: Path, agent: str) -> None:
+    (root / "etc/default").mkdir(parents=True)
+    settings = '#SBD_DEVICE=/dev/old\nSBD_DEVICE="/dev/a;/dev/b; /dev/c"\nSBD_WATCHDOG_DEV=/dev/watchdog1\n'
+    (root / "etc/default/sbd").write_text(settings)
+    device = primitive("d", agent, pcmk_delay_base="n1:5s").replace('class="ocf"', 'class="stonith"')
+    found = Imported(root, cib(device))
+    assert found.lines("d.fence")[1:] == [
+        "Agent=fence_synod_sbd",
+        "Nodes=n1 n2 n3",
+        "[Options]",
+        "devices=/dev/a,/dev/b,/dev/c",
+        "watchdog=/dev/watchdog1",
+    ]
+    assert found.lines("n1.topology", "DelaySec") == ["DelaySec=5s"]
+    assert "systemctl enable --now synod-fence-disk.service" in found.commands
+
+
+def test_fence_scsi_with_unfencing(root: Path) -> None:
+    parameters = {"devices": "/dev/a, /dev/b", "pcmk_host_map": "n1:1;n2:2", "pcmk_reboot_action": "off"}
+    device = primitive("d", "fence_scsi", meta(provides="unfencing"), key_value="hash", **parameters)
+    found = Imported(root, cib(device))
+    lines = ["Agent=fence_synod_scsi", "Nodes=n1 n2", "[Options]", "devices=/dev/a,/dev/b"]
+    assert found.lines("d.fence")[1:] == lines
+    assert "systemctl enable --now synod-fence-disk.service" in found.commands
+    assert "watchdog device" in found.remarks("changed")["fence device d"]
+    assert ["key_value" in what for what in found.remarks("dropped")] == [True]

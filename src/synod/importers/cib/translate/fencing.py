@@ -14,8 +14,10 @@ from typing import Final
 
 from synod.base.usec import USEC_PER_MSEC, Usec, format_span
 from synod.fence.config import DIRECTORY, RESERVED, SUFFIX, TOPOLOGY_SUFFIX, DeviceError, parse_device
+from synod.fence.disk.agents import SBD, SCSI
+from synod.fence.disk.method import UNIT, WATCHDOG
 from synod.fence.metadata import Metadata
-from synod.fence.rules import PORT_OPTIONS, Usage, judge
+from synod.fence.rules import DISK_AGENTS, PORT_OPTIONS, Usage, judge
 from synod.importers.cib.load import Loaded
 from synod.importers.cib.parse.dates import read_msec
 from synod.importers.cib.parse.document import Element
@@ -41,6 +43,7 @@ _TRANSLATED: Final = (
     "plug",
 )
 _DELAYS: Final = ("delay", "pcmk_delay_base", "pcmk_delay_max")
+_DISK_AGENTS: Final = {**DISK_AGENTS, "external/sbd": SBD}
 _WATCHDOG_TIMEOUTS: Final = ("stonith-watchdog-timeout", "fencing-watchdog-timeout")
 _NO_OPTIONS: Final = (*RESERVED, *_DELAYS, "priority", "provides", "stonith-timeout")
 """Parameters that are not passed to the fence agent, like those that begin with "pcmk_"."""
@@ -88,6 +91,12 @@ def translate_fencing(loaded: Loaded, machine: Machine, nodes: Nodes, result: Tr
     _write(devices, levels, result)
     if any(levels.values()):
         _translate_proof(loaded, result)
+    used = dict.fromkeys(name for ones in levels.values() for level in ones for name in level)
+    if on_disks := [name for name in used if {f"Agent={SBD}", f"Agent={SCSI}"} & {*devices[name].settings}]:
+        result.commands.append(f"systemctl enable --now {UNIT}")
+        hint = "each node needs a watchdog device, and resets if it loses the disks; see synod-fence-disk(8)"
+        for name in on_disks:
+            result.change(devices[name].element, f"fence device {name}", hint)
     if loaded.options.tunables.fences and (unfenced := [node for node in levels if not levels[node]]):
         what = f"no fence device for {' '.join(unfenced)}"
         result.change(loaded.configuration, what, "such a node relies on its watchdog, see synod(7)")
@@ -105,6 +114,7 @@ def _translate_proof(loaded: Loaded, result: Translation) -> None:
 def _read(loaded: Loaded, one: Configured, machine: Machine, nodes: Nodes, result: Translation) -> _Device:
     """Read a device. Raises ValueError, which quotes no parameter's value, if it cannot have a file."""
     agent, given = one.agent[2] or "", ocf.common_parameters(loaded, one)
+    agent = _DISK_AGENTS.get(agent, agent)
     if not agent.startswith("fence_"):
         raise ValueError(f"replace '{agent}' by an agent of the package fence-agents")
     metadata = machine.fence_metadata(agent)
@@ -119,6 +129,8 @@ def _read(loaded: Loaded, one: Configured, machine: Machine, nodes: Nodes, resul
         if not name.startswith("pcmk_") and name not in (*_NO_OPTIONS, *port_names)
     }
     ports = _ports(given, next(filter(None, map(given.get, port_names)), ""), nodes)
+    if agent in (SBD, SCSI):  # each node puts its own name on the disks
+        ports, options = {node: node for node in ports}, _disk_options(agent, given, machine)
     delays = {node: _delay(given, host) for host, node in nodes.names.items()}
     settings = [f"Agent={agent}", *_settings(loaded, given, metadata)]
     device = _Device(element=one.element, settings=settings, ports=ports, options=options, delays=delays)
@@ -127,6 +139,8 @@ def _read(loaded: Loaded, one: Configured, machine: Machine, nodes: Nodes, resul
         device = unmapped
     _judge(device, metadata)
     result.tick(*one.operations)
+    if agent in (SBD, SCSI):
+        result.tick(*(pair for pair in one.element.walk() if pair.get("name") in ("provides", "sbd_device")))
     for pair in (pair for block in ocf.parameter_blocks(one) for pair in block.children):
         name = pair.get("name")
         if name in _DELAYS:
@@ -135,6 +149,17 @@ def _read(loaded: Loaded, one: Configured, machine: Machine, nodes: Nodes, resul
         elif name in (*options, *_TRANSLATED, *port_names):
             result.tick(pair)
     return device
+
+
+def _disk_options(agent: str, given: Mapping[str, str], machine: Machine) -> dict[str, str]:
+    """Return the options of synod-fence-disk(8). Raises ValueError if the disks are unknown."""
+    disks, watchdog = given.get("devices") or given.get("sbd_device", ""), ""
+    if agent == SBD:
+        disks, watchdog = disks or machine.sbd_setting("SBD_DEVICE"), machine.sbd_setting("SBD_WATCHDOG_DEV")
+    if not (paths := re.findall(r"[^,;\s]+", disks)):
+        where = ", nor SBD_DEVICE in /etc/default/sbd" if agent == SBD else ""
+        raise ValueError(f"it has no parameter devices{where}")
+    return {"devices": ",".join(paths)} | ({"watchdog": watchdog} if watchdog not in ("", WATCHDOG) else {})
 
 
 def _delay(given: Mapping[str, str], host: str) -> tuple[int, int]:

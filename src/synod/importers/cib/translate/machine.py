@@ -2,6 +2,8 @@
 """What the translation needs to know about the software that is installed on this machine."""
 
 import asyncio
+import re
+from contextlib import suppress
 from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
@@ -10,6 +12,7 @@ from synod.config.dropins import scan
 from synod.config.load import load_unit
 from synod.config.specifiers import Host
 from synod.fence.agent import Catalog
+from synod.fence.disk.agents import SBD, SCSI
 from synod.fence.metadata import Metadata
 
 
@@ -18,6 +21,7 @@ class Machine:
 
     def __init__(self, root: Path) -> None:
         self.units = scan(root)
+        self._root = root
         self._metadata: dict[str, Metadata | str] = {}
 
     @cached_property
@@ -29,9 +33,18 @@ class Machine:
         loaded = replace(load_unit(self.units, unit, Host()), dropins=())
         return loaded.value("Service", "KillMode") in ("process", "none")
 
+    def sbd_setting(self, name: str) -> str:
+        """Return a variable of sbd's environment file, as Debian or other distributions name it; or ""."""
+        for path in ("etc/default/sbd", "etc/sysconfig/sbd"):
+            with suppress(OSError):
+                text = (self._root / path).read_text(encoding="utf-8", errors="replace")
+                values = re.findall(rf"^\s*{name}=(.*)$", text, re.MULTILINE)
+                return "".join(values[-1:]).strip().strip("\"'")
+        return ""
+
     def fence_metadata(self, agent: str) -> Metadata | str:
         """Return the metadata of a fence agent, or why there is none. No other program is ever run."""
-        if agent not in self._agents:
+        if agent not in (*self._agents, SBD, SCSI):
             return f"the fence agent {agent} is not installed on this machine"
         if agent not in self._metadata:
             self._metadata[agent] = asyncio.run(Catalog().read(agent))
