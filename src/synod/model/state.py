@@ -227,9 +227,9 @@ class ClusterState:
         """Whether a fence device replaces the watchdog of its node, instead of being used before it."""
         return self.level < FENCE_PROOF_LEVEL or value_of(self.properties, FENCE_PROOF) == "device"
 
-    def has_fence_device(self, node: NodeName) -> bool:
-        """Whether any node, online or not, has a fence device for this node that is not auxiliary."""
-        return any(node in row.fences for row in self.nodes.values())
+    def nodes_with_device(self) -> frozenset[NodeName]:
+        """Return the nodes for which any node, online or not, has a fence device that is not auxiliary."""
+        return frozenset(name for row in self.nodes.values() for name in row.fences)
 
     def resource(self, name: str) -> ResourceRules:
         """Return access to an OCF resource, which need not exist. It is valid until the next entry."""

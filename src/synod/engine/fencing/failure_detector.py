@@ -142,8 +142,8 @@ class FailureDetector:
         """The nodes that this node has declared lost, and has not reached since."""
         self._reached: dict[NodeName, None] = {}
         """The nodes with which this agent has been in contact."""
-        self._has_device: tuple[int, dict[NodeName, bool]] = 0, {}
-        """Whether another node has a fence device for a node, as of a log index."""
+        self._with_device: tuple[int, frozenset[NodeName]] = 0, frozenset()
+        """The nodes for which another node has a fence device, as of a log index."""
         self._scan: _Scan | None = None
         self._isolated_until = Usec(-RESET_USEC)
         """When this node last got a stream while it had none, or had none to a majority of the voters."""
@@ -199,13 +199,11 @@ class FailureDetector:
     def grace(self, name: NodeName) -> Usec:
         """Return by how much a node's lease lengthens the wait for its stream."""
         state = self._view.state
-        if self._has_device[0] != state.applied:
-            self._has_device = state.applied, {}
-        row, known = state.nodes.get(name), self._has_device[1]
-        if name not in known:
-            known[name] = state.has_fence_device(name)
+        if self._with_device[0] != state.applied:
+            self._with_device = state.applied, state.nodes_with_device()
+        row = state.nodes.get(name)
         needs_lease = row is not None and row.has_watchdog and self._view.needs_lease(name)
-        return self._lease.usual.of(row).grace(awaits_lease=needs_lease and not known[name])
+        return self._lease.usual.of(row).grace(awaits_lease=needs_lease and name not in self._with_device[1])
 
     def _loss(self, name: NodeName) -> _Loss:
         """Return how a node's stream ended. A node that was never connected is treated as reset now."""

@@ -93,7 +93,7 @@ def tolerances(
     state: ClusterState, lease: LeaseTiming, voters: tuple[NodeName, ...]
 ) -> dict[UnitName, Tolerance]:
     """Compute the tolerance of each exclusive unit, from the node that tolerates least."""
-    fenced = {name for row in state.nodes.values() for name in row.fences}
+    fenced = state.nodes_with_device()
     kinds = {name: (row.lease_usec, row.has_watchdog, name in fenced) for name, row in state.nodes.items()}
     found = {}
     for unit, hosts in eligible_hosts(state).items():
@@ -226,7 +226,7 @@ def _tie(state: ClusterState, node: NodeName, lease: LeaseTiming, pair: tuple[No
 
 def _first_uses_of_devices(state: ClusterState, lease: LeaseTiming) -> dict[NodeName, int]:
     """Return when each node that has both a watchdog and a device is declared lost, at the latest."""
-    fenced = {name for row in state.nodes.values() for name in row.fences}
+    fenced = state.nodes_with_device()
     rows = (row for row in state.nodes.values() if row.has_watchdog and row.name in fenced)
     missed = 2 * _heartbeat_timeout(state)
     return {row.name: missed + _wait(state, row, lease) + SILENT_USEC for row in rows}
