@@ -1,9 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Checks that no healthy machine is fenced or reset (I10; docs/safety.md, 3.7 and 3.18).
 
-The checker looks only at the machines and the network. A shutdown, a restart of an agent and the failure of
-a unit are no faults of a machine. Nor is the power loss of another machine a reason for a fencing. It may be
-the reason for a reset, because it may end the quorum.
+The checker looks at the machines and the network. It asks a node only for its voters, or its possible
+parents. A fencing is excused by a fault of that machine, of one of its links, or of a possible parent. A
+shutdown, a restart of an agent and the failure of a unit are no faults of a machine. A reset is also excused
+if the machine did not take part, or if the voters that were healthy and took part were no majority.
 """
 
 from collections.abc import Mapping
@@ -36,8 +37,12 @@ class HealthyChecker(Checker):
         self._clock = clock
         self._network = network
         self._looked_at = -LOOK_USEC
-        self._faulty_at = self._lacking_at = -EXCUSE_USEC
-        """When any machine or link last had a fault, and when any machine last did not take part."""
+        self._faulty_at: dict[NodeName, int] = {}
+        """When each machine, one of its links or a possible parent last had a fault."""
+        self._lacking_at: dict[NodeName, int] = {}
+        """When each machine last did not take part."""
+        self._voters: dict[NodeName, tuple[NodeName, ...]] = {}
+        """The voters according to each machine's last agent."""
         self._off_at: dict[NodeName, int] = {}
         self._requested: dict[NodeName, None] = {}
         self._agent_seen_at: dict[NodeName, int] = {}
@@ -54,31 +59,45 @@ class HealthyChecker(Checker):
     def _look(self) -> None:
         now = self._looked_at = self._clock.now
         network = self._network
-        if network.has_cuts or network.reset_chance or network.delay_usec > SLOW_USEC:
-            self._faulty_at = now
+        is_network_bad = network.reset_chance or network.delay_usec > SLOW_USEC
+        faulty = dict.fromkeys(self._machines if is_network_bad else network.cut_ends)
         for name, machine in self._machines.items():
             if machine.agent is not None or not machine.is_on or not machine.is_agent_wanted:
                 self._agent_seen_at[name] = now
             if machine.agent is None or machine.is_going_down:
-                self._lacking_at = now
+                self._lacking_at[name] = now
             if not machine.is_on:
                 self._off_at[name] = now
             elif _has_fault(machine) or self._agent_seen_at.get(name, 0) + RESTART_USEC < now:
-                self._faulty_at = now
+                faulty[name] = None
+        self._faulty_at.update(dict.fromkeys(faulty, now))
+        for name, machine in self._machines.items():
+            if machine.agent is not None:
+                node = machine.agent.node
+                self._voters[name] = node.log_core.voters
+                if node.state.is_child(name) and any(parent in faulty for parent in node.state.mesh):
+                    self._faulty_at[name] = now
+
+    def _is_recent(self, name: NodeName, *moments: Mapping[NodeName, int]) -> bool:
+        return any(self._clock.now < one.get(name, -EXCUSE_USEC) + EXCUSE_USEC for one in moments)
 
     def fenced(self, machine: Machine) -> None:
         """Raise ViolationError if a device switches a healthy machine off."""
         self._look()
-        last = max(self._faulty_at, self._off_at.get(machine.name, -EXCUSE_USEC))
-        if last + EXCUSE_USEC <= self._clock.now and machine.name not in self._requested:
-            raise ViolationError(f"I10 healthy: {machine.name} is switched off, although nothing has failed")
+        name = machine.name
+        if not self._is_recent(name, self._faulty_at, self._off_at) and name not in self._requested:
+            raise ViolationError(f"I10 healthy: {name} is switched off, although it has not failed")
 
     def fired(self, machine: Machine) -> None:
         """Raise ViolationError if a watchdog resets a healthy machine whose units do not ask for that."""
         self._look()
-        is_asked = any(spec.fences_when_stuck or spec.tickets for spec in machine.specs.values())
-        if not is_asked and max(self._faulty_at, self._lacking_at) + EXCUSE_USEC <= self._clock.now:
-            raise ViolationError(f"I10 healthy: {machine.name} is reset, although nothing has failed")
+        if any(spec.fences_when_stuck or spec.tickets for spec in machine.specs.values()):
+            return
+        name, voters = machine.name, self._voters.get(machine.name, ())
+        well = [one for one in self._machines if not self._is_recent(one, self._faulty_at, self._lacking_at)]
+        has_quorum = 2 * sum(one in well for one in voters) > len(voters) or len(well) == len(self._machines)
+        if name in well and has_quorum:
+            raise ViolationError(f"I10 healthy: {name} is reset, although it and a quorum have not failed")
 
 
 def _has_fault(machine: Machine) -> bool:

@@ -198,9 +198,9 @@ class Network:
         self.datagrams.send(source, target, data, self.delay_usec)
 
     @property
-    def has_cuts(self) -> bool:
-        """Whether any link is cut, in either direction."""
-        return bool(self._cut)
+    def cut_ends(self) -> list[NodeName]:
+        """The nodes at either end of a link that is cut, with repetitions."""
+        return [name for way in self._cut for name in way]
 
     def is_cut(self, source: NodeName, target: NodeName) -> bool:
         """Whether the link from ``source`` to ``target`` is cut."""

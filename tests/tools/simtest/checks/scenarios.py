@@ -5,6 +5,7 @@ from collections.abc import Callable
 
 import pytest
 
+from simtest.checks.healthy import EXCUSE_USEC
 from simtest.convergence import outlast
 from simtest.faults import Fault
 from simtest.fuzz import make_fuzz_run, play
@@ -220,6 +221,19 @@ def device_fails() -> None:
     assert where(world, "db") == "b"
     world.network.isolate(lambda name: name == "b", tuple(world.machines))
     world.run(20 * SEC)
+
+
+def agent_restarts_while_another_node_hangs() -> None:
+    world = CheckedWorld(0, "abcde", [spec("db", prefer="b:10")])
+    for machine in world.machines.values():
+        machine.devices = {name: "works" for name in world.machines if name != machine.name}
+    world.form()
+    world.run(3 * SEC)
+    systemctl(world, "a", "start", "db")
+    world.run(EXCUSE_USEC)
+    world["e"].hang_kernel(10 * SEC)
+    world["b"].kill_agent()
+    world.run(5 * SEC)
 
 
 def stop_without_a_quorum_that_others_overtake() -> None:

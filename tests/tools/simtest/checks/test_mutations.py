@@ -6,6 +6,7 @@ from collections.abc import Callable
 import pytest
 
 from mutants.liveness import (
+    fences_without_the_waits,
     gives_turns_back_unused,
     keeps_the_watchdog_in_a_pause,
     keeps_the_watchdog_when_the_quorum_ends,
@@ -55,6 +56,7 @@ from tests.tools.simtest.checks.scenarios import (
     Patch,
     a_holder_whose_agent_is_frozen,
     a_node_returns_during_an_outage,
+    agent_restarts_while_another_node_hangs,
     all_but_the_holder_shut_down,
     boot_after_a_stop,
     confirmed_power_loss_of_an_unmanaged_provider,
@@ -134,6 +136,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.sweep(keep=0), pytest.mark.usefixtur
         (keeps_the_watchdog_when_the_quorum_ends, all_but_the_holder_shut_down, "departure: "),
         (disarms_after_a_failed_stop_command, stop_command_fails_on_a_node_that_is_cut_off, "I2 watchdog"),
         (renews_for_children_without_a_leader, parent_and_child_are_cut_off, "lease: no leader"),
+        (fences_without_the_waits, agent_restarts_while_another_node_hangs, "I10 healthy"),
         (syncs_nothing, start_and_stop, "I7 minority"),
         (commits_alone, request_in_a_minority, "I7 minority"),
         (takes_suspicion_for_a_proof, a_holder_whose_agent_is_frozen, "I[12] "),
