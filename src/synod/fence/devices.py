@@ -36,6 +36,8 @@ METADATA_WAIT_SEC: Final = 2.0
 """How long a new agent may delay the fencing with other agents. A request of synodd expires after 3 s."""
 OTHER_LEVELS_SEC: Final = 0.5
 """How long a level that hangs may delay the answer of another. It may be the only one to report "off"."""
+ANSWER_SEC: Final = 10.0
+"""How long the answer of a level shows that it works. A cluster repeats its query after half of that."""
 _POLL_SEC: Final = 0.1
 
 _Program = tuple[str, Hashable]
@@ -86,6 +88,10 @@ class FenceDevices:
         self._queries: dict[int, asyncio.Future[Answer]] = {}
         self._runs: dict[int, asyncio.Task[None]] = {}
         self._timer: asyncio.TimerHandle | None = None
+        self._answered_at: dict[NodeName, dict[Level, float]] = {}
+        """When each level has answered prove_off(), unless it has failed since."""
+        self._late: dict[NodeName, set[asyncio.Task[tuple[Outcome, str]]]] = {}
+        """The queries for which prove_off() has not waited. They only add to ``_answered_at``."""
 
     # The configuration
 
@@ -203,10 +209,12 @@ class FenceDevices:
 
         Returns CONFIRMED with the proof, FAILED if a level has answered without one, or UNKNOWN with the
         reason why none has answered. Only devices with the digests ``passed`` count. With ``is_quick``, the
-        other levels get OTHER_LEVELS_SEC after the first answer.
+        other levels get OTHER_LEVELS_SEC after the first answer. A later answer still counts for the order
+        of the levels in start().
         """
         plan = self._registry.plan(node, passed, boot)
-        tasks = pending = {spawn(self._ask_level(level)) for level in plan.levels}
+        self._end_late_queries(node)
+        pending = {spawn(self._note_answer(node, level)) for level in plan.levels}
         texts, loop = {Outcome.UNKNOWN: plan.info.problem}, asyncio.get_running_loop()
         try:
             with contextlib.suppress(TimeoutError):
@@ -216,11 +224,26 @@ class FenceDevices:
                         texts.update(task.result() for task in done)
                         if is_quick and Outcome.FAILED in texts and limit.when() is None:
                             limit.reschedule(loop.time() + OTHER_LEVELS_SEC)
+            if is_quick:
+                self._late.setdefault(node, set()).update(pending)
+                pending = set()
         finally:
-            for task in tasks:
+            for task in pending:
                 task.cancel()
         best = next(one for one in (Outcome.CONFIRMED, Outcome.FAILED, Outcome.UNKNOWN) if one in texts)
         return best, texts[best]
+
+    def _end_late_queries(self, node: NodeName) -> None:
+        for task in self._late.pop(node, ()):
+            task.cancel()
+
+    async def _note_answer(self, node: NodeName, level: Level) -> tuple[Outcome, str]:
+        outcome, text = await self._ask_level(level)
+        answered_at = self._answered_at.setdefault(node, {})
+        answered_at.pop(level, None)
+        if outcome is not Outcome.UNKNOWN and level.supports("status"):
+            answered_at[level] = time.monotonic()
+        return outcome, text
 
     async def _ask_level(self, level: Level) -> tuple[Outcome, str]:
         """Return the result of prove_off() for a level. One without a status query counts as an answer.
@@ -296,14 +319,17 @@ class FenceDevices:
         The node's delays apply unless ``is_delayed`` is false or ``passed`` is given: a cluster applies them
         itself, as the head start of engine/fencing/two_node.py. A device for which ``is_unseen`` is
         true must report the node as on before it may switch it off. The levels of the devices whose queries
-        have ``failed`` are skipped.
+        have ``failed`` are skipped. A level that has not answered prove_off() follows those that have.
         """
         loop, number = asyncio.get_running_loop(), next(self._numbers)
         withdraw = partial(self._step, protocol.Withdrawn(number=number, node=node))
         operation = Operation(proof=loop.create_future(), result=loop.create_future(), withdraw=withdraw)
         self._operations[number] = operation
         plan = self._registry.plan(node, passed, boot)
-        levels = _power_on_order(plan.levels) if action is Action.ON else plan.levels
+        self._end_late_queries(node)
+        since = time.monotonic() - ANSWER_SEC
+        answered = [level for level, at in self._answered_at.pop(node, {}).items() if at > since]
+        levels = _power_on_order(plan.levels) if action is Action.ON else _off_order(plan.levels, answered)
         skipped = {port.device for port in failed}
         levels = tuple(level for level in levels if skipped.isdisjoint(one.name for one in level.devices))
         if not levels:
@@ -329,13 +355,13 @@ class FenceDevices:
         """Kill all agents, and cancel the futures of open requests. Their outcome is unknown."""
         self._scheduler = Scheduler()
         self._step(protocol.Tick())
-        runs = [*self._runs.values(), *self._readings.values()]
+        runs = [*self._runs.values(), *self._readings.values(), *itertools.chain(*self._late.values())]
         results = [future for one in self._operations.values() for future in (one.proof, one.result)]
         futures: list[asyncio.Future[Any]] = [*runs, *results, *self._queries.values()]
         for future in futures:
             future.cancel()
         self._operations, self._queries, self._runs = {}, {}, {}
-        self._metadata, self._readings = {}, {}
+        self._metadata, self._readings, self._late = {}, {}, {}
         await asyncio.gather(*runs, return_exceptions=True)
 
     def _step(self, event: protocol.Event) -> None:
@@ -374,6 +400,13 @@ class FenceDevices:
 
 def _devices_of(levels: Iterable[Level]) -> list[Device]:
     return [device for level in levels for device in level.devices]
+
+
+def _off_order(levels: Sequence[Level], answered: Collection[Level]) -> tuple[Level, ...]:
+    """Put the levels that may hang after the last that has answered. One without a query keeps its place."""
+    end = max((place for place, level in enumerate(levels) if level in answered), default=-1) + 1
+    first = sorted(levels[:end], key=lambda level: level.supports("status") and level not in answered)
+    return (*first, *levels[end:])
 
 
 def _power_on_order(levels: Iterable[Level]) -> tuple[Level, ...]:

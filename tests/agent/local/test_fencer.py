@@ -361,6 +361,25 @@ async def test_a_level_that_hangs_does_not_delay_the_answer_of_another(bench: Be
     assert not (bench.root / "fence_slow.ended").exists()
 
 
+@pytest.mark.parametrize(("state", "port"), [("held", "a"), ("slow", "9")])
+async def test_a_level_that_has_not_answered_is_tried_last(bench: Bench, state: str, port: str) -> None:
+    held = "[ -e $0.held ] && for _ in $(seq 600); do [ -e $0.held ] && sleep 0.1; done"
+    bench.agents.make(f"{held}\n{HONEST}", "fence_first")
+    device = f"[Device]\nAgent={bench.root}/fence_first\nPortMap=a:9\nTimeoutSec=10\n[Options]\nip=other\n"
+    bench.daemon.write("first.fence", device)
+    bench.daemon.write("a.topology", "[Topology]\nNodes=a\nLevel=first\nLevel=x\n")
+    await bench.look({A: True})
+    (bench.root / "fence_first.held").touch()
+    await bench.fence(A, QUERY_DEVICE)
+    if state == "slow":
+        (bench.root / "fence_first.held").unlink()
+        # The queries of a device run one after another, so the earlier one has then been answered.
+        await ask(Paths(root=bench.root).fence_socket, "Status", {"node": A})
+    assert (await bench.fence(A)).is_confirmed
+    asked = [*bench.agents.asked("fence_first"), *bench.agents.asked()]
+    assert [line for line in asked if line.startswith("off")] == [f"off {port}"]
+
+
 async def test_a_query_that_no_device_answers_has_an_unknown_result(bench: Bench) -> None:
     await bench.look({A: True})
     bench.agents.make("exit 1")
